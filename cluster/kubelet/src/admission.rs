@@ -19,7 +19,7 @@ pub struct NodeFacts {
     pub name: String,
     pub labels: BTreeMap<String, String>,
     pub taints: Vec<Taint>,
-    /// Resources that pods can have: `cpu` in thousandths of a core, memory in bytes, `pods`.
+    /// Allocatable resources: `cpu` in thousandths of a core, memory in bytes, `pods`.
     pub allocatable: Amounts,
     /// Sysctls that pods may set in addition to the safe ones.
     pub unsafe_sysctls: Vec<String>,
@@ -32,7 +32,7 @@ impl Refusal {
     }
 }
 
-/// Checks that the node can run `pod` beside `others`, the admitted pods that may still run.
+/// Checks that the node can run `pod` alongside `others`, the admitted pods that may still run.
 pub fn admit(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Result<(), Refusal> {
     if let Some(message) = sysctls::forbidden(pod, &node.unsafe_sysctls) {
         return Err(Refusal { reason: "SysctlForbidden".to_owned(), message });
@@ -46,7 +46,7 @@ pub fn admit(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Result<(), Refusal
         let message = "Failed to admit pod as the OS field doesn't match node OS".to_owned();
         return Err(Refusal { reason: "PodOSNotSupported".to_owned(), message });
     }
-    if let Some((resource, missing)) = lacks(pod, others, node) {
+    if let Some((resource, missing)) = insufficient_resource(pod, others, node) {
         let message = format!("Node didn't have enough resource: {resource}, {missing}");
         return Err(Refusal { reason: format!("OutOf{resource}"), message });
     }
@@ -84,15 +84,15 @@ pub fn supports(pod: &Pod, features: Features) -> Result<(), Refusal> {
     Err(Refusal { reason: reason.to_owned(), message: message.to_owned() })
 }
 
-/// Decides whether a pod that runs beside `others` can get the new sizes that its spec asks for.
-pub fn judge_resize(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Resize {
-    let alone = lacks(pod, &[], node).map(|(resource, missing)| {
+/// Decides whether a pod that runs alongside `others` can get the new sizes that its spec requests.
+pub fn decide_resize(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Resize {
+    let alone = insufficient_resource(pod, &[], node).map(|(resource, missing)| {
         Resize::Infeasible(format!(
             "Node didn't have enough capacity: {resource}, {}",
             missing.replace("used: 0, ", "")
         ))
     });
-    alone.unwrap_or_else(|| match lacks(pod, others, node) {
+    alone.unwrap_or_else(|| match insufficient_resource(pod, others, node) {
         Some((resource, missing)) => {
             Resize::Deferred(format!("Node didn't have enough resource: {resource}, {missing}"))
         }
@@ -100,12 +100,12 @@ pub fn judge_resize(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Resize {
     })
 }
 
-/// Returns the first resource that the node has too little of for `pod` beside `others`, with the amounts as text.
-fn lacks(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Option<(String, String)> {
-    let asked = with_itself(resources::requests(pod));
+/// Returns the first resource that is insufficient for `pod` alongside `others`, with the amounts as text.
+fn insufficient_resource(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Option<(String, String)> {
+    let asked = with_pod_count(resources::requests(pod));
     let mut used = Amounts::new();
     for other in others {
-        for (resource, amount) in with_itself(resources::requests(other)) {
+        for (resource, amount) in with_pod_count(resources::requests(other)) {
             let sum = used.entry(resource).or_default();
             *sum = sum.saturating_add(amount);
         }
@@ -122,7 +122,7 @@ fn lacks(pod: &Pod, others: &[&Pod], node: &NodeFacts) -> Option<(String, String
     })
 }
 
-fn with_itself(mut amounts: Amounts) -> Amounts {
+fn with_pod_count(mut amounts: Amounts) -> Amounts {
     amounts.insert("pods".to_owned(), 1);
     amounts
 }

@@ -1,6 +1,6 @@
-//! The places of pods' files on the node.
+//! The locations of pods' files on the node.
 
-/// The folders on the node for the files of real containers. Log shippers and volume drivers expect them there.
+/// The directories on the node for the files of real containers. Log shippers and volume drivers expect them there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Folders {
     /// Pods' volumes and other files, in `pods/UID`.
@@ -23,7 +23,7 @@ impl Default for Folders {
 }
 
 impl Folders {
-    /// Returns the folder of a pod.
+    /// Returns the directory of a pod.
     pub fn pod(&self, uid: &str) -> String {
         format!("{}/pods/{uid}", self.root)
     }

@@ -10,11 +10,11 @@ pub struct Usage {
     pub at_unix_ns: u64,
     /// CPU time used since its start.
     pub cpu_ns: u64,
-    /// Memory that the kernel cannot take back without a loss.
+    /// Working set: memory that the kernel cannot easily reclaim.
     pub working_set_bytes: u64,
     /// Memory in total.
     pub usage_bytes: u64,
-    /// Memory of its own, without that of files.
+    /// Resident anonymous memory, excluding the page cache.
     pub rss_bytes: u64,
 }
 

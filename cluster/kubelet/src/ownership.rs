@@ -1,4 +1,4 @@
-//! Gives the files of a volume to its pod's fsGroup.
+//! Changes the group of a volume's files to its pod's fsGroup.
 //!
 //! Files that the agent creates belong to the group from the start. This module is for storage that already has files,
 //! for which `fsGroupChangePolicy` matters.
@@ -10,7 +10,7 @@ use std::io;
 
 /// Mode bits that a group needs on files.
 const FILE_BITS: u32 = 0o660;
-/// Additional mode bits on folders: the group can enter them, and new files belong to it.
+/// Additional mode bits on directories: the group can enter them, and new files belong to it.
 const FOLDER_BITS: u32 = 0o2110;
 
 /// Returns the pod's fsGroup.
@@ -40,7 +40,7 @@ fn sharing(gid: u32) -> Sharing {
     Sharing { gid, dir_bits: FILE_BITS | FOLDER_BITS, file_bits: FILE_BITS }
 }
 
-/// Returns whether the top folder of a volume, and therefore all of the volume, belongs to a group.
+/// Returns whether the top directory of a volume, and therefore all of the volume, belongs to a group.
 fn belongs(top: &Metadata, sharing: Sharing) -> bool {
     top.gid == sharing.gid && top.mode == sharing.mode(top.kind, top.mode)
 }
@@ -52,7 +52,7 @@ mod tests {
     use rt::time::Timestamp;
 
     #[test]
-    fn a_volume_belongs_to_a_group_whose_top_does() {
+    fn a_volumes_root_determines_its_group() {
         let top = |mode, gid| {
             let mtime = Timestamp { unix_ns: 0 };
             Metadata { kind: Kind::Dir, length: 0, mode, uid: 0, gid, inode: 1, device: 1, mtime }

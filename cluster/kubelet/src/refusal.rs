@@ -6,6 +6,6 @@ pub struct Refusal {
     /// Value of `status.reason`, such as `OutOfcpu`, `NodePorts`, `NodeAffinity`, `TaintToleration` or
     /// `SysctlForbidden`.
     pub reason: String,
-    /// Explanation for people.
+    /// Human-readable message.
     pub message: String,
 }

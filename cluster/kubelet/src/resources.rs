@@ -14,7 +14,7 @@ pub struct Capacity {
     pub cpu_milli: i64,
     pub memory_bytes: i64,
     pub storage_bytes: i64,
-    /// Largest number of pods.
+    /// Maximum number of pods.
     pub pods: i64,
 }
 
@@ -30,7 +30,7 @@ pub fn requests(pod: &Pod) -> Amounts {
     pod.spec.as_ref().map(|spec| rounded(api::pod::requests(spec, None))).unwrap_or_default()
 }
 
-/// Returns the most that a pod may use, as far as its containers have limits.
+/// Returns the maximum that a pod may use, as far as its containers have limits.
 pub fn limits(pod: &Pod) -> Amounts {
     pod.spec.as_ref().map(|spec| rounded(api::pod::limits(spec, None))).unwrap_or_default()
 }

@@ -8,8 +8,7 @@
 //! A runtime keeps its own records: after a restart, it lists what really happened, as far as it can know.
 //!
 //! **Invariant:** an error does not mean that nothing happened. After [`RuntimeError::Unanswered`], only a later
-//! listing shows whether the call had its effect (`a_start_without_an_answer_is_decided_by_the_listing` in
-//! pod/tests.rs).
+//! listing shows whether the call had its effect (`a_timed_out_start_is_decided_by_the_listing`).
 
 use api::Timestamp;
 use api::core::v1::ContainerPort;
@@ -35,8 +34,9 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Returns whether containers can see files of the node. If not, the agent sets up no volumes.
     fn has_filesystem(&self) -> bool;
 
-    /// Returns the folder in which the runtime keeps files that containers can write, outside of their layers: in
-    /// `sandboxes/ID` the pod's `resolv.conf` and `hostname`, and in `containers/ID` the volumes that an image declares.
+    /// Returns the directory in which the runtime keeps files that containers can write, outside of their layers: in
+    /// `sandboxes/ID` the pod's `resolv.conf` and `hostname`, and in `containers/ID` the volumes that an image
+    /// declares.
     fn folder(&self) -> Option<String> {
         None
     }
@@ -84,8 +84,8 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Starts a container that was created. Any error except `Unanswered` means that it did not start and never will.
     fn start_container<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>>;
 
-    /// Asks a container to end, and kills it after the time `grace`. Returns once the container is dead. A second call
-    /// with a shorter time works beside the first.
+    /// Signals a container to stop, and kills it after `grace`. Returns once the container is dead. A second call with
+    /// a shorter time works alongside the first.
     fn stop_container<'a>(&'a self, id: &'a str, grace: Duration) -> BoxFuture<'a, Result<(), RuntimeError>>;
 
     /// Removes a container that does not run. Succeeds if it is already gone.
@@ -98,8 +98,8 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Lists the sandboxes and containers of one pod, or of all.
     fn list<'a>(&'a self, pod_uid: Option<&'a str>) -> BoxFuture<'a, Result<Listing, RuntimeError>>;
 
-    /// Waits until something changes by itself, such as a container that ends. Returns the UIDs of the affected pods,
-    /// each once, in order. Changes while nobody waits are kept, with one entry per pod. There are none if only
+    /// Waits until something changes by itself, such as a container that exits. Returns the UIDs of the affected pods,
+    /// each once, in order. Changes between calls are kept, with one entry per pod. There are none if only
     /// [`Self::trouble`] has changed.
     fn changed(&self) -> BoxFuture<'_, Vec<String>>;
 
@@ -168,10 +168,10 @@ pub enum RuntimeError {
     /// The runtime refused, for a reason of its own.
     #[error("{0}")]
     Refused(String),
-    /// A command in a container did not end in time.
+    /// A command in a container did not finish in time.
     #[error("command timed out")]
     TimedOut,
-    /// There was no answer: the runtime is down, or took too long. The call may have had its effect.
+    /// There was no response: the runtime is down, or took too long. The call may have had its effect.
     #[error("{0}")]
     Unanswered(String),
 }
@@ -239,7 +239,7 @@ pub struct SandboxConfig {
     pub hostname: String,
     /// The node's namespaces that it shares.
     pub namespaces: Namespaces,
-    /// Folder for its containers' logs; empty for none.
+    /// Directory for its containers' logs; empty for none.
     pub log_directory: String,
     /// Content of `/etc/resolv.conf`; `None` leaves that to the runtime.
     pub dns: Option<Dns>,
@@ -317,7 +317,7 @@ pub struct ContainerConfig {
     pub env: Vec<(String, String)>,
     /// Declared ports.
     pub ports: Vec<ContainerPort>,
-    /// Files and folders of the node that are mounted into it.
+    /// Files and directories of the node that are mounted into it.
     pub mounts: Vec<Mount>,
     /// Devices of the node that it may use.
     pub devices: Vec<Device>,
@@ -325,13 +325,13 @@ pub struct ContainerConfig {
     pub cdi_devices: Vec<String>,
     /// Annotations that device plug-ins have for the runtime.
     pub annotations: BTreeMap<String, String>,
-    /// Path of its log, relative to the sandbox's log folder.
+    /// Path of its log, relative to the sandbox's log directory.
     pub log_path: String,
-    /// True if the pod's other containers start only after this one has ended.
+    /// True if the pod's other containers start only after this one has terminated.
     pub is_initial: bool,
     /// True if clients may write to its standard input.
     pub stdin: bool,
-    /// True if its standard input ends with the first client that attaches.
+    /// True if its standard input is closed when the first attached client disconnects.
     pub stdin_once: bool,
     /// True if it has a terminal.
     pub tty: bool,
@@ -347,11 +347,11 @@ pub struct ContainerConfig {
     pub termination_message_from_log: bool,
     /// The pod's grace period in seconds, for stops that do not come from the agent.
     pub grace_s: u64,
-    /// Signal that asks it to end; empty for the image's.
+    /// Signal that stops it; empty for the image's.
     pub stop_signal: String,
 }
 
-/// A file or folder of the node that is mounted into a container.
+/// A file or directory of the node that is mounted into a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mount {
     pub container_path: String,
@@ -456,7 +456,7 @@ pub struct Terminal {
     pub stdin: bool,
     /// True if the client wants output.
     pub stdout: bool,
-    /// True if the client wants standard error apart; never with a terminal.
+    /// True if the client wants standard error separately; never with a terminal.
     pub stderr: bool,
     /// True if the command gets a terminal.
     pub tty: bool,
@@ -516,7 +516,7 @@ pub struct Exit {
     pub code: i32,
     /// `Completed`, `Error`, `OOMKilled`, `ContainerStatusUnknown`.
     pub reason: String,
-    /// Explanation for people; may be empty.
+    /// Human-readable message; may be empty.
     pub message: String,
     pub started_at: Timestamp,
     pub finished_at: Timestamp,
@@ -536,7 +536,7 @@ pub struct ExecOutput {
 pub struct LogPart {
     /// Bytes of the log, which may begin and end inside a line.
     pub bytes: bytes::Bytes,
-    /// Present length of the log.
+    /// Current length of the log.
     pub size: u64,
     /// Changes when the log starts over, so that `from` counts from its new beginning.
     pub generation: u64,
@@ -552,11 +552,11 @@ pub struct ContainerStats {
     pub is_stopped: bool,
     /// CPU time used since its start.
     pub cpu_ns: u64,
-    /// Memory that the kernel cannot take back without a loss.
+    /// Working set: memory that the kernel cannot easily reclaim.
     pub working_set_bytes: u64,
     /// Memory in total.
     pub usage_bytes: u64,
-    /// Memory of its own, without that of files.
+    /// Resident anonymous memory, excluding the page cache.
     pub rss_bytes: u64,
     /// Size of its writable layer.
     pub layer_bytes: u64,
@@ -569,7 +569,7 @@ pub struct ContainerStats {
 /// The disk usage of images and writable layers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FilesystemUsage {
-    /// A folder on that file system.
+    /// A directory on that file system.
     pub mountpoint: String,
     pub used_bytes: u64,
     pub used_inodes: u64,

@@ -6,7 +6,7 @@
 //! first line: "seaworthy-state 1 <crc32c>", then the content
 //! ```
 //!
-//! **Invariant:** after a power loss, the content is that of the last write that returned, or of the one under way
+//! **Invariant:** after a power loss, the content is that of the last write that returned, or of the one in progress
 //! (`an_intent_is_durable_before_a_container_starts`).
 
 use mark::sometimes;
@@ -78,7 +78,7 @@ impl StateFile {
     }
 }
 
-/// A state file that many tasks save. Those that come during a write wait for the next write, which serves all of them.
+/// A state file that many tasks save. Saves that arrive during a write are batched into the next write.
 pub struct Saver {
     /// The file, and the version of the state in it.
     file: tokio::sync::Mutex<(StateFile, u64)>,
@@ -108,13 +108,13 @@ impl Saver {
 }
 
 /// A value in memory that is saved to a state file as JSON.
-pub(crate) struct Kept<T> {
+pub(crate) struct Persisted<T> {
     saver: Saver,
-    /// The value, and a number that rises with each change.
+    /// The value, and a counter that increases with each change.
     value: Mutex<(T, u64)>,
 }
 
-impl<T: Default + Serialize + DeserializeOwned> Kept<T> {
+impl<T: Default + Serialize + DeserializeOwned> Persisted<T> {
     /// Reads the value. Ignores a damaged one, as if the disk were new.
     ///
     /// # Errors
@@ -125,7 +125,7 @@ impl<T: Default + Serialize + DeserializeOwned> Kept<T> {
             Found::Content(content) => serde_json::from_slice(&content).unwrap_or_default(),
             Found::Nothing | Found::Damaged => T::default(),
         };
-        Ok(Kept { saver: Saver::new(file), value: Mutex::new((value, 0)) })
+        Ok(Persisted { saver: Saver::new(file), value: Mutex::new((value, 0)) })
     }
 
     /// Reads the value in memory.
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn content_is_only_what_its_sum_fits() {
+    fn content_must_match_its_checksum() {
         let good = format!("{HEADER}{:08x}\nabc", crc32c::crc32c(b"abc"));
         assert_eq!(content(good.as_bytes()), Some(b"abc".as_slice()));
         assert_eq!(content(good.replace("abc", "abd").as_bytes()), None);

@@ -17,7 +17,7 @@ const SAFE: [&str; 12] = [
     "net.ipv4.tcp_syncookies",
     "net.ipv4.tcp_wmem",
 ];
-/// Beginnings of the sysctls that belong to the IPC namespace.
+/// Prefixes of the sysctls that belong to the IPC namespace.
 const IPC: [&str; 4] = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
 
 /// Returns a sysctl's name with dots between its parts. If it has slashes there, dots belong to the parts.

@@ -14,12 +14,12 @@ use mark::sometimes;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pause before the Node is read again after a failure.
-const READ_RETRY: Duration = Duration::from_secs(2);
+/// Delay before a failed read of the Node is retried.
+const READ_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 impl Core {
-    /// Reads the Node if its labels or taints speak against a new pod, and returns whether the pod has to wait for that.
-    /// A refusal is final, and the scheduler may have seen a newer Node than this agent.
+    /// Rereads the Node if its labels or taints would reject a new pod, and returns whether the pod has to wait for
+    /// that. A rejection is final, and the scheduler may have seen a newer Node than this agent.
     pub(super) fn defer_admission(&mut self, pod: &Arc<Pod>) -> bool {
         if let Some(deferred) = self.deferred.get_mut(pod.uid()) {
             deferred.clone_from(pod);
@@ -37,7 +37,7 @@ impl Core {
                 match tools.client.get::<Node>("", &tools.config.node).await {
                     Ok(node) => break Some(Box::new(node)),
                     Err(error) if error.is_not_found() => break None,
-                    Err(_) => rt::time::sleep(READ_RETRY).await,
+                    Err(_) => rt::time::sleep(READ_RETRY_DELAY).await,
                 }
             };
             drop(sender.send(Message::NodeRead { uid, node }).await);
@@ -47,7 +47,7 @@ impl Core {
 
     pub(super) fn node_read(&mut self, uid: &str, node: Option<&Node>) {
         if let Some(node) = node {
-            self.take_node(node);
+            self.update_node(node);
         }
         if let Some(pod) = self.deferred.remove(uid) {
             self.add_pod(pod, None, false);
@@ -70,12 +70,12 @@ impl Core {
     }
 
     /// Decides whether a pod can get the sizes in its current spec.
-    pub(super) fn judge_resize(&self, inner: &Inner, uid: &str, record: &Record) -> Resize {
+    pub(super) fn decide_resize(&self, inner: &Inner, uid: &str, record: &Record) -> Resize {
         let asks =
             |entry: &&Entry| entry.holds_resources(record.verdict.as_ref()) && record.awaits_allocation(&entry.pod);
         let Some(entry) = inner.pods.get(uid).filter(asks) else { return Resize::NotNeeded };
         let others = self.other_pods(inner, uid);
-        admission::judge_resize(&entry.pod, &others.iter().map(|pod| &**pod).collect::<Vec<_>>(), &self.node)
+        admission::decide_resize(&entry.pod, &others.iter().map(|pod| &**pod).collect::<Vec<_>>(), &self.node)
     }
 
     /// Returns the other pods that count against the node, with the sizes that are granted to them.

@@ -1,9 +1,9 @@
-//! Attends to one pod at a time: asks [`pod_actions`] what to do, and starts it.
+//! Syncs one pod at a time: gets its next actions from [`pod_actions`], and starts them.
 
 use super::Message;
 use super::core::Core;
 use super::effects::{self, Work};
-use super::entry::{Entry, must_go};
+use super::entry::{Entry, must_be_deleted};
 use super::hooks;
 use super::view::Inner;
 use crate::pod::{Decision, Record, SANDBOX, Step, View, Wanted, ephemeral, pod_actions, same};
@@ -18,11 +18,11 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 impl Core {
-    /// Decides what to do about one pod, and starts it.
-    pub(super) fn attend(&mut self, inner: &mut Inner, uid: &str) {
+    /// Decides the next actions for one pod, and starts them.
+    pub(super) fn sync_pod(&mut self, inner: &mut Inner, uid: &str) {
         let Some(record) = self.tools.records.get(uid) else { return };
         let network_ready = inner.network_ready;
-        let resize = self.judge_resize(inner, uid, &record);
+        let resize = self.decide_resize(inner, uid, &record);
         let address_is_claimed = self.is_address_claimed(inner, uid);
         let Some(entry) = inner.pods.get_mut(uid) else { return };
         entry.facts.address_is_claimed = address_is_claimed;
@@ -30,7 +30,7 @@ impl Core {
         entry.facts.notice(&entry.listing, now);
         entry.facts.resize = resize;
         entry.facts.removed = entry.gone;
-        let deleted = entry.gone || must_go(&entry.pod);
+        let deleted = entry.gone || must_be_deleted(&entry.pod);
         let decision = pod_actions(&View {
             pod: &entry.pod,
             ephemeral: &ephemeral(&entry.pod),
@@ -161,7 +161,7 @@ impl Core {
             let stepping = async move { effects::step(&used, &work, &step, &hurry).await };
             let outcome = match rt::task::spawn("kubelet-step", stepping).abort_on_drop().await {
                 Ok(outcome) => outcome,
-                Err(error) => effects::broken_off(&tools, &uid, &doing, &error).await,
+                Err(error) => effects::panicked(&tools, &uid, &doing, &error).await,
             };
             if outcome.failed() {
                 sometimes!("step of a pod failed");
@@ -185,20 +185,20 @@ impl Core {
         entry.wake = at;
     }
 
-    /// Queues a status update if the API's copy is stale, and the pod's deletion once the pod has ended.
+    /// Queues a status update if the API's copy is stale, and the pod's deletion once the pod has terminated.
     pub(super) fn queue_status(&mut self, uid: &str, entry: &mut Entry, decision: &Decision) {
         let changed = entry.status != decision.status;
         entry.status.clone_from(&decision.status);
-        // A pod that is gone from the API, or whose deletion is queued, has no status that anybody could still see.
+        // The status is no longer visible if the pod is gone from the API or its deletion is queued.
         if entry.gone || entry.confirmed {
             return;
         }
         let known = entry.pod.status.as_ref().is_some_and(|theirs| same(&decision.status, theirs));
-        let delete = decision.ended && must_go(&entry.pod);
+        let delete = decision.ended && must_be_deleted(&entry.pod);
         // Queue a changed status even if the API shows the same one: it has to replace an older one that may be queued.
         // The writer compares with the API before it writes.
-        if changed || delete || (!known && !entry.told) {
-            entry.told = true;
+        if changed || delete || (!known && !entry.status_queued) {
+            entry.status_queued = true;
             entry.confirmed = delete;
             self.statuses += 1;
             self.writer.put(self.statuses, &entry.pod, decision.status.clone(), delete);
@@ -208,7 +208,7 @@ impl Core {
 
     /// Starts the probes that are due, and stops all others.
     pub(super) fn probe(&self, entry: &mut Entry, decision: &Decision) {
-        // Only the new record knows a container whose start happened after it had timed out.
+        // Only the new record includes a container that started after its start call had timed out.
         let record = &decision.record;
         let mut wanted: BTreeMap<(String, Kind), (String, Duration)> = BTreeMap::new();
         for named in crate::pod::containers(&entry.pod) {

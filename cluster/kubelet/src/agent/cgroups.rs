@@ -13,8 +13,8 @@ use std::io;
 use std::time::Duration;
 use telemetry::Registry;
 
-/// Time limit of one systemd command.
-const SYSTEMD_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout of one systemd command.
+const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The cgroups of this node. Used only if the runtime puts the cgroups of containers below those of their pods.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ impl Groups {
 
     async fn run(&self, programs: &[Program]) -> io::Result<()> {
         for program in programs {
-            self.linux.processes.run(program, &[], SYSTEMD_LIMIT).await?.success(&program.name)?;
+            self.linux.processes.run(program, &[], SYSTEMD_TIMEOUT).await?.success(&program.name)?;
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
-//! The agent's event loop: takes in events, and marks the affected pods for a decision (`attend`).
+//! The agent's event loop: handles events, and marks the affected pods for a sync (`sync_pod`).
 
 use super::Message;
 use super::effects::Tools;
-use super::entry::{Entry, must_go};
+use super::entry::{Entry, must_be_deleted};
 use super::listing::{self, Listed};
 use super::view::AgentState;
 use super::writer::{Writer, revision};
@@ -21,10 +21,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
-/// Pause after the runtime refused the range of pod addresses, before the next try.
-const NETWORK_RETRY: Duration = Duration::from_secs(1);
-/// Pause after the records could not be written, before the next try.
-const DISK_RETRY: Duration = Duration::from_secs(5);
+/// Retry delay after the runtime rejected the pod CIDR.
+const NETWORK_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Retry delay after the records could not be written.
+const DISK_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// State of the event loop.
 pub(super) struct Core {
@@ -39,7 +39,7 @@ pub(super) struct Core {
     node_revision: i64,
     /// Pods whose admission waits for a read of the Node, by UID.
     pub(super) deferred: BTreeMap<String, Arc<Pod>>,
-    /// The range of pod addresses, once known.
+    /// The pod CIDR, once known.
     cidr: Option<String>,
     pub(super) runtime_name: String,
     pub(super) dirty: BTreeSet<String>,
@@ -98,7 +98,7 @@ impl Core {
         }
     }
 
-    /// Runs until told to stop.
+    /// Runs until `stop` is notified.
     pub(super) async fn run(mut self, following: Following, mut messages: mpsc::Receiver<Message>, stop: Arc<Notify>) {
         tokio::select! {
             biased;
@@ -115,7 +115,7 @@ impl Core {
         let runtime = self.tools.runtime.clone();
         loop {
             self.note_trouble();
-            self.attend_all();
+            self.sync_pods();
             let due = self.timers.first().map(|(at, _)| *at).into_iter().chain(self.save_again_at).min();
             let timer = async {
                 match due {
@@ -127,9 +127,9 @@ impl Core {
                 biased;
                 () = stop.notified() => break,
                 Some(message) = messages.recv() => {
-                    self.take_in(message);
+                    self.handle_message(message);
                     while let Ok(message) = messages.try_recv() {
-                        self.take_in(message);
+                        self.handle_message(message);
                     }
                 }
                 changed = runtime.changed() => {
@@ -141,7 +141,7 @@ impl Core {
                 () = timer => self.fire_timers(),
             }
         }
-        // The next agent decides better with these records, but can do without them.
+        // These records help the next agent, but it does not depend on them.
         drop(self.tools.records.save().await);
     }
 
@@ -149,14 +149,14 @@ impl Core {
         self.clock.now()
     }
 
-    /// Takes over the present state: the Node, the pods bound here, and other pods that the runtime or the records
-    /// still have.
+    /// Loads the current state: the Node, the pods bound here, and other pods that the runtime or the records still
+    /// have.
     fn begin(&mut self, caches: &Caches, everything: Listed) {
         if let Some(cidr) = self.config.pod_cidr.clone() {
             self.set_pod_cidr(cidr);
         }
         if let Some(node) = caches.get::<Node>("", &self.config.node) {
-            self.take_node(node);
+            self.update_node(node);
         }
         let mut listings = listing::by_pod(everything);
         let mut pods: Vec<Arc<Pod>> = caches.all::<Pod>().cloned().collect();
@@ -189,7 +189,7 @@ impl Core {
         self.shared.lock().synced = true;
     }
 
-    /// Takes back the devices, mounts and folders of pods that the agent does not know.
+    /// Releases the devices, mounts and directories of unknown pods.
     fn clean_orphans(&mut self) {
         let known: BTreeSet<String> = self.shared.lock().pods.keys().cloned().collect();
         if let Some(devices) = &self.tools.devices {
@@ -202,7 +202,7 @@ impl Core {
         self.spawn("kubelet-orphans", async move { volumes.clean_orphans(known).await });
     }
 
-    /// Ends the remains of a pod that the API no longer has.
+    /// Terminates and cleans up a pod that is no longer in the API.
     pub(super) fn adopt_orphan(&mut self, record: Record, listed: Listed) {
         let mut pod = Pod { metadata: names(&record.uid, &record.namespace, &record.name), ..Pod::default() };
         let grace_s = i64::try_from(record.grace_s).ok();
@@ -220,7 +220,7 @@ impl Core {
         let mut new: Vec<Arc<Pod>> = Vec::new();
         for change in changes {
             if let Some(node) = change.new::<Node>() {
-                self.take_node(&node);
+                self.update_node(&node);
             }
             let (before, after) = (change.old::<Pod>(), change.new::<Pod>());
             if let Some(before) = before.filter(|before| after.as_ref().is_none_or(|after| after.uid() != before.uid()))
@@ -235,7 +235,7 @@ impl Core {
         }
     }
 
-    pub(super) fn take_node(&mut self, node: &Node) {
+    pub(super) fn update_node(&mut self, node: &Node) {
         if revision(node) < self.node_revision {
             return;
         }
@@ -248,7 +248,7 @@ impl Core {
         }
     }
 
-    /// Gives the runtime the range of pod addresses. Only the first range that is known counts.
+    /// Sets the runtime's pod CIDR. Only the first known CIDR is used.
     fn set_pod_cidr(&mut self, cidr: String) {
         if self.cidr.is_some() {
             return;
@@ -258,13 +258,13 @@ impl Core {
         self.spawn("kubelet-network", async move {
             while let Err(error) = tools.runtime.set_pod_cidr(&cidr).await {
                 tracing::warn!(%error, cidr, "cannot set the container runtime's pod CIDR");
-                rt::time::sleep(NETWORK_RETRY).await;
+                rt::time::sleep(NETWORK_RETRY_DELAY).await;
             }
             drop(sender.send(Message::NetworkReady).await);
         });
     }
 
-    /// Takes in a pod that is bound here, or a newer version of it. `listed` is the runtime's listing of the pod, if
+    /// Handles a pod that is bound here, or a newer version of it. `listed` is the runtime's listing of the pod, if
     /// there is one. `first` is true for pods that are found when the agent starts.
     fn pod_bound(&mut self, pod: Arc<Pod>, listed: Option<Listed>, first: bool) {
         let uid = pod.uid().to_owned();
@@ -297,7 +297,7 @@ impl Core {
         if self.tools.records.get(&uid).is_none() {
             let mut record = Record::new(&pod, &listed.listing, now.wall);
             let is_new = record.containers.is_empty() && record.verdict.is_none();
-            if is_new && !must_go(&pod) && !api::pod::is_terminal(&pod) {
+            if is_new && !must_be_deleted(&pod) && !api::pod::is_terminal(&pod) {
                 self.admit(&pod, &mut record);
             }
             self.tools.records.put(record);
@@ -315,7 +315,7 @@ impl Core {
         if self.tools.runtime.has_filesystem() || has_drivers() { Volumes::Unknown } else { Volumes::NotNeeded }
     }
 
-    /// Ends a pod that was removed from the API.
+    /// Terminates a pod that was removed from the API.
     fn pod_removed(&mut self, uid: &str) {
         self.deferred.remove(uid);
         if let Some(entry) = self.shared.lock().pods.get_mut(uid) {
@@ -329,8 +329,8 @@ impl Core {
     fn refresh_listing(&mut self, uid: &str) {
         let mut inner = self.shared.lock();
         let Some(entry) = inner.pods.get_mut(uid) else { return };
-        if entry.question.is_some() {
-            entry.ask_again = true;
+        if entry.listing_request.is_some() {
+            entry.relist_needed = true;
             return;
         }
         let (tools, sender, uid) = (self.tools.clone(), self.sender.clone(), uid.to_owned());
@@ -338,18 +338,18 @@ impl Core {
             let listed = tools.listed(Some(&uid)).await;
             drop(sender.send(Message::Listed { uid, listed }).await);
         };
-        entry.question = Some(rt::task::spawn("kubelet-listing", ask).abort_on_drop());
+        entry.listing_request = Some(rt::task::spawn("kubelet-listing", ask).abort_on_drop());
     }
 
-    fn take_listing(&mut self, uid: &str, listed: Listed) {
-        let ask_again = {
+    fn update_listing(&mut self, uid: &str, listed: Listed) {
+        let relist_needed = {
             let mut inner = self.shared.lock();
             let Some(entry) = inner.pods.get_mut(uid) else { return };
-            entry.question = None;
-            entry.take_listing(listed);
-            std::mem::take(&mut entry.ask_again)
+            entry.listing_request = None;
+            entry.update_listing(listed);
+            std::mem::take(&mut entry.relist_needed)
         };
-        if ask_again {
+        if relist_needed {
             self.refresh_listing(uid);
         }
         self.dirty.insert(uid.to_owned());
@@ -373,7 +373,7 @@ impl Core {
         }
     }
 
-    fn take_in(&mut self, message: Message) {
+    fn handle_message(&mut self, message: Message) {
         if let Message::Upkeep(order) = message {
             self.handle_upkeep(order);
             return;
@@ -391,7 +391,7 @@ impl Core {
                 return;
             }
             Message::Listed { uid, listed } => {
-                self.take_listing(uid, listed.clone());
+                self.update_listing(uid, listed.clone());
                 return;
             }
             Message::NetworkReady => {
@@ -425,7 +425,7 @@ impl Core {
                     entry.facts.hooks.remove(&id);
                 }
             }
-            Message::Probed(report) => self.tools.take_report(&self.config.node, entry, &report),
+            Message::Probed(report) => self.tools.record_probe_report(&self.config.node, entry, &report),
             Message::Written(_) => {
                 if entry.facts.acknowledged {
                     return;
@@ -442,7 +442,7 @@ impl Core {
         self.dirty.insert(uid);
     }
 
-    /// Has the node's status written if the runtime's trouble has begun or ended.
+    /// Triggers a node status update if a runtime problem has appeared or cleared.
     fn note_trouble(&mut self) {
         let trouble = self.tools.runtime.trouble();
         if trouble != self.trouble {
@@ -451,11 +451,11 @@ impl Core {
         }
     }
 
-    /// Handles the end of a write of the records: after a failure, it is tried again later.
+    /// Handles a finished write of the records. A failed write is retried later.
     fn saved(&mut self, now: Now) {
         self.saving = false;
         let failed = self.tools.records.trouble().is_some();
-        self.save_again_at = failed.then(|| now.monotonic + DISK_RETRY);
+        self.save_again_at = failed.then(|| now.monotonic + DISK_RETRY_DELAY);
         if self.save_wanted && !failed {
             self.save();
         }
@@ -466,10 +466,10 @@ impl Core {
         self.tasks.push(rt::task::spawn(name, task).abort_on_drop());
     }
 
-    fn attend_all(&mut self) {
+    fn sync_pods(&mut self) {
         let shared = self.shared.clone();
         for uid in std::mem::take(&mut self.dirty) {
-            self.attend(&mut shared.lock(), &uid);
+            self.sync_pod(&mut shared.lock(), &uid);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Carries out decisions: steps, stops, hooks. Results go back to the agent's loop as a [`Message`].
+//! Executes decisions: steps, stops, hooks. Results go back to the agent's loop as a [`Message`].
 
 use super::cgroups::Groups;
-use super::listing::{Listed, Questions};
+use super::listing::{Listed, ListingCounter};
 use super::records::Records;
 use super::{env, files, guard, images, sandbox};
 use crate::config::AgentConfig;
@@ -12,7 +12,7 @@ use crate::pod::{FailureKind, Kind, Record, Step, Volumes, find, sizes};
 use crate::runtime::{
     ContainerConfig, ContainerRuntime, ContainerState, Image, Listing, RuntimeError, Sandbox, SandboxConfig,
 };
-use crate::state_file::Kept;
+use crate::state_file::Persisted;
 use crate::translate::{self, Addresses, Start};
 use crate::volumes;
 use api::ObjectExt;
@@ -29,17 +29,17 @@ use tokio::sync::Notify;
 /// Name of the agent in marks of its effects.
 pub(super) const COMPONENT: &str = "kubelet";
 
-/// Tools that all effects share.
+/// The dependencies that all effects share.
 pub(super) struct Tools {
     pub(super) client: Client,
     pub(super) runtime: Arc<dyn ContainerRuntime>,
     pub(super) recorder: Recorder,
     pub(super) records: Arc<Records>,
-    pub(super) pulls: Kept<PullRecords>,
+    pub(super) pulls: Persisted<PullRecords>,
     pub(super) config: AgentConfig,
     /// Caches of the Services that containers get environment variables for, if this node sets those.
     pub(super) services: Option<Following>,
-    pub(super) questions: Questions,
+    pub(super) questions: ListingCounter,
     /// `None` if containers cannot see files of the node.
     pub(super) volumes: Option<Arc<volumes::Volumes>>,
     /// `None` if the node can have no CSI drivers.
@@ -98,8 +98,8 @@ pub(super) fn note(pod: &Pod, container: &str, warning: bool, reason: &'static s
     Note { regarding, warning, reason, message }
 }
 
-/// Pause after a failure, before the same pod's next attempt. The cause, most often a full disk, usually persists, and
-/// an attempt that fails at once only costs the node time.
+/// Delay after a failure, before the same pod's next attempt. The cause, most often a full disk, usually persists, and
+/// an immediate retry only wastes the node's time.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The input of a step.
@@ -115,19 +115,19 @@ pub(super) struct Work {
     pub(super) listing: Listing,
 }
 
-/// Returns the outcome of a step whose task has ended without one, because it panicked.
-pub(super) async fn broken_off(tools: &Tools, uid: &str, step: &Step, error: &JoinError) -> Outcome {
+/// Returns the outcome of a step whose task panicked.
+pub(super) async fn panicked(tools: &Tools, uid: &str, step: &Step, error: &JoinError) -> Outcome {
     sometimes!("step of a pod broke off");
     let listed = tools.listed(Some(uid)).await;
     Outcome { left: StepResult::Unclear(failure_of(step), error.to_string()), started: None, listed }
 }
 
-/// Runs one step. Ends when the runtime has listed the pod again.
+/// Runs one step. Returns when the runtime has listed the pod again.
 pub(super) async fn step(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Outcome {
     let _timer = tools.client.metrics().time(crate::metrics::POD_WORKER, ["sync"]);
-    mark_effect(&work.pod, place_of(step), true);
+    mark_effect(&work.pod, effect_index(step), true);
     let outcome = perform(tools, work, step, cancel).await;
-    mark_effect(&work.pod, place_of(step), false);
+    mark_effect(&work.pod, effect_index(step), false);
     outcome
 }
 
@@ -135,8 +135,8 @@ fn mark_effect(pod: &Pod, index: u64, before: bool) {
     mark::effect(COMPONENT, &format!("{}/{}", pod.namespace(), pod.name()), index, before);
 }
 
-/// Returns 0 for a step with which something begins, and 1 for one that others precede.
-fn place_of(step: &Step) -> u64 {
+/// Returns 0 for a step that starts a sequence, and 1 for a step that follows others.
+fn effect_index(step: &Step) -> u64 {
     match step {
         Step::SetUpVolumes | Step::CreateSandbox { .. } | Step::StopSandbox { .. } => 0,
         Step::Pull { .. }
@@ -192,7 +192,7 @@ async fn perform(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Ou
                 sometimes!("container started though nobody answered");
                 left = StepResult::Done;
             }
-            // The exit status says more than the error.
+            // The exit status is more informative than the error.
             Some(ContainerState::Exited(_)) => left = StepResult::Done,
             Some(ContainerState::Created) | None => {}
         }
@@ -232,7 +232,7 @@ async fn set_up_volumes(tools: &Tools, work: &Work) -> StepResult {
     }
 }
 
-/// Takes back the volumes and devices of a pod whose containers have ended.
+/// Releases the volumes and devices of a pod whose containers have terminated.
 async fn remove_volumes(tools: &Tools, work: &Work) -> StepResult {
     if let Some(devices) = &tools.devices {
         devices.release(|uid| uid == work.record.uid);
@@ -267,25 +267,25 @@ async fn start(tools: &Tools, work: &Work, name: &str, attempt: u32) -> (StepRes
     let (Some(sandbox), Some(image)) = (sandbox, image) else {
         return nothing(FailureKind::Create, &"the pod's sandbox is gone");
     };
-    let say = |warning, reason, message| tools.recorder.record(&note(pod, name, warning, reason, message));
+    let emit_event = |warning, reason, message| tools.recorder.record(&note(pod, name, warning, reason, message));
     let start = Start { pod, container, attempt, sandbox, image, listing, env: Vec::new(), mounts: Vec::new() };
     let (config, around) = match configure(tools, record, start).await {
         Ok(configs) => configs,
         Err(message) => {
-            say(true, "Failed", format!("Error: {message}"));
+            emit_event(true, "Failed", format!("Error: {message}"));
             return nothing(FailureKind::Config, &message);
         }
     };
     let id = match tools.runtime.create_container(&config, &around).await {
         Ok(id) => id,
         Err(error) => {
-            // The container may exist although no answer came. The listing shows it, and it is removed.
-            say(true, "Failed", format!("Error: {error}"));
+            // The container may exist although there was no response. The listing shows it, and it is removed.
+            emit_event(true, "Failed", format!("Error: {error}"));
             return nothing(FailureKind::Create, &error);
         }
     };
-    say(false, "Created", "Container created".to_owned());
-    // Not sooner: an agent that found the intent but no container after a crash would assume that it ran.
+    emit_event(false, "Created", "Container created".to_owned());
+    // Not earlier: an agent that found the intent but no container after a crash would assume that it ran.
     tools.records.release_start(&record.uid);
     if let Err(error) = tools.records.save().await {
         return nothing(FailureKind::Run, &error);
@@ -295,14 +295,14 @@ async fn start(tools: &Tools, work: &Work, name: &str, attempt: u32) -> (StepRes
     let hook = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()).is_some();
     if let Err(error) = tools.runtime.start_container(&id).await {
         sometimes!("container created and not known to have started");
-        say(true, "Failed", format!("Error: {error}"));
+        emit_event(true, "Failed", format!("Error: {error}"));
         return (StepResult::Unclear(FailureKind::Run, error.to_string()), Some((id, hook)));
     }
-    say(false, "Started", "Container started".to_owned());
+    emit_event(false, "Started", "Container started".to_owned());
     (StepResult::Done, Some((id, hook)))
 }
 
-/// Gives a running container the limits that are granted to it.
+/// Applies the allocated limits to a running container.
 async fn resize(tools: &Tools, work: &Work, name: &str, id: &str) -> StepResult {
     let Some((container, _)) = find(&work.pod, name) else {
         return StepResult::nothing(FailureKind::Resize, &"no such container");
@@ -342,13 +342,13 @@ async fn configure(
     }
     if tools.runtime.has_filesystem() {
         let failed = |error: io::Error| error.to_string();
-        files::make_log_folder(&around.log_directory, container).await.map_err(failed)?;
+        files::create_log_dir(&around.log_directory, container).await.map_err(failed)?;
         mounts.extend(files::mount_hosts(tools, pod, container, start.sandbox).await.map_err(failed)?);
-        mounts.extend(files::mount_last_words(tools, pod, container, start.attempt).await.map_err(failed)?);
+        mounts.extend(files::mount_termination_message(tools, pod, container, start.attempt).await.map_err(failed)?);
     }
     let mut config = translate::container(Start { env, mounts, ..start }, node)?;
     if let Some(devices) = &tools.devices {
-        devices.equip(pod, container, &mut config).await?;
+        devices.add_to_container(pod, container, &mut config).await?;
     }
     Ok((config, around))
 }

@@ -30,16 +30,16 @@ pub(super) struct Entry {
     pub(super) listing: Listing,
     /// Sequence number of the request for `listing`; later requests have higher numbers.
     asked: u64,
-    /// A request for a newer listing that is under way.
-    pub(super) question: Option<AbortOnDrop<()>>,
+    /// A request for a newer listing that is in progress.
+    pub(super) listing_request: Option<AbortOnDrop<()>>,
     /// True if something changed since that request.
-    pub(super) ask_again: bool,
+    pub(super) relist_needed: bool,
     pub(super) facts: Facts,
     /// The status that was decided last.
     pub(super) status: PodStatus,
     /// True if nothing of the pod runs any more or will run here.
     pub(super) ended: bool,
-    /// The step under way, a signal that cancels it, and its task.
+    /// The step in progress, a signal that cancels it, and its task.
     pub(super) step: Option<(Step, Arc<Notify>, AbortOnDrop<()>)>,
     /// Running probes by container name and kind, with the id of the container that they probe.
     pub(super) probes: BTreeMap<(String, Kind), (String, AbortOnDrop<()>)>,
@@ -51,7 +51,7 @@ pub(super) struct Entry {
     pub(super) confirmed: bool,
     pub(super) wake: Option<Duration>,
     /// True if the current status was handed to the writer since the API last showed another one.
-    pub(super) told: bool,
+    pub(super) status_queued: bool,
     /// Ids of containers that ran before this agent started.
     pub(super) restored: BTreeSet<String>,
 }
@@ -76,8 +76,8 @@ impl Entry {
             pending_since: matches!(status.phase.as_deref(), None | Some("Pending")).then_some(now.monotonic),
             listing,
             asked,
-            question: None,
-            ask_again: false,
+            listing_request: None,
+            relist_needed: false,
             facts,
             status,
             ended: false,
@@ -87,13 +87,13 @@ impl Entry {
             probed: Arc::default(),
             confirmed: false,
             wake: None,
-            told: false,
+            status_queued: false,
             restored: BTreeSet::new(),
         }
     }
 
-    /// Takes in a listing of the pod, unless a newer one is known: listings may overtake each other.
-    pub(super) fn take_listing(&mut self, listed: Listed) {
+    /// Stores a listing of the pod, unless a newer one is known: listings may arrive out of order.
+    pub(super) fn update_listing(&mut self, listed: Listed) {
         if listed.asked < self.asked {
             sometimes!("older listing of a pod overtaken by a newer one");
             return;
@@ -101,13 +101,13 @@ impl Entry {
         (self.asked, self.listing) = (listed.asked, listed.listing);
     }
 
-    /// Returns the step under way as text, for a view.
+    /// Returns the step in progress as text, for a view.
     pub(super) fn step_name(&self) -> Option<String> {
         self.step.as_ref().map(|(step, ..)| format!("{step:?}"))
     }
 
-    /// Takes over what the API shows of containers that ran before this agent: a ready container stays ready until a
-    /// probe says otherwise.
+    /// Restores the state of containers that ran before this agent from the API: a ready container stays ready until
+    /// its probe fails.
     pub(super) fn restore(&mut self, first: bool) {
         for container in &self.listing.containers {
             let running = matches!(container.state, ContainerState::Running { .. });
@@ -123,7 +123,7 @@ impl Entry {
         }
     }
 
-    /// Takes in a newer version of the pod. Returns whether the change matters for decisions.
+    /// Stores a newer version of the pod. Returns whether the change matters for decisions.
     pub(super) fn update(&mut self, pod: Arc<Pod>) -> bool {
         let before = &self.pod;
         let gates = pod.spec.as_ref().is_some_and(|spec| spec.readiness_gates.is_some());
@@ -138,24 +138,24 @@ impl Entry {
         for named in containers(&pod) {
             let before = containers(before).into_iter().find(|before| before.name() == named.name());
             if before.is_some_and(|before| before.container.image != named.container.image) {
-                // Results for the old image say nothing about the new one.
+                // Results for the old image do not apply to the new one.
                 self.facts.failures.remove(named.name());
                 self.facts.images.remove(named.name());
             }
         }
-        // If somebody else changed the status, it has to be written again.
-        self.told &= same(&self.status, &theirs);
+        // If another client changed the status, it has to be written again.
+        self.status_queued &= same(&self.status, &theirs);
         self.pod = pod;
         matters
     }
 }
 
 impl Tools {
-    /// Takes in the outcome of a step.
+    /// Records the outcome of a step.
     pub(super) fn stepped(&self, entry: &mut Entry, uid: &str, outcome: Outcome, now: Now) {
         let Some((step, ..)) = entry.step.take() else { return };
         entry.facts.busy = None;
-        entry.take_listing(outcome.listed);
+        entry.update_listing(outcome.listed);
         let (name, is_start) = match step {
             Step::Start { container, .. } => (container, true),
             Step::Pull { container } | Step::Resize { container, .. } => (container, false),
@@ -200,7 +200,7 @@ impl Tools {
         }
     }
 
-    pub(super) fn take_report(&self, node: &str, entry: &mut Entry, report: &Report) {
+    pub(super) fn record_probe_report(&self, node: &str, entry: &mut Entry, report: &Report) {
         if let Some(problem) = &report.problem {
             let message = format!("{} probe {problem}", report.kind.title());
             self.recorder.record(&effects::note(&entry.pod, &report.container, true, "Unhealthy", message));
@@ -230,9 +230,9 @@ impl Facts {
     }
 }
 
-/// Returns whether a pod has to be ended and then deleted. Nodes run no static pods, so a mirror pod shows nothing, and
-/// goes as it does on the kubelet. Running it would make a pod that `kubectl drain` skips.
-pub(super) fn must_go(pod: &Pod) -> bool {
+/// Returns whether a pod has to be terminated and then deleted. Nodes run no static pods, so a mirror pod mirrors
+/// nothing and is deleted, as the kubelet does. Running it would create a pod that `kubectl drain` skips.
+pub(super) fn must_be_deleted(pod: &Pod) -> bool {
     pod.is_terminating() || api::pod::is_mirror(pod)
 }
 
@@ -250,7 +250,7 @@ mod tests {
         let now = Now { wall: api::Timestamp::UNIX_EPOCH, monotonic: Duration::ZERO };
         let mut entry = Entry::new(Arc::default(), listed(1), Volumes::NotNeeded, now);
         for (asked, shown) in [(3, "3"), (2, "3"), (4, "4")] {
-            entry.take_listing(listed(asked));
+            entry.update_listing(listed(asked));
             assert_eq!(entry.listing.sandboxes[0].id, shown);
         }
     }

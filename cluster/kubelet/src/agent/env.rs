@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Returns the ConfigMaps, Secrets and Services for a container's environment. Leaves out those that do not exist.
 ///
 /// # Errors
-/// Fails if the API server does not answer or refuses a request.
+/// Fails if the API server does not respond or refuses a request.
 pub(super) async fn sources(tools: &Tools, pod: &Pod, container: &Container) -> Result<Sources, String> {
     let (config_maps, secrets) = references(container);
     let services = tools.services.as_ref().map(client::Following::caches);

@@ -12,21 +12,21 @@ use std::net::IpAddr;
 
 /// The hosts file, on the node and in containers.
 const HOSTS: &str = "/etc/hosts";
-/// The file in a pod's folder that its containers see as that file.
+/// The file in a pod's directory that its containers see as that file.
 pub(super) const POD_HOSTS: &str = "etc-hosts";
-/// The folder in a pod's folder with its containers' termination messages.
-pub(super) const LAST_WORDS: &str = "containers";
-/// The node's DNS settings, and those behind systemd's stub resolver, which answers only the node itself.
+/// The directory in a pod's directory with its containers' termination messages.
+pub(super) const TERMINATION_MESSAGES: &str = "containers";
+/// The node's DNS settings, and those behind systemd's stub resolver, which serves only the node itself.
 const RESOLVERS: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
 /// Read limit. Such files have a few hundred bytes; a node with more hosts than fit in here has a name server.
 const MAX_BYTES: usize = 1 << 20;
 /// Mode of files that containers read, as any user.
 const FILE_MODE: u32 = 0o644;
-/// Mode of pods' folders. Only the node looks into them, as each file is mounted on its own.
+/// Mode of pods' directories. Only the node accesses them, as each file is mounted on its own.
 const POD_MODE: u32 = 0o750;
 /// Mode of termination message files. Containers write to them, as any user.
-const LAST_WORDS_MODE: u32 = 0o666;
-/// Mode of log folders. Log shippers read them, as any user.
+const TERMINATION_MESSAGE_MODE: u32 = 0o666;
+/// Mode of log directories. Log shippers read them, as any user.
 const LOG_MODE: u32 = 0o755;
 
 /// Reads the node's DNS settings. They are empty if there is no file.
@@ -51,11 +51,11 @@ pub(super) async fn has_swap_limits() -> bool {
     fs::metadata(&format!("/sys/fs/cgroup{}/memory.swap.max", group.trim_end_matches('/'))).await.is_ok()
 }
 
-/// Creates the folder for a container's logs.
+/// Creates the directory for a container's logs.
 ///
 /// # Errors
 /// Any error of the file system.
-pub(super) async fn make_log_folder(folder: &str, container: &Container) -> io::Result<()> {
+pub(super) async fn create_log_dir(folder: &str, container: &Container) -> io::Result<()> {
     fs::create_dir_all(&format!("{folder}/{}", container.name), LOG_MODE).await
 }
 
@@ -64,7 +64,7 @@ pub(super) async fn make_log_folder(folder: &str, container: &Container) -> io::
 ///
 /// # Errors
 /// Any error of the file system.
-pub(super) async fn mount_last_words(
+pub(super) async fn mount_termination_message(
     tools: &Tools,
     pod: &Pod,
     container: &Container,
@@ -76,7 +76,7 @@ pub(super) async fn mount_last_words(
     if container.volume_mounts.iter().flatten().any(|mount| mount.mount_path == path) {
         return Ok(None);
     }
-    let folder = format!("{}/{LAST_WORDS}/{}", tools.config.folders.pod(pod.uid()), container.name);
+    let folder = format!("{}/{TERMINATION_MESSAGES}/{}", tools.config.folders.pod(pod.uid()), container.name);
     fs::create_dir_all(&folder, POD_MODE).await?;
     let messages = Folder::open(&folder).await?;
     // The status shows the last two starts.
@@ -84,7 +84,7 @@ pub(super) async fn mount_last_words(
         drop(messages.remove_file(old.to_string()).await);
     }
     let host_path = format!("{folder}/{attempt}");
-    messages.write(attempt.to_string(), "", LAST_WORDS_MODE).await?;
+    messages.write(attempt.to_string(), "", TERMINATION_MESSAGE_MODE).await?;
     Ok(Some(Mount { container_path: path, host_path, relabel: true, ..Mount::default() }))
 }
 
@@ -92,7 +92,7 @@ pub(super) async fn mount_last_words(
 /// pod is deleted.
 pub(super) async fn remove(tools: &Tools, uid: &str) {
     let Ok(folder) = Folder::open(&tools.config.folders.pod(uid)).await else { return };
-    drop(folder.remove_dir_all(LAST_WORDS).await);
+    drop(folder.remove_dir_all(TERMINATION_MESSAGES).await);
     drop(folder.remove_file(POD_HOSTS).await);
 }
 

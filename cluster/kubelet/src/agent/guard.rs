@@ -4,8 +4,8 @@ use super::effects::{Tools, Work};
 use crate::runtime::ContainerState;
 use tokio::sync::Notify;
 
-/// Asks the guard before the first container of a sandbox. Later ones start without it, so that a container also
-/// restarts while the API server is out of reach.
+/// Waits for the guard before the first container of a sandbox. Later ones start without it, so that a container also
+/// restarts while the API server is unreachable.
 pub(super) async fn protect(tools: &Tools, work: &Work, cancel: &Notify) -> Result<(), String> {
     let (Some(guard), Some(sandbox)) = (&tools.config.guard, &work.sandbox) else { return Ok(()) };
     let mut here = work.listing.containers.iter().filter(|container| container.sandbox_id == sandbox.id);

@@ -1,4 +1,4 @@
-//! The node's health as the agent knows it, and what the loop does to pods to keep the node healthy.
+//! The node's health as the agent knows it, and the loop's actions on pods that keep the node healthy.
 
 use super::Message;
 use super::core::{Core, names};
@@ -23,9 +23,9 @@ pub(super) struct Health {
     pub(super) pressure: BTreeSet<Condition>,
     /// True while the machine is shutting down.
     pub(super) is_shutting_down: bool,
-    /// The reason why pods do not reach those of other nodes, if so.
+    /// The reason why pods cannot reach those of other nodes, if any.
     pub(super) network: Option<String>,
-    /// Something about the network that the Ready condition mentions.
+    /// A note about the network for the message of the Ready condition.
     pub(super) remark: Option<String>,
     /// Images that the Node's status shows.
     pub(super) images: Option<Vec<ContainerImage>>,
@@ -63,12 +63,12 @@ pub(crate) enum UpkeepRequest {
     Reclaim,
     /// List everything in the runtime, to find containers of unknown pods.
     FindStrays,
-    /// Remove what this listing of everything has of unknown pods.
+    /// Remove the sandboxes and containers of unknown pods in this full listing.
     RemoveStrays(Listed),
 }
 
 impl Core {
-    /// Carries out an order.
+    /// Handles a request.
     pub(super) fn handle_upkeep(&mut self, order: UpkeepRequest) {
         match order {
             UpkeepRequest::Evict { uid, reason, message, eviction } => {
@@ -127,7 +127,7 @@ pub(super) struct UpkeepPod {
     pub(super) containers: Vec<(String, String, u32)>,
     /// Ids of its sandboxes.
     pub(super) sandboxes: Vec<String>,
-    /// True if the pod runs and nobody has asked it to end.
+    /// True if the pod is running and its termination has not been requested.
     pub(super) is_active: bool,
     /// True if nothing of the pod runs or will run again.
     pub(super) is_over: bool,

@@ -1,6 +1,6 @@
 //! Stops containers, and runs their lifecycle hooks.
 //!
-//! As in Kubernetes, events say that a hook failed but not why: its output may hold secrets. The agent's log has it.
+//! As in Kubernetes, events report that a hook failed but not why: its output may hold secrets. The agent logs it.
 
 use super::Message;
 use super::effects::{COMPONENT, FAILURE_PAUSE, Tools, note};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// Shortest time that a container gets to stop after its preStop hook, as in Kubernetes.
+/// Minimum time that a container gets to stop after its preStop hook, as in Kubernetes.
 const MIN_GRACE: Duration = Duration::from_secs(2);
 
 /// The hooks of one container.

@@ -2,7 +2,7 @@
 
 use super::effects::{StepResult, Tools, Work, note};
 use super::sandbox;
-use crate::images::{Keyring, Login, PROVIDER_LIMIT, PullPolicy, PullRecords, Reference, duration};
+use crate::images::{Keyring, Login, PROVIDER_TIMEOUT, PullPolicy, PullRecords, Reference, duration};
 use crate::pod::{FailureKind, find};
 use crate::runtime::{Image, RuntimeError, SandboxConfig};
 use crate::upkeep::images::is_of;
@@ -17,13 +17,13 @@ pub(super) async fn pull(tools: &Tools, work: &Work, name: &str) -> StepResult {
     let Some((container, _)) = find(&work.pod, name) else {
         return StepResult::nothing(FailureKind::Config, &"no such container");
     };
-    let say = |warning, reason, message| tools.recorder.record(&note(&work.pod, name, warning, reason, message));
+    let emit_event = |warning, reason, message| tools.recorder.record(&note(&work.pod, name, warning, reason, message));
     let written = container.image.as_deref().unwrap_or_default();
     let image = match Reference::parse(written) {
         Ok(image) => image,
         Err(message) => {
-            say(true, "InspectFailed", message.clone());
-            say(true, "Failed", "Error: InvalidImageName".to_owned());
+            emit_event(true, "InspectFailed", message.clone());
+            emit_event(true, "Failed", "Error: InvalidImageName".to_owned());
             return StepResult::Nothing(FailureKind::ImageName, message);
         }
     };
@@ -31,8 +31,8 @@ pub(super) async fn pull(tools: &Tools, work: &Work, name: &str) -> StepResult {
     let found = if policy == PullPolicy::Always { Ok(None) } else { tools.runtime.image(&image.image).await };
     if let Err(error) = &found {
         let message = format!("Failed to inspect image \"{written}\": {error}");
-        say(true, "InspectFailed", message.clone());
-        say(true, "Failed", "Error: ImageInspectError".to_owned());
+        emit_event(true, "InspectFailed", message.clone());
+        emit_event(true, "Failed", "Error: ImageInspectError".to_owned());
         return StepResult::Nothing(FailureKind::Inspect, message);
     }
     if let Ok(Some(found)) = found
@@ -40,40 +40,41 @@ pub(super) async fn pull(tools: &Tools, work: &Work, name: &str) -> StepResult {
     {
         let message =
             format!("Container image \"{written}\" already present on machine and can be accessed by the pod");
-        say(false, "Pulled", message);
+        emit_event(false, "Pulled", message);
         return StepResult::Image(found);
     }
     if policy == PullPolicy::Never {
         let message = format!("Container image \"{written}\" is not present with pull policy of Never");
-        say(true, "ErrImageNeverPull", message.clone());
-        say(true, "Failed", "Error: ErrImageNeverPull".to_owned());
+        emit_event(true, "ErrImageNeverPull", message.clone());
+        emit_event(true, "Failed", "Error: ErrImageNeverPull".to_owned());
         return StepResult::Nothing(FailureKind::NeverPull, message);
     }
-    say(false, "Pulling", format!("Pulling image \"{written}\""));
+    emit_event(false, "Pulling", format!("Pulling image \"{written}\""));
     let began = Instant::now();
     let pulled = fetch(tools, work, &image).await;
     match pulled {
         Ok(pulled) => {
             let took = duration(began.elapsed());
             let size = pulled.size_bytes;
-            say(
+            emit_event(
                 false,
                 "Pulled",
                 format!(
-                    "Successfully pulled image \"{written}\" in {took} ({took} including waiting). Image size: {size} bytes."
+                    "Successfully pulled image \"{written}\" in {took} ({took} including waiting). Image size: {size} \
+                     bytes."
                 ),
             );
             StepResult::Image(pulled)
         }
         Err(message) => {
-            say(true, "Failed", format!("Failed to pull image \"{written}\": {message}"));
-            say(true, "Failed", "Error: ErrImagePull".to_owned());
+            emit_event(true, "Failed", format!("Failed to pull image \"{written}\": {message}"));
+            emit_event(true, "Failed", "Error: ErrImagePull".to_owned());
             StepResult::Nothing(FailureKind::Pull, message)
         }
     }
 }
 
-/// Returns whether a pod may use an image on the node without showing its credentials to the registry.
+/// Returns whether a pod may use an image on the node without authenticating to the registry.
 async fn may_use(tools: &Tools, work: &Work, name: &Reference, image: &Image) -> bool {
     let allows = |logins: &[Login]| tools.pulls.read(|records| records.allows(image, logins));
     // A restart must not depend on the API server, which has the pod's Secrets.
@@ -157,10 +158,10 @@ async fn logins(tools: &Tools, pod: &Pod, repository: &str) -> Result<Vec<Login>
     };
     let mut logins = pull_secrets(tools, pod).await?.logins(repository);
     for provider in &tools.config.credential_providers {
-        match timeout(PROVIDER_LIMIT, provider.credentials(repository)).await {
+        match timeout(PROVIDER_TIMEOUT, provider.credentials(repository)).await {
             Ok(Ok(found)) => logins.extend(found.into_iter().map(Login::of_node)),
             Ok(Err(why)) => warn(why),
-            Err(_) => warn(format!("no answer within {}", duration(PROVIDER_LIMIT))),
+            Err(_) => warn(format!("no answer within {}", duration(PROVIDER_TIMEOUT))),
         }
     }
     let mut of_plugins = Keyring::default();
@@ -177,7 +178,7 @@ async fn logins(tools: &Tools, pod: &Pod, repository: &str) -> Result<Vec<Login>
     Ok(logins)
 }
 
-/// Reads the pod's pull secrets. Reports missing ones in an event and goes on, as the image may not need them.
+/// Reads the pod's pull secrets. Reports missing ones in an event and continues, as the image may not need them.
 async fn pull_secrets(tools: &Tools, pod: &Pod) -> Result<Keyring, String> {
     let references = pod.spec.iter().flat_map(|spec| spec.image_pull_secrets.iter().flatten());
     let (mut secrets, mut missing) = (Vec::new(), Vec::new());

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Pause after a failed listing: a runtime takes seconds to start.
-const LIST_AGAIN: Duration = Duration::from_secs(1);
+/// Retry delay after a failed listing: a runtime takes seconds to start.
+const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A listing of the runtime, with the number of its request.
 #[derive(Clone, Debug, Default)]
@@ -22,9 +22,9 @@ pub(crate) struct Listed {
 
 /// Counter that numbers the requests for listings.
 #[derive(Debug, Default)]
-pub(super) struct Questions(AtomicU64);
+pub(super) struct ListingCounter(AtomicU64);
 
-impl Questions {
+impl ListingCounter {
     pub(super) fn next(&self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -37,7 +37,7 @@ impl Tools {
         self.runtime.list(pod_uid).await.map(|listing| Listed { asked, listing })
     }
 
-    /// Lists one pod, or all. Tries again until the runtime answers.
+    /// Lists one pod, or all. Retries until the runtime responds.
     pub(super) async fn listed(&self, pod_uid: Option<&str>) -> Listed {
         loop {
             match self.list(pod_uid).await {
@@ -45,7 +45,7 @@ impl Tools {
                 Err(error) => {
                     mark::sometimes!("container runtime cannot be listed");
                     tracing::warn!(%error, "cannot list the containers of the runtime");
-                    sleep(LIST_AGAIN).await;
+                    sleep(LIST_RETRY_DELAY).await;
                 }
             }
         }

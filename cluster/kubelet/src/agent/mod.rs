@@ -42,12 +42,12 @@ use crate::pod::ProbeResults;
 use crate::probe::Report;
 use crate::runtime::ContainerRuntime;
 use crate::server::{self, Server};
-use crate::state_file::Kept;
+use crate::state_file::Persisted;
 use crate::volumes::{Volumes, claims};
 use client::{Client, Following, Recorder};
 use effects::{Outcome, Tools};
 use linux::Linux;
-use listing::{Listed, Questions};
+use listing::{Listed, ListingCounter};
 use mark::sometimes;
 use records::Records;
 use rt::task::{AbortOnDrop, BoxFuture, spawn};
@@ -56,8 +56,8 @@ use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
 use writer::Writer;
 
-/// Limit of messages that wait for the loop. Each pod has a handful of senders, which wait while the queue is full.
-const MESSAGES: usize = 1024;
+/// Capacity of the loop's message queue. Each pod has a handful of senders, which wait while the queue is full.
+const MESSAGE_QUEUE_CAPACITY: usize = 1024;
 
 /// The reason why an agent cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -88,7 +88,7 @@ pub(crate) enum Message {
     Stepped { uid: String, outcome: Outcome },
     /// A stop is done; `failed` is the container that could not be stopped.
     Stopped { uid: String, failed: Option<String> },
-    /// A preStop hook that ran ahead of its container's end is done.
+    /// A preStop hook that ran before its container's stop is done.
     PreStopped { uid: String, id: String },
     /// A postStart hook is done.
     Hooked { uid: String, id: String, failed: bool },
@@ -96,15 +96,15 @@ pub(crate) enum Message {
     Probed(Report),
     /// The API has the status of the pod with this UID.
     Written(String),
-    /// A write of the records is over. The records know whether it worked.
+    /// A write of the records has finished. The records hold its result.
     Saved,
     /// The runtime has listed a pod again.
     Listed { uid: String, listed: Listed },
-    /// The runtime has the range of pod addresses.
+    /// The runtime has accepted the pod CIDR.
     NetworkReady,
     /// The Node was read for the admission of a pod; `None` if it does not exist.
     NodeRead { uid: String, node: Option<Box<api::core::v1::Node>> },
-    /// The node's upkeep asks for something.
+    /// A request from the node's upkeep.
     Upkeep(health::UpkeepRequest),
 }
 
@@ -137,7 +137,7 @@ impl Agent {
             let error = |source| StartError::Records { path: config.data_dir.clone(), source };
             let (tools, following) = open_tools(linux.as_ref(), &config, client, runtime).await.map_err(error)?;
             let clock = client::Clock::new();
-            let (sender, messages) = mpsc::channel(MESSAGES);
+            let (sender, messages) = mpsc::channel(MESSAGE_QUEUE_CAPACITY);
             let writer = Writer::new();
             let shared =
                 view::AgentState::new(&config.node, tools.records.clone(), writer.clone(), tools.runtime.clone());
@@ -156,9 +156,10 @@ impl Agent {
                 beat.clone().run(nodes)
             };
             let leases = node::Leases { config: config.clone(), client: tools.client.clone() };
-            let (statuses, saved, asked, told) =
+            let (statuses, saved, writer_client, writer_sender) =
                 (writer.clone(), tools.records.clone(), tools.client.clone(), sender.clone());
-            let writing = move || statuses.clone().run(asked.clone(), saved.clone(), told.clone(), clock);
+            let writing =
+                move || statuses.clone().run(writer_client.clone(), saved.clone(), writer_sender.clone(), clock);
             let mut tasks = serve_volumes_and_devices(linux.as_ref(), &tools, &following);
             tasks.extend([
                 rt::task::supervise("kubelet-status", writing),
@@ -200,7 +201,7 @@ impl Agent {
     pub async fn shutdown(mut self) {
         self.stop.notify_one();
         if (&mut self.core).await.is_err() {
-            // The loop panicked, which ends it too.
+            // The loop panicked, so it has stopped too.
             sometimes!("node agent's loop ended by itself");
         }
         self.tasks.clear();
@@ -230,7 +231,7 @@ async fn describe_machine(linux: Option<&Linux>, config: &mut AgentConfig) -> io
     Ok(())
 }
 
-/// Reads the agent's state from the disk, and starts to follow the objects that concern this node.
+/// Reads the agent's state from disk, and starts watching the objects that are relevant to this node.
 async fn open_tools(
     linux: Option<&Linux>,
     config: &AgentConfig,
@@ -260,8 +261,8 @@ async fn open_tools(
     let tools = Tools {
         config: config.clone(),
         services: tells_services.then(|| following.clone()),
-        pulls: Kept::open(&config.data_dir, "image-pulls").await?,
-        questions: Questions::default(),
+        pulls: Persisted::open(&config.data_dir, "image-pulls").await?,
+        questions: ListingCounter::default(),
         volumes: linux.map(|linux| Volumes::new(config, client.clone(), recorder.clone(), linux, mounter.clone())),
         groups: linux.and_then(|linux| cgroups::Groups::new(linux, config, client.metrics())),
         client,
@@ -274,7 +275,7 @@ async fn open_tools(
     Ok((tools, following))
 }
 
-/// Starts the tasks that look after volumes and devices between the steps of pods.
+/// Starts the tasks that maintain volumes and devices between the steps of pods.
 fn serve_volumes_and_devices(linux: Option<&Linux>, tools: &Tools, following: &Following) -> Vec<AbortOnDrop<()>> {
     let files = linux.map(|linux| (tools.config.folders.clone(), linux.clone()));
     let mut tasks = vec![spawn("kubelet-reclaim", claims::reclaim(files, tools.client.clone(), following.clone()))];

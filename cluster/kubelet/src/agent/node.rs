@@ -29,21 +29,21 @@ use std::time::Duration;
 
 /// The namespace of nodes' Leases.
 const LEASES: &str = "kube-node-lease";
-/// First wait after a failure, as in Kubernetes for registrations and leases.
+/// Initial retry delay, as in Kubernetes for registrations and leases.
 const RETRY_BASE: Duration = Duration::from_millis(200);
-/// Longest wait after a failure; see [`RETRY_BASE`].
+/// Maximum retry delay; see [`RETRY_BASE`].
 const RETRY_LIMIT: Duration = Duration::from_secs(7);
-/// Time limit of a request, so that it does not hold up the next heartbeat.
-const REQUEST: Duration = Duration::from_secs(10);
-/// Longest wait for the pod network before the first update of a Node that already has a range of pod addresses.
-const NETWORK_WITHIN: Duration = Duration::from_secs(10);
-/// Longest wait for the CSINode. It is never written for a Node that was deleted, which only the loop registers again.
+/// Timeout of a request, so that it does not delay the next heartbeat.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum wait for the pod network before the first update of a Node that already has a pod CIDR.
+const NETWORK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum wait for the CSINode. It is never written for a Node that was deleted, which only the loop registers again.
 const CSI_NODE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Attempts at an update that conflicts with others, before the next heartbeat; as in Kubernetes.
-const CONFLICTS: u32 = 5;
+/// Maximum number of attempts at a conflicting update before the next heartbeat, as in Kubernetes.
+const MAX_UPDATE_ATTEMPTS: u32 = 5;
 
 /// The facts that the Node's status depends on.
-pub(super) struct Known {
+pub(super) struct StatusInputs {
     runtime: String,
     boot_id: String,
     trouble: Option<String>,
@@ -55,8 +55,13 @@ pub(super) struct Known {
 
 /// Returns the status that the Node should have now, based on the one that it has. Keeps the transition times of
 /// unchanged conditions, and what others wrote: conditions, and resources that the agent does not know.
-pub(super) fn status(config: &AgentConfig, known: &Known, before: Option<&NodeStatus>, wall: Timestamp) -> NodeStatus {
-    let Known { runtime, boot_id, trouble, health, volumes_in_use, devices } = known;
+pub(super) fn status(
+    config: &AgentConfig,
+    known: &StatusInputs,
+    before: Option<&NodeStatus>,
+    wall: Timestamp,
+) -> NodeStatus {
+    let StatusInputs { runtime, boot_id, trouble, health, volumes_in_use, devices } = known;
     let mut status = before.cloned().unwrap_or_default();
     let mut capacity = status.capacity.take().unwrap_or_default();
     capacity.retain(|resource, _| resource.contains('/'));
@@ -184,7 +189,7 @@ impl NodeStatusLoop {
     pub(super) async fn run(self, mut nodes: Subscription) {
         let mut random = rt::random::stream("kubelet-node");
         let mut backoff = client::Backoff::new(RETRY_BASE, RETRY_LIMIT);
-        let client = self.client.with_limits(REQUEST, 2);
+        let client = self.client.with_limits(REQUEST_TIMEOUT, 2);
         let mut node = loop {
             match self.register(&client).await {
                 Ok(node) => break node,
@@ -203,7 +208,7 @@ impl NodeStatusLoop {
         self.await_network(&node).await;
         let mut report_at = Duration::ZERO;
         let mut earliest = Duration::ZERO;
-        // A write without an answer may still remove a volume from the status, until a later write has replaced it.
+        // A write without a response may still remove a volume from the status, until a later write has replaced it.
         let mut is_doubtful = true;
         backoff.reset();
         loop {
@@ -263,7 +268,7 @@ impl NodeStatusLoop {
                 self.shared.node_changed().notified().await;
             }
         };
-        if rt::time::timeout(NETWORK_WITHIN, ready).await.is_err() {
+        if rt::time::timeout(NETWORK_TIMEOUT, ready).await.is_err() {
             tracing::warn!("the pod network is not ready yet");
         }
     }
@@ -274,9 +279,9 @@ impl NodeStatusLoop {
     }
 
     fn status(&self, node: &Node, wall: Timestamp) -> NodeStatus {
-        // Only a Node that is being created says so, because an announcement does not wake the loop.
+        // Only a Node that is being created reports this, because an announcement does not wake the loop.
         let unannounced = self.unannounced(node).filter(|_| node.uid().is_empty());
-        let known = Known {
+        let known = StatusInputs {
             runtime: self.shared.runtime_version(),
             boot_id: rt::boot_id(),
             trouble: self.shared.trouble().or_else(|| unannounced.map(|_| "CSINode is not yet initialized".to_owned())),
@@ -307,7 +312,7 @@ impl NodeStatusLoop {
     }
 
     async fn write(&self, client: &Client, mut node: Node) -> Result<Node, Error> {
-        for _ in 0..CONFLICTS {
+        for _ in 0..MAX_UPDATE_ATTEMPTS {
             node.status = Some(self.status(&node, self.clock.now().wall));
             match client.update_status(&node).await {
                 Err(error) if error.is_conflict() => node = client.get("", &self.config.node).await?,
@@ -330,7 +335,7 @@ impl Leases {
     pub(super) async fn run(self) {
         let mut random = rt::random::stream("kubelet-lease");
         let mut backoff = client::Backoff::new(RETRY_BASE, RETRY_LIMIT);
-        let client = self.client.with_limits(REQUEST, 2);
+        let client = self.client.with_limits(REQUEST_TIMEOUT, 2);
         let mut lease: Option<Lease> = None;
         let mut owner: Option<OwnerReference> = None;
         loop {
@@ -360,7 +365,7 @@ impl Leases {
     ) -> Result<Lease, Error> {
         if let Some(known) = known {
             match client.update(&self.lease(known, owner.clone())).await {
-                // Somebody else changed or deleted it.
+                // Another client changed or deleted it.
                 Err(error) if error.is_conflict() || error.is_not_found() => {}
                 other => return other,
             }

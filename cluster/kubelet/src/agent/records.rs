@@ -22,9 +22,9 @@ pub(super) struct Records {
 
 struct Inner {
     records: BTreeMap<String, Record>,
-    /// For each pod that prepares a start: the container, and the record that stands for it on disk meanwhile.
+    /// For each pod that is preparing a start: the container, and the record to write for it meanwhile.
     withheld: BTreeMap<String, (String, ContainerRecord)>,
-    /// Number that rises with each change.
+    /// Counter that increases with each change.
     version: u64,
     trouble: Option<String>,
 }
@@ -82,8 +82,9 @@ impl Records {
         }
     }
 
-    /// Keeps the latest start of a container off the disk until [`Records::release_start`]. Its preparation can wait for the
-    /// API server for long, and an agent that found the start after a crash would have to assume that the container ran.
+    /// Keeps the latest start of a container off the disk until [`Records::release_start`]. Its preparation can wait a
+    /// long time for the API server, and an agent that found the start after a crash would have to assume that the
+    /// container ran.
     pub(super) fn withhold_start(&self, record: &Record, container: &str) {
         let mut before = record.container(container).clone();
         before.undo_start();

@@ -60,7 +60,7 @@ pub(super) fn new_node(config: &AgentConfig) -> Node {
     adopt(config, node)
 }
 
-/// Applies the settings that also hold for an existing Node.
+/// Applies the settings that also affect an existing Node.
 pub(super) fn adopt(config: &AgentConfig, mut node: Node) -> Node {
     let own = labels(config).into_iter().filter(|(key, _)| OWN_LABELS.contains(&key.as_str()));
     node.metadata.labels.get_or_insert_default().extend(own);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn an_existing_node_takes_only_what_may_change() {
+    fn an_existing_node_gets_only_the_mutable_settings() {
         let settings = |value: &str| Registration {
             labels: ["disk", "node.kubernetes.io/instance-type"].map(|key| (key.into(), value.into())).into(),
             taints: vec![Taint { key: value.into(), effect: "NoExecute".into(), ..Taint::default() }],

@@ -15,7 +15,7 @@ use std::io;
 /// Creates a pod's sandbox.
 pub(super) async fn create(tools: &Tools, work: &Work, attempt: u32) -> StepResult {
     let pod = &*work.pod;
-    let say = |reason, message| {
+    let emit_event = |reason, message| {
         tools.recorder.record(&Note { regarding: reference(pod), warning: true, reason, message });
     };
     if !work.listing.sandboxes.is_empty() {
@@ -24,7 +24,7 @@ pub(super) async fn create(tools: &Tools, work: &Work, attempt: u32) -> StepResu
     }
     let made = match config(tools, pod, attempt).await {
         Ok((config, left_out)) => {
-            left_out.into_iter().for_each(|message| say("DNSConfigForming", message));
+            left_out.into_iter().for_each(|message| emit_event("DNSConfigForming", message));
             run(tools, work, &config).await
         }
         Err(message) => Err(message),
@@ -32,7 +32,7 @@ pub(super) async fn create(tools: &Tools, work: &Work, attempt: u32) -> StepResu
     match made {
         Ok(_) => StepResult::Done,
         Err(message) => {
-            say("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {message}"));
+            emit_event("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {message}"));
             StepResult::Nothing(FailureKind::Sandbox, message)
         }
     }

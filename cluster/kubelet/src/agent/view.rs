@@ -46,13 +46,13 @@ pub struct PodView {
     pub holds_resources: bool,
     /// True if the pod was ready at the last decision.
     pub ready: bool,
-    /// True if the pod has to end.
+    /// True if the pod has to terminate.
     pub ending: bool,
     /// True if nothing of the pod runs any more or will run here.
     pub ended: bool,
     /// True if the pod is gone from the API.
     pub gone: bool,
-    /// The step under way.
+    /// The step in progress.
     pub step: Option<String>,
     /// Error messages of failed steps.
     pub failures: Vec<String>,
@@ -68,7 +68,7 @@ pub struct ContainerView {
     pub attempt: u32,
     pub id: String,
     pub running: bool,
-    /// The exit code, if the container has ended.
+    /// The exit code, if the container has terminated.
     pub exit_code: Option<i32>,
     /// The last result of the readiness probe; `None` without one.
     pub probed_ready: Option<bool>,
@@ -87,7 +87,7 @@ pub(super) struct AgentState {
 pub(super) struct Inner {
     pub(super) registered: bool,
     pub(super) synced: bool,
-    /// True once the runtime has the range of pod addresses.
+    /// True once the runtime has the pod CIDR.
     pub(super) network_ready: bool,
     pub(super) health: Health,
     pub(super) pods: BTreeMap<String, Entry>,
@@ -112,7 +112,7 @@ impl AgentState {
         rt::lock(&self.inner)
     }
 
-    /// Returns why the node cannot take pods now, if so.
+    /// Returns the reason why the node cannot accept pods now, if any.
     pub(super) fn trouble(&self) -> Option<String> {
         let disk = self.records.trouble().or_else(|| self.runtime.trouble());
         disk.or_else(|| {

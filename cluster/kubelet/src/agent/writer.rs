@@ -1,7 +1,7 @@
 //! Writes pod statuses to the API, and confirms deletions.
 //!
 //! ```text
-//! newest status per pod ──▶ save records ──▶ update /status at the known version ──▶ delete, if the pod has ended
+//! newest status per pod ──▶ save records ──▶ update /status at the known version ──▶ delete, if it has terminated
 //!                                               │ conflict: read, merge, try again
 //! ```
 //!
@@ -23,11 +23,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
-/// Attempts at an update that conflicts with others, before the pod waits for its next turn; as in Kubernetes.
-const CONFLICTS: u32 = 5;
-/// First wait after a failure.
+/// Maximum number of attempts at a conflicting update before the pod is requeued, as in Kubernetes.
+const MAX_UPDATE_ATTEMPTS: u32 = 5;
+/// Initial retry delay.
 const RETRY_BASE: Duration = Duration::from_millis(500);
-/// Longest wait after a failure: the kubelet's status manager runs every 10 seconds.
+/// Maximum retry delay: the kubelet's status manager runs every 10 seconds.
 const RETRY_LIMIT: Duration = Duration::from_secs(10);
 /// Time that the status of a pending pod waits for a newer one. A pod that starts has several in quick succession.
 /// An address is never held back, because the NetworkPolicies of other nodes need it.
@@ -112,35 +112,35 @@ impl Writer {
         self: Arc<Self>,
         client: Client,
         records: Arc<Records>,
-        told: mpsc::Sender<Message>,
+        sender: mpsc::Sender<Message>,
         clock: Clock,
     ) {
         let mut random = rt::random::stream("kubelet-status");
         // The newest version of each queued pod that the API server returned: informers lag behind.
-        let mut answered: BTreeMap<String, Arc<Pod>> = BTreeMap::new();
+        let mut returned: BTreeMap<String, Arc<Pod>> = BTreeMap::new();
         loop {
             let (uid, job) = match self.next(clock.now().monotonic) {
                 Ok(due) => due,
                 Err(at) => {
-                    answered.clear();
+                    returned.clear();
                     self.wait(at, clock).await;
                     continue;
                 }
             };
-            let base = newest(job.pod.clone(), answered.get(&uid).cloned());
+            let base = newest(job.pod.clone(), returned.get(&uid).cloned());
             let outcome = match records.save().await {
                 Ok(()) => write(&client, base, &job).await,
                 Err(_) => Outcome::Failed,
             };
             match outcome {
                 Outcome::Done(pod) => {
-                    answered.insert(uid.clone(), pod);
+                    returned.insert(uid.clone(), pod);
                     self.finish(&uid, job.number);
                     // Sending fails only when the agent is gone.
-                    drop(told.send(Message::Written(uid)).await);
+                    drop(sender.send(Message::Written(uid)).await);
                 }
                 Outcome::Gone => {
-                    answered.remove(&uid);
+                    returned.remove(&uid);
                     self.finish(&uid, job.number);
                 }
                 Outcome::Failed => self.postpone(&uid, clock, &mut random),
@@ -193,9 +193,9 @@ pub(super) fn revision<T: Object>(object: &T) -> i64 {
 }
 
 async fn write(client: &Client, mut base: Arc<Pod>, job: &Job) -> Outcome {
-    for _ in 0..rt::knob("pod status attempts", CONFLICTS, 2) {
+    for _ in 0..rt::knob("pod status attempts", MAX_UPDATE_ATTEMPTS, 2) {
         let theirs = base.status.clone().unwrap_or_default();
-        let status = guarded(merged(&job.status, &theirs), &theirs);
+        let status = keep_terminal_phase(merged(&job.status, &theirs), &theirs);
         if !same(&status, &theirs) {
             let changed = Pod { status: Some(status), ..(*base).clone() };
             mark::effect(COMPONENT, job.pod.name(), 0, true);
@@ -206,7 +206,7 @@ async fn write(client: &Client, mut base: Arc<Pod>, job: &Job) -> Outcome {
                 Err(error) if error.is_not_found() => return Outcome::Gone,
                 Err(error) if error.is_conflict() => {
                     sometimes!("status of a pod written over by somebody else");
-                    match fresh(client, &job.pod).await {
+                    match reread(client, &job.pod).await {
                         Ok(Some(pod)) => base = Arc::new(pod),
                         Ok(None) => return Outcome::Gone,
                         Err(_) => return Outcome::Failed,
@@ -225,7 +225,7 @@ async fn write(client: &Client, mut base: Arc<Pod>, job: &Job) -> Outcome {
 }
 
 /// Reads the pod again. Returns `None` if it is gone, even if another pod has its name now.
-async fn fresh(client: &Client, pod: &Pod) -> Result<Option<Pod>, Error> {
+async fn reread(client: &Client, pod: &Pod) -> Result<Option<Pod>, Error> {
     match client.get::<Pod>(pod.namespace(), pod.name()).await {
         Ok(found) => Ok((found.uid() == pod.uid()).then_some(found)),
         Err(error) if error.is_not_found() => Ok(None),
@@ -233,8 +233,8 @@ async fn fresh(client: &Client, pod: &Pod) -> Result<Option<Pod>, Error> {
     }
 }
 
-/// Keeps a terminal phase in `theirs`, whoever wrote it.
-fn guarded(mut ours: PodStatus, theirs: &PodStatus) -> PodStatus {
+/// Preserves a terminal phase in `theirs`, regardless of its writer.
+fn keep_terminal_phase(mut ours: PodStatus, theirs: &PodStatus) -> PodStatus {
     let terminal = is_terminal_phase(theirs.phase.as_deref());
     if terminal && ours.phase != theirs.phase {
         sometimes!("terminal phase of a pod kept against a later status");
@@ -245,7 +245,7 @@ fn guarded(mut ours: PodStatus, theirs: &PodStatus) -> PodStatus {
     ours
 }
 
-/// Confirms that a terminating pod has ended, by deleting it without a grace period.
+/// Confirms that a terminating pod has terminated, by deleting it without a grace period.
 async fn confirm(client: &Client, pod: Arc<Pod>) -> Outcome {
     let options = DeleteOptions { uid: Some(pod.uid().to_owned()), grace_s: Some(0), ..DeleteOptions::default() };
     mark::effect(COMPONENT, pod.name(), 1, true);
@@ -255,7 +255,7 @@ async fn confirm(client: &Client, pod: Arc<Pod>) -> Outcome {
         Ok(()) => Outcome::Gone,
         Err(error) if error.is_not_found() => Outcome::Gone,
         // Another pod has its name, or the deletion kept losing to other writes.
-        Err(error) if error.is_conflict() => match fresh(client, &pod).await {
+        Err(error) if error.is_conflict() => match reread(client, &pod).await {
             Ok(None) => Outcome::Gone,
             Ok(Some(_)) | Err(_) => Outcome::Failed,
         },

@@ -10,7 +10,7 @@ use linux::machine::Facts;
 use rt::task::BoxFuture;
 use std::io;
 
-/// The kernel's folder for huge pages, with a subfolder for each size.
+/// The kernel's directory for huge pages, with a subdirectory for each size.
 const HUGE_PAGES: &str = "/sys/kernel/mm/hugepages";
 /// Read limit of a file there, which holds one number.
 const NUMBER_BYTES: usize = 32;
@@ -22,7 +22,7 @@ pub struct MachineInfo {
     pub facts: Facts,
     /// Size of the file system that holds volumes and logs.
     pub storage_bytes: i64,
-    /// Bytes by resource, such as `hugepages-2Mi`, for all sizes that the processor knows.
+    /// Bytes by resource, such as `hugepages-2Mi`, for all sizes that the processor supports.
     pub huge_pages: Amounts,
 }
 
@@ -53,7 +53,7 @@ impl MachineInfo {
 
 async fn huge_pages() -> Amounts {
     let mut amounts = Amounts::new();
-    // Kernels without huge pages have no such folder.
+    // Kernels without huge pages have no such directory.
     for folder in rt::fs::read_dir(HUGE_PAGES).await.unwrap_or_default() {
         let Some(kib) = folder.name.strip_prefix("hugepages-").and_then(|size| size.strip_suffix("kB")) else {
             continue;

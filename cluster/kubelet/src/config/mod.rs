@@ -42,11 +42,11 @@ pub struct AgentConfig {
     pub pod_cidr: Option<String>,
     /// Interval between renewals of the node's Lease, unless the cluster asks for a shorter one.
     pub lease_interval: Duration,
-    /// Shortest time between two updates of a changed Node status.
+    /// Minimum time between two updates of a changed Node status.
     pub status_interval: Duration,
     /// Interval between updates of an unchanged Node status.
     pub status_report: Duration,
-    /// Folders on the node for the files of real containers.
+    /// Directories on the node for the files of real containers.
     pub folders: Folders,
     /// Address that the agent's own [server](crate::server) listens on; `None` for no server. If the port is taken, the
     /// server uses another one, which the Node's status shows.
@@ -147,15 +147,14 @@ impl Default for ContainerSettings {
     }
 }
 
-/// The network of pods: protects them as NetworkPolicies demand it, and tells whether it works.
+/// The pod network: enforces NetworkPolicies for pods, and reports its own health.
 pub trait PodGuard: fmt::Debug + Send + Sync {
-    /// Returns why pods do not reach those of other nodes now, if so. The node is not ready then.
+    /// Returns the reason why pods cannot reach those of other nodes now, if any. The node is not ready then.
     fn trouble(&self) -> Option<String> {
         None
     }
 
-    /// Returns a sentence about the network that does not keep the node from being ready, such as a node that is out
-    /// of reach.
+    /// Returns a note about the network that does not affect the node's readiness, such as an unreachable node.
     fn remark(&self) -> Option<String> {
         None
     }

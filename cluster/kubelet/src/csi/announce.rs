@@ -1,4 +1,5 @@
-//! Shows the node's drivers to their sidecars and to the scheduler: in the CSINode, and in labels and annotations of the Node.
+//! Publishes the node's drivers for their sidecars and the scheduler: in the CSINode, and in labels and annotations of
+//! the Node.
 
 use super::driver::{DriverInfo, Drivers};
 use api::core::v1::Node;
@@ -11,12 +12,12 @@ use std::time::Duration;
 
 /// Annotation of a Node whose volumes the controller attaches.
 const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
-/// The zone that earlier releases gave every node. A driver knows better.
+/// The zone that earlier releases gave every node. A driver's zone overrides it.
 const PLACEHOLDER: (&str, &str) = ("topology.kubernetes.io/zone", "local");
-/// Pause after a failure.
-const RETRY: Duration = Duration::from_secs(2);
+/// Retry delay after a failure.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Drivers by name, with `None` for those that have left. Others may not have found this agent yet, and stay as they are.
+/// Drivers by name, with `None` for deregistered ones. Others may not have registered yet, and are left unchanged.
 type Infos = BTreeMap<String, Option<DriverInfo>>;
 
 /// Runs forever. `following` has the Node.
@@ -37,7 +38,7 @@ pub(crate) async fn announce(drivers: Drivers, client: Client, following: Follow
             rt::lock(&drivers.node_labels).clone_from(node.labels());
             if let Err(error) = write(&client, &node, &infos).await {
                 tracing::debug!(%error, "cannot announce the node's CSI drivers yet");
-                rt::time::sleep(RETRY).await;
+                rt::time::sleep(RETRY_DELAY).await;
                 continue;
             }
             drivers.announced.send_replace(true);
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_gets_the_topology_unless_it_has_another() {
+    fn a_node_gets_the_topology_unless_its_labels_conflict() {
         let node = |labels| from_value::<Node>(json!({"metadata": {"labels": labels}})).unwrap();
         let infos = Infos::from([("disks".into(), Some(info("i-1")))]);
         let metadata = node_patch(&node(json!({})), &infos).unwrap();

@@ -1,4 +1,4 @@
-//! Makes the calls that the ledger asks for, with their secrets, tokens and folders.
+//! Makes the calls that the ledger asks for, with their secrets, tokens and directories.
 
 use super::driver::{Access, Call, DriverError, Registered};
 use super::ledger::{Place, Step};
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tokio::sync::OwnedMutexGuard;
 
-/// Mode of the folders that drivers mount in, as in Kubernetes.
+/// Mode of the directories that drivers mount in, as in Kubernetes.
 const FOLDER_MODE: u32 = 0o750;
 
 fn parent(path: &str) -> &str {
@@ -23,7 +23,7 @@ fn parent(path: &str) -> &str {
 }
 
 impl Mounter {
-    /// Waits until no other call for this volume is under way.
+    /// Waits until no other call for this volume is in progress.
     pub(super) async fn turn(&self, place: &Place) -> OwnedMutexGuard<()> {
         let lock = {
             let (name, mut turns) = (place.id.unique_name(), rt::lock(&self.turns));
@@ -71,7 +71,7 @@ impl Mounter {
             let (driver, call) = (self.drivers.get(&place.id.driver)?, self.undoing(place, step));
             self.record(place, step, "", driver.service.call(&call)).await?;
             if let (Call::Unstage { staging, .. }, true) = (&call, self.has_files) {
-                // Only empty folders go, in case the driver has left data there.
+                // Only empty directories are removed, in case the driver has left data there.
                 drop(fs::remove_dir(staging).await);
                 drop(fs::remove_dir(parent(staging)).await);
             }
@@ -112,7 +112,7 @@ impl Mounter {
         }
     }
 
-    /// Returns the folder at which a volume is staged; empty if it is not.
+    /// Returns the directory at which a volume is staged; empty if it is not.
     pub(super) fn staging(&self, request: &Request, driver: &Registered) -> String {
         let stages = driver.info.capabilities.stages && !request.is_inline;
         if stages { staging(&self.folders, &request.place.id) } else { String::new() }
@@ -130,8 +130,9 @@ impl Mounter {
         let mut tokens = BTreeMap::new();
         for wanted in request.driver.token_requests.iter().flatten() {
             let (account, asked) = token_request(pod, &wanted.audience, wanted.expiration_seconds);
-            let answer = self.client.create_token(pod.namespace(), &account, &asked).await;
-            tokens.insert(&wanted.audience, answer.map_err(|error| format!("failed to fetch token: {error}"))?.status);
+            let response = self.client.create_token(pod.namespace(), &account, &asked).await;
+            tokens
+                .insert(&wanted.audience, response.map_err(|error| format!("failed to fetch token: {error}"))?.status);
         }
         if !tokens.is_empty() {
             let text = serde_json::to_string(&tokens).map_err(|error| error.to_string())?;
@@ -176,7 +177,7 @@ impl Mounter {
         };
         let given =
             async { ownership::give(&Folder::open(&request.place.target).await?, group, ownership::policy(pod)).await };
-        // The volume is mounted but not ready, which is what an uncertain mount stands for.
+        // The volume is mounted but not ready, so the mount counts as uncertain.
         given.await.map_err(|error| DriverError::Unanswered(format!("applyFSGroup failed: {error}")))
     }
 }

@@ -11,7 +11,7 @@ pub trait Driver: Send + Sync + 'static {
     /// Performs a call within a limited time.
     fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<(), DriverError>>;
 
-    /// Returns the present limit of volumes on the node, or `None` if it never changes.
+    /// Returns the current limit of volumes on the node, or `None` if it never changes.
     fn max_volumes(&self) -> BoxFuture<'_, Result<Option<i64>, DriverError>> {
         Box::pin(async { Ok(None) })
     }
@@ -24,7 +24,7 @@ pub enum Call {
     Stage { volume: Access, staging: String },
     /// Undoes `Stage`.
     Unstage { handle: String, staging: String },
-    /// Makes a volume appear in the folder of a pod.
+    /// Makes a volume appear in the directory of a pod.
     Publish { volume: Access, staging: String, target: String, read_only: bool },
     /// Undoes `Publish`.
     Unpublish { handle: String, target: String },
@@ -39,7 +39,7 @@ pub struct Access {
     pub mode: AccessMode,
     pub fs_type: String,
     pub mount_options: Vec<String>,
-    /// The group that the driver has to give the files to.
+    /// The group that the driver must set as the owner of the files.
     pub group: Option<u32>,
     /// The volume's attributes, and details of the pod if the driver asks for them.
     pub context: BTreeMap<String, String>,
@@ -80,7 +80,7 @@ pub struct DriverInfo {
     pub node_id: String,
     /// Labels that say which volumes the node can reach.
     pub topology: BTreeMap<String, String>,
-    /// Largest number of volumes on the node; 0 for no limit.
+    /// Maximum number of volumes on the node; 0 for no limit.
     pub max_volumes: i64,
     pub capabilities: Capabilities,
 }
@@ -90,7 +90,7 @@ pub struct DriverInfo {
 pub struct Capabilities {
     pub stages: bool,
     pub expands: bool,
-    /// True if it tells one writer on a node from several.
+    /// True if it distinguishes a single writer on a node from several.
     pub counts_writers: bool,
     /// True if it applies a pod's fsGroup by itself.
     pub sets_group: bool,
@@ -103,7 +103,7 @@ pub(super) struct Registered {
     pub(super) service: Arc<dyn Driver>,
 }
 
-/// The drivers of a node by name, with `None` for those that have left. Clones share the list.
+/// The drivers of a node by name, with `None` for deregistered ones. Clones share the list.
 #[derive(Clone, Default)]
 pub struct Drivers {
     pub(super) all: Arc<watch::Sender<BTreeMap<String, Option<Registered>>>>,

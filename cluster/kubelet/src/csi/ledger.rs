@@ -1,7 +1,7 @@
-//! The record of what drivers may have mounted, and the decision which call comes next. Pure.
+//! Records what drivers may have mounted, and decides the next call. Pure.
 //!
-//! **Invariant:** whatever a call may have done is undone before its volume is forgotten
-//! (`a_call_without_an_answer_is_undone`).
+//! **Invariant:** any possible effect of a call is undone before its volume is forgotten
+//! (`a_call_without_a_response_is_undone`).
 
 use super::driver::DriverError;
 use api::csi::VolumeId;
@@ -13,11 +13,11 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Ledger {
     boot_id: String,
     /// By unique name.
-    volumes: BTreeMap<String, Held>,
+    volumes: BTreeMap<String, VolumeEntry>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Held {
+struct VolumeEntry {
     needs_attachment: bool,
     staged: Progress,
     /// UID of the VolumeAttachment under which it was staged.
@@ -26,7 +26,7 @@ struct Held {
     targets: BTreeMap<String, Target>,
 }
 
-/// A volume in the folder of one pod.
+/// A volume in the directory of one pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Target {
     pod_uid: String,
@@ -35,7 +35,7 @@ struct Target {
     published: Progress,
 }
 
-/// The agent's knowledge of a mount.
+/// The known state of a mount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Progress {
     #[default]
@@ -61,7 +61,7 @@ pub(super) enum Step {
 }
 
 impl Ledger {
-    /// Returns the ledger for a new agent. A reboot ends mounts, but drivers may have kept other traces of them.
+    /// Returns the ledger for a new agent. A reboot removes mounts, but drivers may have kept other state for them.
     pub(super) fn after_restart(mut self, boot_id: &str) -> Self {
         if self.boot_id != boot_id {
             boot_id.clone_into(&mut self.boot_id);
@@ -93,13 +93,13 @@ impl Ledger {
     /// current VolumeAttachment.
     ///
     /// # Errors
-    /// The pod has given the volume up, or other pods hold a mount from an earlier attachment.
+    /// The pod has released the volume, or other pods hold a mount from an earlier attachment.
     pub(super) fn to_mount(&self, place: &Place, stages: bool, attachment: &str) -> Result<Option<Step>, String> {
         let (held, target) = self.find(place).ok_or("the pod no longer needs the volume")?;
         if target.published == Progress::Present {
             return Ok(None);
         }
-        // The volume was taken away meanwhile, so the old mount may show data that others have changed since.
+        // The volume was detached meanwhile, so the old mount may show data that others have changed since.
         if held.staged != Progress::Absent && held.attachment != attachment {
             return match (target.published, held.targets.values().all(|it| it.published == Progress::Absent)) {
                 (_, true) => Ok(Some(Step::Unstage)),
@@ -121,7 +121,7 @@ impl Ledger {
         (held.targets.len() == 1 && held.staged != Progress::Absent).then_some(Step::Unstage)
     }
 
-    /// Notes that a call is about to be made. Returns what was known before.
+    /// Records that a call is about to be made. Returns the previous state.
     pub(super) fn begin(&mut self, place: &Place, step: Step, attachment: &str) -> Progress {
         if let (Step::Stage, Some(held)) = (step, self.volumes.get_mut(&place.id.unique_name())) {
             attachment.clone_into(&mut held.attachment);
@@ -176,7 +176,7 @@ impl Ledger {
         self.volumes.iter().flat_map(|(name, held)| held.targets.iter().map(move |(path, it)| (name, path, it)))
     }
 
-    fn find(&self, place: &Place) -> Option<(&Held, &Target)> {
+    fn find(&self, place: &Place) -> Option<(&VolumeEntry, &Target)> {
         let held = self.volumes.get(&place.id.unique_name())?;
         Some((held, held.targets.get(&place.target)?))
     }
@@ -220,19 +220,19 @@ mod tests {
         steps
     }
 
-    const WORKS: [Result<(), DriverError>; 3] = [Ok(()), Ok(()), Ok(())];
+    const ALL_OK: [Result<(), DriverError>; 3] = [Ok(()), Ok(()), Ok(())];
 
     #[test]
     fn a_volume_is_staged_for_its_first_pod_and_unstaged_after_its_last() {
         let ledger = &mut Ledger::default();
-        assert_eq!(mount(ledger, "a", "1", &WORKS), [Stage, Publish]);
-        assert_eq!(mount(ledger, "b", "1", &WORKS), [Publish]);
+        assert_eq!(mount(ledger, "a", "1", &ALL_OK), [Stage, Publish]);
+        assert_eq!(mount(ledger, "b", "1", &ALL_OK), [Publish]);
         assert_eq!((release(ledger, "a"), ledger.in_use().count()), (vec![Unpublish], 1));
         assert_eq!((release(ledger, "b"), ledger.in_use().count()), (vec![Unpublish, Unstage], 0));
     }
 
     #[test]
-    fn a_call_without_an_answer_is_undone() {
+    fn a_call_without_a_response_is_undone() {
         let (lost, refused) = (Err(DriverError::Unanswered(String::new())), Err(DriverError::Refused(String::new())));
         let undone = |outcomes: &[Result<(), DriverError>]| {
             let ledger = &mut Ledger::default();
@@ -247,20 +247,20 @@ mod tests {
     }
 
     #[test]
-    fn mounts_outlast_an_agent_but_no_reboot() {
+    fn mounts_survive_an_agent_restart_but_not_a_reboot() {
         let mut ledger = Ledger::default().after_restart("first");
-        mount(&mut ledger, "a", "1", &WORKS);
-        assert_eq!(mount(&mut ledger.clone().after_restart("first"), "a", "1", &WORKS), []);
-        assert_eq!(mount(&mut ledger.after_restart("second"), "a", "1", &WORKS), [Stage, Publish]);
+        mount(&mut ledger, "a", "1", &ALL_OK);
+        assert_eq!(mount(&mut ledger.clone().after_restart("first"), "a", "1", &ALL_OK), []);
+        assert_eq!(mount(&mut ledger.after_restart("second"), "a", "1", &ALL_OK), [Stage, Publish]);
     }
 
     #[test]
     fn a_mount_from_an_earlier_attachment_is_not_used_again() {
         let ledger = &mut Ledger::default();
-        mount(ledger, "a", "1", &WORKS);
-        assert_eq!(mount(ledger, "b", "2", &WORKS), []);
+        mount(ledger, "a", "1", &ALL_OK);
+        assert_eq!(mount(ledger, "b", "2", &ALL_OK), []);
         assert_eq!(release(ledger, "a"), [Unpublish]);
-        assert_eq!(mount(ledger, "b", "2", &WORKS), [Unstage, Stage, Publish]);
+        assert_eq!(mount(ledger, "b", "2", &ALL_OK), [Unstage, Stage, Publish]);
     }
 
     #[test]

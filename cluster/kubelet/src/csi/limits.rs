@@ -1,4 +1,4 @@
-//! Asks drivers again for their limits of volumes, as often as `nodeAllocatableUpdatePeriodSeconds` says (KEP-4876).
+//! Refreshes the volume limits of drivers, at the interval `nodeAllocatableUpdatePeriodSeconds` (KEP-4876).
 
 use super::driver::Drivers;
 use api::ObjectExt;
@@ -8,10 +8,10 @@ use rt::time::{Instant, timeout};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Shortest period that the API allows.
-const PERIOD_MIN: Duration = Duration::from_secs(10);
-/// Longest wait. A change of a CSIDriver ends it earlier.
-const IDLE: Duration = Duration::from_secs(3600);
+/// Minimum period that the API allows.
+const MIN_PERIOD: Duration = Duration::from_secs(10);
+/// Maximum wait. A change of a CSIDriver interrupts it.
+const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 /// Runs forever.
 pub(crate) async fn refresh_limits(drivers: Drivers, client: Client) {
@@ -25,7 +25,7 @@ pub(crate) async fn refresh_limits(drivers: Drivers, client: Client) {
     loop {
         let periods: BTreeMap<_, _> = following.caches().all::<CSIDriver>().filter_map(|it| period(it)).collect();
         asked.retain(|name, _| periods.contains_key(name));
-        let mut wait = IDLE;
+        let mut wait = MAX_WAIT;
         for (name, period) in periods {
             if asked.get(&name).is_none_or(|last| last.elapsed() >= period) {
                 refresh(&drivers, &name).await;
@@ -39,7 +39,7 @@ pub(crate) async fn refresh_limits(drivers: Drivers, client: Client) {
 
 fn period(driver: &CSIDriver) -> Option<(String, Duration)> {
     let seconds = u64::try_from(driver.spec.node_allocatable_update_period_seconds?).ok()?;
-    Some((driver.name().to_owned(), Duration::from_secs(seconds).max(PERIOD_MIN)))
+    Some((driver.name().to_owned(), Duration::from_secs(seconds).max(MIN_PERIOD)))
 }
 
 async fn refresh(drivers: &Drivers, name: &str) {

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! pod ─▶ ledger ─▶ Node's volumesInUse ─▶ wait for volumesAttached ─▶ Stage ─▶ Publish ─▶ containers
-//! containers ended ─▶ Unpublish ─▶ Unstage ─▶ out of the ledger ─▶ out of volumesInUse
+//! containers exit ─▶ Unpublish ─▶ Unstage ─▶ out of the ledger ─▶ out of volumesInUse
 //! ```
 //!
 //! - `driver` is the interface to drivers; `announce` shows them in the CSINode and the Node.
 //! - `ledger` and `request` decide; they are pure.
 //! - `calls` makes the calls, and `refresh` those that a mounted volume needs later.
 //!
-//! **Invariant:** the ledger on disk has a mount as uncertain before a driver is asked to make or end it.
+//! **Invariant:** a mount is marked as uncertain in the ledger on disk before a driver is asked to mount or unmount it.
 
 mod announce;
 mod calls;
@@ -27,7 +27,7 @@ pub(crate) use request::staging_root;
 use crate::folders::Folders;
 use crate::pod::volumes::{is_read_only, used};
 use crate::runtime::Mount;
-use crate::state_file::Kept;
+use crate::state_file::Persisted;
 use api::core::v1::{Container, Node, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use api::storage::v1::{CSIDriver, VolumeAttachment};
 use api::{ObjectExt, csi, volume};
@@ -45,9 +45,9 @@ use tokio::sync::Notify;
 /// Name of the ledger's file in the data directory.
 const FILE: &str = "volumes.json";
 /// Time that a pod waits for an attachment before it gets an event, as in Kubernetes.
-const ATTACH_WITHIN: Duration = Duration::from_secs(120);
-/// Pause before the volumes of a pod that is gone are released again.
-const RELEASE_AGAIN: Duration = Duration::from_secs(5);
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(120);
+/// Retry delay for releasing the volumes of a deleted pod.
+const RELEASE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The CSI volumes of this node's pods.
 pub(crate) struct Mounter {
@@ -58,7 +58,7 @@ pub(crate) struct Mounter {
     /// False on a hollow node, where paths are only names.
     has_files: bool,
     drivers: Drivers,
-    ledger: Kept<Ledger>,
+    ledger: Persisted<Ledger>,
     /// Unique names of the volumes that the Node shows both in use and attached.
     usable: watch::Sender<BTreeSet<String>>,
     /// Notified when the volumes in use change.
@@ -67,7 +67,7 @@ pub(crate) struct Mounter {
     turns: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
 }
 
-/// The agent's settings that concern CSI volumes.
+/// The agent's settings for CSI volumes.
 pub(crate) struct Settings<'a> {
     pub(crate) node: &'a str,
     pub(crate) data_dir: &'a str,
@@ -96,7 +96,7 @@ impl Mounter {
     ) -> io::Result<Option<Arc<Self>>> {
         let Settings { node, data_dir, folders, drivers, has_files } = settings;
         let Some(drivers) = drivers else { return Ok(None) };
-        let ledger = Kept::<Ledger>::open(data_dir, FILE).await?;
+        let ledger = Persisted::<Ledger>::open(data_dir, FILE).await?;
         ledger.change(|ledger| *ledger = std::mem::take(ledger).after_restart(&rt::boot_id()));
         Ok(Some(Arc::new(Self {
             client,
@@ -128,7 +128,8 @@ impl Mounter {
         self.ledger.read(|ledger| ledger.in_use().cloned().collect())
     }
 
-    /// Takes in the Node. The caller knows that no write of this agent can still remove a volume from it.
+    /// Updates the usable volumes from the Node. The caller guarantees that no write of this agent can still remove a
+    /// volume from it.
     pub(crate) fn node_settled(&self, node: &Node) {
         let Some(status) = &node.status else { return };
         let is_usable = |name: &&String| {
@@ -154,11 +155,11 @@ impl Mounter {
         if request.needs_attachment {
             let (name, mut usable) = (request.place.id.unique_name(), self.usable.subscribe());
             let attached = async { drop(usable.wait_for(|usable| usable.contains(&name)).await) };
-            let waited = rt::time::timeout(ATTACH_WITHIN, attached).await;
+            let waited = rt::time::timeout(ATTACH_TIMEOUT, attached).await;
             waited.map_err(|_| "Volume not attached according to node status".to_owned())?;
         }
         let attachment = self.attachment(&request).await?;
-        // A task of its own keeps the volume's lock until the driver has answered, even if the pod is deleted meanwhile.
+        // A separate task holds the volume's lock until the driver responds, even if the pod is deleted meanwhile.
         let (mounter, own) = (self.clone(), pod.clone());
         let publish = async move { mounter.publish(&own, &request, &attachment).await };
         rt::task::spawn("kubelet-mount", publish).await.map_err(|error| error.to_string())??;
@@ -210,7 +211,7 @@ impl Mounter {
             };
             if let Err(why) = mounted {
                 let message = format!("MountVolume.SetUp failed for volume {:?} : {why}", volume.name);
-                self.say(pod, true, "FailedMount", message.clone());
+                self.emit_event(pod, true, "FailedMount", message.clone());
                 return Err(message);
             }
         }
@@ -247,7 +248,7 @@ impl Mounter {
         mounts.collect()
     }
 
-    /// Unmounts the volumes of a pod whose containers have ended.
+    /// Unmounts the volumes of a pod whose containers have terminated.
     ///
     /// # Errors
     /// The reason why one of them may still be mounted.
@@ -267,13 +268,13 @@ impl Mounter {
                 if let Err(error) = self.release(&uid).await {
                     tracing::warn!(error, uid, "cannot unmount the volumes of a deleted pod yet");
                     left.insert(0, uid);
-                    rt::time::sleep(RELEASE_AGAIN).await;
+                    rt::time::sleep(RELEASE_RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    fn say<T: api::Object>(&self, object: &T, warning: bool, reason: &'static str, message: String) {
+    fn emit_event<T: api::Object>(&self, object: &T, warning: bool, reason: &'static str, message: String) {
         self.recorder.record(&Note { regarding: reference(object), warning, reason, message });
     }
 }

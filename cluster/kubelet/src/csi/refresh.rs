@@ -1,6 +1,7 @@
-//! The calls that a mounted volume needs later: growing its file system, and publishing it again for drivers that ask for it.
+//! The calls that a mounted volume needs later: expanding its file system, and republishing it for drivers that require
+//! that.
 //!
-//! A node may not watch claims. As in Kubernetes, it reads them about once a minute, and when a pod's annotations change.
+//! A node may not watch claims. As in Kubernetes, it reads them about once a minute and when pod annotations change.
 
 use super::driver::{Call, DriverError};
 use super::request::Request;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Time between two rounds.
-const ROUND: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The resource that claims ask for.
 const STORAGE: &str = "storage";
 /// States of a claim's expansion (KEP-1790).
@@ -26,14 +27,14 @@ const INFEASIBLE: &str = "NodeResizeInfeasible";
 const WAITS_FOR_NODE: &str = "FileSystemResizePending";
 /// Condition with the error of the node.
 const ERROR: &str = "NodeResizeError";
-/// Conditions that end with the expansion.
+/// Conditions that are removed when the expansion completes.
 const CONDITIONS: [&str; 4] = ["Resizing", WAITS_FOR_NODE, "ControllerResizeError", ERROR];
 
 impl Mounter {
     /// Runs forever.
     pub(crate) async fn refresh(self: Arc<Self>, following: Following) {
         let mut changes = following.subscribe_to(&[Pod::resource()]);
-        let mut next = Instant::now() + ROUND;
+        let mut next = Instant::now() + REFRESH_INTERVAL;
         loop {
             let pods: Vec<Arc<Pod>> = match timeout(next - Instant::now(), changes.next()).await {
                 Ok(changes) => {
@@ -41,7 +42,7 @@ impl Mounter {
                     pairs.filter(|(old, new)| old.annotations() != new.annotations()).map(|(_, new)| new).collect()
                 }
                 Err(_) => {
-                    next = Instant::now() + ROUND;
+                    next = Instant::now() + REFRESH_INTERVAL;
                     following.caches().all::<Pod>().cloned().collect()
                 }
             };
@@ -53,7 +54,7 @@ impl Mounter {
         }
     }
 
-    /// Grows a volume if it is mounted and its claim waits for that. The next round repeats what fails.
+    /// Expands a volume if it is mounted and its claim waits for that. Failures are retried in the next round.
     pub(super) async fn refresh_volume(&self, pod: &Pod, volume: &Volume, may_republish: bool) {
         if self.path(pod, &volume.name).is_none() {
             return;
@@ -77,7 +78,7 @@ impl Mounter {
         }
     }
 
-    /// Makes a call for a volume unless the pod has given it up.
+    /// Makes a call for a volume unless the pod has released it.
     async fn call_mounted(&self, pod: &Pod, request: &Request, call: &Call) -> Result<(), DriverError> {
         let _turn = self.turn(&request.place).await;
         self.path(pod, &request.name).ok_or_else(|| DriverError::Refused("the volume is not mounted".to_owned()))?;
@@ -108,8 +109,8 @@ impl Mounter {
                 ("VolumeResizeFailed", format!("NodeExpandVolume.NodeExpandVolume failed for volume {name:?} : {why}"))
             }
         };
-        self.say(pod, outcome.is_err(), reason, message.clone());
-        self.say(&claim, outcome.is_err(), reason, message);
+        self.emit_event(pod, outcome.is_err(), reason, message.clone());
+        self.emit_event(&claim, outcome.is_err(), reason, message);
         let claim = after_expansion(claim, size, &outcome, client::clock::wall());
         self.client.update_status(&claim).await.map(drop).map_err(|error| error.to_string())
     }

@@ -36,12 +36,12 @@ pub(super) struct Request {
     group: Option<u32>,
 }
 
-/// Returns the folder that has the staging folders of all drivers.
+/// Returns the directory that has the staging directories of all drivers.
 pub(crate) fn staging_root(folders: &Folders) -> String {
     format!("{}/plugins/kubernetes.io/csi", folders.root)
 }
 
-/// Returns the folder at which a volume is staged.
+/// Returns the directory at which a volume is staged.
 pub(super) fn staging(folders: &Folders, id: &VolumeId) -> String {
     format!("{}/{}/{}/globalmount", staging_root(folders), id.driver, csi::digest(&id.handle))
 }
@@ -82,7 +82,7 @@ impl Request {
         })
     }
 
-    /// Returns the request for a volume that lives and ends with its pod.
+    /// Returns the request for an inline ephemeral volume.
     ///
     /// # Errors
     /// The driver does not offer such volumes.
@@ -179,7 +179,7 @@ impl Request {
         wanted.map(|(key, value)| (format!("{CONTEXT}{key}"), value.to_owned())).collect()
     }
 
-    /// Returns the group that the agent has to give the volume's files to.
+    /// Returns the group that the agent must set as the owner of the volume's files.
     pub(super) fn group_to_apply(&self, can: Capabilities) -> Option<u32> {
         let applies = match self.driver.fs_group_policy.as_deref() {
             Some("None") => false,
@@ -233,7 +233,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_policy_of_the_driver_decides_who_applies_the_group() {
+    fn the_drivers_policy_decides_how_the_group_is_applied() {
         let groups = |mode: &str, policy: Option<&str>, sets_group| {
             let request = claimed("u", mode, policy.map(|policy| json!({"fsGroupPolicy": policy})));
             let can = Capabilities { sets_group, ..Capabilities::default() };

@@ -18,7 +18,7 @@ pub(super) struct Assignment {
     pub(super) container: String,
     pub(super) resource: String,
     pub(super) ids: Vec<String>,
-    /// True for an init container, which has ended when later containers of its pod start.
+    /// True for an init container, which has terminated when later containers of its pod start.
     pub(super) is_reusable: bool,
     pub(super) allocation: Allocation,
     /// The boot in which the plug-in made the allocation.
@@ -45,8 +45,8 @@ impl Assignments {
         self.all.retain(|it| !has_ended(&it.pod_uid));
     }
 
-    /// Returns the devices from which the next container of a pod can get `count`. The scheduler counts the devices of init
-    /// containers only once, so these come first.
+    /// Returns the devices from which the next container of a pod can get `count`. The scheduler counts the devices of
+    /// init containers only once, so these come first.
     ///
     /// # Errors
     /// There are too few.

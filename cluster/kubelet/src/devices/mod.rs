@@ -3,20 +3,20 @@
 //! ```text
 //! plug-in ─offer─▶ DevicePlugins ─▶ Node's capacity and allocatable
 //! container starts ─▶ choose ids ─▶ Allocate ─▶ on disk ─▶ variables, mounts, device files
-//! pod ends ─▶ its devices are free
+//! pod terminates ─▶ its devices are free
 //! ```
 //!
-//! Kubernetes allocates when it admits a pod, and fails the pod if it cannot. Here the container waits instead, so that pods
-//! survive a reboot after which they are faster than their plug-in.
+//! Kubernetes allocates when it admits a pod, and fails the pod if it cannot. Here the container waits instead, so that
+//! pods survive a reboot after which they start before their plug-in.
 //!
-//! **Invariant:** an assignment is on disk before its container is created, so no later agent gives a device away twice.
+//! **Invariant:** an assignment is on disk before its container is created, so no later agent assigns a device twice.
 
 mod assignments;
 
 use crate::pod::{Kind, find};
 use crate::resources::amount;
 use crate::runtime::{BoxFuture, ContainerConfig, Device, Mount};
-use crate::state_file::Kept;
+use crate::state_file::Persisted;
 use api::ObjectExt;
 use api::core::v1::{Container, Pod};
 use assignments::{Assignment, Assignments};
@@ -30,7 +30,7 @@ use tokio::sync::{Mutex, Notify};
 /// Name of the file with the assignments in the data directory.
 const FILE: &str = "devices.json";
 
-/// A device plug-in. Each call ends within a limited time.
+/// A device plug-in. Each call returns within a bounded time.
 pub trait DevicePlugin: Send + Sync + 'static {
     /// Returns the devices that the plug-in would choose for a container; none if it has no preference.
     fn prefer<'a>(&'a self, choice: &'a Choice) -> BoxFuture<'a, Result<Vec<String>, String>>;
@@ -68,7 +68,7 @@ pub struct Allocation {
 /// The devices of one resource.
 #[derive(Clone, Default)]
 pub struct Offer {
-    /// `None` while the plug-in is away.
+    /// `None` while the plug-in is disconnected.
     pub plugin: Option<Arc<dyn DevicePlugin>>,
     /// Health by id.
     pub devices: BTreeMap<String, bool>,
@@ -90,7 +90,7 @@ impl DevicePlugins {
         self.0.send_modify(|all| drop(all.insert(resource.to_owned(), offer)));
     }
 
-    /// Notes that the plug-in of a resource is away. Its devices count as unhealthy.
+    /// Records that the plug-in of a resource is disconnected. Its devices count as unhealthy.
     pub fn withdraw(&self, resource: &str) {
         self.0.send_modify(|all| all.get_mut(resource).into_iter().for_each(|offer| offer.plugin = None));
     }
@@ -105,8 +105,8 @@ impl fmt::Debug for DevicePlugins {
 /// The devices of this node.
 pub(crate) struct Devices {
     plugins: DevicePlugins,
-    assignments: Kept<Assignments>,
-    /// Lock from the choice of devices until they are assigned.
+    assignments: Persisted<Assignments>,
+    /// Lock that is held from choosing devices until they are assigned.
     turn: Mutex<()>,
 }
 
@@ -117,11 +117,11 @@ impl Devices {
     /// Any error of the disk.
     pub(crate) async fn open(plugins: Option<DevicePlugins>, data_dir: &str) -> io::Result<Option<Arc<Self>>> {
         let Some(plugins) = plugins else { return Ok(None) };
-        let assignments = Kept::open(data_dir, FILE).await?;
+        let assignments = Persisted::open(data_dir, FILE).await?;
         Ok(Some(Arc::new(Self { plugins, assignments, turn: Mutex::default() })))
     }
 
-    /// Remembers each resource that is offered and has the Node's status updated, forever.
+    /// Records each offered resource and triggers a Node status update. Runs forever.
     pub(crate) async fn follow(self: Arc<Self>, node_changed: Arc<Notify>) {
         let mut offers = self.plugins.0.subscribe();
         loop {
@@ -155,8 +155,8 @@ impl Devices {
     /// Adds the devices that a container asks for to its configuration.
     ///
     /// # Errors
-    /// There are too few healthy devices, or their plug-in is away or fails.
-    pub(crate) async fn equip(
+    /// There are too few healthy devices, or their plug-in is disconnected or fails.
+    pub(crate) async fn add_to_container(
         &self,
         pod: &Pod,
         container: &Container,
@@ -211,7 +211,7 @@ impl Devices {
     }
 
     /// Frees the devices of the pods for which `has_ended` returns true. The next assignment saves that; an agent that
-    /// starts before then finds these pods ended, too.
+    /// starts before then also sees that these pods have terminated.
     pub(crate) fn release(&self, has_ended: impl Fn(&str) -> bool) {
         self.assignments.change(|all| all.release(has_ended));
     }

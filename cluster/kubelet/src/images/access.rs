@@ -1,16 +1,16 @@
-//! Keeps an image that was pulled with one pod's credentials from pods without them (KEP-2535).
+//! Prevents pods from using an image that was pulled with credentials that they lack (KEP-2535).
 //!
-//! Images without a record are open to all pods: public ones, preloaded ones, and those pulled with the node's credentials.
+//! Images without a record are open to all pods: public, preloaded, or pulled with the node's credentials.
 
 use super::Reference;
 use crate::runtime::{Credentials, Image};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Limit of grants for an image: two for each of 100 Secrets. A pod whose grant was dropped has to pull again.
-const GRANTS_MAX: usize = 200;
-/// Limit of unfinished pulls, far above the number of pods. Only interrupted pulls accumulate.
-const PENDING_MAX: usize = 4096;
+/// Maximum number of grants for an image: two for each of 100 Secrets. A pod whose grant was dropped has to pull again.
+const MAX_GRANTS: usize = 200;
+/// Maximum number of unfinished pulls, far above the number of pods. Only interrupted pulls accumulate.
+const MAX_PENDING: usize = 4096;
 
 /// Credentials, with the identities that may use an image that was pulled with them.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ impl PullRecords {
 
     /// Records the start of a pull with a pod's credentials.
     pub(crate) fn begin(&mut self, name: &Reference) {
-        if self.pending.len() >= PENDING_MAX {
+        if self.pending.len() >= MAX_PENDING {
             self.pending.pop_first();
         }
         let count = self.pending.entry(name.canonical()).or_default();
@@ -84,7 +84,7 @@ impl PullRecords {
         if let Some(login) = login {
             grants.retain(|grant| !login.grants.contains(grant));
             grants.extend_from_slice(&login.grants);
-            grants.drain(..grants.len().saturating_sub(GRANTS_MAX));
+            grants.drain(..grants.len().saturating_sub(MAX_GRANTS));
             self.grants.insert(id.to_owned(), grants);
         }
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Size limit of a file. A provider takes a dozen lines.
-const FILE_BYTES: usize = 1 << 20;
+const MAX_FILE_BYTES: usize = 1 << 20;
 /// API group of the requests to plugins.
 const PROTOCOL: &str = "credentialprovider.kubelet.k8s.io";
 
@@ -82,7 +82,7 @@ impl<'de> Deserialize<'de> for GoDuration {
 /// Loads the plugins of a configuration file, or of a directory of such files. Their programs are in `bin_dir`.
 ///
 /// # Errors
-/// Returns the first mistake with its file, in one sentence.
+/// Returns the first error with its file, in one sentence.
 pub fn load_plugins<'a>(
     path: &'a str,
     bin_dir: &'a str,
@@ -97,7 +97,7 @@ pub fn load_plugins<'a>(
         };
         let mut plugins: Vec<Arc<Plugin>> = Vec::new();
         for file in files {
-            let bytes = fs::read(&file, FILE_BYTES).await.map_err(|error| format!("{file}: {error}"))?;
+            let bytes = fs::read(&file, MAX_FILE_BYTES).await.map_err(|error| format!("{file}: {error}"))?;
             for provider in parse(&bytes).map_err(|why| format!("{file}: {why}"))? {
                 if plugins.iter().any(|plugin| plugin.name() == provider.name) {
                     return Err(format!("{file}: there is already a provider {:?}", provider.name));
@@ -115,7 +115,7 @@ pub fn load_plugins<'a>(
 }
 
 fn parse(bytes: &[u8]) -> Result<Vec<Provider>, String> {
-    let (value, _) = api::yaml::parse(bytes, FILE_BYTES).map_err(|error| error.to_string())?;
+    let (value, _) = api::yaml::parse(bytes, MAX_FILE_BYTES).map_err(|error| error.to_string())?;
     let file: File = serde_json::from_value(value).map_err(|error| error.to_string())?;
     if file.kind != "CredentialProviderConfig" || !is_version_of("kubelet.config.k8s.io", &file.api_version) {
         return Err("expected a CredentialProviderConfig of kubelet.config.k8s.io/v1".to_owned());
@@ -168,7 +168,7 @@ providers:
 ";
 
     #[test]
-    fn mistakes_are_named() {
+    fn errors_are_reported() {
         assert_eq!(parse(ECR.as_bytes()).unwrap()[0].default_cache_duration.get().as_secs(), 12 * 3600);
         for (right, wrong, why) in [
             ("name: ecr", "name: ../ecr", "must be a file name"),

@@ -13,7 +13,7 @@ use std::io::ErrorKind;
 /// Name of Docker's registry in files that `docker login` writes.
 const DOCKER_HUB: &str = "index.docker.io";
 /// Size limit of the node's file, the same as that of a Secret.
-const FILE_BYTES: usize = 1 << 20;
+const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// Credentials, with the registries that they are for.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +79,7 @@ impl CredentialProvider for DockerConfig {
             let mut keyring = Keyring::default();
             for (name, format) in [("config.json", Format::ConfigJson), (".dockercfg", Format::Dockercfg)] {
                 let path = format!("{}/{name}", self.0);
-                let file = match rt::fs::read(&path, FILE_BYTES).await {
+                let file = match rt::fs::read(&path, MAX_FILE_BYTES).await {
                     Err(error) if error.kind() == ErrorKind::NotFound => continue,
                     read => read.map_err(|error| format!("{path}: {error}"))?,
                 };
@@ -92,7 +92,7 @@ impl CredentialProvider for DockerConfig {
     }
 }
 
-/// Parses a file as Go does, for which names of fields have no case and `null` is any type's empty value.
+/// Parses a file as Go does: field names are case-insensitive, and `null` is the zero value of any type.
 fn entries(file: &[u8], format: Format) -> Result<Vec<(String, Credentials)>, String> {
     if file.is_empty() {
         return Ok(Vec::new());
@@ -197,7 +197,7 @@ mod tests {
         }
     }
 
-    /// Checks whose credentials are tried for an image. Each registry has an entry, whose user has the registry's name.
+    /// Checks which credentials are tried for an image. Each registry has an entry, whose user has the registry's name.
     fn check(registries: &str, image: &str, expect: Expect) {
         let entries =
             registries.split_whitespace().map(|registry| format!("{registry:?}: {{\"username\": {registry:?}}}"));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_for_a_registry_and_what_is_below_a_path() {
+    fn entries_match_a_registry_and_a_path_prefix() {
         check(
             "quay.io quay.io/me https://quay.io/v2/ gcr.io",
             "quay.io/me/web",
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn images_without_a_registry_are_dockers() {
+    fn images_without_a_registry_use_docker_hub() {
         check("https://index.docker.io/v1/ quay.io", "nginx", expect!["https://index.docker.io/v1/"]);
         check("https://index.docker.io/v1/", "quay.io/nginx", expect![""]);
         check("https://index.docker.io/v1/ docker.io", "docker.io/me/web", expect!["docker.io"]);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn both_files_and_both_ways_of_base64_are_read() {
+    fn both_file_formats_and_both_base64_variants_are_read() {
         let old = secret("dockercfg", r#"{"a.b": {"auth": "dTpw"}, "c.d": {"auth": "dTpwdw=="}}"#);
         let keyring = Keyring::new([&old]).unwrap();
         let pairs = keyring

@@ -23,15 +23,15 @@ use crate::runtime::{BoxFuture, Credentials};
 use std::fmt::Debug;
 use std::time::Duration;
 
-/// Time limit of a credential provider, as in Kubernetes.
-pub(crate) const PROVIDER_LIMIT: Duration = Duration::from_secs(60);
+/// Timeout of a credential provider, as in Kubernetes.
+pub(crate) const PROVIDER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A source of the node's own credentials, which all of its pods may use.
 pub trait CredentialProvider: Debug + Send + Sync {
     /// Returns the credentials for a repository such as `docker.io/library/nginx`, if any. Called before each pull.
     ///
     /// # Errors
-    /// The text becomes an event of the pod, so it must hold no secret. The pull goes on without this provider.
+    /// The message becomes an event of the pod, so it must hold no secret. The pull continues without this provider.
     fn credentials<'a>(&'a self, repository: &'a str) -> BoxFuture<'a, Result<Vec<Credentials>, String>>;
 }
 

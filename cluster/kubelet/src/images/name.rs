@@ -25,7 +25,7 @@ impl Reference {
     /// Parses a name as Kubernetes does.
     ///
     /// # Errors
-    /// The user's mistake in the name, in Kubernetes' words.
+    /// The name is invalid. The message is Kubernetes'.
     pub(crate) fn parse(image: &str) -> Result<Reference, String> {
         let wrong = |why: &str| {
             let image = format!("{image:?}");
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_refused_with_upstreams_words() {
+    fn invalid_names_are_rejected_with_upstreams_messages() {
         for (image, why) in [
             ("ubuntuX", "invalid reference format: repository name (library/ubuntuX) must be lowercase"),
             ("a b", "invalid reference format"),

@@ -2,7 +2,7 @@
 
 use super::config::{CacheType, GoDuration, Provider};
 use super::keyring::{Keyring, covers};
-use super::{Login, PROVIDER_LIMIT};
+use super::{Login, PROVIDER_TIMEOUT};
 use crate::pod::token_request;
 use crate::runtime::Credentials;
 use api::ObjectExt;
@@ -16,8 +16,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Limit of cached responses, several for each pod of a full node.
-const CACHED_MAX: usize = 1024;
+/// Maximum number of cached responses, several for each pod of a full node.
+const MAX_CACHED: usize = 1024;
 
 /// A credential provider plugin, with its cached responses.
 pub struct Plugin {
@@ -113,7 +113,9 @@ impl Plugin {
         if !self.config.match_images.iter().any(|pattern| covers(pattern, repository)) {
             return Ok(Keyring::default());
         }
-        let Some(attributes) = &self.config.token_attributes else { return self.ask(repository, None, None).await };
+        let Some(attributes) = &self.config.token_attributes else {
+            return self.fetch_credentials(repository, None, None).await;
+        };
         let (name, request) = token_request(pod, &attributes.service_account_token_audience, None);
         let found = client.get::<ServiceAccount>(pod.namespace(), &name).await.map_err(|error| error.to_string())?;
         let required = attributes.required_service_account_annotation_keys.as_deref().unwrap_or_default();
@@ -125,14 +127,20 @@ impl Plugin {
         }
         let issued = client.create_token(pod.namespace(), &name, &request).await.map_err(|error| error.to_string())?;
         let token = issued.status.ok_or("the API server issued no token")?.token;
-        self.ask(repository, Some(Account { uid: found.uid().to_owned(), annotations }), Some(&token)).await
+        self.fetch_credentials(repository, Some(Account { uid: found.uid().to_owned(), annotations }), Some(&token))
+            .await
     }
 
-    async fn ask(&self, repository: &str, account: Option<Account>, token: Option<&str>) -> Result<Keyring, String> {
+    async fn fetch_credentials(
+        &self,
+        repository: &str,
+        account: Option<Account>,
+        token: Option<&str>,
+    ) -> Result<Keyring, String> {
         if let Some(keyring) = self.cached(repository, account.as_ref()) {
             return Ok(keyring);
         }
-        let _turn = timeout(PROVIDER_LIMIT, self.turn.lock()).await.map_err(|_| "earlier calls have not ended")?;
+        let _turn = timeout(PROVIDER_TIMEOUT, self.turn.lock()).await.map_err(|_| "earlier calls have not ended")?;
         if let Some(keyring) = self.cached(repository, account.as_ref()) {
             return Ok(keyring);
         }
@@ -159,7 +167,7 @@ impl Plugin {
             keyring.add(&registry, login);
         }
         let mut cache = rt::lock(&self.cache);
-        if is_shared && cache.len() < CACHED_MAX {
+        if is_shared && cache.len() < MAX_CACHED {
             let lifetime = response.cache_duration.unwrap_or(self.config.default_cache_duration).get();
             let cached = Cached { keyring: keyring.clone(), since: Instant::now(), lifetime };
             cache.insert((account, response.cache_key_type.key(repository)), cached);
@@ -178,9 +186,9 @@ impl Plugin {
     async fn run(&self, request: &Request<'_>) -> Result<Response, String> {
         let input = serde_json::to_string(request).map_err(|error| error.to_string())? + "\n";
         let (processes, program) = (self.processes.clone(), self.program.clone());
-        // In its own task, the time limit also ends a program whose pod is deleted meanwhile.
+        // In its own task, the timeout also kills a program whose pod is deleted meanwhile.
         let run =
-            async move { processes.run(&program, input.as_bytes(), PROVIDER_LIMIT).await?.success(&program.name) };
+            async move { processes.run(&program, input.as_bytes(), PROVIDER_TIMEOUT).await?.success(&program.name) };
         let output = rt::task::spawn("kubelet-credentials", run).await.map_err(|error| error.to_string())?;
         let output = output.map_err(|error| error.to_string())?;
         // The parser's message could quote a password.
@@ -210,13 +218,14 @@ mod tests {
             r#"{"kind": "CredentialProviderResponse", "apiVersion": "v", "auth": {"*.io": {"password": "%s"}}"#;
         let config = json!({
             "name": "sh", "apiVersion": "v", "matchImages": [], "defaultCacheDuration": "1h",
-            "args": ["-c", "printf \"$RESPONSE\" $$"], "env": [{"name": "RESPONSE", "value": format!("{response}, {fields}}}")}],
+            "args": ["-c", "printf \"$RESPONSE\" $$"],
+            "env": [{"name": "RESPONSE", "value": format!("{response}, {fields}}}")}],
         });
         let plugin = Plugin::new(from_value(config).unwrap(), "sh".into(), linux::Linux::real().processes);
         rt::task::block_on(async {
             let mut passwords = BTreeSet::new();
             for repository in ["a.io/x", "a.io/x", "a.io/y", "b.io/x"] {
-                let keyring = plugin.ask(repository, None, None).await?;
+                let keyring = plugin.fetch_credentials(repository, None, None).await?;
                 passwords.insert(keyring.logins(repository).remove(0).credentials.password);
             }
             Ok(passwords.len())
@@ -224,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_are_cached_as_they_say() {
+    fn responses_are_cached_by_their_cache_settings() {
         assert_eq!(runs(r#""cacheKeyType": "Global""#), Ok(1));
         assert_eq!(runs(r#""cacheKeyType": "Registry""#), Ok(2));
         assert_eq!(runs(r#""cacheKeyType": "Image""#), Ok(3));

@@ -1,7 +1,7 @@
 //! Decides what to do next about one pod: [`pod_actions`].
 //!
-//! Containers are asked to end as soon as that is due, any number at once ([`Stop`]). Everything else happens one
-//! [`Step`] at a time, so that each step follows from the latest state.
+//! Containers are stopped as soon as that is due, any number at once ([`Stop`]). Everything else happens one [`Step`]
+//! at a time, so that each step follows from the latest state.
 
 use super::life::DecisionBuilder;
 use super::record::{Facts, Record, Verdict};
@@ -53,9 +53,9 @@ pub enum Wanted {
 pub struct Decision {
     /// The record that must be on disk before the step begins.
     pub record: Record,
-    /// Containers that have to end, all at once.
+    /// Containers that have to terminate, all at once.
     pub stops: Vec<Stop>,
-    /// Containers whose preStop hooks run now, before it is their turn to end.
+    /// Containers whose preStop hooks run now, before they are stopped.
     pub pre_stops: Vec<Stop>,
     /// The next step, if there is anything to do.
     pub step: Option<Step>,
@@ -63,22 +63,22 @@ pub struct Decision {
     pub status: PodStatus,
     /// Time of the monotonic clock at which to decide again even if nothing changes.
     pub wake: Option<Duration>,
-    /// Events for people.
+    /// Events to emit.
     pub notes: Vec<Note>,
-    /// Time since when the pod is ending, if it is.
+    /// Time since which the pod has been terminating, if it is.
     pub ending: Option<Duration>,
     /// True if nothing of the pod is left on this node and nothing more will run. If the API still has the pod, its
     /// dead containers stay with their logs.
     pub ended: bool,
 }
 
-/// A request to a container to end.
+/// A request to stop a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stop {
     pub id: String,
     /// The container's name.
     pub container: String,
-    /// Time in which the container has to end.
+    /// Time in which the container has to terminate.
     pub grace: Duration,
     /// Text of the event about it.
     pub message: String,
@@ -137,8 +137,8 @@ pub enum Step {
 /// Decides what to do about one pod. Holds no state between calls.
 pub fn pod_actions(view: &View<'_>) -> Decision {
     let mut life = DecisionBuilder::new(view);
-    life.take_note();
-    life.judge();
+    life.record_runtime_state();
+    life.decide_verdict();
     let ending = view.wanted == Wanted::End || life.record.verdict.is_some() || life.is_complete();
     let mut ended = false;
     if ending {

@@ -1,7 +1,7 @@
 //! The CPU and memory that a node has granted to a pod (KEP-1287).
 //!
 //! ```text
-//! spec ──the node has room──▶ allocated ──start or resize──▶ what the container runs with
+//! spec ──the node has room──▶ allocated ──start or resize──▶ applied to the container
 //! ```
 //!
 //! Containers get only what is allocated, and the node counts it from the moment of the grant.
@@ -12,7 +12,7 @@ use api::core::v1::{Container, Pod, ResourceRequirements};
 use std::sync::Arc;
 
 impl Record {
-    /// Returns the sizes that are granted to a container. Records of earlier releases only have those that it runs with.
+    /// Returns the sizes that are granted to a container. Records of earlier releases only have its running sizes.
     pub(super) fn allocation(&self, name: &str) -> Option<&ResourceRequirements> {
         self.allocated.get(name).or(self.container(name).sizes.as_ref())
     }

@@ -17,9 +17,9 @@ const OWN_CONDITIONS: [&str; 7] = [
     "PodResizePending",
     "PodResizeInProgress",
 ];
-/// Condition of a pod that was ended for a reason outside of the pod. Others write it too, with other reasons.
+/// Condition of a pod that was terminated for an external reason. Others write it too, with other reasons.
 const DISRUPTION: &str = "DisruptionTarget";
-/// Reason of that condition if the node ended the pod.
+/// Reason of that condition if the node terminated the pod.
 const BY_NODE: &str = "TerminationByKubelet";
 
 fn is_own(condition: &PodCondition) -> bool {
@@ -55,12 +55,12 @@ pub(super) fn conditions(life: &DecisionBuilder<'_>, status: &PodStatus) -> Vec<
         ConditionContent { kind: "PodReadyToStartContainers", holds: false, reason: None, message: None }
     };
     let ready = ready(life, &containers);
-    let said = [network, initialized(life, status), ready, containers, ConditionContent::yes("PodScheduled")];
+    let content = [network, initialized(life, status), ready, containers, ConditionContent::yes("PodScheduled")];
     let disruption = disruption(life);
-    let replaced = disruption.as_ref().map_or("", |said| said.kind);
+    let replaced = disruption.as_ref().map_or("", |content| content.kind);
     let foreign = life.view.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let foreign = foreign.filter(|it| !OWN_CONDITIONS.contains(&it.type_.as_str()) && it.type_ != replaced).cloned();
-    let own = said.into_iter().chain(resize(life)).chain(disruption).map(|said| condition(life, said));
+    let own = content.into_iter().chain(resize(life)).chain(disruption).map(|content| condition(life, content));
     foreign.chain(own).collect()
 }
 
@@ -75,7 +75,7 @@ fn resize(life: &DecisionBuilder<'_>) -> Option<ConditionContent> {
         Resize::Deferred(message) => pending("Deferred", message),
         Resize::Infeasible(message) => pending("Infeasible", message),
         Resize::NotNeeded | Resize::Possible => {
-            life.containers.iter().find(|named| life.outgrown(**named).is_some())?;
+            life.containers.iter().find(|named| life.pending_resize(**named).is_some())?;
             let failed = life.view.facts.failures.values().find(|failure| failure.kind == FailureKind::Resize);
             ConditionContent {
                 reason: failed.map(|_| "Error"),
@@ -86,17 +86,18 @@ fn resize(life: &DecisionBuilder<'_>) -> Option<ConditionContent> {
     })
 }
 
-fn condition(life: &DecisionBuilder<'_>, said: ConditionContent) -> PodCondition {
-    let status = if said.holds { "True" } else { "False" };
-    let find =
-        |status: &PodStatus| status.conditions.iter().flatten().find(|condition| condition.type_ == said.kind).cloned();
+fn condition(life: &DecisionBuilder<'_>, content: ConditionContent) -> PodCondition {
+    let status = if content.holds { "True" } else { "False" };
+    let find = |status: &PodStatus| {
+        status.conditions.iter().flatten().find(|condition| condition.type_ == content.kind).cloned()
+    };
     let before = find(life.view.previous).or_else(|| life.view.pod.status.as_ref().and_then(find));
     let since = before.filter(|before| before.status == status).and_then(|before| before.last_transition_time);
     PodCondition {
-        type_: said.kind.to_owned(),
+        type_: content.kind.to_owned(),
         status: status.to_owned(),
-        reason: said.reason.map(str::to_owned),
-        message: said.message,
+        reason: content.reason.map(str::to_owned),
+        message: content.message,
         observed_generation: life.view.pod.metadata.generation,
         last_probe_time: None,
         last_transition_time: Some(since.unwrap_or_else(|| now(life))),
@@ -189,7 +190,7 @@ fn ready(life: &DecisionBuilder<'_>, containers: &ConditionContent) -> Condition
     ConditionContent::no("Ready", "ReadinessGatesNotReady", Some(wrong.join(", ")))
 }
 
-/// Returns whether two statuses agree in everything that the agent writes, whatever others added.
+/// Returns whether two statuses agree in everything that the agent writes, ignoring what others added.
 pub fn same(ours: &PodStatus, theirs: &PodStatus) -> bool {
     let own = |status: &PodStatus| {
         let mut status = status.clone();

@@ -11,7 +11,7 @@ use client::plan::reference;
 use mark::sometimes;
 use std::time::Duration;
 
-/// Longest grace period of a pod that was deleted by force. Its name and its room may already belong to another pod.
+/// Maximum grace period of a force-deleted pod. Its name and its resources may already belong to another pod.
 const REMOVED_GRACE_S: u64 = 30;
 
 /// Run time after which a container's backoff starts over: twice the longest backoff, as in Kubernetes.
@@ -21,13 +21,13 @@ const BACKOFF_RESET: Duration = Duration::from_secs(600);
 pub(super) enum State<'a> {
     /// The container was never started.
     Fresh,
-    /// The step under way starts it.
+    /// The step in progress starts it.
     Starting,
     /// The container exists but has not been started.
     Created(&'a Container),
     /// The container runs, since this time.
     Running(&'a Container, api::Timestamp),
-    /// The container has ended, as far as anybody knows.
+    /// The container has terminated, as far as is known.
     Ended(Exit),
 }
 
@@ -111,12 +111,12 @@ impl<'a> DecisionBuilder<'a> {
     }
 
     /// Copies the runtime's state of the latest starts into the record, for when the runtime no longer has it.
-    pub(super) fn take_note(&mut self) {
+    pub(super) fn record_runtime_state(&mut self) {
         let host_network = self.view.pod.spec.as_ref().and_then(|spec| spec.host_network) == Some(true);
         let ip =
             if host_network { Some(self.view.node_ip) } else { self.sandbox.and_then(|it| it.ips.first().copied()) };
         self.record.ip = ip.or(self.record.ip);
-        self.believe_late_starts();
+        self.record_late_starts();
         for name in self.containers.iter().map(|named| named.name()).collect::<Vec<_>>() {
             if self.view.facts.busy.as_deref() == Some(name) || self.record.container(name).starts == 0 {
                 continue;
@@ -145,8 +145,8 @@ impl<'a> DecisionBuilder<'a> {
         }
     }
 
-    /// Counts starts that got no answer and were taken back, but that happened all the same.
-    fn believe_late_starts(&mut self) {
+    /// Counts starts that timed out and were undone, but that happened anyway.
+    fn record_late_starts(&mut self) {
         for container in &self.view.listing.containers {
             let before = self.record.container(&container.name);
             let busy = self.view.facts.busy.as_deref() == Some(container.name.as_str());
@@ -165,8 +165,8 @@ impl<'a> DecisionBuilder<'a> {
         }
     }
 
-    /// Sets the pod's verdict, which is final, if there is reason for one.
-    pub(super) fn judge(&mut self) {
+    /// Sets the pod's final verdict, if there is a reason for one.
+    pub(super) fn decide_verdict(&mut self) {
         if self.record.verdict.is_some() {
             return;
         }
@@ -187,7 +187,7 @@ impl<'a> DecisionBuilder<'a> {
             let message = "Pod was active on the node longer than the specified deadline";
             self.record.verdict = over("DeadlineExceeded", message);
             self.note(false, "DeadlineExceeded", message.to_owned());
-        } else if self.lost_its_only_try() || self.failed_to_initialize() {
+        } else if self.lost_its_only_sandbox() || self.failed_to_initialize() {
             self.record.verdict = over("", "");
         }
     }
@@ -207,7 +207,7 @@ impl<'a> DecisionBuilder<'a> {
 
     /// Returns whether a pod with restartPolicy Never lost its sandbox after it began to start containers. Those that
     /// have not run yet can then never run.
-    pub(super) fn lost_its_only_try(&self) -> bool {
+    pub(super) fn lost_its_only_sandbox(&self) -> bool {
         let began = || self.record.containers.values().any(|container| container.starts > 0);
         spec::policy_is_never(self.view.pod)
             && self.sandbox.is_none()
@@ -225,7 +225,7 @@ impl<'a> DecisionBuilder<'a> {
         initial.filter(failed).count() > 0
     }
 
-    /// Returns whether all regular containers have ended for good.
+    /// Returns whether all regular containers have terminated and will not restart.
     pub(super) fn is_complete(&self) -> bool {
         let mut regular = self.containers.iter().filter(|named| named.kind == Kind::Regular).peekable();
         regular.peek().is_some()
@@ -242,14 +242,14 @@ impl<'a> DecisionBuilder<'a> {
     }
 
     /// Returns the sizes that a container runs with and those that are granted to it, if they differ.
-    pub(super) fn outgrown(&self, named: Named<'_>) -> Option<(&ResourceRequirements, &ResourceRequirements)> {
+    pub(super) fn pending_resize(&self, named: Named<'_>) -> Option<(&ResourceRequirements, &ResourceRequirements)> {
         let runs = matches!(self.state(named.name()), State::Running(..));
         let (from, to) = (self.record.container(named.name()).sizes.as_ref()?, self.record.allocation(named.name())?);
         (runs && from != to).then_some((from, to))
     }
 
     /// Returns whether the image in a container's spec has changed since its latest start.
-    pub(super) fn is_redefined(&self, named: Named<'_>) -> bool {
+    pub(super) fn has_new_image(&self, named: Named<'_>) -> bool {
         let started = &self.record.container(named.name()).image;
         let lasts = matches!(named.kind, Kind::Regular | Kind::Sidecar);
         lasts && !started.is_empty() && Some(started) != named.container.image.as_ref()
@@ -266,15 +266,15 @@ impl<'a> DecisionBuilder<'a> {
         matches!((container, self.sandbox), (Some(container), Some(sandbox)) if container.sandbox_id == sandbox.id)
     }
 
-    /// Returns the backoff after this end, in seconds.
+    /// Returns the backoff after this exit, in seconds.
     pub(super) fn backoff(&self, name: &str, exit: &Exit) -> u32 {
         let ran = Duration::try_from(exit.finished_at.duration_since(exit.started_at)).unwrap_or_default();
-        let redefined = self.containers.iter().any(|named| named.name() == name && self.is_redefined(*named));
+        let redefined = self.containers.iter().any(|named| named.name() == name && self.has_new_image(*named));
         // A new image starts without backoff, as in Kubernetes.
         if ran > BACKOFF_RESET || redefined { 0 } else { self.record.container(name).backoff_s }
     }
 
-    /// Returns the part of the backoff after this end that is still left.
+    /// Returns the remaining backoff after this exit.
     pub(super) fn backoff_left(&self, name: &str, exit: &Exit) -> Duration {
         let backoff = Duration::from_secs(u64::from(self.backoff(name, exit)));
         let attempt = self.record.container(name).starts.saturating_sub(1);
@@ -282,7 +282,8 @@ impl<'a> DecisionBuilder<'a> {
             Some((at, age)) => self.now().saturating_sub(*at) + *age,
             None => {
                 let passed = self.view.now.wall.duration_since(exit.finished_at);
-                // An end in the future means that the clock was set back. The pod must not wait until it has caught up.
+                // An exit in the future means that the clock was set back. The pod must not wait until it has caught
+                // up.
                 Duration::try_from(passed).unwrap_or(backoff)
             }
         };
@@ -319,19 +320,19 @@ impl<'a> DecisionBuilder<'a> {
                 continue;
             }
             let reason = waits.map(|(reason, _)| reason);
-            let mut say = |warning, reason, message| {
+            let mut emit_event = |warning, reason, message| {
                 self.notes.push(status::note(self.view.pod, named, warning, reason, message));
             };
             let pod = &self.record;
             match reason {
                 Some("CrashLoopBackOff") => {
                     let who = format!("{name} in pod {}_{}({})", pod.name, pod.namespace, pod.uid);
-                    say(true, "BackOff", format!("Back-off restarting failed container {who}"));
+                    emit_event(true, "BackOff", format!("Back-off restarting failed container {who}"));
                 }
                 Some("ImagePullBackOff") => {
                     let image = named.container.image.as_deref().unwrap_or_default();
-                    say(false, "BackOff", format!("Back-off pulling image \"{image}\""));
-                    say(true, "Failed", "Error: ImagePullBackOff".to_owned());
+                    emit_event(false, "BackOff", format!("Back-off pulling image \"{image}\""));
+                    emit_event(true, "Failed", "Error: ImagePullBackOff".to_owned());
                 }
                 Some(_) | None => {}
             }

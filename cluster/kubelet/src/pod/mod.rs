@@ -1,5 +1,5 @@
-//! The life of one pod, as a pure function. Its input is the desired state, the state in the runtime, and what the
-//! agent remembers. Its output is the next actions, the status, and what to remember.
+//! The lifecycle of one pod, as a pure function. Its input is the desired state, the state in the runtime, and the
+//! agent's own state. Its output is the next actions, the status, and the agent's new state.
 //!
 //! ```text
 //! Pod (API) ─┐
@@ -13,7 +13,7 @@
 //! - [`Facts`] live as long as the agent: probe results, hooks, failures of the runtime.
 //!
 //! **Invariant:** under restartPolicy Never, a regular container starts at most once, and a terminal phase never
-//! changes (`random_lives_keep_the_promises` in tests).
+//! changes (`random_lifecycles_keep_the_invariants` in tests).
 
 mod actions;
 mod allocation;

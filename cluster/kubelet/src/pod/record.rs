@@ -58,7 +58,7 @@ pub const EVICTED: &str = "Evicted";
 /// Details of the eviction of a pod by its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Eviction {
-    /// Longest grace period for the pod's containers, in seconds.
+    /// Maximum grace period for the pod's containers, in seconds.
     pub grace_s: u64,
     /// True if the pod did not cause its eviction. The condition `DisruptionTarget` says so, and a Job need not count
     /// the pod as failed.
@@ -77,11 +77,11 @@ pub struct ContainerRecord {
     pub image: String,
     /// Image of the latest container, as the runtime names it.
     pub image_id: String,
-    /// Exit of the latest container, if it has ended.
+    /// Exit of the latest container, if it has terminated.
     pub exit: Option<Exit>,
     /// Id and exit of the container before the latest one.
     pub last: Option<(Option<String>, Exit)>,
-    /// Backoff between an end and the next start, in seconds; 0 before the first restart.
+    /// Backoff between an exit and the next start, in seconds; 0 before the first restart.
     pub backoff_s: u32,
     /// CPU and memory that the latest container runs with, in the form of [`sizes`](super::sizes); `None` if unknown.
     #[serde(default)]
@@ -101,7 +101,7 @@ pub enum Verdict {
         /// Value of `status.message`.
         message: String,
     },
-    /// The pod is over once nothing of it runs.
+    /// The pod reaches a terminal phase once all of its containers have stopped.
     Over {
         /// True for the phase `Succeeded`, false for `Failed`.
         succeeded: bool,
@@ -125,20 +125,21 @@ impl Verdict {
 /// The state of a pod in the agent's memory.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
-    /// The container that the step under way starts. An empty name stands for any other step.
+    /// The container that the step in progress starts. An empty name stands for any other step.
     pub busy: Option<String>,
     /// True once the API server has confirmed that it has `status.startTime`: the pod's start is then known even if
     /// this node's disk is lost.
     pub acknowledged: bool,
     /// True if the API no longer has the pod.
     pub removed: bool,
-    /// True if nothing of the pod runs, and the API shows its sandbox's address for another pod that has not ended.
+    /// True if nothing of the pod runs, and the API shows its sandbox's address for another pod that has not
+    /// terminated.
     pub address_is_claimed: bool,
-    /// Times when ends of containers were first noticed, and their ages then, by name and attempt.
+    /// Times when container exits were first noticed, and their ages then, by name and attempt.
     pub noticed: BTreeMap<(String, u32), (Duration, Duration)>,
-    /// Times by which containers have to end, by container id.
+    /// Times by which containers have to terminate, by container id.
     pub stopping: BTreeMap<String, Duration>,
-    /// Containers whose preStop hook runs ahead of their end, by id; true once the hook is done.
+    /// Containers whose preStop hook runs before their stop, by id; true once the hook is done.
     pub pre_stops: BTreeMap<String, bool>,
     /// Probe results by container name.
     pub probes: BTreeMap<String, ProbeResults>,
@@ -146,12 +147,12 @@ pub struct Facts {
     pub hooks: BTreeMap<String, Hook>,
     /// Latest failures by container name, or by [`SANDBOX`] or [`VOLUMES`].
     pub failures: BTreeMap<String, Failure>,
-    /// Time since when the pod has to end.
+    /// Time since which the pod has to terminate.
     pub ending: Option<Duration>,
     /// Images for the next start, by container name.
     pub images: BTreeMap<String, Image>,
     pub volumes: Volumes,
-    /// True if the node is short of disk space: nothing of the pod may stay once it is over, not even its logs.
+    /// True if the node is under disk pressure: nothing of the pod may stay once it has terminated, not even its logs.
     pub reclaim: bool,
     /// The decision about new sizes that the pod's spec asks for.
     pub resize: Resize,
@@ -160,7 +161,7 @@ pub struct Facts {
 /// The decision about a resize of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Resize {
-    /// The pod asks for no other sizes, or has ended.
+    /// The pod asks for no other sizes, or has terminated.
     #[default]
     NotNeeded,
     /// The node has the resources.
@@ -206,7 +207,7 @@ pub enum Hook {
     /// The hook begins as soon as its container runs.
     Due,
     Running,
-    /// The hook failed, so its container has to end.
+    /// The hook failed, so its container has to terminate.
     Failed,
 }
 
@@ -214,7 +215,7 @@ pub enum Hook {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub kind: FailureKind,
-    /// Explanation for people.
+    /// Human-readable message.
     pub message: String,
     /// Number of failures in a row.
     pub count: u32,
@@ -248,7 +249,7 @@ pub enum FailureKind {
 }
 
 /// Time for which a failed pull shows as an error, before it shows as a backoff.
-const FRESH: Duration = Duration::from_secs(1);
+const ERROR_DISPLAY_TIME: Duration = Duration::from_secs(1);
 
 impl Failure {
     /// Returns whether a container could not be created although its image was there. Such a failure shows until a
@@ -259,7 +260,7 @@ impl Failure {
 
     /// Returns the time until which the failure shows as an error, before it shows as a backoff.
     pub(super) fn fresh_until(&self) -> Duration {
-        self.at + FRESH
+        self.at + ERROR_DISPLAY_TIME
     }
 
     /// Returns the wait before the next try: for images 10 s, doubled up to 5 minutes, as in Kubernetes; for sandboxes
@@ -398,9 +399,9 @@ pub(super) fn unknown_exit(started_at: Timestamp, wall: Timestamp) -> Exit {
 }
 
 impl Facts {
-    /// Takes in a listing: notes when ends were first seen, and forgets stops and hooks of dead containers.
+    /// Processes a listing: records when exits were first seen, and forgets stops and hooks of dead containers.
     ///
-    /// Ends from before the agent started are dated by the wall clock, but never in the future, so that a clock that
+    /// Exits from before the agent started are dated by the wall clock, but never in the future, so that a clock that
     /// was set back makes nothing wait forever.
     pub fn notice(&mut self, listing: &Listing, now: Now) {
         for container in &listing.containers {
@@ -411,7 +412,7 @@ impl Facts {
                 self.noticed.entry(key).or_insert((now.monotonic, ago));
             }
         }
-        // A start that got no answer has happened after all.
+        // A start that got no response has happened after all.
         let runs = |name: &String| listing.containers.iter().any(|it| it.name == *name && is_running(it));
         self.failures.retain(|name, failure| failure.kind != FailureKind::Run || !runs(name));
         let lives = |id: &String| listing.containers.iter().any(|it| it.id == *id && is_running(it));
@@ -444,7 +445,7 @@ pub(crate) fn is_running(container: &Container) -> bool {
     matches!(container.state, ContainerState::Running { .. })
 }
 
-/// Returns whether a container runs or can still come to run. A start that got no answer may happen later.
+/// Returns whether a container is running or may still start. A start that got no response may happen later.
 pub(super) fn may_run(container: &Container) -> bool {
     !matches!(container.state, ContainerState::Exited(_))
 }

@@ -12,7 +12,7 @@ const DEFAULT_GRACE_S: i64 = 30;
 /// The role of a container in its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Runs to its end before the containers after it start.
+    /// Runs to completion before the containers after it start.
     Init,
     /// An init container that is kept running (restartPolicy Always).
     Sidecar,
@@ -166,7 +166,7 @@ fn plain(container: &EphemeralContainer) -> Container {
     }
 }
 
-/// Returns whether a container that ended with `code` starts again.
+/// Returns whether a container that exited with `code` starts again.
 pub(super) fn restarts(pod: &Pod, named: Named<'_>, code: i32) -> bool {
     if named.kind == Kind::Ephemeral {
         return false;
@@ -189,7 +189,7 @@ pub(super) fn restarts(pod: &Pod, named: Named<'_>, code: i32) -> bool {
     match (named.kind, policy) {
         (Kind::Sidecar, _) => true,
         (Kind::Ephemeral, _) | (Kind::Init | Kind::Regular, "Never") => false,
-        // An init container that succeeded is done, whatever the policy.
+        // An init container that succeeded is done, regardless of the policy.
         (Kind::Init, _) | (Kind::Regular, "OnFailure") => code != 0,
         (Kind::Regular, _) => true,
     }

@@ -59,7 +59,7 @@ pub(super) fn status(life: &DecisionBuilder<'_>, ending: bool) -> PodStatus {
     let ephemeral = statuses(life, |kind| kind == Kind::Ephemeral);
     status.ephemeral_container_statuses = (!ephemeral.is_empty()).then_some(ephemeral);
     if terminal {
-        close(&mut status, life.view.now.wall);
+        mark_terminated(&mut status, life.view.now.wall);
     }
     status.conditions = Some(conditions(life, &status));
     keep_completed(life, &mut status);
@@ -67,17 +67,17 @@ pub(super) fn status(life: &DecisionBuilder<'_>, ending: bool) -> PodStatus {
     status
 }
 
-/// Returns the address that the status shows. A pod that has lost its sandbox gives it up, because policies and endpoints
-/// would otherwise take the address' next user for this pod. They ignore a pod that has ended, so that one keeps it, as in
-/// Kubernetes.
+/// Returns the address that the status shows. A pod that has lost its sandbox shows none, because policies and
+/// endpoints would otherwise mistake the address's next user for this pod. They ignore terminated pods, so those keep
+/// it, as in Kubernetes.
 fn address(life: &DecisionBuilder<'_>, terminal: bool) -> Option<IpAddr> {
     let is_used = life.sandbox.is_some() || life.view.listing.containers.iter().any(super::record::is_running);
     let is_kept = terminal && life.view.previous.pod_ip.is_some();
     life.record.ip.filter(|ip| is_used || is_kept || *ip == life.view.node_ip)
 }
 
-/// Keeps the status of an init container while it runs again in a new sandbox. Unless the pod always restarts, the API refuses
-/// every status in which a container has left its success behind.
+/// Keeps the status of an init container while it runs again in a new sandbox. Unless the pod always restarts, the API
+/// rejects any status in which a succeeded container has another state.
 fn keep_completed(life: &DecisionBuilder<'_>, status: &mut PodStatus) {
     let code = |status: &ContainerStatus| Some(status.state.as_ref()?.terminated.as_ref()?.exit_code);
     let before = life.view.previous.init_container_statuses.iter().flatten();
@@ -116,15 +116,15 @@ fn rejected(life: &DecisionBuilder<'_>, reason: &str, message: &str) -> PodStatu
     }
 }
 
-/// Returns Kubernetes' phase for the pod. It becomes terminal only when nothing runs any more, so that those who wait
-/// for the end of the pod can rely on it.
+/// Returns Kubernetes' phase for the pod. It becomes terminal only when nothing runs any more, so that clients that
+/// wait for the pod to terminate can rely on it.
 fn phase<'a>(
     life: &DecisionBuilder<'a>,
     initial: &[ContainerStatus],
     regular: &[ContainerStatus],
     ending: bool,
 ) -> &'a str {
-    // After the end of a pod, a step in progress only cleans up.
+    // After a pod has terminated, a step in progress only cleans up.
     let may_start = life.is_busy() && !is_terminal_phase(life.view.previous.phase.as_deref());
     let runs = life.view.listing.containers.iter().any(super::record::may_run) || may_start;
     let api = life.view.pod.status.as_ref().and_then(|status| status.phase.as_deref());
@@ -153,9 +153,9 @@ fn has_ended_before(status: &ContainerStatus) -> bool {
     status.last_state.as_ref().is_some_and(|state| state.terminated.is_some())
 }
 
-/// Marks the containers of a pod that is over as ended, as upstream does: one that ran, but whose end nobody saw, gets an
-/// unknown exit status, and one whose turn never came still waits.
-fn close(status: &mut PodStatus, wall: Timestamp) {
+/// Marks the containers of a terminated pod as terminated, as upstream does: one that ran but whose exit was not
+/// observed gets an unknown exit status, and one that never started keeps waiting.
+fn mark_terminated(status: &mut PodStatus, wall: Timestamp) {
     let is_initialized = has_initialized(status);
     let has_begun = |status: &ContainerStatus| {
         status.state.as_ref().is_some_and(|state| state.waiting.is_none()) || has_ended_before(status)
@@ -179,7 +179,7 @@ fn close(status: &mut PodStatus, wall: Timestamp) {
     }
 }
 
-/// Returns whether the containers of the application had their turn.
+/// Returns whether initialization finished, so that the regular containers could start.
 fn has_initialized(status: &PodStatus) -> bool {
     let regular = status.container_statuses.iter().flatten();
     let has_begun = |status: &ContainerStatus| {
@@ -200,7 +200,7 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
     let scheme = life.view.runtime;
     let full_id = |id: &Option<String>| id.as_ref().map(|id| format!("{scheme}://{id}"));
     let last = record.last.as_ref().map(|(id, exit)| ended_state(id.as_ref(), exit, scheme));
-    // A start counts only once it has happened, because it can be taken back until then.
+    // A start counts only once it has happened, because it can be undone until then.
     let pending = u32::from(matches!(life.state(named.name()), State::Starting | State::Created(_)));
     let resources = |sizes| with_sizes(named.container, sizes);
     // The scheduler would otherwise count a pod that waits to start with sizes that it was refused.
@@ -227,7 +227,7 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
             status.started = Some(life.is_started(named, &container.id));
             status.ready = is_ready(life, named, &container.id);
             status.resources = record.sizes.as_ref().map(resources);
-            if life.is_redefined(named) {
+            if life.has_new_image(named) {
                 status.image.clone_from(&record.image);
             }
             let running = ContainerStateRunning { started_at: Some(seconds(started_at)) };
@@ -315,7 +315,7 @@ fn ended_or_backoff(
     waiting_state("CrashLoopBackOff", Some(message))
 }
 
-/// Returns whether the restart policy ends a container with this exit. The API would refuse any later state, so the exit of a
+/// Returns whether this exit is final under the restart policy. The API would refuse any later state, so the exit of a
 /// container that the agent replaces shows only as its last state.
 fn looks_final(life: &DecisionBuilder<'_>, named: Named<'_>, exit: &Exit) -> bool {
     named.kind == Kind::Regular && !spec::restarts(life.view.pod, named, exit.code)

@@ -1,4 +1,4 @@
-//! Chooses the next step of a pod that has to run, and ends the containers of a pod that has to end.
+//! Chooses the next step of a running pod, and stops the containers of a terminating pod.
 
 use super::actions::{Step, Stop, Wanted};
 use super::life::{DecisionBuilder, State};
@@ -10,15 +10,15 @@ use crate::runtime::{Container, ContainerState, Exit, Sandbox};
 use mark::sometimes;
 use std::time::Duration;
 
-/// Backoff in seconds after a container's second end, as in Kubernetes. Each further end doubles it.
-const BACKOFF_FIRST_S: u32 = 10;
+/// Backoff in seconds after a container's second exit, as in Kubernetes. Each further exit doubles it.
+const INITIAL_BACKOFF_S: u32 = 10;
 /// Longest backoff in seconds, as in Kubernetes.
-const BACKOFF_MAX_S: u32 = 300;
-/// Interval for another look at a deferred resize, because other pods end without notice to this one.
-const RESIZE_AGAIN: Duration = Duration::from_secs(10);
-/// Interval for another look at an address that another pod's status has. Withdrawing it takes one write.
-const ADDRESS_AGAIN: Duration = Duration::from_millis(200);
-/// Shortest time that a container gets to end, as in Kubernetes.
+const MAX_BACKOFF_S: u32 = 300;
+/// Retry interval of a deferred resize, because this pod is not notified when others terminate.
+const RESIZE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// Retry interval while another pod's status still has the address. Removing it takes one write.
+const ADDRESS_RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// Minimum time that a container gets to stop, as in Kubernetes.
 const MIN_GRACE: Duration = Duration::from_secs(2);
 
 impl<'a> DecisionBuilder<'a> {
@@ -29,7 +29,7 @@ impl<'a> DecisionBuilder<'a> {
         if self.is_busy() {
             return;
         }
-        if self.remove_unmeant() {
+        if self.remove_undone_start() {
             return;
         }
         if matches!(self.view.facts.volumes, Volumes::Unknown | Volumes::Removed) {
@@ -45,7 +45,7 @@ impl<'a> DecisionBuilder<'a> {
             // Other nodes would give this pod the other one's connections and rights.
             Some(_) if self.view.facts.address_is_claimed => {
                 sometimes!("pod waits for another to give up its address");
-                self.wake_at(self.now() + ADDRESS_AGAIN);
+                self.wake_at(self.now() + ADDRESS_RETRY_INTERVAL);
             }
             Some(sandbox) => {
                 self.run_ephemeral();
@@ -65,12 +65,12 @@ impl<'a> DecisionBuilder<'a> {
     /// Gives running containers the sizes that are granted to them, one at a time.
     fn resize(&mut self) {
         if matches!(self.view.facts.resize, Resize::Deferred(_)) {
-            self.wake_at(self.now() + RESIZE_AGAIN);
+            self.wake_at(self.now() + RESIZE_RETRY_INTERVAL);
         }
-        let outgrown = self.containers.iter().copied().find(|named| {
-            self.outgrown(*named).is_some_and(|change| !spec::resizes_by_restart(named.container, change))
+        let pending_resize = self.containers.iter().copied().find(|named| {
+            self.pending_resize(*named).is_some_and(|change| !spec::resizes_by_restart(named.container, change))
         });
-        if let Some(named) = outgrown
+        if let Some(named) = pending_resize
             && let Some(container) = self.current(named.name())
             && self.may_try(named.name())
         {
@@ -78,7 +78,7 @@ impl<'a> DecisionBuilder<'a> {
         }
     }
 
-    /// Ends containers that run outside of the current sandbox or were followed by a later start. They can appear if
+    /// Stops containers that run outside of the current sandbox or were followed by a later start. They can appear if
     /// the runtime was restored from an older state.
     pub(super) fn stop_strays(&mut self) {
         let strays = self.view.listing.containers.iter().filter(|container| {
@@ -94,16 +94,17 @@ impl<'a> DecisionBuilder<'a> {
         }
     }
 
-    /// Ends containers that have to restart because of a probe, a hook, a new image or a resize.
+    /// Stops containers that have to restart because of a probe, a hook, a new image or a resize.
     pub(super) fn stop_unhealthy(&mut self) {
         for named in self.containers.clone() {
             let State::Running(container, _) = self.state(named.name()) else { continue };
             let found = self.view.facts.probes_of(named.name(), &container.id);
             let hook_failed = self.view.facts.hooks.get(&container.id) == Some(&Hook::Failed);
             let (name, then) = (named.name(), if self.starts_again(named, 137) { ", will be restarted" } else { "" });
-            let (message, probe) = if self.is_redefined(named) && self.starts_again(named, 137) {
+            let (message, probe) = if self.has_new_image(named) && self.starts_again(named, 137) {
                 (format!("Container {name} definition changed{then}"), None)
-            } else if self.outgrown(named).is_some_and(|change| spec::resizes_by_restart(named.container, change)) {
+            } else if self.pending_resize(named).is_some_and(|change| spec::resizes_by_restart(named.container, change))
+            {
                 (format!("Container {name} resize requires restart"), None)
             } else if hook_failed {
                 (format!("FailedPostStartHook: Container {name} failed"), None)
@@ -124,7 +125,7 @@ impl<'a> DecisionBuilder<'a> {
         }
     }
 
-    /// Notes that a container has to start again whatever its exit code, if it restarts after failures.
+    /// Records that a container has to start again regardless of its exit code, if it restarts after failures.
     fn replace(&mut self, container: &Container) {
         let restarts = self.containers.iter().any(|named| {
             named.name() == container.name && named.kind == Kind::Regular && self.starts_again(*named, 137)
@@ -137,7 +138,7 @@ impl<'a> DecisionBuilder<'a> {
         }
     }
 
-    /// Asks a container to end, unless it already has to end by then.
+    /// Stops a container, unless it already has an earlier deadline.
     pub(super) fn stop(&mut self, container: &Container, grace: Duration, message: String) {
         let grace = grace.max(MIN_GRACE);
         let by = self.now() + grace;
@@ -149,7 +150,7 @@ impl<'a> DecisionBuilder<'a> {
         self.stops.push(Stop { id, container: name, grace, message, hook });
     }
 
-    /// Runs the preStop hook of a sidecar while other containers still end, as Kubernetes does.
+    /// Runs the preStop hook of a sidecar while other containers are still terminating, as Kubernetes does.
     fn pre_stop(&mut self, container: &Container, grace: Duration) {
         let named = self.containers.iter().find(|named| named.name() == container.name);
         let lifecycle = named.and_then(|named| named.container.lifecycle.as_ref());
@@ -230,8 +231,8 @@ impl<'a> DecisionBuilder<'a> {
         true
     }
 
-    /// Handles the end of an init container or sidecar. Returns true if it succeeded in this sandbox; otherwise, starts
-    /// it again.
+    /// Handles the exit of an init container or sidecar. Returns true if it succeeded in this sandbox; otherwise,
+    /// starts it again.
     pub(super) fn is_done_or_restarts(&mut self, named: Named<'a>, exit: &Exit) -> bool {
         let here = self.is_here(self.current(named.name()));
         if named.kind == Kind::Init && here && exit.code == 0 {
@@ -271,7 +272,7 @@ impl<'a> DecisionBuilder<'a> {
             self.wake_at(self.now() + left);
             return;
         }
-        self.start(named, if backoff == 0 { BACKOFF_FIRST_S } else { (backoff * 2).min(BACKOFF_MAX_S) });
+        self.start(named, if backoff == 0 { INITIAL_BACKOFF_S } else { (backoff * 2).min(MAX_BACKOFF_S) });
     }
 
     /// Pulls a container's image, or starts the container if that is done. The intent to start goes into the record.
@@ -309,7 +310,7 @@ impl<'a> DecisionBuilder<'a> {
 
     /// Removes a container that was created but not started, because its start failed or the agent was killed.
     pub(super) fn forget(&mut self, named: Named<'a>, container: &Container) {
-        // A start without an answer may still happen, and a removal would erase the only evidence that the container ran.
+        // A timed-out start may still happen, and a removal would erase the only evidence that the container ran.
         if self.step.is_some() || !self.may_try(named.name()) {
             return;
         }
@@ -322,8 +323,8 @@ impl<'a> DecisionBuilder<'a> {
         self.step = Some(Step::RemoveContainer { id: container.id.clone() });
     }
 
-    /// Removes a container whose start was taken back, because the next start reuses its attempt number.
-    pub(super) fn remove_unmeant(&mut self) -> bool {
+    /// Removes a container whose start was undone, because the next start reuses its attempt number.
+    pub(super) fn remove_undone_start(&mut self) -> bool {
         let unmeant = self.view.listing.containers.iter().find(|container| {
             !is_running(container) && container.attempt + 1 > self.record.container(&container.name).starts
         });
@@ -348,8 +349,8 @@ impl<'a> DecisionBuilder<'a> {
         self.step = old.map(|sandbox| Step::RemoveSandbox { id: sandbox.id.clone() });
     }
 
-    /// Ends the pod: regular containers at once, then sidecars from the last to the first, then the sandbox. Returns
-    /// whether nothing is left.
+    /// Terminates the pod: regular containers at once, then sidecars from the last to the first, then the sandbox.
+    /// Returns whether nothing is left.
     pub(super) fn end(&mut self) -> bool {
         let since = self.view.facts.ending.unwrap_or(self.now());
         let deadline = since + Duration::from_secs(self.record.grace_s);
@@ -364,7 +365,7 @@ impl<'a> DecisionBuilder<'a> {
         for container in &others {
             self.stop(container, left, message(container));
         }
-        // A container may run already if its start is under way, and may run yet if its start got no answer.
+        // A container may already run if its start is in progress, and may run later if its start got no response.
         let is_created = |container: &&Container| container.state == ContainerState::Created;
         let unanswered = self.view.listing.containers.iter().find(is_created);
         if !self.is_busy() {
@@ -393,8 +394,8 @@ impl<'a> DecisionBuilder<'a> {
         if self.is_busy() || unanswered.is_some() {
             return false;
         }
-        // Keep the containers of a pod that is over until it is deleted, because people read their logs. As in
-        // Kubernetes, an evicted pod frees its files at once.
+        // Keep the containers of a terminated pod until it is deleted, because users read their logs. As in Kubernetes,
+        // an evicted pod frees its files at once.
         let is_evicted = matches!(&self.record.verdict, Some(Verdict::Over { reason, .. }) if reason == EVICTED);
         self.step = if self.view.wanted == Wanted::End || self.view.facts.reclaim || is_evicted {
             let sandbox = self.view.listing.sandboxes.first().map(|it| Step::RemoveSandbox { id: it.id.clone() });
@@ -405,7 +406,7 @@ impl<'a> DecisionBuilder<'a> {
             ready.map(|it| Step::StopSandbox { id: it.id.clone() })
         };
         if self.step.is_none() && matches!(self.view.facts.volumes, Volumes::Unknown | Volumes::Ready) {
-            // Failures to set up the volumes, before the pod began to end, say nothing about removing them.
+            // Failures to set up the volumes, from before the pod began to terminate, do not apply to removing them.
             let failed = self.view.facts.failures.get(VOLUMES).is_some_and(|failure| failure.at >= since);
             if failed && !self.may_try(VOLUMES) {
                 return false;

@@ -4,7 +4,7 @@ use api::ObjectExt;
 use api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use api::core::v1::Pod;
 
-/// Returns the name of a pod's service account, and the request for a token that ends with the pod.
+/// Returns the name of a pod's service account, and the request for a token that is bound to the pod.
 pub(crate) fn token_request(pod: &Pod, audience: &str, seconds: Option<i64>) -> (String, TokenRequest) {
     let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
     let account = account.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".to_owned());

@@ -15,10 +15,10 @@ use std::time::Duration;
 
 /// The `User-Agent` of probes.
 const PROBE_AGENT: &str = "kube-probe/1.35";
-/// Time limit of a hook's action. In Kubernetes, only the grace period limits it.
-const HOOK_LIMIT: Duration = Duration::from_secs(24 * 3600);
-/// Pause before a hook's command is sent again to a runtime that did not answer.
-const HOOK_RETRY: Duration = Duration::from_secs(2);
+/// Timeout of a hook's action. In Kubernetes, only the grace period limits it.
+const HOOK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Delay before a hook's command is sent again to a runtime that did not respond.
+const HOOK_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The reason why a check did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +29,7 @@ pub enum Problem {
     /// The check could not be made, which says nothing about the container.
     #[error("errored and resulted in unknown state: {0}")]
     Errored(String),
-    /// The runtime did not answer, which says nothing about the container or the check.
+    /// The runtime did not respond, which says nothing about the container or the check.
     #[error("errored and resulted in unknown state: {0}")]
     Unanswered(String),
 }
@@ -52,7 +52,7 @@ pub enum Check {
     Exec(Vec<String>),
     /// Waits for this time; only for hooks.
     Sleep(Duration),
-    /// Has this problem, because the probe or hook is invalid.
+    /// Always fails with this problem, because the probe or hook is invalid.
     Impossible(Problem),
 }
 
@@ -94,7 +94,7 @@ impl Check {
         }
     }
 
-    /// Makes the check, for at most `limit`. If the container is well, may return a warning for people.
+    /// Runs the check, for at most `limit`. If the container is healthy, may return a warning for users.
     ///
     /// # Errors
     /// The problem with the container or with the check.
@@ -136,25 +136,26 @@ impl Check {
     }
 }
 
-/// Does the action of a hook. Any response to an HTTP request counts as success.
+/// Runs the action of a hook. Any response to an HTTP request counts as success.
 ///
-/// A command is repeated until the runtime answers: hooks are delivered at least once, and a failure can kill the container.
+/// A command is retried until the runtime responds: hooks are delivered at least once, and a failure can kill the
+/// container.
 ///
 /// # Errors
 /// The problem with the container or with the hook.
 pub async fn perform(check: &Check, runtime: &dyn ContainerRuntime, id: &str) -> Result<(), Problem> {
     if let Check::Http(get) = check {
-        let sent = match (get.send(HOOK_LIMIT).await, get.without_tls()) {
+        let sent = match (get.send(HOOK_TIMEOUT).await, get.without_tls()) {
             // Kubernetes falls back too, because it used to send such requests without TLS.
-            (Err(_), Some(plain)) => plain.send(HOOK_LIMIT).await,
+            (Err(_), Some(plain)) => plain.send(HOOK_TIMEOUT).await,
             (outcome, _) => outcome,
         };
         return sent.map(drop).map_err(Problem::Failed);
     }
     let began = Instant::now();
     loop {
-        match check.run(runtime, id, HOOK_LIMIT).await {
-            Err(Problem::Unanswered(_)) if began.elapsed() < HOOK_LIMIT => sleep(HOOK_RETRY).await,
+        match check.run(runtime, id, HOOK_TIMEOUT).await {
+            Err(Problem::Unanswered(_)) if began.elapsed() < HOOK_TIMEOUT => sleep(HOOK_RETRY_DELAY).await,
             outcome => return outcome.map(drop),
         }
     }

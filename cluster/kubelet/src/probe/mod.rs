@@ -1,4 +1,4 @@
-//! Probes: [`Count`] draws conclusions from their results (pure), and [`Check`] runs them against containers.
+//! Probes: [`Count`] applies the thresholds to their results (pure), and [`Check`] runs them against containers.
 //!
 //! **Invariant:** a runtime that stalls or dies gets no container killed (`a_silent_runtime_gets_no_container_killed`).
 
@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Time in which a working runtime lists a pod.
-const LIST_LIMIT: Duration = Duration::from_secs(2);
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The kind of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,7 +92,7 @@ impl Count {
         }
     }
 
-    /// Takes in a result. Returns the verdict if it changed.
+    /// Records a result. Returns the verdict if it changed.
     pub fn take(&mut self, success: bool) -> Option<bool> {
         let length = match self.run {
             Some((same, length)) if same == success => length.saturating_add(1),
@@ -128,9 +128,9 @@ pub struct Report {
     pub kind: Kind,
     /// The verdict, if it changed.
     pub verdict: Option<bool>,
-    /// The problem, if the result before had none of its kind.
+    /// The problem, if the previous result had none of its kind.
     pub problem: Option<Problem>,
-    /// A warning about a container that is well, if it is new.
+    /// A warning about a healthy container, if it is new.
     pub warning: Option<String>,
 }
 
@@ -205,25 +205,25 @@ pub fn watch<M: From<Report> + Send + 'static>(
         problem: None,
         warning: None,
     };
-    let task = Watching { check, count, next, period, limit, report, totals: subject.totals };
+    let task = ProbeWorker { check, count, next, period, limit, report, totals: subject.totals };
     Some(rt::task::supervise("kubelet-probe", move || task.clone().run(runtime.clone(), reports.clone())))
 }
 
 /// A running probe.
 #[derive(Clone)]
-struct Watching {
+struct ProbeWorker {
     check: Check,
-    /// Outlives the task, so that what was reported is known after a panic.
+    /// Outlives the task, so that the reported verdict is known after a panic.
     count: Arc<Mutex<Count>>,
     next: Instant,
     period: Duration,
     limit: Duration,
-    /// The report that others are made from, with the container's identity.
+    /// The template for reports, with the container's identity.
     report: Report,
     totals: Arc<Totals>,
 }
 
-impl Watching {
+impl ProbeWorker {
     async fn run<M: From<Report>>(mut self, runtime: Arc<dyn ContainerRuntime>, reports: mpsc::Sender<M>) {
         while !lock(&self.count).is_decided() {
             sleep_until(self.next).await;
@@ -254,12 +254,12 @@ impl Watching {
         }
     }
 
-    /// Makes one check. A failure that can kill counts only while the runtime answers: containers write their logs through
-    /// the runtime, so they block when it stalls.
+    /// Runs one check. A failure that can kill the container counts only while the runtime responds: containers write
+    /// their logs through the runtime, so they block when it stalls.
     async fn probe(&self, runtime: &dyn ContainerRuntime) -> Result<Option<String>, Problem> {
         let found = self.check.run(runtime, &self.report.id, self.limit).await;
         let can_kill = self.report.kind != Kind::Readiness && matches!(found, Err(Problem::Failed(_)));
-        if can_kill && !matches!(timeout(LIST_LIMIT, runtime.list(Some(&self.report.pod_uid))).await, Ok(Ok(_))) {
+        if can_kill && !matches!(timeout(LIST_TIMEOUT, runtime.list(Some(&self.report.pod_uid))).await, Ok(Ok(_))) {
             return Err(Problem::Unanswered("the container runtime does not answer".to_owned()));
         }
         found
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_row_of_failures_changes_the_verdict() {
+    fn only_consecutive_failures_change_the_verdict() {
         check(Kind::Readiness, 1, 3, "sffsfff", expect!["s:yes f f s f f f:no decided=false"]);
         check(Kind::Readiness, 2, 1, "sfssf", expect!["s f:no s s:yes f:no decided=false"]);
     }

@@ -5,7 +5,7 @@
 //! bearer token ─────────── TokenReview ───┴▶ user ── SubjectAccessReview: nodes/NAME/SUBRESOURCE ──▶ yes or no
 //! ```
 //!
-//! As in Kubernetes, answers of the API server are cached: somebody who loses a right keeps it for up to five minutes.
+//! As in Kubernetes, review results are cached: a revoked permission stays effective for up to five minutes.
 
 use crate::runtime::BoxFuture;
 use api::authentication::v1::{TokenReview, TokenReviewSpec, UserInfo};
@@ -22,19 +22,19 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Time for which a token's user is cached, as in Kubernetes.
-const AUTHENTICATED: Duration = Duration::from_secs(120);
+const AUTHENTICATED_TTL: Duration = Duration::from_secs(120);
 /// Time for which a permission is cached, as in Kubernetes.
-const ALLOWED: Duration = Duration::from_secs(300);
+const ALLOWED_TTL: Duration = Duration::from_secs(300);
 /// Time for which a denial is cached, as in Kubernetes.
-const DENIED: Duration = Duration::from_secs(30);
-/// Limit of cached answers of each kind. A node's agent has fewer users, and with their keys the answers take some
-/// megabytes at most.
-const REMEMBERED: usize = 1024;
+const DENIED_TTL: Duration = Duration::from_secs(30);
+/// Maximum number of cached results of each kind. A node's agent has fewer users, and with their keys the results take
+/// some megabytes at most.
+const MAX_CACHE_ENTRIES: usize = 1024;
 /// The group that may do anything, so that the API server need not be asked.
 const MASTERS: &str = "system:masters";
 const AUTHENTICATED_GROUP: &str = "system:authenticated";
 
-/// A source of answers about users: the API server, except in tests.
+/// Authenticates and authorizes users: the API server, except in tests.
 pub trait Reviews: Send + Sync + 'static {
     /// Returns the user of a token; `None` if the token is invalid.
     fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Option<UserInfo>, String>>;
@@ -43,15 +43,15 @@ pub trait Reviews: Send + Sync + 'static {
     fn may<'a>(&'a self, user: &'a UserInfo, what: ResourceAttributes) -> BoxFuture<'a, Result<bool, String>>;
 }
 
-/// The answer to a refused request: status code and text.
+/// The response to a refused request: status code and text.
 pub(super) type Refusal = (u16, String);
 
 /// The rules for access to the server.
 pub(super) struct Access {
     node: String,
     reviews: Arc<dyn Reviews>,
-    users: Mutex<Remembered<Option<UserInfo>>>,
-    verdicts: Mutex<Remembered<bool>>,
+    users: Mutex<TtlCache<Option<UserInfo>>>,
+    verdicts: Mutex<TtlCache<bool>>,
 }
 
 impl Access {
@@ -59,7 +59,7 @@ impl Access {
         Self { node: node.to_owned(), reviews, users: Mutex::default(), verdicts: Mutex::default() }
     }
 
-    /// Checks that a request is allowed. `subject` is that of the client's certificate, if it has shown one.
+    /// Checks that a request is allowed. `subject` is that of the client's certificate, if it presented one.
     ///
     /// # Errors
     /// Status 401 or 403, or 500 if the API server does not decide; with Kubernetes' texts.
@@ -114,7 +114,7 @@ impl Access {
         }
         match self.reviews.user(token).await {
             Ok(user) => {
-                lock(&self.users).put(token.to_owned(), user.clone(), Instant::now(), AUTHENTICATED);
+                lock(&self.users).put(token.to_owned(), user.clone(), Instant::now(), AUTHENTICATED_TTL);
                 user
             }
             Err(error) => {
@@ -140,7 +140,7 @@ impl Access {
             ..ResourceAttributes::default()
         };
         let verdict = self.reviews.may(user, what).await?;
-        lock(&self.verdicts).put(key, verdict, Instant::now(), if verdict { ALLOWED } else { DENIED });
+        lock(&self.verdicts).put(key, verdict, Instant::now(), if verdict { ALLOWED_TTL } else { DENIED_TTL });
         Ok(verdict)
     }
 }
@@ -163,29 +163,29 @@ fn subresources(path: &str) -> Vec<&'static str> {
     fine.into_iter().chain(["proxy"]).collect()
 }
 
-/// A cache of answers that expire.
-struct Remembered<T>(BTreeMap<String, (Instant, T)>);
+/// A cache of results that expire.
+struct TtlCache<T>(BTreeMap<String, (Instant, T)>);
 
-impl<T> Default for Remembered<T> {
+impl<T> Default for TtlCache<T> {
     fn default() -> Self {
         Self(BTreeMap::new())
     }
 }
 
-impl<T: Clone> Remembered<T> {
+impl<T: Clone> TtlCache<T> {
     fn get(&self, key: &str, now: Instant) -> Option<T> {
-        self.0.get(key).filter(|(until, _)| now < *until).map(|(_, answer)| answer.clone())
+        self.0.get(key).filter(|(until, _)| now < *until).map(|(_, result)| result.clone())
     }
 
-    fn put(&mut self, key: String, answer: T, now: Instant, life: Duration) {
-        if self.0.len() >= REMEMBERED {
+    fn put(&mut self, key: String, result: T, now: Instant, life: Duration) {
+        if self.0.len() >= MAX_CACHE_ENTRIES {
             self.0.retain(|_, (until, _)| now < *until);
         }
-        if self.0.len() >= REMEMBERED {
-            // So many answers at once come from somebody who guesses tokens. Asking again is slower, but not wrong.
+        if self.0.len() >= MAX_CACHE_ENTRIES {
+            // This many entries mean that a client is guessing tokens. Repeating the reviews is slower, but correct.
             self.0.clear();
         }
-        self.0.insert(key, (now + life, answer));
+        self.0.insert(key, (now + life, result));
     }
 }
 
@@ -193,9 +193,10 @@ impl Reviews for Client {
     fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Option<UserInfo>, String>> {
         Box::pin(async move {
             let spec = TokenReviewSpec { token: Some(token.to_owned()), ..TokenReviewSpec::default() };
-            let question = TokenReview { spec, ..TokenReview::default() };
-            let answer: TokenReview = ask(self, "/apis/authentication.k8s.io/v1/tokenreviews", &question).await?;
-            let status = answer.status.unwrap_or_default();
+            let review = TokenReview { spec, ..TokenReview::default() };
+            let result: TokenReview =
+                create_review(self, "/apis/authentication.k8s.io/v1/tokenreviews", &review).await?;
+            let status = result.status.unwrap_or_default();
             Ok(status.user.filter(|_| status.authenticated == Some(true)))
         })
     }
@@ -211,21 +212,21 @@ impl Reviews for Client {
                 resource_attributes: Some(what),
                 ..SubjectAccessReviewSpec::default()
             };
-            let question = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
+            let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
             let path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
-            let answer: SubjectAccessReview = ask(self, path, &question).await?;
-            Ok(answer.status.is_some_and(|status| status.allowed))
+            let result: SubjectAccessReview = create_review(self, path, &review).await?;
+            Ok(result.status.is_some_and(|status| status.allowed))
         })
     }
 }
 
-async fn ask<T: Decode + Encode>(client: &Client, path: &str, question: &T) -> Result<T, String> {
-    let body = Bytes::from(question.to_json());
-    let answer = client.request(Method::POST, path, JSON, body).await.map_err(|error| error.to_string())?;
-    if !(200..300).contains(&answer.code) {
-        return Err(format!("the API server responded with status {} to {path}", answer.code));
+async fn create_review<T: Decode + Encode>(client: &Client, path: &str, review: &T) -> Result<T, String> {
+    let body = Bytes::from(review.to_json());
+    let result = client.request(Method::POST, path, JSON, body).await.map_err(|error| error.to_string())?;
+    if !(200..300).contains(&result.code) {
+        return Err(format!("the API server responded with status {} to {path}", result.code));
     }
-    T::from_json(&answer.body).map_err(|error| error.to_string())
+    T::from_json(&result.body).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -267,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn who_shows_nothing_is_refused_and_who_may_not_is_too() {
+    fn unauthenticated_and_unauthorized_clients_are_refused() {
         let access = Access::new("n1", Arc::new(Fake::default()));
         let nobody = Err((401, "Unauthorized".to_owned()));
         assert_eq!(check(&access, None, "", "/healthz"), nobody);
@@ -299,13 +300,13 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_forgotten_in_time_and_when_there_are_too_many() {
-        let (mut remembered, now) = (Remembered::default(), Instant::now());
-        remembered.put("a".to_owned(), 1, now, DENIED);
-        assert_eq!((remembered.get("a", now), remembered.get("a", now + DENIED)), (Some(1), None));
-        for n in 0..2 * REMEMBERED {
-            remembered.put(n.to_string(), n, now, DENIED);
-            assert!(remembered.0.len() <= REMEMBERED);
+    fn cached_results_expire_and_are_bounded() {
+        let (mut remembered, now) = (TtlCache::default(), Instant::now());
+        remembered.put("a".to_owned(), 1, now, DENIED_TTL);
+        assert_eq!((remembered.get("a", now), remembered.get("a", now + DENIED_TTL)), (Some(1), None));
+        for n in 0..2 * MAX_CACHE_ENTRIES {
+            remembered.put(n.to_string(), n, now, DENIED_TTL);
+            assert!(remembered.0.len() <= MAX_CACHE_ENTRIES);
         }
     }
 }

@@ -31,7 +31,12 @@ pub(super) fn running_pods(known: &[KnownPod]) -> Value {
 }
 
 fn list(pods: impl Iterator<Item = Pod>) -> Value {
-    json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods.map(|pod| pod.to_value()).collect::<Value>()})
+    json!({
+        "kind": "PodList",
+        "apiVersion": "v1",
+        "metadata": {},
+        "items": pods.map(|pod| pod.to_value()).collect::<Value>(),
+    })
 }
 
 /// Returns the settings of Kubernetes' KubeletConfiguration that this agent has.

@@ -1,4 +1,4 @@
-//! A connection that knows when it was last used.
+//! A connection that tracks when it was last used.
 
 use rt::time::{Instant, sleep};
 use std::io;
@@ -13,12 +13,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(super) struct Activity(Arc<Mutex<Instant>>);
 
 impl Activity {
-    fn notice(&self) {
+    fn touch(&self) {
         *rt::lock(&self.0) = Instant::now();
     }
 
     /// Waits until the connection has been idle for this long.
-    pub(super) async fn ceased(&self, limit: Duration) {
+    pub(super) async fn idle_for(&self, limit: Duration) {
         loop {
             let idle = rt::lock(&self.0).elapsed();
             if idle >= limit {
@@ -47,7 +47,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Watched<T> {
         let this = self.get_mut();
         let done = Pin::new(&mut this.io).poll_read(cx, buffer);
         if done.is_ready() {
-            this.activity.notice();
+            this.activity.touch();
         }
         done
     }
@@ -58,7 +58,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Watched<T> {
         let this = self.get_mut();
         let done = Pin::new(&mut this.io).poll_write(cx, bytes);
         if done.is_ready() {
-            this.activity.notice();
+            this.activity.touch();
         }
         done
     }
@@ -78,7 +78,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[test]
-    fn what_comes_and_what_goes_is_activity() {
+    fn reads_and_writes_count_as_activity() {
         rt::task::block_on(async {
             let (near, mut far) = tokio::io::duplex(8);
             let (mut io, activity) = Watched::new(near);
@@ -90,7 +90,7 @@ mod tests {
             let read = last();
             io.write_u8(2).await.unwrap();
             assert!(opened < read && read < last());
-            activity.ceased(Duration::ZERO).await;
+            activity.idle_for(Duration::ZERO).await;
         });
     }
 }

@@ -1,4 +1,4 @@
-//! The node agent's server, through which the API server, metrics collectors and people reach containers. Kubernetes'
+//! The node agent's server, through which the API server, metrics collectors and users reach containers. Kubernetes'
 //! port for it is 10250.
 //!
 //! ```text
@@ -8,10 +8,10 @@
 //!                                                               └▶ documents  pods, runningpods, configz
 //! ```
 //!
-//! Simulations leave it switched off ([`AgentConfig::listen`]): nobody there would use it, and without TLS it could not
-//! tell who asks.
+//! Simulations leave it switched off ([`AgentConfig::listen`]): nothing there would use it, and without TLS it could
+//! not authenticate clients.
 //!
-//! **Invariant:** only authenticated and authorized clients get an answer (`nobody_is_answered_unknown` in tests.rs).
+//! **Invariant:** only authenticated and authorized clients are served (`unauthenticated_requests_are_refused`).
 
 mod access;
 mod cadvisor;
@@ -48,7 +48,7 @@ use rt::net::{Clients, TcpListener, TcpStream};
 use rt::task::BoxFuture;
 use rt::time::{sleep, timeout};
 use rt::tls::Subject;
-use sessions::{After, With};
+use sessions::{AfterUpgrade, SessionProcess};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -56,14 +56,14 @@ use std::time::Duration;
 use telemetry::{Registry, Text};
 use usage::{Detail, Measured, Rates};
 
-/// Limit of open connections: several for each container of a full node.
+/// Maximum number of open connections: several for each container of a full node.
 const MAX_CONNECTIONS: usize = 1024;
 
 /// Time after which an idle connection is closed: Kubernetes' limit for sessions.
-const IDLE_LIMIT: Duration = Duration::from_secs(4 * 3600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 
-/// Time limit of the TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+/// Timeout of the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause after an error in accepting a connection, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -82,7 +82,11 @@ pub(crate) async fn listen(wanted: SocketAddr) -> Option<TcpListener> {
             Some(listener)
         }
         Err(error) => {
-            tracing::warn!(%wanted, %error, "the node agent cannot listen; kubectl logs and exec do not work for its pods");
+            tracing::warn!(
+                %wanted,
+                %error,
+                "the node agent cannot listen; kubectl logs and exec do not work for its pods"
+            );
             None
         }
     }
@@ -102,7 +106,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server that asks `reviews` who its clients are and what they may do.
+    /// Creates a server that authenticates and authorizes its clients through `reviews`.
     pub fn new(
         config: AgentConfig,
         pods: Arc<dyn Pods>,
@@ -143,7 +147,10 @@ impl Server {
                     Ok((stream, peer)) => {
                         let serve = || rt::task::spawn("kubelet-connection", server.clone().serve(stream));
                         if let Some(client) = clients.admit(peer.ip(), || serve().abort_on_drop()) {
-                            tracing::warn!(%client, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
+                            tracing::warn!(
+                                %client,
+                                "refused a client: the limit of {MAX_CONNECTIONS} connections is reached"
+                            );
                         }
                     }
                     Err(error) => {
@@ -155,27 +162,27 @@ impl Server {
         })
     }
 
-    /// Serves one connection to its end: its requests, and the session that the last request may have opened.
+    /// Serves one connection until it closes: its requests, and the session that the last request may have opened.
     async fn serve(self: Arc<Self>, stream: TcpStream) {
         if stream.set_nodelay(true).is_err() {
             return;
         }
-        let Ok(Ok(stream)) = timeout(HANDSHAKE, stream.secure(&self.config.tls)).await else { return };
+        let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, stream.secure(&self.config.tls)).await else { return };
         let subject = stream.peer_subject().cloned().map(Arc::new);
         let (stream, activity) = Watched::new(stream);
-        let after: Arc<Mutex<Option<After>>> = Arc::default();
+        let after: Arc<Mutex<Option<AfterUpgrade>>> = Arc::default();
         let left = after.clone();
         let service = service_fn(move |request: Request<Incoming>| {
             let (server, subject, left) = (self.clone(), subject.clone(), left.clone());
             async move {
-                let (reply, after) = server.answer(subject.as_deref(), request).await;
+                let (reply, after) = server.respond(subject.as_deref(), request).await;
                 *rt::lock(&left) = after;
                 Ok::<Response<Body>, Infallible>(reply.into_response())
             }
         });
         let conversation = async {
             let mut http = http1::Builder::new();
-            // The header would show the machine's own time, and nobody needs it.
+            // The header would show the machine's own time, and no client needs it.
             http.auto_date_header(false);
             if let Err(error) = http.serve_connection(rt::http::Io::new(stream), service).with_upgrades().await {
                 tracing::debug!(%error, "a client's connection to the node agent ended");
@@ -189,11 +196,15 @@ impl Server {
         tokio::select! {
             biased;
             () = conversation => {}
-            () = activity.ceased(IDLE_LIMIT) => mark::sometimes!("idle connection closed by the node agent"),
+            () = activity.idle_for(IDLE_TIMEOUT) => mark::sometimes!("idle connection closed by the node agent"),
         }
     }
 
-    async fn answer(&self, subject: Option<&Subject>, mut request: Request<Incoming>) -> (Reply, Option<After>) {
+    async fn respond(
+        &self,
+        subject: Option<&Subject>,
+        mut request: Request<Incoming>,
+    ) -> (Reply, Option<AfterUpgrade>) {
         let (method, uri) = (request.method().clone(), request.uri().clone());
         if let Err((code, text)) = self.access.check(subject, request.headers(), &method, uri.path()).await {
             return (Reply::text(code, text), None);
@@ -209,10 +220,10 @@ impl Server {
         let (pods, runtime) = (&self.pods, &self.runtime);
         let upgrade = match route {
             Route::Exec(target) => {
-                sessions::terminal(pods, runtime, &target, With::Command, &query, &mut request).await
+                sessions::terminal(pods, runtime, &target, SessionProcess::Command, &query, &mut request).await
             }
             Route::Attach(target) => {
-                sessions::terminal(pods, runtime, &target, With::Process, &query, &mut request).await
+                sessions::terminal(pods, runtime, &target, SessionProcess::Process, &query, &mut request).await
             }
             Route::PortForward(target) => sessions::ports(pods, runtime, &target, &query, &mut request),
             Route::Connect(target, port) => sessions::connection(pods, &target, port, &mut request).await,
@@ -224,14 +235,14 @@ impl Server {
         }
     }
 
-    /// Answers requests that need no upgrade of the connection.
+    /// Handles requests that need no upgrade of the connection.
     async fn document(&self, route: Route<'_>, query: &Query) -> Reply {
         match route {
             Route::Health => Reply::text(200, "ok"),
             Route::Pods => Reply::json(&documents::pods(self.pods.all())),
             Route::RunningPods => Reply::json(&documents::running_pods(&self.pods.all())),
             Route::Config => Reply::json(&documents::config(&self.config)),
-            Route::Log(target) => logs::answer(&self.pods, &self.runtime, &target, query).await,
+            Route::Log(target) => logs::respond(&self.pods, &self.runtime, &target, query).await,
             Route::Run(target) => {
                 sessions::run(&self.pods, &self.runtime, &target, query).await.unwrap_or_else(|refusal| *refusal)
             }

@@ -1,4 +1,4 @@
-//! HTTP answers: a text, a document, or a body that is produced while it is read.
+//! HTTP responses: text, a document, or a body that is produced while it is read.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
@@ -11,14 +11,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 
-/// An HTTP answer.
+/// An HTTP response.
 pub(super) struct Reply {
     pub(super) code: u16,
     pub(super) headers: HeaderMap,
     pub(super) body: Body,
 }
 
-/// The body of an answer.
+/// The body of a response.
 pub(super) enum Body {
     /// A body that is complete.
     Whole(Option<Bytes>),
@@ -60,7 +60,7 @@ impl Reply {
         Self { code, headers, body }
     }
 
-    /// Converts the answer to the type that hyper sends.
+    /// Converts the response to the type that hyper sends.
     pub(super) fn into_response(self) -> Response<Body> {
         let mut response = Response::new(self.body);
         *response.status_mut() = StatusCode::from_u16(self.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

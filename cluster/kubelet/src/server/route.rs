@@ -19,7 +19,7 @@ pub(super) enum Route<'a> {
     Metrics(Metrics),
     /// `/containerLogs/...`: a container's log.
     Log(Target<'a>),
-    /// `/run/...`: runs a command to its end.
+    /// `/run/...`: runs a command to completion.
     Run(Target<'a>),
     /// `/exec/...`: a terminal with a command.
     Exec(Target<'a>),
@@ -27,8 +27,8 @@ pub(super) enum Route<'a> {
     Attach(Target<'a>),
     /// `/portForward/...`: connections to a pod's ports.
     PortForward(Target<'a>),
-    /// `/connect/...`: a connection to a port of a pod's address, for API servers that have no route to pods. Kubernetes'
-    /// agents have no such path.
+    /// `/connect/...`: a connection to a port of a pod's address, for API servers that have no route to pods. The
+    /// kubelet has no such path.
     Connect(Target<'a>, u16),
 }
 

@@ -1,10 +1,10 @@
-//! `/exec`, `/attach`, `/portForward`, `/run`: sessions of people in containers. Also `/connect`, for API servers.
+//! `/exec`, `/attach`, `/portForward`, `/run`: user sessions in containers. Also `/connect`, for API servers.
 //!
 //! ```text
 //! request ─▶ container ─▶ protocol ─▶ runtime.open ─▶ 101 ─▶ streams carries the session over the connection
 //! ```
 //!
-//! The session is opened before the connection is upgraded, so that errors reach the client as HTTP answers.
+//! The session is opened before the connection is upgraded, so that errors reach the client as HTTP responses.
 
 use super::pods::{KnownPod, Pods};
 use super::query::Query;
@@ -23,21 +23,21 @@ use std::time::Duration;
 use streams::{Forwarded, Negotiated, StreamPurpose, Streams};
 use tokio::io::copy_bidirectional;
 
-/// Time limit of a command of `/run`, because its client may be gone: the time for which a session may be idle.
-const RUN_LIMIT: Duration = super::IDLE_LIMIT;
+/// Timeout of a command of `/run`, because its client may be gone: the time for which a session may be idle.
+const RUN_TIMEOUT: Duration = super::IDLE_TIMEOUT;
 
-/// Time limit for connecting to a pod of this node.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout for connecting to a pod of this node.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Work on a connection after the answer was sent.
-pub(super) type After = BoxFuture<'static, ()>;
+/// Work on a connection after the response was sent.
+pub(super) type AfterUpgrade = BoxFuture<'static, ()>;
 
-/// The answer that upgrades a connection, and the work after it.
-pub(super) type Upgrade = Result<(Reply, After), Box<Reply>>;
+/// The response that upgrades a connection, and the work after it.
+pub(super) type Upgrade = Result<(Reply, AfterUpgrade), Box<Reply>>;
 
 /// The process that a session connects to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum With {
+pub(super) enum SessionProcess {
     /// A new command.
     Command,
     /// The container's own process.
@@ -47,12 +47,12 @@ pub(super) enum With {
 /// Opens a terminal in a container.
 ///
 /// # Errors
-/// The answer for the client.
+/// The response for the client.
 pub(super) async fn terminal(
     pods: &Arc<dyn Pods>,
     runtime: &Arc<dyn ContainerRuntime>,
     target: &Target<'_>,
-    with: With,
+    with: SessionProcess,
     query: &Query,
     request: &mut Request<Incoming>,
 ) -> Upgrade {
@@ -60,11 +60,11 @@ pub(super) async fn terminal(
     let found = find(pods, target)?;
     let id = running(&found, target)?;
     let Streams { stdin, stdout, stderr, mut tty } = streams;
-    if with == With::Process {
+    if with == SessionProcess::Process {
         // A process got its terminal at its start, or has none.
         tty = has_terminal(&found, target.container);
     }
-    let command = (with == With::Command).then(|| query.all("command").to_vec());
+    let command = (with == SessionProcess::Command).then(|| query.all("command").to_vec());
     let terminal = Terminal { command, stdin, stdout, stderr: stderr && !tty, tty };
     let agreed = streams::negotiate(request.headers(), StreamPurpose::Session)?;
     let session = runtime.open(&id, &terminal).await.map_err(refused)?;
@@ -84,7 +84,7 @@ pub(super) async fn terminal(
 /// Connects a client to a pod's ports.
 ///
 /// # Errors
-/// The answer for the client.
+/// The response for the client.
 pub(super) fn ports(
     pods: &Arc<dyn Pods>,
     runtime: &Arc<dyn ContainerRuntime>,
@@ -123,7 +123,7 @@ pub(super) fn ports(
 /// Connects a client to a port of a pod's own address. The bytes are carried as they are.
 ///
 /// # Errors
-/// The answer for the client.
+/// The response for the client.
 pub(super) async fn connection(
     pods: &Arc<dyn Pods>,
     target: &Target<'_>,
@@ -137,7 +137,7 @@ pub(super) async fn connection(
         return Err(refusal(410, "the pod has no address"));
     };
     let address = SocketAddr::new(ip, port).to_string();
-    let mut pod = match timeout(CONNECT_LIMIT, TcpStream::connect(&address)).await {
+    let mut pod = match timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return Err(refusal(502, error.to_string())),
         Err(_) => return Err(refusal(504, "i/o timeout")),
@@ -157,10 +157,10 @@ pub(super) async fn connection(
     Ok((Reply { code: 101, headers: HeaderMap::from_iter(headers), body: Body::Whole(None) }, after))
 }
 
-/// Runs a command to its end and answers with its output.
+/// Runs a command to completion and responds with its output.
 ///
 /// # Errors
-/// The answer for the client.
+/// The response for the client.
 pub(super) async fn run(
     pods: &Arc<dyn Pods>,
     runtime: &Arc<dyn ContainerRuntime>,
@@ -171,7 +171,7 @@ pub(super) async fn run(
     // Unlike the command of exec, Kubernetes' command here is a single text.
     let text = query.first("cmd").unwrap_or_default();
     let command: Vec<String> = text.split(' ').map(str::to_owned).collect();
-    let ended = runtime.exec(&id, &command, RUN_LIMIT).await.map_err(refused)?;
+    let ended = runtime.exec(&id, &command, RUN_TIMEOUT).await.map_err(refused)?;
     if ended.code != 0 {
         return Err(refusal(500, format!("command '{text}' exited with {}: {}", ended.code, ended.output)));
     }

@@ -9,7 +9,7 @@ use linux::cgroups::{Cgroups, Interface, Statistics};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-/// The usage of everything.
+/// The usage of the node and all pods.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Measured {
     pub(super) node: NodeUsage,
@@ -154,10 +154,10 @@ fn container(known: &KnownPod, stats: ContainerStats) -> Option<ContainerUsage> 
     })
 }
 
-/// Shortest period for a rate, because shorter ones say little about CPU usage. Kubernetes measures every 10 s.
+/// Minimum period for a rate, because shorter ones say little about CPU usage. Kubernetes measures every 10 s.
 const RATE_PERIOD_NS: u64 = 10_000_000_000;
 
-/// The present CPU usage of everything, calculated from two measurements.
+/// The current CPU rates of the node and its containers, calculated from two measurements.
 #[derive(Debug, Default)]
 pub(super) struct Rates(Mutex<BTreeMap<String, Rate>>);
 
@@ -169,7 +169,7 @@ struct Rate {
 }
 
 impl Rates {
-    /// Takes in a measurement, forgets containers that are gone, and returns the rates by container id. The node's rate
+    /// Records a measurement, forgets containers that are gone, and returns the rates by container id. The node's rate
     /// has an empty id.
     pub(super) fn take(&self, measured: &Measured) -> BTreeMap<String, u64> {
         let containers = measured.pods.iter().flat_map(|pod| &pod.containers).map(|it| (it.id.clone(), it.usage));
@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_needs_two_moments() {
+    fn a_rate_needs_two_measurements() {
         let rates = Rates::default();
         let take = |second: u64, cpu_ms: u64| {
             let usage = Usage { at_unix_ns: second * 1_000_000_000, cpu_ns: cpu_ms * 1_000_000, ..Usage::default() };

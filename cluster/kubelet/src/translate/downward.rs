@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_told_as_texts() {
+    fn fields_are_formatted_as_strings() {
         let map = |text: &str| Some([("b".to_owned(), text.to_owned()), ("a/c".to_owned(), "1".to_owned())].into());
         let pod = Pod {
             metadata: ObjectMeta { labels: map("x"), annotations: map("two\n\"lines\""), ..ObjectMeta::default() },

@@ -39,7 +39,7 @@ pub(crate) fn references(container: &Container) -> (BTreeSet<&str>, BTreeSet<&st
 /// Returns a container's environment, in order.
 ///
 /// # Errors
-/// The missing object or the invalid variable, in Kubernetes' words.
+/// The missing object or the invalid variable, with Kubernetes' wording.
 pub(crate) fn environment(
     pod: &Pod,
     container: &Container,
@@ -189,7 +189,7 @@ mod tests {
     use expect_test::{Expect, expect};
 
     #[test]
-    fn variables_expand_as_upstream_has_them() {
+    fn variables_expand_as_upstream() {
         let value = |name: &str| (name == "A").then_some("1");
         assert_eq!(expand("x$(A)y $(B) $$(A) $ $A $(A", value), "x1y $(B) $(A) $ $A $(A");
     }
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_an_error_unless_it_is_optional() {
+    fn a_missing_source_is_an_error_unless_it_is_optional() {
         check("K<m.none?  S<s.none? A=1 *.none?", expect!["A=1"]);
         check("K<m.none", expect!["error: couldn't find key none in ConfigMap d/m"]);
         check("K<s.none", expect!["error: couldn't find key none in Secret d/s"]);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused() {
+    fn values_that_are_not_utf_8_are_rejected() {
         check("+bin S<s.c", expect!["S=3"]);
         check(
             "+bin *.s",
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn the_api_server_is_told_unless_the_container_says_otherwise() {
+    fn api_server_variables_are_set_unless_the_container_overrides_them() {
         check(
             "H=$(KUBERNETES_SERVICE_HOST) KUBERNETES_SERVICE_HOST=mine",
             expect![

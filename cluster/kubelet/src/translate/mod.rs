@@ -80,7 +80,7 @@ pub(crate) struct Start<'a> {
 /// Returns the configuration for one start of a container.
 ///
 /// # Errors
-/// The mistake in the container's spec, or the reason why the image does not suit it.
+/// The error in the container's spec, or the reason why the image does not suit it.
 pub(crate) fn container(start: Start<'_>, node: &AgentConfig) -> Result<ContainerConfig, String> {
     let Start { pod, container, attempt, sandbox, image, listing, env, mounts } = start;
     let value = |name: &str| env.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
@@ -116,7 +116,7 @@ pub(crate) fn container(start: Start<'_>, node: &AgentConfig) -> Result<Containe
     })
 }
 
-/// Returns whether other containers wait for this one's end. They do not wait for sidecars, which restart.
+/// Returns whether other containers wait for this one to exit. They do not wait for sidecars, which restart.
 fn is_initial(pod: &Pod, container: &Container) -> bool {
     let mut initial = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
     !api::pod::is_sidecar(container) && initial.any(|it| it.name == container.name)

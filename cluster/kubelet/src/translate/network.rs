@@ -11,12 +11,12 @@ use std::net::IpAddr;
 const MAX_HOSTNAME: usize = 64;
 /// Length limit of a label in a DNS name. A pod's own name is cut to this length.
 const MAX_LABEL: usize = 63;
-/// Largest number of name servers that a resolver asks.
+/// Maximum number of name servers that a resolver asks.
 const MAX_SERVERS: usize = 3;
-/// Largest number of search domains of a pod, as in Kubernetes.
+/// Maximum number of search domains of a pod, as in Kubernetes.
 const MAX_SEARCHES: usize = 32;
 /// Largest length of all search domains together, as in Kubernetes.
-const MAX_SEARCH_LETTERS: usize = 2048;
+const MAX_SEARCH_CHARS: usize = 2048;
 /// Option that makes resolvers try names of Services before names of the outside world.
 const CLUSTER_OPTION: &str = "ndots:5";
 
@@ -58,7 +58,8 @@ impl HostNames {
         let name = format!("{}.{domain}", self.host);
         if name.len() > MAX_HOSTNAME {
             return Err(format!(
-                "failed to construct FQDN from pod hostname and cluster domain, FQDN {name} is too long ({MAX_HOSTNAME} characters is the max, {} characters requested)",
+                "failed to construct FQDN from pod hostname and cluster domain, FQDN {name} is too long \
+                 ({MAX_HOSTNAME} characters is the max, {} characters requested)",
                 name.len()
             ));
         }
@@ -85,7 +86,7 @@ pub(crate) fn resolver(text: &str) -> Dns {
     dns
 }
 
-/// Returns whether all name servers are systemd's stub resolver, which answers only the node itself.
+/// Returns whether all name servers are systemd's stub resolver, which serves only the node itself.
 pub(crate) fn is_stub(dns: &Dns) -> bool {
     !dns.servers.is_empty() && dns.servers.iter().all(|server| server == "127.0.0.53" || server == "127.0.0.54")
 }
@@ -120,13 +121,13 @@ pub(crate) fn dns(pod: &Pod, config: &AgentConfig, node: &Dns) -> (Dns, Vec<Stri
     if let Some(own) = spec.and_then(|spec| spec.dns_config.as_ref()) {
         extend(&mut dns.servers, own.nameservers.as_deref().unwrap_or_default());
         extend(&mut dns.searches, own.searches.as_deref().unwrap_or_default());
-        own.options.iter().flatten().for_each(|option| set(&mut dns.options, spelled(option)));
+        own.options.iter().flatten().for_each(|option| set(&mut dns.options, format_option(option)));
     }
     let left_out = bound(&mut dns);
     (dns, left_out)
 }
 
-/// Adds the texts that are not there yet.
+/// Appends the strings that are not in `all` yet.
 fn extend(all: &mut Vec<String>, more: &[String]) {
     for one in more {
         if !all.contains(one) {
@@ -136,7 +137,7 @@ fn extend(all: &mut Vec<String>, more: &[String]) {
 }
 
 /// Returns an option as `resolv.conf` has it.
-fn spelled(option: &PodDNSConfigOption) -> String {
+fn format_option(option: &PodDNSConfigOption) -> String {
     let name = option.name.as_deref().unwrap_or_default();
     match option.value.as_deref() {
         Some(value) if !value.is_empty() => format!("{name}:{value}"),
@@ -152,7 +153,7 @@ fn set(options: &mut Vec<String>, option: String) {
     }
 }
 
-/// Removes what exceeds the limits of resolvers. Returns messages about it, in Kubernetes' words.
+/// Truncates the settings to the limits of resolvers. Returns Kubernetes' messages about that.
 fn bound(dns: &mut Dns) -> Vec<String> {
     let mut left_out = Vec::new();
     if dns.servers.len() > MAX_SERVERS {
@@ -164,7 +165,7 @@ fn bound(dns: &mut Dns) -> Vec<String> {
     }
     let before = dns.searches.len();
     dns.searches.truncate(MAX_SEARCHES);
-    while dns.searches.join(" ").len() > MAX_SEARCH_LETTERS {
+    while dns.searches.join(" ").len() > MAX_SEARCH_CHARS {
         dns.searches.pop();
     }
     if dns.searches.len() < before {
@@ -178,13 +179,9 @@ fn bound(dns: &mut Dns) -> Vec<String> {
 
 /// Returns the `/etc/hosts` of a pod with its own network.
 pub(crate) fn hosts(pod: &Pod, ips: &[IpAddr], names: &HostNames) -> String {
-    let mut hosts = "# Kubernetes-managed hosts file.\n\
-                     127.0.0.1\tlocalhost\n\
-                     ::1\tlocalhost ip6-localhost ip6-loopback\n\
-                     fe00::0\tip6-localnet\n\
-                     fe00::0\tip6-mcastprefix\n\
-                     fe00::1\tip6-allnodes\n\
-                     fe00::2\tip6-allrouters\n"
+    let mut hosts = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost \
+                     ip6-loopback\nfe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\\
+                     tip6-allrouters\n"
         .to_owned();
     let host = &names.host;
     let own = names.domain.as_ref().map_or_else(|| host.clone(), |domain| format!("{host}.{domain}\t{host}"));
@@ -349,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn systemds_stub_is_known() {
+    fn systemds_stub_is_detected() {
         assert!(is_stub(&resolver("nameserver 127.0.0.53\noptions edns0 trust-ad\n")));
         assert!(!is_stub(&resolver("nameserver 10.0.0.2\nnameserver 127.0.0.53\n")));
         assert!(!is_stub(&resolver("")));

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sidecar_outlives_who_needs_it() {
+    fn a_sidecar_is_not_killed_before_regular_containers() {
         check(
             "-,-/-,- s.-,1Gi/-,- -,8Gi/-,-",
             expect![[r#"

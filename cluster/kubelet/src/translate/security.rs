@@ -96,7 +96,7 @@ fn contexts(pod: &Pod, container: Option<&Container>) -> (PodSecurityContext, Se
     (shared.unwrap_or_default(), own.unwrap_or_default())
 }
 
-/// Refuses a container that must not run as root if it does, or if nobody can tell.
+/// Rejects a container that must not run as root if it does, or if that cannot be verified.
 fn check_user(pod: &Pod, container: &Container, image: &Image) -> Result<(), String> {
     let (shared, own) = contexts(pod, Some(container));
     if own.run_as_non_root.or(shared.run_as_non_root) != Some(true) {
@@ -248,7 +248,8 @@ mod tests {
         );
         check(
             "{appArmorProfile: {type: RuntimeDefault}, seLinuxOptions: {level: s0}}",
-            "{appArmorProfile: {type: Localhost, localhostProfile: mine}, seccompProfile: {type: Localhost, localhostProfile: a/b.json}}",
+            "{appArmorProfile: {type: Localhost, localhostProfile: mine}, seccompProfile: {type: Localhost, \
+             localhostProfile: a/b.json}}",
             "www",
             expect![[r#"
                 user: None,
@@ -266,10 +267,11 @@ mod tests {
     }
 
     #[test]
-    fn privileges_are_given_and_taken() {
+    fn privileges_are_added_and_dropped() {
         check(
             "{}",
-            "{privileged: true, readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {add: [NET_ADMIN], drop: [ALL]}}",
+            "{privileged: true, readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {add: \
+             [NET_ADMIN], drop: [ALL]}}",
             "",
             expect![[r#"
                 privileged: true,
@@ -312,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn who_must_not_be_root_is_not() {
+    fn run_as_non_root_is_enforced() {
         check(
             "{runAsNonRoot: true}",
             "{}",

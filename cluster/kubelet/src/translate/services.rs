@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn without_links_the_api_server_alone_is_told() {
+    fn without_links_only_the_api_server_has_variables() {
         check(
             "d/my-db=10.9.0.1:5432",
             false,

@@ -2,24 +2,24 @@
 //!
 //! ```text
 //! authentication(), subscription() ─▶ bus: user id, then Hello, then the signal to forward
-//! bus ─▶ Reader::push(bytes) ─▶ true: the shutdown waits for those who delay it; false: it was cancelled
+//! bus ─▶ Reader::push(bytes) ─▶ true: the shutdown waits for its inhibitors; false: it was cancelled
 //! ```
 
 /// The socket of the system bus.
 pub const SOCKET: &str = "/run/dbus/system_bus_socket";
 /// Rule that selects the signal to forward.
 const RULE: &str = "type='signal',interface='org.freedesktop.login1.Manager',member='PrepareForShutdown'";
-/// The signal's name as it stands in a message.
+/// The signal's name as it appears in a message.
 const MEMBER: &[u8] = b"PrepareForShutdown\0";
 /// Size limit of a message. Those of the bus itself have a few hundred bytes.
-const MESSAGE_BYTES: usize = 64 * 1024;
+const MAX_MESSAGE_BYTES: usize = 64 * 1024;
 
 const CALL: u8 = 1;
 const SIGNAL: u8 = 4;
 /// Length of a header up to its fields.
-const FIXED: usize = 16;
+const FIXED_HEADER_BYTES: usize = 16;
 
-/// Returns a client's first message, for the user with this id. The bus answers with a line.
+/// Returns a client's first message, for the user with this id. The bus replies with a line.
 pub fn authentication(uid: u32) -> Vec<u8> {
     // The id is sent as text, with each character in hexadecimal.
     let uid = hex::encode(uid.to_string());
@@ -88,7 +88,7 @@ fn pad(out: &mut Vec<u8>, to: usize) {
 pub struct Reader(Vec<u8>);
 
 impl Reader {
-    /// Takes in bytes. Returns the content of the last signal among them: whether the machine is about to shut down.
+    /// Parses more bytes. Returns the content of the last signal among them: whether the machine is about to shut down.
     ///
     /// # Errors
     /// Fails if this is not D-Bus, or a part of it that is not supported here.
@@ -96,11 +96,13 @@ impl Reader {
         self.0.extend(bytes);
         let mut said = None;
         while let Some((kind, fields, length)) = self.header()? {
-            let body = FIXED + fields.next_multiple_of(8);
+            let body = FIXED_HEADER_BYTES + fields.next_multiple_of(8);
             if self.0.len() < body + length {
                 break;
             }
-            let is_it = self.0[FIXED..FIXED + fields].windows(MEMBER.len()).any(|window| window == MEMBER);
+            let is_it = self.0[FIXED_HEADER_BYTES..FIXED_HEADER_BYTES + fields]
+                .windows(MEMBER.len())
+                .any(|window| window == MEMBER);
             if kind == SIGNAL && is_it && length >= 4 {
                 said = Some(self.number(body) != 0);
             }
@@ -111,14 +113,14 @@ impl Reader {
 
     /// Returns the type of the first message, and the lengths of its fields and its body.
     fn header(&self) -> Result<Option<(u8, usize, usize)>, String> {
-        if self.0.len() < FIXED {
+        if self.0.len() < FIXED_HEADER_BYTES {
             return Ok(None);
         }
         if self.0[0] != b'l' && self.0[0] != b'B' {
             return Err("invalid D-Bus message".to_owned());
         }
         let (length, fields) = (self.number(4), self.number(12));
-        if length > MESSAGE_BYTES || fields > MESSAGE_BYTES {
+        if length > MAX_MESSAGE_BYTES || fields > MAX_MESSAGE_BYTES {
             return Err(format!("D-Bus message of {} bytes is too long", length.saturating_add(fields)));
         }
         Ok(Some((self.0[1], fields, length)))
@@ -137,18 +139,18 @@ mod tests {
     use super::*;
 
     /// Returns the signal as dbus-daemon forwards it.
-    fn signal(going_off: bool) -> Vec<u8> {
+    fn signal(shutting_down: bool) -> Vec<u8> {
         let mut message = b"l\x04\x01\x01\x04\0\0\0\x02\0\0\0}\0\0\0".to_vec();
         message.extend(b"\x01\x01o\0\x17\0\0\0/org/freedesktop/login1\0");
         message.extend(b"\x02\x01s\0\x1e\0\0\0org.freedesktop.login1.Manager\0\0");
         message.extend(b"\x03\x01s\0\x12\0\0\0PrepareForShutdown\0\0\0\0\0\0");
         message.extend(b"\x08\x01g\0\x01b\0\0\x07\x01s\0\x04\0\0\0:1.1\0\0\0\0");
-        message.extend([u8::from(going_off), 0, 0, 0]);
+        message.extend([u8::from(shutting_down), 0, 0, 0]);
         message
     }
 
     #[test]
-    fn the_signal_is_heard_however_it_is_cut() {
+    fn the_signal_is_parsed_across_chunk_boundaries() {
         let mut all = call(1, "NameAcquired", Some(":1.3"));
         all.extend(signal(true));
         for cut in 0..all.len() {
@@ -160,13 +162,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn invalid_messages_are_rejected() {
         assert!(Reader::default().push(b"ERROR nobody is here").is_err());
         assert!(Reader::default().push(&[b'l', 1, 0, 1, 255, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 0]).is_err());
     }
 
     #[test]
-    fn calls_are_written_as_the_specification_has_them() {
+    fn calls_are_encoded_as_specified() {
         assert_eq!(authentication(1000), b"\0AUTH EXTERNAL 31303030\r\n");
         let hello = call(1, "Hello", None);
         assert_eq!(hello[..16], [b'l', 1, 0, 1, 0, 0, 0, 0, 1, 0, 0, 0, 109, 0, 0, 0]);

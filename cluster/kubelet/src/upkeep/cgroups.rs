@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 /// The manager of cgroups. The container runtime must use the same one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CgroupDriver {
-    /// Folders in the cgroup file system.
+    /// Directories in the cgroup file system.
     #[default]
     Cgroupfs,
     /// Slices of systemd.
@@ -77,7 +77,7 @@ pub fn path(names: &[String], driver: CgroupDriver) -> String {
     }
 }
 
-/// Returns whether a folder in the cgroup of a QoS class is a pod's cgroup, with either driver.
+/// Returns whether a directory in the cgroup of a QoS class is a pod's cgroup, with either driver.
 pub fn is_of_pod(folder: &str) -> bool {
     let name = folder.strip_suffix(".slice").and_then(|slice| slice.rsplit('-').next()).unwrap_or(folder);
     name.strip_prefix("pod").is_some_and(|uid| !uid.is_empty())
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_of_pods_are_told_from_others() {
+    fn pod_cgroups_are_distinguished_from_others() {
         let slice = "kubepods-burstable-pod1_2.slice";
         assert!(["pod1-2", slice].into_iter().all(is_of_pod));
         assert!(!["burstable", "kubepods-burstable.slice", "pod", "cgroup.procs"].into_iter().any(is_of_pod));

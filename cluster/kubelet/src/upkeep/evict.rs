@@ -1,7 +1,7 @@
 //! Chooses the pod to evict when the node is short of a resource, and writes the message about it.
 //!
-//! As in Kubernetes, pods that use more than they requested go first, then those of lower priority, then those that
-//! exceed their requests the most.
+//! As in Kubernetes, pods that use more than they requested are evicted first, then those of lower priority, then those
+//! that exceed their requests the most.
 
 use super::measure::{ContainerUsage, PodUsage, is_on_disk, to_signed};
 use super::threshold::{Condition, Observed, Signal, Threshold};
@@ -15,7 +15,7 @@ use rt::fs::Usage;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// Priority from which on pods are never evicted.
+/// Priority at or above which pods are never evicted.
 const SYSTEM_CRITICAL: i32 = 2_000_000_000;
 
 /// A pod that may be evicted.
@@ -65,7 +65,7 @@ pub fn is_critical(pod: &Pod) -> bool {
     priority(pod) >= SYSTEM_CRITICAL
 }
 
-/// Returns the message of an eviction, in Kubernetes' words.
+/// Returns the message of an eviction, with Kubernetes' wording.
 pub fn message(it: &Candidate<'_>, threshold: &Threshold, observed: Observed) -> String {
     let signal = threshold.signal;
     let resource = signal.resource();
@@ -122,9 +122,9 @@ pub fn over_limit(pod: &Pod, usage: &PodUsage, one_disk: bool) -> Option<String>
     })
 }
 
-/// Returns why a pod has to be evicted for the node's default limit, if so. It may use `allowed` bytes beyond its request,
-/// its limit or the sizes of its volumes. Stopped containers count only here, so that a restart cannot take a pod over a
-/// limit that it keeps in Kubernetes.
+/// Returns why a pod has to be evicted for the node's default limit, if so. It may use `allowed` bytes beyond its
+/// request, its limit or the sizes of its volumes. Stopped containers count only here, so that a restart cannot take a
+/// pod over a limit that it would meet in Kubernetes.
 pub fn over_default_limit(pod: &Pod, usage: &PodUsage, allowed: i64) -> Option<String> {
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| is_on_disk(volume));
     let sizes = volumes.filter_map(|volume| volume.empty_dir.as_ref()?.size_limit.as_ref());
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn who_uses_more_than_was_asked_for_goes_first() {
+    fn pods_above_their_requests_are_evicted_first() {
         check(
             Signal::Memory,
             true,
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn on_a_disk_counts_what_is_on_that_disk() {
+    fn only_usage_on_the_affected_disk_counts() {
         let pods = ["a layer=3Mi log=1Mi", "b layer=1Mi log=2Mi", "c volume=5Mi/"];
         check(Signal::NodeBytes, true, &pods, expect!["c a b"]);
         check(Signal::NodeBytes, false, &pods, expect!["c b a"]);
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_message_names_who_used_too_much() {
+    fn the_message_names_the_containers_above_their_requests() {
         let (pod, usage) = pod("a used=200Mi asked=50Mi", "memory");
         let threshold = "memory.available<100Mi".parse().unwrap();
         let observed = Observed { available: 52_872 << 10, capacity: 8 << 30 };
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_over_a_limit_on_disk_has_to_go() {
+    fn a_pod_over_a_disk_limit_is_evicted() {
         check_limit("a volume=1Mi/1Mi layer=2Mi limit=3Mi", true, expect![""]);
         check_limit(
             "a volume=1025Ki/1Mi",
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_limit_on_disk_is_for_what_a_pod_has_not_declared() {
+    fn the_default_disk_limit_applies_to_undeclared_usage() {
         let is_over = |text: &str| {
             let (pod, usage) = pod(text, "ephemeral-storage");
             over_default_limit(&pod, &usage.unwrap(), 2 << 20).is_some()
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn new_pods_are_refused_while_something_is_short() {
+    fn new_pods_are_refused_under_pressure() {
         let check = |text: &str, tolerates: bool, conditions: &[Condition], expect: Expect| {
             let (mut pod, _) = pod(text, "memory");
             let key = Some("node.kubernetes.io/memory-pressure".to_owned());

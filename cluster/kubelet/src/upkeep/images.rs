@@ -6,11 +6,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Limit of images in a Node's status, the largest first, as in Kubernetes. The scheduler prefers nodes that have large
+/// Limit on images in a Node's status, the largest first, as in Kubernetes. The scheduler prefers nodes that have large
 /// images already.
-const SHOWN: usize = 50;
-/// Limit of names for each image in a Node's status, as in Kubernetes.
-const NAMES: usize = 5;
+const MAX_STATUS_IMAGES: usize = 50;
+/// Limit on names for each image in a Node's status, as in Kubernetes.
+const MAX_NAMES_PER_IMAGE: usize = 5;
 
 /// The settings for the removal of images.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct ImagePolicy {
     pub high_percent: u8,
     /// Disk usage in percent at which the removal stops.
     pub low_percent: u8,
-    /// Shortest time that an image stays, so that those who pulled it can use it.
+    /// Minimum time that an image is kept, so that the pod that pulled it can use it.
     pub min_age: Duration,
     /// Time after which an unused image is removed in any case.
     pub max_age: Option<Duration>,
@@ -54,7 +54,7 @@ pub struct ImageUse {
 }
 
 impl ImageUse {
-    /// Takes in all images and containers. Returns the images that no container uses: first those that were never used,
+    /// Records all images and containers. Returns the images that no container uses: first those that were never used,
     /// then those that were unused for the longest time.
     pub fn note(
         &mut self,
@@ -140,8 +140,8 @@ fn is_kept(image: &Image, keep: &[String]) -> bool {
 pub fn shown(images: &[Image]) -> Vec<ContainerImage> {
     let mut largest: Vec<&Image> = images.iter().collect();
     largest.sort_by_key(|image| (Reverse(image.size_bytes), &image.id));
-    let shown = largest.into_iter().take(SHOWN).map(|image| ContainerImage {
-        names: Some(image.digests.iter().chain(&image.tags).take(NAMES).cloned().collect()),
+    let shown = largest.into_iter().take(MAX_STATUS_IMAGES).map(|image| ContainerImage {
+        names: Some(image.digests.iter().chain(&image.tags).take(MAX_NAMES_PER_IMAGE).cloned().collect()),
         size_bytes: i64::try_from(image.size_bytes).ok(),
     });
     shown.collect()
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_unused_go_first_and_new_ones_stay() {
+    fn the_least_recently_used_are_removed_first_and_new_ones_stay() {
         let policy = ImagePolicy::default();
         check(
             &policy,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn images_expire_if_that_is_wanted() {
+    fn images_expire_if_a_max_age_is_set() {
         let max_age = Some(Duration::from_secs(90));
         let policy = ImagePolicy { min_age: Duration::from_secs(3600), max_age, ..ImagePolicy::default() };
         check(

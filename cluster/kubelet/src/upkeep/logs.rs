@@ -11,12 +11,12 @@ use api::ObjectExt;
 use api::Timestamp;
 use api::core::v1::Pod;
 
-/// Ending of a compressed log.
+/// Suffix of a compressed log.
 const COMPRESSED: &str = ".gz";
-/// Ending of a file that is being written.
+/// Suffix of a file that is being written.
 const UNFINISHED: &str = ".tmp";
 /// Length limit of a file's name on Linux.
-const NAME_BYTES: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 
 /// The settings for the rotation of logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,22 +33,22 @@ impl Default for LogPolicy {
     }
 }
 
-/// Returns the name of the folder with a pod's logs.
+/// Returns the name of the directory with a pod's logs.
 pub fn folder(pod: &Pod) -> String {
     format!("{}_{}_{}", pod.namespace(), pod.name(), pod.uid())
 }
 
-/// Returns the pod's UID from the name of its folder.
+/// Returns the pod's UID from the name of its directory.
 pub fn uid_of(folder: &str) -> Option<&str> {
     folder.rsplit_once('_').map(|(_, uid)| uid).filter(|uid| !uid.is_empty())
 }
 
 /// Returns the name of the link to a container's log.
 pub fn link(pod: &Pod, container: &str, id: &str) -> String {
-    const ENDING: &str = ".log";
+    const SUFFIX: &str = ".log";
     let mut name = format!("{}_{}_{container}-{id}", pod.name(), pod.namespace());
-    name.truncate(name.floor_char_boundary(NAME_BYTES - ENDING.len()));
-    name + ENDING
+    name.truncate(name.floor_char_boundary(MAX_NAME_BYTES - SUFFIX.len()));
+    name + SUFFIX
 }
 
 /// An action on an old log.
@@ -60,7 +60,7 @@ pub enum Tidy {
     Compress(String),
 }
 
-/// Decides what to do with the older parts of `log` before it is rotated. `files` has all names in its folder.
+/// Decides what to do with the older parts of `log` before it is rotated. `files` has all names in its directory.
 pub fn tidy(log: &str, files: &[String], policy: &LogPolicy) -> Vec<Tidy> {
     let is_part = |name: &&String| name.strip_prefix(log).is_some_and(|rest| rest.starts_with('.'));
     let mut parts: Vec<&String> = files.iter().filter(is_part).collect();
@@ -92,7 +92,7 @@ pub fn compressed(log: &str) -> (String, String) {
 mod tests {
     use super::*;
 
-    /// Checks the actions on the files in a folder: `+` compresses, `-` removes.
+    /// Checks the actions on the files in a directory: `+` compresses, `-` removes.
     fn check(files: &str, expected: &str) {
         let files: Vec<String> = files.split_whitespace().map(str::to_owned).collect();
         let done = tidy("0.log", &files, &LogPolicy::default()).into_iter().map(|it| match it {
@@ -111,20 +111,20 @@ mod tests {
     }
 
     #[test]
-    fn what_was_interrupted_is_done_again() {
+    fn an_interrupted_compression_is_repeated() {
         check("0.log 0.log.1 0.log.1.tmp", "-0.log.1.tmp +0.log.1");
         check("0.log 0.log.1 0.log.1.gz", "-0.log.1");
     }
 
     #[test]
-    fn names_are_those_that_log_shippers_know() {
+    fn names_match_what_log_shippers_expect() {
         let mut pod = Pod::default();
         (pod.metadata.name, pod.metadata.namespace) = (Some("web".to_owned()), Some("default".to_owned()));
         pod.metadata.uid = Some("1-2".to_owned());
         assert_eq!(folder(&pod), "default_web_1-2");
         assert_eq!(uid_of("default_web_1-2"), Some("1-2"));
         assert_eq!(link(&pod, "nginx", "abc"), "web_default_nginx-abc.log");
-        assert_eq!(link(&pod, "nginx", &"a".repeat(300)).len(), NAME_BYTES);
+        assert_eq!(link(&pod, "nginx", &"a".repeat(300)).len(), MAX_NAME_BYTES);
         let time = "2026-01-02T15:04:05.678Z".parse().unwrap();
         assert_eq!(rotated("0.log", time), "0.log.20260102-150405");
     }

@@ -55,7 +55,7 @@ pub struct ContainerUsage {
 }
 
 impl PodUsage {
-    /// Returns the memory of all containers that the kernel cannot take back without a loss.
+    /// Returns the total working set of all containers.
     pub fn memory_bytes(&self) -> i64 {
         let sum = self.containers.values().map(|it| it.stats.working_set_bytes).fold(0_u64, u64::saturating_add);
         to_signed(sum)

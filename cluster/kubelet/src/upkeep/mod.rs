@@ -1,4 +1,4 @@
-//! Pure functions that decide how to keep a node healthy. The agent measures, asks them and does what they say.
+//! Pure functions that decide how to keep a node healthy. The agent supplies measurements and executes the decisions.
 //!
 //! ```text
 //! measure    resource usage of the node and its pods                (Measured)
@@ -10,7 +10,7 @@
 //! settings   Kubernetes' names for the settings of all this
 //! systemd    commands for systemd
 //! bus        signals of systemd about a shutdown
-//! shutdown   order in which pods end before a shutdown
+//! shutdown   order in which pods terminate before a shutdown
 //! ```
 
 pub mod bus;
@@ -42,7 +42,7 @@ pub struct Upkeep {
     pub thresholds: Vec<Threshold>,
     /// Time for which a condition of the Node stays true after its threshold was last crossed.
     pub pressure_transition: Duration,
-    /// Longest grace period, in seconds, of pods that a soft threshold evicts.
+    /// Maximum grace period, in seconds, of pods that a soft threshold evicts.
     pub soft_grace_s: u64,
     pub images: ImagePolicy,
     pub logs: LogPolicy,
@@ -68,9 +68,9 @@ impl Upkeep {
     }
 }
 
-/// Returns the bytes of memory that a new node reserves for the system by default: a tenth of the machine's. The kernel's
-/// tables, systemd, containerd and the agent need some 256 MiB, and the runtime's processes for 110 pods fit into 2 GiB.
-/// The smallest machines keep three quarters for pods.
+/// Returns the bytes of memory that a new node reserves for the system by default: a tenth of the machine's. The
+/// kernel's tables, systemd, containerd and the agent need some 256 MiB, and the runtime's processes for 110 pods fit
+/// into 2 GiB. The smallest machines keep three quarters for pods.
 pub fn default_reserved_memory(machine_bytes: i64) -> i64 {
     let mib = machine_bytes >> 20;
     (mib / 10).clamp(256, 2048).min(mib / 4) << 20

@@ -149,10 +149,10 @@ mod tests {
     #[test]
     fn settings_have_upstreams_names() {
         let upkeep = parse(
-            "systemReserved.cpu=500m kubeReserved.cpu=1 evictionHard.memory.available=1Gi evictionHard.nodefs.available=0% \
-             evictionSoft.memory.available=2Gi evictionSoftGracePeriod.memory.available=1m30s \
-             evictionMinimumReclaim.memory.available=5% imageMaximumGCAge=0s shutdownGracePeriod=30s \
-             shutdownGracePeriodCriticalPods=10s containerLogMaxSize=1Mi",
+            "systemReserved.cpu=500m kubeReserved.cpu=1 evictionHard.memory.available=1Gi \
+             evictionHard.nodefs.available=0% evictionSoft.memory.available=2Gi \
+             evictionSoftGracePeriod.memory.available=1m30s evictionMinimumReclaim.memory.available=5% \
+             imageMaximumGCAge=0s shutdownGracePeriod=30s shutdownGracePeriodCriticalPods=10s containerLogMaxSize=1Mi",
         );
         let upkeep = upkeep.unwrap();
         assert_eq!(upkeep.reserved["cpu"], 1500);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_named() {
+    fn invalid_settings_are_reported() {
         for (text, why) in [
             ("maxPods=-1", "above 0"),
             ("allowedUnsafeSysctls=net.*,kernel.*", "\"kernel.*\" is not a namespaced sysctl"),

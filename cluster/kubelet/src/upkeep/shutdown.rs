@@ -1,15 +1,15 @@
-//! The order in which pods end before the machine shuts down, and their grace periods.
+//! The order in which pods terminate before the machine shuts down, and their grace periods.
 
 use api::ObjectExt;
 use api::core::v1::Pod;
 use std::time::Duration;
 
-/// Priority from which on pods count as critical.
+/// Priority at or above which pods count as critical.
 const SYSTEM_CRITICAL: i32 = 2_000_000_000;
 
-/// `status.reason` of a pod that the shutdown ended.
+/// `status.reason` of a pod that the shutdown terminated.
 pub const REASON: &str = "Terminated";
-/// `status.message` of a pod that the shutdown ended.
+/// `status.message` of a pod that the shutdown terminated.
 pub const MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.";
 
 /// The grace period of pods with priorities from this period's up to the next one's.
@@ -21,7 +21,8 @@ pub struct ShutdownPeriod {
 }
 
 impl ShutdownPeriod {
-    /// Divides the time of a whole shutdown: its last part is for critical pods. Returns nothing for no time.
+    /// Divides the time of a whole shutdown: its last part is for critical pods. Returns no periods if the time is
+    /// zero.
     pub fn divide(all: Duration, critical: Duration) -> Vec<ShutdownPeriod> {
         let Some(others) = all.checked_sub(critical).filter(|_| !all.is_zero()) else { return Vec::new() };
         vec![
@@ -36,7 +37,7 @@ impl ShutdownPeriod {
     }
 }
 
-/// The pods that end together.
+/// The pods that terminate together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// Seconds until the next group follows.
@@ -45,7 +46,7 @@ pub struct Group {
     pub pods: Vec<(String, u64)>,
 }
 
-/// Sorts pods into groups that end one after the other, the least important first.
+/// Sorts pods into groups that terminate one after the other, the least important first.
 pub fn groups<'a>(periods: &[ShutdownPeriod], pods: impl Iterator<Item = &'a Pod>) -> Vec<Group> {
     let mut periods = periods.to_vec();
     periods.sort_unstable();
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn critical_pods_end_last() {
+    fn critical_pods_terminate_last() {
         let periods = ShutdownPeriod::divide(Duration::from_secs(30), Duration::from_secs(10));
         assert_eq!(ShutdownPeriod::total(&periods), Duration::from_secs(30));
         check(&periods, "0/30 2000000000/30 5/3 -7/1", "0:20s 2:3s 3:1s within 20s, 1:10s within 10s");
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn without_time_nobody_is_waited_for() {
+    fn without_a_grace_period_no_pod_is_waited_for() {
         assert_eq!(ShutdownPeriod::divide(Duration::ZERO, Duration::ZERO), []);
         check(&[], "0/30", "");
     }

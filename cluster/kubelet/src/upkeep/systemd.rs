@@ -41,15 +41,15 @@ pub fn stop_slice(slice: &str) -> [Program; 2] {
 }
 
 /// Returns the command that reads the longest delay of a shutdown.
-pub fn ask_delay() -> Program {
+pub fn read_delay() -> Program {
     let (service, object) = ("org.freedesktop.login1", "/org/freedesktop/login1");
     program("busctl", &["get-property", service, object, "org.freedesktop.login1.Manager", "InhibitDelayMaxUSec"])
 }
 
-/// Parses the answer, such as `t 5000000`. Returns seconds.
-pub fn delay_s(answer: &[u8]) -> Option<u64> {
-    let answer = std::str::from_utf8(answer).ok()?;
-    answer.trim().strip_prefix("t ")?.parse::<u64>().ok().map(|microseconds| microseconds / 1_000_000)
+/// Parses the output, such as `t 5000000`. Returns seconds.
+pub fn delay_s(output: &[u8]) -> Option<u64> {
+    let output = std::str::from_utf8(output).ok()?;
+    output.trim().strip_prefix("t ")?.parse::<u64>().ok().map(|microseconds| microseconds / 1_000_000)
 }
 
 /// Returns the settings of systemd's login service that allow this delay of a shutdown.
@@ -62,11 +62,11 @@ pub fn reload_settings() -> Program {
     program("systemctl", &["kill", "--signal=HUP", "systemd-logind.service"])
 }
 
-/// Returns the command that delays shutdowns while it runs. It ends together with the process `pid`.
-pub fn hold_up(pid: u32) -> Program {
+/// Returns the command that delays shutdowns while it runs. It exits together with the process `pid`.
+pub fn inhibit(pid: u32) -> Program {
     let pid = format!("--pid={pid}");
     let lock = ["--what=shutdown", "--mode=delay", "--who=kubelet", "--why=Pods must be terminated first"];
-    // This part only waits for the end of that process.
+    // This part only waits for that process to exit.
     let wait = ["tail", &pid, "--follow", "/dev/null"];
     program("systemd-inhibit", &[&lock[..], &wait[..]].concat())
 }

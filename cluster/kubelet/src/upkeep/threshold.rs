@@ -1,8 +1,8 @@
-//! Eviction thresholds: the least that must be available of a resource, and the time since when there is too little.
+//! Eviction thresholds: the minimum available amount of a resource, and how long it has been crossed.
 //!
 //! ```text
 //! Threshold ──┐
-//! Observed ───┼──▶ Watch::look ──▶ Pressure: conditions of the Node, the threshold to reclaim for
+//! Observed ───┼──▶ Watch::evaluate ──▶ Pressure: conditions of the Node, the threshold to reclaim for
 //! now ────────┘
 //! ```
 
@@ -142,13 +142,13 @@ impl FromStr for Amount {
     }
 }
 
-/// The least that must be available of a resource, so that no pods are evicted.
+/// The minimum available amount of a resource, below which pods are evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Threshold {
     pub signal: Signal,
-    /// Amount below which there is too little.
+    /// Amount below which the threshold is crossed.
     pub below: Amount,
-    /// Time for which there has to be too little. Zero makes a hard threshold, which gives pods no time to end.
+    /// Time for which it has to stay crossed. Zero makes a hard threshold, which gives pods no grace period.
     pub grace: Duration,
     /// Amount to reclaim beyond the threshold.
     pub reclaim: Option<Amount>,
@@ -188,12 +188,12 @@ impl Threshold {
         ]
     }
 
-    /// Returns whether the threshold gives pods no time to end.
+    /// Returns whether the threshold gives pods no grace period.
     pub fn is_hard(&self) -> bool {
         self.grace.is_zero()
     }
 
-    /// Returns whether there is too little now. With `reclaimed`, the amount to reclaim counts too.
+    /// Returns whether the threshold is crossed now. With `reclaimed`, the amount to reclaim counts too.
     fn is_crossed(&self, observed: Observed, reclaimed: bool) -> bool {
         let more = self.reclaim.filter(|_| reclaimed).map_or(0, |amount| amount.of(observed.capacity));
         observed.available < self.below.of(observed.capacity).saturating_add(more)
@@ -222,7 +222,7 @@ pub struct Pressure {
 /// State that is kept from one comparison to the next.
 #[derive(Clone, Debug, Default)]
 pub struct Watch {
-    /// Times since when thresholds are crossed, by index in the settings.
+    /// Times since which thresholds are crossed, by index in the settings.
     since: BTreeMap<usize, Duration>,
     /// Indices of the thresholds for which too little has been reclaimed so far.
     reclaiming: BTreeSet<usize>,
@@ -232,7 +232,7 @@ pub struct Watch {
 
 impl Watch {
     /// Compares measurements with thresholds. A condition stays for `transition` after its last threshold was crossed.
-    pub fn look(
+    pub fn evaluate(
         &mut self,
         thresholds: &[Threshold],
         transition: Duration,
@@ -288,7 +288,7 @@ mod tests {
             let observed = Observed { available: *available, capacity: 1000 };
             let now = Duration::from_secs(10 * turn);
             let observed = BTreeMap::from([(Signal::Memory, observed)]);
-            let pressure = watch.look(&thresholds, Duration::from_secs(30), &observed, now);
+            let pressure = watch.evaluate(&thresholds, Duration::from_secs(30), &observed, now);
             let sign = if pressure.conditions.is_empty() { "-" } else { "pressure" };
             let evict = pressure.starved.map(|it| format!(" reclaim<{}", it.below.of(1000))).unwrap_or_default();
             format!("{available}: {sign}{evict}")
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn thresholds_are_written_as_upstream_has_them() {
+    fn thresholds_use_upstreams_syntax() {
         let read = |text: &str| text.parse::<Threshold>().map(|it| (it.signal, it.below));
         assert_eq!(read("nodefs.available<10%"), Ok((Signal::NodeBytes, Amount::MilliPercent(10_000))));
         assert_eq!(read("pid.available<1k"), Ok((Signal::Pids, Amount::Units(1000))));

@@ -1,6 +1,6 @@
-//! Carries out plans on the node: creates folders, files and mounts.
+//! Applies plans on the node: creates directories, files and mounts.
 //!
-//! Everything here can be repeated, and leaves existing things alone, because containers may be using them.
+//! Everything here is idempotent, and leaves existing files and mounts alone, because containers may be using them.
 
 use super::files::{self, gone};
 use super::host_path::{Expected, HostPath};
@@ -14,27 +14,27 @@ use rt::fs::{self, Kind};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-/// Mode of a volume's folder: any user of any container may write, unless the mount is read-only.
+/// Mode of a volume's directory: any user of any container may write, unless the mount is read-only.
 pub(super) const VOLUME_MODE: u32 = 0o777;
-/// Mode of a volume's folder in a pod with an fsGroup, which owns everything that is created in the folder.
+/// Mode of a volume's directory in a pod with an fsGroup, which owns everything that is created in the directory.
 const GROUP_VOLUME_MODE: u32 = 0o2777;
-/// Additional mode bit of a tmpfs: as in /tmp, nobody can remove the files of others.
+/// The sticky bit of a tmpfs: as in /tmp, users cannot remove each other's files.
 const STICKY: u32 = 0o1000;
-/// Mode of the folders above volumes, which only the agent and the runtime enter.
+/// Mode of the directories above volumes, which only the agent and the runtime enter.
 pub(super) const PARENT_MODE: u32 = 0o750;
-/// Mode of folders that hostPath volumes create.
+/// Mode of directories that hostPath volumes create.
 const HOST_DIR_MODE: u32 = 0o755;
 /// Mode of files that hostPath volumes create.
 const HOST_FILE_MODE: u32 = 0o644;
 /// Mode of the files on which single files of volumes are mounted.
 const TARGET_MODE: u32 = 0o640;
-/// Limit of symbolic links that lead to one another, as on Linux.
-const LINKS_MAX: u32 = 40;
+/// Maximum length of a chain of symbolic links, as on Linux.
+const MAX_LINKS: u32 = 40;
 
-/// Sets up one volume, or updates its files. `folder` is the volume's own folder, which a hostPath does not have.
+/// Sets up one volume, or updates its files. `folder` is the volume's own directory, which a hostPath does not have.
 ///
 /// # Errors
-/// The error as the user reads it.
+/// The error message for the user.
 pub(crate) async fn set_up(
     mounts: &dyn Mounts,
     plan: &Plan,
@@ -59,7 +59,7 @@ pub(crate) async fn set_up(
     }
 }
 
-/// Makes sure that a volume's folder exists, on its medium.
+/// Makes sure that a volume's directory exists, on its medium.
 async fn provide(mounts: &dyn Mounts, folder: &str, medium: Medium, group: Option<u32>) -> io::Result<()> {
     let mode = if group.is_some() { GROUP_VOLUME_MODE } else { VOLUME_MODE };
     let gid = group.unwrap_or_default();
@@ -73,7 +73,8 @@ async fn provide(mounts: &dyn Mounts, folder: &str, medium: Medium, group: Optio
     }
 }
 
-/// Creates a folder with its mode and owner in one step. So an existing folder is complete, or a container changed it.
+/// Creates a directory with its mode and owner in one step. So an existing directory is complete, or a container
+/// changed it.
 async fn create_dir(path: &str, mode: u32, owner: Owner) -> io::Result<()> {
     if exists(path).await? {
         return Ok(());
@@ -121,7 +122,7 @@ async fn kind(path: &str) -> io::Result<Option<Kind>> {
     if path.is_empty() {
         return Ok(Some(Kind::Dir));
     }
-    for _ in 0..LINKS_MAX {
+    for _ in 0..MAX_LINKS {
         match fs::metadata(&path).await {
             Ok(found) if found.kind == Kind::Symlink => {
                 let target = fs::read_link(&path).await?;
@@ -152,8 +153,8 @@ pub(super) async fn unmount(mounts: &dyn Mounts, top: &str) -> io::Result<()> {
     result
 }
 
-/// Mounts a file or folder of a volume at `target`, in place of the mount for an earlier container. Creates a missing
-/// path as a folder with the volume's mode.
+/// Mounts a file or directory of a volume at `target`, in place of the mount for an earlier container. Creates a
+/// missing path as a directory with the volume's mode.
 ///
 /// # Errors
 /// Fails if the path leads out of the volume, or with any error of the file system.
@@ -168,7 +169,7 @@ pub(crate) async fn bind(mounts: &dyn Mounts, volume: &str, path: &str, target: 
     })?;
     fs::create_dir_all(target, PARENT_MODE).await?;
     match mounts.bind(volume, target, &bind).await {
-        // A path that cannot be mounted on a folder is a file.
+        // A path that cannot be mounted on a directory is a file.
         Err(error) if error.kind() == ErrorKind::NotADirectory => {
             fs::remove_dir(target).await?;
             fs::write(target, "", TARGET_MODE).await?;
@@ -178,10 +179,10 @@ pub(crate) async fn bind(mounts: &dyn Mounts, volume: &str, path: &str, target: 
     }
 }
 
-/// Removes a folder with everything in it, if it exists.
+/// Removes a directory with everything in it, if it exists.
 ///
 /// # Errors
-/// Fails if something is mounted in the folder, or with any other error of the file system.
+/// Fails if something is mounted in the directory, or with any other error of the file system.
 pub(crate) async fn remove_dir(path: &str) -> io::Result<()> {
     let (parent, name) = split(path);
     gone(async { Folder::open(parent).await?.remove_dir_all(name).await }.await)

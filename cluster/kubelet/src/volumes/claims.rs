@@ -1,6 +1,6 @@
 //! The volumes of claims.
 //!
-//! For data on the node, a pod's folder has only a symbolic link, so removing the pod's files cannot touch it.
+//! For data on the node, a pod's directory has only a symbolic link, so removing the pod's files cannot touch it.
 
 use super::apply::{self, PARENT_MODE, VOLUME_MODE};
 use super::kind::{Kind, Layout};
@@ -21,7 +21,7 @@ use std::io;
 use std::time::Duration;
 
 /// Pause before the deletion of a volume is tried again.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Returns the directory of a volume of the built-in provisioner.
 fn directory(folders: &Folders, volume: &str) -> String {
@@ -33,7 +33,7 @@ async fn create_parent(path: &str) -> io::Result<()> {
 }
 
 impl Volumes {
-    /// Prepares the storage of a claim and makes `link` point to it if it is on the node, unless an earlier call has done so.
+    /// Prepares the storage of a claim and makes `link` point to it if it is on the node. Idempotent.
     pub(super) async fn link_claim(&self, pod: &Pod, source: &Volume, link: &str) -> Result<(), String> {
         if self.csi_path(pod, &source.name).is_some() || self.claim_path(pod, &source.name, link).await.is_some() {
             return Ok(());
@@ -56,7 +56,7 @@ impl Volumes {
         fs::symlink(&path, link).await.map_err(failed)
     }
 
-    /// Gives a volume on the node to a pod's fsGroup. As upstream, leaves one alone that another pod uses.
+    /// Applies a pod's fsGroup to a volume on the node. As upstream, skips a volume that another pod uses.
     async fn apply_group(&self, pod: &Pod, name: &str, path: &str, group: u32) -> io::Result<()> {
         let (is_used, volume) = (self.is_linked(path).await?, Folder::open(path).await?);
         if !is_used {
@@ -65,18 +65,19 @@ impl Volumes {
         let gid = volume.metadata("").await?.gid;
         if gid != group {
             let message = format!(
-                "The requested fsGroup is {group}, but the volume {name} has GID {gid}. The volume may not be shareable."
+                "The requested fsGroup is {group}, but the volume {name} has GID {gid}. The volume may not be \
+                 shareable."
             );
             self.warn(pod, "AlreadyMountedVolume", message);
         }
         Ok(())
     }
 
-    /// Returns whether any pod has a link to `path`. Asks the disk, because links outlast the agent.
+    /// Returns whether any pod has a link to `path`. Reads the disk, because links outlast the agent.
     async fn is_linked(&self, path: &str) -> io::Result<bool> {
         for pod in super::list(&self.folders.pod("")).await? {
             let links = Layout::new(&self.folders, &pod.name).volume(Kind::Claim, "").unwrap_or_default();
-            // What is wrong with another pod's folder must not keep this pod from starting.
+            // A problem with another pod's directory must not keep this pod from starting.
             for link in fs::read_dir(&links).await.unwrap_or_default() {
                 if fs::read_link(&format!("{links}{}", link.name)).await.is_ok_and(|target| target == path) {
                     return Ok(true);
@@ -102,7 +103,7 @@ impl Volumes {
     async fn mount_nfs(&self, pod: &Pod, source: &Volume, bound: &PersistentVolume, export: &Export) -> io::Result<()> {
         let folder = self.nfs_folder(pod, &source.name);
         if bound.annotations().get(PROVISIONED_BY).is_some_and(|name| name == NFS_PROVISIONER) {
-            // Not at the volume's own folder, where a mount that a crash has left would pass for the volume.
+            // Not at the volume's own directory, where a mount that a crash has left would pass for the volume.
             export.set_folder(&self.linux, &format!("{folder}~share"), bound.name(), true).await?;
         }
         export.mount(&self.linux, &folder).await
@@ -158,7 +159,8 @@ impl Volumes {
             spec.local.map(|local| HostPathVolumeSource { path: local.path, type_: Some("Directory".to_owned()) });
         let unsupported = || {
             format!(
-                "persistentvolume {:?} has a source that is not supported by this node; use csi, nfs, local or hostPath",
+                "persistentvolume {:?} has a source that is not supported by this node; use csi, nfs, local or \
+                 hostPath",
                 volume.name()
             )
         };
@@ -168,15 +170,15 @@ impl Volumes {
     }
 }
 
-/// Deletes volumes of the built-in provisioners when the Node's annotations ask for it, forever. A node without
-/// `files` has no data, and only answers.
+/// Deletes volumes of the built-in provisioners when the Node's annotations request it. Runs forever. A node without
+/// `files` has no data, and only confirms.
 pub(crate) async fn reclaim(files: Option<(Folders, Linux)>, client: Client, following: Following) {
     let mut changes = following.subscribe_to(&[Node::resource()]);
     loop {
         changes.next().await;
         while let Err(error) = delete_requested(files.as_ref(), &client, &following).await {
             tracing::warn!(error, "cannot delete a released volume yet");
-            rt::time::sleep(RETRY).await;
+            rt::time::sleep(RETRY_DELAY).await;
         }
     }
 }

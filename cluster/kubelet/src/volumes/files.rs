@@ -11,31 +11,31 @@ use std::path::{Path, PathBuf};
 
 /// Updates a volume's files to those of a payload.
 pub(super) async fn write(volume: &Folder, payload: &Payload, now: Timestamp) -> io::Result<()> {
-    for change in update(&held(volume, payload).await?, payload, now) {
-        carry_out(volume, change).await?;
+    for change in update(&read_content(volume, payload).await?, payload, now) {
+        apply_change(volume, change).await?;
     }
     Ok(())
 }
 
-/// Reads the present content of a volume.
-async fn held(volume: &Folder, payload: &Payload) -> io::Result<VolumeContent> {
-    let mut held = VolumeContent::default();
+/// Reads the current content of a volume.
+async fn read_content(volume: &Folder, payload: &Payload) -> io::Result<VolumeContent> {
+    let mut content = VolumeContent::default();
     for entry in volume.entries("").await? {
         let Ok(name) = entry.name.into_string() else { continue };
         match entry.kind {
-            Kind::Symlink => held.links.insert(name),
-            Kind::Dir => held.folders.insert(name),
+            Kind::Symlink => content.links.insert(name),
+            Kind::Dir => content.folders.insert(name),
             Kind::File | Kind::Socket | Kind::Fifo | Kind::Device => false,
         };
     }
-    if held.links.contains(DATA) {
+    if content.links.contains(DATA) {
         let current = volume.read_link(DATA).await?.to_string_lossy().into_owned();
-        if held.folders.contains(&current) {
-            held.files = files(volume, current.as_ref(), payload).await?;
-            held.current = Some(current);
+        if content.folders.contains(&current) {
+            content.files = files(volume, current.as_ref(), payload).await?;
+            content.current = Some(current);
         }
     }
-    Ok(held)
+    Ok(content)
 }
 
 /// Reads the files below `top`, as far as needed to compare them with a payload, whose size so bounds the work.
@@ -58,7 +58,7 @@ async fn files(volume: &Folder, top: &Path, payload: &Payload) -> io::Result<BTr
     Ok(files)
 }
 
-async fn carry_out(volume: &Folder, change: VolumeChange) -> io::Result<()> {
+async fn apply_change(volume: &Folder, change: VolumeChange) -> io::Result<()> {
     match change {
         VolumeChange::CreateDir { path, mode, owner } => create_dir(volume, &path, mode, owner).await,
         VolumeChange::Write { path, file } => {
@@ -89,7 +89,7 @@ async fn own(folder: &Folder, path: &str, owner: Owner) -> io::Result<()> {
     if owner == Owner::default() { Ok(()) } else { folder.chown(path, owner.uid, owner.gid).await }
 }
 
-/// Treats a missing file or folder as removed.
+/// Treats a missing file or directory as removed.
 pub(super) fn gone(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

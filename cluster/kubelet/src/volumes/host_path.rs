@@ -4,7 +4,7 @@ use super::payload::has_backsteps;
 use api::core::v1::HostPathVolumeSource;
 use rt::fs::Kind;
 
-/// A file or folder of the node that containers see as a volume.
+/// A file or directory of the node that containers see as a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostPath {
     pub(crate) path: String,
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_must_be_what_the_type_says() {
+    fn the_path_must_have_the_declared_type() {
         assert_eq!(check("", None), Ok(None));
         assert_eq!(check("Directory", Some(Kind::Dir)), Ok(None));
         assert_eq!(check("DirectoryOrCreate", None), Ok(Some(Expected::Directory)));

@@ -1,4 +1,4 @@
-//! The kinds of volumes that this node supports, and their folders.
+//! The kinds of volumes that this node supports, and their directories.
 
 use crate::folders::Folders;
 use crate::pod::containers;
@@ -43,12 +43,13 @@ impl Kind {
         }
         match unsupported(volume) {
             Some(kind) => Err(format!("{kind} volumes are not supported by this node yet")),
-            // Kubernetes treats a volume without a source as an empty folder.
+            // Kubernetes treats a volume without a source as an empty directory.
             None => Ok(Kind::EmptyDir),
         }
     }
 
-    /// Returns the folder for this kind among a pod's volumes, with Kubernetes' name; `None` for a kind used in place.
+    /// Returns the directory for this kind among a pod's volumes, with Kubernetes' name; `None` for a kind used in
+    /// place.
     pub(super) fn folder(self) -> Option<&'static str> {
         match self {
             Kind::EmptyDir => Some("kubernetes.io~empty-dir"),
@@ -100,10 +101,10 @@ fn unsupported(volume: &Volume) -> Option<&'static str> {
     kinds.into_iter().find(|(_, is_it)| *is_it).map(|(kind, _)| kind)
 }
 
-/// The places of one pod's volumes on the node.
+/// The locations of one pod's volumes on the node.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
-    /// The pod's folder.
+    /// The pod's directory.
     pub(crate) pod: String,
 }
 
@@ -112,17 +113,17 @@ impl Layout {
         Layout { pod: folders.pod(uid) }
     }
 
-    /// Returns the folder that has one folder of volumes for each kind.
+    /// Returns the directory that has one directory of volumes for each kind.
     pub(crate) fn volumes(&self) -> String {
         format!("{}/volumes", self.pod)
     }
 
-    /// Returns the folder with the mounts for subPaths.
+    /// Returns the directory with the mounts for subPaths.
     pub(crate) fn sub_paths(&self) -> String {
         format!("{}/volume-subpaths", self.pod)
     }
 
-    /// Returns the folder of a volume; `None` for a hostPath.
+    /// Returns the directory of a volume; `None` for a hostPath.
     pub(crate) fn volume(&self, kind: Kind, name: &str) -> Option<String> {
         kind.folder().map(|folder| format!("{}/{folder}/{name}", self.volumes()))
     }
@@ -151,7 +152,7 @@ pub(crate) fn written(pod: &Pod) -> Vec<&Volume> {
 }
 
 /// Returns whether a pod's files contain its labels or annotations, which may change.
-pub(crate) fn tells_metadata(pod: &Pod) -> bool {
+pub(crate) fn exposes_metadata(pod: &Pod) -> bool {
     used(pod).into_iter().any(|volume| {
         let sources = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
         volume.downward_api.is_some() || sources.into_iter().any(|source| source.downward_api.is_some())

@@ -6,14 +6,14 @@
 //! node ──────────────────────┘                                  ──mounts─▶ ContainerConfig.mounts
 //! ```
 //!
-//! - `kind` defines the supported volumes and their folders. Those of CSI drivers are left to [`crate::csi`].
+//! - `kind` defines the supported volumes and their directories. Those of CSI drivers are left to [`crate::csi`].
 //! - `plan`, `payload`, `host_path`, `update` and `mounts` decide; they are pure.
 //! - `apply`, `claims`, `files`, `nfs`, `sources` and `tokens` do the I/O. They use paths only for the
-//!   agent's own folders, and an [`rt::folder::Folder`] for what is inside a volume.
+//!   agent's own directories, and an [`rt::folder::Folder`] for what is inside a volume.
 //!
 //! One task updates the files that come from objects of the API. It sleeps while no pod has such volumes.
 //!
-//! Names, modes and texts are Kubernetes', so that other tools find what they look for.
+//! Names, modes and messages match Kubernetes, because other tools depend on them.
 //!
 //! **Invariant:** secrets are only ever in memory: their files are written while the tmpfs is mounted, and by one task
 //! at a time for each pod (`secrets_reach_no_disk`).
@@ -64,8 +64,8 @@ use std::time::Duration;
 use tokens::Tokens;
 use tokio::sync::Notify;
 
-/// Pause after a folder could not be removed, because something still uses it.
-const CLEAN_AGAIN: Duration = Duration::from_secs(30);
+/// Retry delay after a directory could not be removed because it is still in use.
+const CLEANUP_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The volumes of this node's pods.
 pub(crate) struct Volumes {
@@ -94,12 +94,12 @@ struct PodVolumes {
     is_ready: bool,
     /// True if the pod's labels or annotations changed after its files were written.
     is_stale: bool,
-    /// The immutable objects in its volumes, which need not be read again. They are kept for each pod, because another pod may
-    /// have a later object of the same name.
+    /// The immutable objects in its volumes, which need not be read again. They are kept for each pod, because another
+    /// pod may have a later object of the same name.
     immutable: Found,
 }
 
-/// Removes the files of all pods on a node, after their containers have ended: volumes, logs and all else on disk.
+/// Removes the files of all pods on a node, after their containers have terminated: volumes, logs and all else on disk.
 ///
 /// # Errors
 /// Fails if something is still in use, or with any error of the file system. The files of other pods are gone then.
@@ -131,7 +131,7 @@ pub fn remove_pods<'a>(folders: &'a Folders, mounts: &'a dyn Mounts) -> BoxFutur
     })
 }
 
-/// Returns the entries of one of the agent's own folders, which may not exist yet.
+/// Returns the entries of one of the agent's own directories, which may not exist yet.
 async fn list(folder: &str) -> io::Result<Vec<fs::Entry>> {
     match fs::read_dir(folder).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -174,7 +174,7 @@ impl Volumes {
         let found = Round::default().find(&self.client, &self.tokens, pod, Found::new()).await;
         let mut failures = kind::devices(pod);
         for (volume, why) in &failures {
-            self.say(pod, format!("MapVolume.SetUp failed for volume \"{volume}\" : {why}"));
+            self.emit_event(pod, format!("MapVolume.SetUp failed for volume \"{volume}\" : {why}"));
         }
         failures.extend(self.write(pod, used(pod), &found).await);
         if let Some((volume, why)) = failures.first() {
@@ -221,14 +221,14 @@ impl Volumes {
             self.record_mount(pod, volume, written.is_ok(), began.elapsed());
             if let Err(why) = written {
                 sometimes!("volume of a pod cannot be set up");
-                self.say(pod, format!("MountVolume.SetUp failed for volume \"{}\" : {why}", volume.name));
+                self.emit_event(pod, format!("MountVolume.SetUp failed for volume \"{}\" : {why}", volume.name));
                 failures.push((volume.name.clone(), why));
             }
         }
         failures
     }
 
-    fn say(&self, pod: &Pod, message: String) {
+    fn emit_event(&self, pod: &Pod, message: String) {
         self.warn(pod, "FailedMount", message);
     }
 
@@ -240,7 +240,7 @@ impl Volumes {
     /// `recursive` is true if the runtime can make mounts below a mount read-only.
     ///
     /// # Errors
-    /// The mistake in the container's spec or in a subPath.
+    /// The error in the container's spec or in a subPath.
     pub(crate) async fn mounts(
         &self,
         pod: &Pod,
@@ -320,7 +320,7 @@ impl Volumes {
             let Err(error) = removed else { return };
             sometimes!("folder of a pod that is gone not removed");
             tracing::warn!(error, folder, "cannot remove the directory of a deleted pod yet");
-            sleep(CLEAN_AGAIN).await;
+            sleep(CLEANUP_RETRY_DELAY).await;
         }
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct Planned {
 /// a mount read-only.
 ///
 /// # Errors
-/// The mistake in the container's spec, in Kubernetes' words.
+/// The container's spec is invalid. The message is Kubernetes'.
 pub(crate) fn plan(
     pod: &Pod,
     container: &Container,
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn mounts_lead_to_where_volumes_are() {
+    fn mounts_point_to_their_volumes() {
         check(mount("e"), expect!["/p/volumes/kubernetes.io~empty-dir/e at /data rw Private, relabelled"]);
         check(mount("c"), expect!["/p/volumes/kubernetes.io~configmap/c at /data ro Private, relabelled"]);
         let shared = Some("Bidirectional".to_owned());
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn recursive_read_only_needs_a_runtime_that_can() {
+    fn recursive_read_only_needs_runtime_support() {
         let mode = |mode: &str, read_only| VolumeMount {
             recursive_read_only: Some(mode.to_owned()),
             read_only: Some(read_only),

@@ -1,4 +1,5 @@
-//! Mounts NFS exports with the node's `mount` program, and creates and deletes the folders of the built-in NFS provisioner.
+//! Mounts NFS exports with the node's `mount` program, and creates and deletes the directories of the built-in NFS
+//! provisioner.
 
 use super::apply::{self, PARENT_MODE, VOLUME_MODE};
 use api::core::v1::{NFSVolumeSource, PersistentVolumeSpec};
@@ -8,10 +9,10 @@ use rt::fs;
 use std::io;
 use std::time::Duration;
 
-/// Time limit of a mount. `mount.nfs` itself gives up after two minutes.
-const MOUNT_WITHIN: Duration = Duration::from_secs(130);
+/// Timeout of a mount. `mount.nfs` itself gives up after two minutes.
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(130);
 
-/// A folder on an NFS server, and the options for mounting it.
+/// A directory on an NFS server, and the options for mounting it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Export {
     pub(super) source: NFSVolumeSource,
@@ -49,10 +50,10 @@ impl Export {
             return Ok(());
         }
         let program = Program { name: "mount".to_owned(), arguments: self.arguments(target), ..Program::default() };
-        linux.processes.run(&program, &[], MOUNT_WITHIN).await?.success("mount failed").map(drop)
+        linux.processes.run(&program, &[], MOUNT_TIMEOUT).await?.success("mount failed").map(drop)
     }
 
-    /// Returns the export that has this one as its folder `volume`, or `None` if the last part of the path is another.
+    /// Returns the parent export, or `None` if the last component of the path is not `volume`.
     fn parent(&self, volume: &str) -> Option<Self> {
         let path = self.source.path.strip_suffix(volume)?.strip_suffix('/')?;
         let path = if path.is_empty() { "/" } else { path }.to_owned();
@@ -60,7 +61,8 @@ impl Export {
         Some(Self { source, options: self.options.clone() })
     }
 
-    /// Creates the folder of a provisioned volume, or deletes it with its data. Mounts its parent at `scratch` meanwhile.
+    /// Creates the directory of a provisioned volume, or deletes it with its data. Mounts its parent at `scratch`
+    /// meanwhile.
     pub(super) async fn set_folder(&self, linux: &Linux, scratch: &str, volume: &str, exists: bool) -> io::Result<()> {
         let foreign = || io::Error::other(format!("{} is not the folder of {volume}", self.source.path));
         self.parent(volume).ok_or_else(foreign)?.mount(linux, scratch).await?;
@@ -87,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_folder_that_has_the_name_of_a_volume_is_provisioned() {
+    fn only_a_directory_named_after_its_volume_is_provisioned() {
         let parent = |path: &str| export("s", path).parent("pvc-1").map(|parent| parent.source.path);
         assert_eq!(["/a/pvc-1", "/pvc-1"].map(parent), [Some("/a".to_owned()), Some("/".to_owned())]);
         assert_eq!(["/a", "/a/my-pvc-1"].map(parent), [None, None]);

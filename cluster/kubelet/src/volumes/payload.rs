@@ -9,9 +9,9 @@ const MAX_NAME_BYTES: usize = 255;
 const MAX_PATH_BYTES: usize = 4096;
 /// Mode bits that Kubernetes adds to files for a pod's fsGroup, where containers only read.
 const GROUP_READS: u32 = 0o440;
-/// Mode of folders.
+/// Mode of directories.
 const FOLDER_MODE: u32 = 0o755;
-/// Mode of folders in a pod with an fsGroup, which owns everything that is created in them.
+/// Mode of directories in a pod with an fsGroup, which owns everything that is created in them.
 const GROUP_FOLDER_MODE: u32 = 0o2755;
 
 /// A numeric user and group. The default is root.
@@ -32,7 +32,7 @@ pub(crate) struct File {
 /// The files of one volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Payload {
-    /// Files by path, relative to the volume's folder.
+    /// Files by path, relative to the volume's directory.
     files: BTreeMap<String, File>,
     /// The pod's fsGroup.
     group: Option<u32>,
@@ -47,7 +47,7 @@ impl Payload {
     /// Adds a file, or replaces an earlier one at the same path.
     ///
     /// # Errors
-    /// Fails if the path could lead out of the volume, or if a file would have to be a folder too.
+    /// Fails if the path could lead out of the volume, or if a file would have to be a directory too.
     pub(crate) fn put(&mut self, path: &str, bytes: Bytes, mode: u32, uid: u32) -> Result<(), String> {
         let path = clean(path)?;
         let is_below = |inner: &str, outer: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
@@ -70,23 +70,23 @@ impl Payload {
         &self.files
     }
 
-    /// Returns the folders that the files need, each after its parent.
+    /// Returns the directories that the files need, each after its parent.
     pub(crate) fn folders(&self) -> BTreeSet<&str> {
         let parents = |path: &str| path.match_indices('/').map(|(at, _)| at).collect::<Vec<_>>();
         self.files.keys().flat_map(|path| parents(path).into_iter().map(|at| &path[..at])).collect()
     }
 
-    /// Returns the names in the volume's own folder.
+    /// Returns the names in the volume's own directory.
     pub(crate) fn names(&self) -> BTreeSet<&str> {
         self.files.keys().map(|path| path.split('/').next().unwrap_or(path)).collect()
     }
 
-    /// Returns the mode of folders.
+    /// Returns the mode of directories.
     pub(crate) fn folder_mode(&self) -> u32 {
         if self.group.is_some() { GROUP_FOLDER_MODE } else { FOLDER_MODE }
     }
 
-    /// Returns the owner of folders and links.
+    /// Returns the owner of directories and links.
     pub(crate) fn owner(&self) -> Owner {
         Owner { uid: 0, gid: self.group.unwrap_or_default() }
     }
@@ -95,8 +95,8 @@ impl Payload {
 /// Returns a path without superfluous parts.
 ///
 /// # Errors
-/// Fails if the path does not lead to a place in the folder, or has a name that is reserved for updates of volumes. The
-/// texts are Kubernetes'.
+/// Fails if the path does not lead to a place in the directory, or has a name that is reserved for updates of volumes.
+/// The texts are Kubernetes'.
 fn clean(path: &str) -> Result<String, String> {
     if path.is_empty() {
         return Err("invalid path: must not be empty: \"\"".to_owned());
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_no_folder() {
+    fn a_path_cannot_be_both_file_and_directory() {
         let mut payload = Payload::new(None);
         payload.put("a/b", Bytes::new(), 0o644, 0).unwrap();
         payload.put("a-b", Bytes::new(), 0o644, 0).unwrap();

@@ -32,21 +32,21 @@ pub(crate) struct Node {
 /// The content of a volume.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Plan {
-    /// A folder for containers to write into.
+    /// A directory for containers to write into.
     EmptyDir { medium: Medium, group: Option<u32> },
-    /// A file or folder of the node.
+    /// A file or directory of the node.
     HostPath(HostPath),
     /// The storage that a claim is bound to.
     Claim,
     /// Storage that a CSI driver makes for this pod alone.
     Csi,
-    /// A folder of an NFS server.
+    /// A directory of an NFS server.
     Nfs(Export),
     /// Files that containers read.
     Files { medium: Medium, payload: Payload },
 }
 
-/// The place of a volume's files.
+/// The storage medium of a volume's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Medium {
     /// On the node's disk.
@@ -118,13 +118,13 @@ fn token(audience: Option<&String>, seconds: Option<i64>) -> Reference {
 /// Plans the content of a volume.
 ///
 /// # Errors
-/// The reason why the volume cannot be set up now, in Kubernetes' words.
+/// The reason why the volume cannot be set up now, with Kubernetes' wording.
 pub(crate) fn plan(pod: &Pod, volume: &Volume, found: &Found, node: Node) -> Result<Plan, String> {
     let group = group(pod);
     let memory = |source: Option<&EmptyDirVolumeSource>| Medium::Memory {
         size_bytes: size_bytes(pod, source, node.limits.memory_bytes),
     };
-    let mut writing = Writing { pod, found, node, payload: Payload::new(group), mode: DEFAULT_MODE };
+    let mut writing = PayloadBuilder { pod, found, node, payload: Payload::new(group), mode: DEFAULT_MODE };
     let medium = match Kind::of(volume)? {
         Kind::EmptyDir => {
             let source = volume.empty_dir.as_ref();
@@ -189,8 +189,8 @@ fn size_bytes(pod: &Pod, volume: Option<&EmptyDirVolumeSource>, node_bytes: i64)
     u64::try_from(least).unwrap_or_default()
 }
 
-/// The files of a volume while they are gathered.
-struct Writing<'a> {
+/// A builder for the files of a volume.
+struct PayloadBuilder<'a> {
     pod: &'a Pod,
     found: &'a Found,
     node: Node,
@@ -199,7 +199,7 @@ struct Writing<'a> {
     mode: i32,
 }
 
-impl Writing<'_> {
+impl PayloadBuilder<'_> {
     fn put(&mut self, path: &str, bytes: Bytes, mode: Option<i32>, uid: u32) -> Result<(), String> {
         let mode = u32::try_from(mode.unwrap_or(self.mode)).map_err(|_| format!("invalid mode of {path}"))?;
         self.payload.put(path, bytes, mode & 0o777, uid)

@@ -12,25 +12,25 @@ use rt::time::{Instant, sleep, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time between two rounds. Kubernetes looks every minute to a minute and a half.
-const ROUND: Duration = Duration::from_secs(40);
-/// Longest random addition to that time, so that the nodes of a cluster do not all ask at once.
+/// Time between two rounds. Kubernetes refreshes every 60 to 90 seconds.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(40);
+/// Maximum random addition to that time, so that the nodes of a cluster do not all ask at once.
 const JITTER: Duration = Duration::from_secs(20);
 /// Delay between a change of labels or annotations and the update of files, because more changes may follow.
-const SETTLE: Duration = Duration::from_secs(1);
-/// Time limit for reading an object. The next round tries again.
+const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
+/// Timeout for reading an object. The next round tries again.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest wait for a pod whose volumes are being set up or removed. That may hang, and other pods are waiting.
-const TURN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum wait for a pod whose volumes are being set up or removed. That may hang, and other pods are waiting.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Volumes {
-    /// Takes in a newer version of a pod.
+    /// Stores a newer version of a pod.
     pub(crate) fn pod_changed(&self, pod: &Arc<Pod>) {
         let mut pods = self.lock();
         let Some(held) = pods.get_mut(pod.uid()) else { return };
         let told = held.pod.labels() != pod.labels() || held.pod.annotations() != pod.annotations();
         held.pod = pod.clone();
-        if told && kind::tells_metadata(pod) {
+        if told && kind::exposes_metadata(pod) {
             held.is_stale = true;
             self.changed.notify_one();
         }
@@ -44,10 +44,10 @@ impl Volumes {
                 self.changed.notified().await;
                 continue;
             }
-            let next = Instant::now() + ROUND + random.jitter(JITTER);
+            let next = Instant::now() + REFRESH_INTERVAL + random.jitter(JITTER);
             while timeout(next - Instant::now(), self.changed.notified()).await.is_ok() {
                 if !self.refreshed(true).is_empty() {
-                    sleep(SETTLE).await;
+                    sleep(DEBOUNCE_DELAY).await;
                     self.refresh_pods(self.refreshed(true)).await;
                 }
             }
@@ -68,7 +68,7 @@ impl Volumes {
             let Some(known) = self.lock().get(pod.uid()).map(|held| held.immutable.clone()) else { continue };
             let found = round.find(&client, &self.tokens, &pod, known).await;
             let Some(turn) = self.lock().get(pod.uid()).map(|held| held.turn.clone()) else { continue };
-            let Ok(_turn) = timeout(TURN_TIMEOUT, turn.lock()).await else { continue };
+            let Ok(_turn) = timeout(LOCK_TIMEOUT, turn.lock()).await else { continue };
             // The pod may have been removed meanwhile.
             let newest = self.lock().get_mut(pod.uid()).map(|held| {
                 held.is_stale = false;
@@ -82,8 +82,8 @@ impl Volumes {
     }
 }
 
-/// Returns whether the ConfigMaps and Secrets of a volume could be read. If not, it keeps its files without an event, as
-/// with upstream's caches. An expired token is reported.
+/// Returns whether the ConfigMaps and Secrets of a volume could be read. If not, it keeps its files without an event,
+/// as with upstream's caches. An expired token is reported.
 fn is_known(volume: &Volume, found: &Found) -> bool {
     let mut objects = references_of(volume).into_iter().filter(|it| !matches!(it, Reference::Token { .. }));
     !objects.any(|object| matches!(found.get(&object), Some(Err(Missing::Unknown(_)))))

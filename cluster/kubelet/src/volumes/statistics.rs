@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use telemetry::Text;
 
-/// Time for which a scrape waits for all file systems. One whose server is gone may never answer.
-const MEASURE_LIMIT: Duration = Duration::from_secs(2);
+/// Time for which a scrape waits for all file systems. One whose server is gone may never respond.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The file system of a claim that a pod mounts.
 pub(crate) struct ClaimUsage {
@@ -26,7 +26,7 @@ pub(crate) struct ClaimUsage {
 }
 
 impl Volumes {
-    /// Measures the mounted claims. Leaves out those of pods with a file system that does not answer in time.
+    /// Measures the mounted claims. Skips those of pods with a file system that does not respond in time.
     pub(crate) async fn claim_usage(self: &Arc<Self>) -> Vec<ClaimUsage> {
         let began = Instant::now();
         let pods: Vec<_> = self.lock().values().map(|held| (held.pod.clone(), held.measuring.clone())).collect();
@@ -35,13 +35,13 @@ impl Volumes {
             let volumes = self.clone();
             // The task outlives the scrape and keeps the lock, so a hanging mount blocks only one thread.
             tasks.push(rt::task::spawn("kubelet-claim-usage", async move {
-                let Ok(_turn) = timeout(MEASURE_LIMIT, measuring.lock()).await else { return Vec::new() };
+                let Ok(_turn) = timeout(MEASURE_TIMEOUT, measuring.lock()).await else { return Vec::new() };
                 volumes.measure_claims(&pod).await
             }));
         }
         let mut claims = Vec::new();
         for task in tasks {
-            if let Ok(Ok(measured)) = timeout(MEASURE_LIMIT.saturating_sub(began.elapsed()), task).await {
+            if let Ok(Ok(measured)) = timeout(MEASURE_TIMEOUT.saturating_sub(began.elapsed()), task).await {
                 claims.extend(measured);
             }
         }

@@ -1,6 +1,6 @@
 //! Tests of the plans for volumes.
 
-use super::kind::{devices, tells_metadata, written};
+use super::kind::{devices, exposes_metadata, written};
 use super::plan::{Data, Found, Medium, Missing, Node, Plan, Reference, plan, references};
 use crate::pod::volumes::used;
 use crate::resources::Capacity;
@@ -97,7 +97,7 @@ fn config_maps_and_secrets_become_files() {
 }
 
 #[test]
-fn what_is_missing_is_an_error_unless_it_is_optional() {
+fn a_missing_source_is_an_error_unless_it_is_optional() {
     check(json!({"configMap": {"name": "no"}}), json!({}), expect![[r#"error: configmap "no" not found"#]]);
     check(json!({"secret": {"secretName": "no"}}), json!({}), expect![[r#"error: secret "no" not found"#]]);
     check(json!({"configMap": {"name": "no", "optional": true}}), json!({}), expect!["disk"]);
@@ -167,7 +167,7 @@ fn a_projected_volume_gathers_its_sources() {
 }
 
 #[test]
-fn empty_folders_are_on_disk_or_in_memory() {
+fn empty_dirs_are_on_disk_or_in_memory() {
     check(json!({"emptyDir": {}}), json!({}), expect!["EmptyDir { medium: Disk, group: None }"]);
     check(
         json!({"emptyDir": {"medium": "Memory", "sizeLimit": "600"}}),
@@ -192,7 +192,7 @@ fn empty_folders_are_on_disk_or_in_memory() {
 }
 
 #[test]
-fn storage_from_elsewhere_is_refused_by_name() {
+fn unsupported_sources_are_rejected_by_name() {
     check(json!({"fc": {}}), json!({}), expect!["error: fc volumes are not supported by this node yet"]);
     let devices_of = json!([{"name": "web", "volumeDevices": [{"name": "v", "devicePath": "/dev/x"}]}]);
     let pod = pod(&json!([{"name": "v"}]), &json!({"containers": devices_of}));
@@ -201,12 +201,12 @@ fn storage_from_elsewhere_is_refused_by_name() {
 }
 
 #[test]
-fn only_what_containers_mount_is_set_up_and_refreshed() {
+fn only_mounted_volumes_are_set_up_and_refreshed() {
     let volumes = json!([{"name": "e", "emptyDir": {}}, {"name": "c", "configMap": {"name": "c"}}]);
     let unused = pod(&volumes, &json!({"containers": [{"name": "web"}]}));
     assert!(used(&unused).is_empty() && references(&unused).is_empty());
     let initial = json!([{"name": "first", "volumeMounts": [{"name": "c", "mountPath": "/x"}]}]);
     let pod = pod(&volumes, &json!({"containers": [{"name": "web"}], "initContainers": initial}));
     let names: Vec<&str> = used(&pod).into_iter().map(|volume| volume.name.as_str()).collect();
-    assert_eq!((names, written(&pod).len(), tells_metadata(&pod)), (vec!["c"], 1, false));
+    assert_eq!((names, written(&pod).len(), exposes_metadata(&pod)), (vec!["c"], 1, false));
 }

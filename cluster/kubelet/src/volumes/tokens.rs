@@ -15,7 +15,7 @@ use std::time::Duration;
 const MAX_AGE: SignedDuration = SignedDuration::from_hours(24);
 /// Part of its lifetime, in percent, that a token has left when it is replaced, as in Kubernetes.
 const LEFT_PERCENT: i64 = 20;
-/// Longest random time by which a token is replaced earlier, so that a node does not replace all tokens at once.
+/// Maximum random time by which a token is replaced earlier, so that a node does not replace all tokens at once.
 const JITTER: Duration = Duration::from_secs(10);
 
 /// The tokens of this node's pods.

@@ -6,38 +6,38 @@
 //! VOLUME/..2026_01_31_10_00_00.123456789/key    the file
 //! ```
 //!
-//! New files go into a new folder; then a rename replaces the link `..data`. Programs that have a file open keep the
+//! New files go into a new directory; then a rename replaces the link `..data`. Programs that have a file open keep the
 //! old one.
 //!
 //! **Invariant:** wherever an update is interrupted, readers see all old files or all new ones, and the next update
-//! completes it (`an_update_that_was_cut_off_is_completed`).
+//! completes it (`an_interrupted_update_is_completed`).
 
 use super::payload::{File, Owner, Payload};
 use api::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The link to the folder with the files.
+/// The link to the directory with the files.
 pub(crate) const DATA: &str = "..data";
 /// The new link, before it replaces that one.
 const NEW_DATA: &str = "..data_tmp";
 
-/// The present content of a volume's folder.
+/// The current content of a volume's directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct VolumeContent {
     /// Target of `..data`.
     pub(crate) current: Option<String>,
     /// Files there, by path; `None` for one that could not be read.
     pub(crate) files: BTreeMap<String, Option<Vec<u8>>>,
-    /// Links in the volume's own folder.
+    /// Links in the volume's own directory.
     pub(crate) links: BTreeSet<String>,
-    /// Folders in the volume's own folder.
+    /// Directories in the volume's own directory.
     pub(crate) folders: BTreeSet<String>,
 }
 
-/// One change of a volume. Paths are relative to its folder.
+/// One change of a volume. Paths are relative to its directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VolumeChange {
-    /// Create a folder.
+    /// Create a directory.
     CreateDir { path: String, mode: u32, owner: Owner },
     /// Create a file.
     Write { path: String, file: File },
@@ -47,7 +47,7 @@ pub(crate) enum VolumeChange {
     Rename { from: String, to: String },
     /// Remove a link.
     RemoveLink(String),
-    /// Remove a folder with everything in it.
+    /// Remove a directory with everything in it.
     RemoveDir(String),
 }
 
@@ -85,7 +85,7 @@ fn holds(held: &VolumeContent, payload: &Payload) -> bool {
     held.files.len() == files.len() && files.iter().all(|(path, file)| same(path, file))
 }
 
-/// Adds the changes that write all files into a new folder, and then make it the current one.
+/// Adds the changes that write all files into a new directory, and then make it the current one.
 fn write(changes: &mut Vec<VolumeChange>, payload: &Payload, folder: &str) {
     let owner = payload.owner();
     let create = |path: String| VolumeChange::CreateDir { path, mode: payload.folder_mode(), owner };
@@ -98,7 +98,7 @@ fn write(changes: &mut Vec<VolumeChange>, payload: &Payload, folder: &str) {
     changes.push(VolumeChange::Rename { from: NEW_DATA.to_owned(), to: DATA.to_owned() });
 }
 
-/// Returns a name that no earlier folder has, unless the clock was set back to this very nanosecond.
+/// Returns a name that no earlier directory has, unless the clock was set back to this very nanosecond.
 fn folder_name(now: Timestamp) -> String {
     let text = now.to_string();
     let seconds = text.chars().take("2026-01-31T10:00:00".len());
@@ -136,7 +136,7 @@ mod tests {
         }
     }
 
-    /// Does to the test's data what a file system would do for a change.
+    /// Applies a change to the test's data as a file system would.
     fn apply(
         held: &mut VolumeContent,
         trees: &mut BTreeMap<String, BTreeMap<String, Option<Vec<u8>>>>,
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_that_was_cut_off_is_completed() {
+    fn an_interrupted_update_is_completed() {
         let (old, new) = (payload("a=1 b=2"), payload("b=3 c=4"));
         let mut begun = VolumeContent::default();
         let mut trees = BTreeMap::new();

@@ -22,7 +22,7 @@ fn check<Fut: Future<Output = ()> + Send + 'static>(scene: fn(Scene) -> Fut) {
 }
 
 #[test]
-fn a_pod_comes_up_answers_and_goes() {
+fn a_pod_starts_serves_and_is_deleted() {
     check(|scene| async move {
         scene.api.create_pod(&web("a", "hollow/web:7", "Always", &[]));
         let pod = scene.ready("a").await;
@@ -82,7 +82,7 @@ fn a_restart_of_the_agent_changes_no_container_and_no_readiness() {
 }
 
 #[test]
-fn power_loss_ends_all_containers() {
+fn power_loss_kills_all_containers() {
     check(|scene| async move {
         scene.api.create_pod(&web("a", "hollow/web:1", "Always", &[]));
         scene.api.create_pod(&web("b", "hollow/web:1", "Never", &[]));
@@ -100,12 +100,12 @@ fn power_loss_ends_all_containers() {
         sleep(s(30)).await;
         assert_eq!(phase_of(&scene.api.pod("b").unwrap()), "Failed");
         assert_eq!(scene.faults.running().len(), 1, "only a runs");
-        assert!(scene.heard("Pod sandbox changed"));
+        assert!(scene.has_event("Pod sandbox changed"));
     });
 }
 
 #[test]
-fn a_lost_disk_fails_what_must_not_start_twice() {
+fn a_lost_disk_fails_pods_that_must_not_start_twice() {
     check(|scene| async move {
         scene.api.create_pod(&web("a", "hollow/web:1", "Always", &[]));
         scene.api.create_pod(&web("b", "hollow/web:1", "Never", &[]));
@@ -121,7 +121,7 @@ fn a_lost_disk_fails_what_must_not_start_twice() {
 }
 
 #[test]
-fn what_fails_on_a_full_disk_is_not_tried_again_at_once() {
+fn a_failure_on_a_full_disk_is_retried_after_a_delay() {
     check(|scene| async move {
         scene.api.create_pod(&web("a", "hollow/web:1", "Always", &[]));
         scene.ready("a").await;
@@ -204,7 +204,7 @@ fn a_container_whose_start_outlasts_its_call_is_probed() {
 }
 
 #[test]
-fn a_pod_that_ends_does_not_get_the_size_that_was_refused() {
+fn a_terminating_pod_does_not_get_a_refused_size() {
     check(|scene| async move {
         let put = |pod: Pod, cpu: &str| {
             let mut pod = json!(pod);
@@ -251,14 +251,14 @@ fn a_grpc_probe_asks_for_health() {
         scene.faults.inject(&scene.target("c"), Fault::Unready);
         scene.until("unready", s(30), |scene| scene.api.pod("a").filter(|pod| !is_ready(pod))).await;
         scene.until("unready too", s(30), |scene| scene.api.pod("c").filter(|pod| !is_ready(pod))).await;
-        assert!(scene.heard("service unhealthy (responded with \"NOT_SERVING\")"));
+        assert!(scene.has_event("service unhealthy (responded with \"NOT_SERVING\")"));
         assert!(!is_ready(&scene.api.pod("b").unwrap()), "no server knows that service");
-        assert!(scene.heard("rpc error: code = NotFound"));
+        assert!(scene.has_event("rpc error: code = NotFound"));
         scene.faults.clear(&scene.target("a"));
         scene.ready("a").await;
         scene.faults.inject(&scene.target("a"), Fault::Hang);
         scene.until("silent", s(30), |scene| scene.api.pod("a").filter(|pod| !is_ready(pod))).await;
-        assert!(scene.heard("timeout: health rpc did not complete within 1s"));
+        assert!(scene.has_event("timeout: health rpc did not complete within 1s"));
         assert_eq!(first(&scene.api.pod("c").unwrap()).1, 0, "what is not ready lives");
     });
 }
@@ -296,7 +296,7 @@ fn crashes_back_off_and_faults_show() {
 }
 
 #[test]
-fn jobs_end_images_fail_and_a_full_node_refuses() {
+fn jobs_complete_pulls_fail_and_a_full_node_rejects_pods() {
     check(|scene| async move {
         scene.api.create_pod(&web("job", "hollow/job:1", "OnFailure", &[]));
         scene.phase("job", "Succeeded", s(30)).await;
@@ -322,7 +322,7 @@ fn jobs_end_images_fail_and_a_full_node_refuses() {
 }
 
 #[test]
-fn what_vanished_while_the_agent_was_down_is_ended() {
+fn pods_deleted_while_the_agent_was_down_are_terminated() {
     check(|scene| async move {
         scene.api.create_pod(&web("a", "hollow/web:1", "Always", &[]));
         scene.api.create_pod(&web("b", "hollow/web:1", "Always", &[]));
@@ -435,7 +435,7 @@ fn a_pod_is_refused_only_by_the_present_labels_of_its_node() {
 }
 
 #[test]
-fn a_pod_says_what_it_lacks_and_goes_on_when_that_is_there() {
+fn a_pod_reports_a_missing_dependency_and_starts_once_it_exists() {
     check(|scene| async move {
         let reference = ConfigMapKeySelector { name: "m".to_owned(), key: "VERSION".to_owned(), optional: None };
         let source = EnvVarSource { config_map_key_ref: Some(reference), ..EnvVarSource::default() };

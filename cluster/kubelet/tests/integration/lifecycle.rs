@@ -39,7 +39,7 @@ fn a_silent_runtime_gets_no_container_killed() {
             sleep(s(15)).await;
             scene.faults.set_runtime(trouble);
             if !trouble.flaky {
-                // A server blocks when nobody reads its log.
+                // A server blocks when its log is not being read.
                 scene.faults.inject(&scene.target("http"), Fault::Hang);
             }
             sleep(s(40)).await;
@@ -61,7 +61,7 @@ fn a_probe_that_cannot_be_made_has_no_result() {
         create(&scene, "a", &liveness("httpGet", &json!({"port": "nope"})));
         create(&scene, "b", &liveness("tcpSocket", &json!({"port": "nope"})));
         sleep(s(30)).await;
-        assert!(scene.heard("Liveness probe errored") && !scene.heard("failed liveness probe"));
+        assert!(scene.has_event("Liveness probe errored") && !scene.has_event("failed liveness probe"));
     });
 }
 
@@ -70,12 +70,12 @@ fn the_command_of_a_probe_has_variables() {
     with_node(1, |scene| async move {
         let probe = json!({"exec": {"command": ["sh", "-c", "exit $(A)"]}});
         create(&scene, "a", &json!({"env": [{"name": "A", "value": "7"}], "readinessProbe": probe}));
-        scene.until("the event", s(30), |scene| scene.heard("command exited with 7").then_some(())).await;
+        scene.until("the event", s(30), |scene| scene.has_event("command exited with 7").then_some(())).await;
     });
 }
 
 #[test]
-fn a_long_pre_stop_hook_runs_once_to_its_end() {
+fn a_long_pre_stop_hook_runs_once_to_completion() {
     with_node(1, |scene| async move {
         create(&scene, "a", &json!({"lifecycle": {"preStop": {"sleep": {"seconds": 700}}}}));
         scene.ready("a").await;

@@ -40,7 +40,7 @@ struct Objects {
     revision: i64,
     log: Vec<(i64, Key, &'static str, Value)>,
     /// The messages of all Events.
-    said: Vec<String>,
+    event_messages: Vec<String>,
     /// Number of tokens that were issued.
     tokens: u32,
     /// True if requests for tokens find no service account.
@@ -131,11 +131,11 @@ impl Api {
         loop {
             let Ok((stream, _)) = listener.accept().await else { continue };
             let api = self.clone();
-            drop(rt::task::spawn("api", async move { drop(api.converse(stream).await) }));
+            drop(rt::task::spawn("api", async move { drop(api.serve_connection(stream).await) }));
         }
     }
 
-    async fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
+    async fn serve_connection(&self, mut stream: TcpStream) -> io::Result<()> {
         let mut buffer = Vec::new();
         loop {
             let end = loop {
@@ -162,7 +162,7 @@ impl Api {
             if path.contains("watch=true") {
                 return self.watch(stream, &path).await;
             }
-            let (code, body) = self.answer(&method, &path, &body);
+            let (code, body) = self.respond(&method, &path, &body);
             let text = body.to_string();
             let head = format!(
                 "HTTP/1.1 {code} X\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
@@ -172,7 +172,7 @@ impl Api {
         }
     }
 
-    fn answer(&self, method: &str, path: &str, body: &[u8]) -> (u16, Value) {
+    fn respond(&self, method: &str, path: &str, body: &[u8]) -> (u16, Value) {
         let (key, subresource) = key_of(path);
         let failure = |code: u16, reason: &str| {
             (code, json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code, "reason": reason}))
@@ -181,7 +181,7 @@ impl Api {
         let mut objects = self.lock();
         if key.0 == "events" {
             let event = sent();
-            objects.said.extend(event["message"].as_str().map(str::to_owned));
+            objects.event_messages.extend(event["message"].as_str().map(str::to_owned));
             return (201, event);
         }
         if subresource == "token" {
@@ -309,11 +309,11 @@ fn selected(path: &str, object: &Value) -> bool {
     found == value
 }
 
-/// A guard of pods that records whom it was asked about, and lets them start unless it has a reason against it.
+/// A pod guard that records the pods that it is called for, and admits them unless it has a reason to refuse.
 #[derive(Debug, Default)]
 pub struct Guard {
     pub reason: Mutex<Option<String>>,
-    /// Time that it takes to answer.
+    /// Time that it takes to respond.
     pub delay: Mutex<Duration>,
     pub asked: Mutex<Vec<(String, Vec<IpAddr>)>>,
 }
@@ -443,8 +443,8 @@ impl Scene {
     }
 
     /// Returns whether an Event's message contains these words.
-    pub fn heard(&self, words: &str) -> bool {
-        self.api.lock().said.iter().any(|message| message.contains(words))
+    pub fn has_event(&self, words: &str) -> bool {
+        self.api.lock().event_messages.iter().any(|message| message.contains(words))
     }
 
     /// Returns a pod's first container as a target for faults.

@@ -1,4 +1,4 @@
-//! Tests of the server on loopback, with the hollow runtime: requests of clients and the answers to them.
+//! Tests of the server on loopback, with the hollow runtime: client requests and their responses.
 
 use api::ObjectMeta;
 use api::authentication::v1::UserInfo;
@@ -129,8 +129,8 @@ async fn connect(address: SocketAddr, request: &str, headers: &str) -> TcpStream
     stream
 }
 
-/// Returns the status code and the body of an answer.
-async fn ask(address: SocketAddr, request: &str) -> String {
+/// Returns the status code and the body of a response.
+async fn fetch(address: SocketAddr, request: &str) -> String {
     let mut stream = connect(address, request, "Connection: close\r\n").await;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
@@ -153,13 +153,13 @@ async fn read_until(stream: &mut TcpStream, text: &str) -> String {
 /// Returns the headers for an upgrade to WebSocket.
 fn by_websocket(protocol: &str) -> String {
     format!(
-        "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-         Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: {protocol}\r\n"
+        "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: \
+         dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: {protocol}\r\n"
     )
 }
 
 #[test]
-fn nobody_is_answered_unknown() {
+fn unauthenticated_requests_are_refused() {
     with_server(1, |address, _| async move {
         for path in ["/healthz", "/pods", "/containerLogs/a/p/web", "/debug/pprof/", "/checkpoint/a/p/web"] {
             let mut stream = TcpStream::connect(&address.to_string()).await.unwrap();
@@ -175,17 +175,17 @@ fn nobody_is_answered_unknown() {
 fn paths_that_clients_choose_add_no_series_to_the_metrics() {
     with_server(9, |address, _| async move {
         for request in ["GET /marker", "GET /containerLogs/a/marker/web", "MARKER /pods"] {
-            assert!(ask(address, request).await.starts_with("40"), "{request}");
+            assert!(fetch(address, request).await.starts_with("40"), "{request}");
         }
-        let metrics = ask(address, "GET /metrics").await.to_lowercase();
+        let metrics = fetch(address, "GET /metrics").await.to_lowercase();
         assert!(metrics.starts_with("200 ") && !metrics.contains("marker"), "{metrics}");
     });
 }
 
 #[test]
-fn requests_are_answered_as_upstream_answers_them() {
+fn responses_match_upstream() {
     let check = async |address, request: &str, expected: Expect| {
-        expected.assert_eq(&ask(address, request).await);
+        expected.assert_eq(&fetch(address, request).await);
     };
     with_server(2, |address, _| async move {
         check(address, "GET /healthz", expect!["200 ok"]).await;
@@ -209,9 +209,9 @@ fn requests_are_answered_as_upstream_answers_them() {
         check(address, "POST /exec/a/p/next?output=1&command=ls", expect![[r#"500 container not found ("next")"#]])
             .await;
         check(address, "POST /exec/a/p/web", expect!["400 you must specify at least 1 of stdin, stdout, stderr"]).await;
-        let metrics = ask(address, "GET /metrics/resource").await;
+        let metrics = fetch(address, "GET /metrics/resource").await;
         assert!(metrics.contains("pod_memory_working_set_bytes{namespace=\"a\",pod=\"p\"} 8388608 "), "{metrics}");
-        let summary = ask(address, "GET /stats/summary").await;
+        let summary = fetch(address, "GET /stats/summary").await;
         assert!(summary.contains("\"podRef\":{\"name\":\"p\",\"namespace\":\"a\",\"uid\":\"u\"}"), "{summary}");
     });
 }
@@ -219,7 +219,7 @@ fn requests_are_answered_as_upstream_answers_them() {
 #[test]
 fn a_log_is_followed_until_its_container_has_ended() {
     with_server(3, |address, hollow| async move {
-        let log = ask(address, "GET /containerLogs/a/p/web?tailLines=1").await;
+        let log = fetch(address, "GET /containerLogs/a/p/web?tailLines=1").await;
         assert!(log.contains("hollow/web:1 started\n") && log.starts_with("200 "), "{log}");
         let mut stream = connect(address, "GET /containerLogs/a/p/web?follow=true", "Connection: close\r\n").await;
         read_until(&mut stream, "hollow/web:1 started\n").await;
@@ -267,7 +267,7 @@ fn an_api_server_reaches_a_pods_own_address() {
         assert!(read_until(&mut stream, "\r\n\r\n").await.starts_with("HTTP/1.1 200 "));
         let refused = connect(address, "POST /connect/a/p/1", upgrade).await;
         assert!(read_until(&mut { refused }, "\r\n\r\n").await.starts_with("HTTP/1.1 502 "));
-        assert!(ask(address, "POST /connect/a/other/80").await.starts_with("404 "));
+        assert!(fetch(address, "POST /connect/a/other/80").await.starts_with("404 "));
         hollow.stop_sandbox(&hollow.listing().sandboxes[0].id).await.unwrap();
         let stopped = connect(address, &format!("POST /connect/a/p/{WEB}"), upgrade).await;
         assert!(read_until(&mut { stopped }, "\r\n\r\n").await.starts_with("HTTP/1.1 410 "));

@@ -70,7 +70,7 @@ fn a_node_shows_its_machine_and_keeps_what_others_advertise() {
 }
 
 #[test]
-fn the_least_important_pod_goes_when_memory_is_short() {
+fn the_least_important_pod_is_evicted_under_memory_pressure() {
     for seed in 1..=4 {
         let kernel = kernel();
         with_node_on(Some(kernel.clone()), seed, |scene| async move {
@@ -82,8 +82,8 @@ fn the_least_important_pod_goes_when_memory_is_short() {
             let evicted = scene.phase("lowly", "Failed", s(30)).await;
             kernel.set_load(Load { available_bytes: 3 * GIB, pids: 100 });
             let status = evicted.status.unwrap();
-            let message = "The node was low on resource: memory. Threshold quantity: 100Mi, available: 64Mi. Container web \
-                           was using 8Mi, request is 0, has larger consumption of memory. ";
+            let message = "The node was low on resource: memory. Threshold quantity: 100Mi, available: 64Mi. \
+                           Container web was using 8Mi, request is 0, has larger consumption of memory. ";
             assert_eq!((status.reason.as_deref(), status.message.as_deref()), (Some("Evicted"), Some(message)));
             let disrupted = status.conditions.iter().flatten().find(|it| it.type_ == "DisruptionTarget").unwrap();
             assert_eq!(disrupted.reason.as_deref(), Some("TerminationByKubelet"));
@@ -99,13 +99,13 @@ fn the_least_important_pod_goes_when_memory_is_short() {
             sleep(s(320)).await;
             assert_eq!(condition(&scene, "MemoryPressure").unwrap().status, "False");
             assert_eq!(phase_of(&scene.api.pod("important").unwrap()), "Running");
-            assert!(scene.heard("Attempting to reclaim memory"));
+            assert!(scene.has_event("Attempting to reclaim memory"));
         });
     }
 }
 
 #[test]
-fn a_terminating_pod_that_fills_the_memory_goes_before_others() {
+fn a_terminating_pod_that_fills_the_memory_is_evicted_first() {
     let kernel = kernel();
     with_node_on(Some(kernel.clone()), 1, |scene| async move {
         let greedy = [("HOLLOW_MEMORY_MIB", "3000"), ("HOLLOW_DRAIN_MS", "600000")];
@@ -116,7 +116,7 @@ fn a_terminating_pod_that_fills_the_memory_goes_before_others() {
         scene.api.delete_pod("greedy", 300);
         sleep(s(1)).await;
         kernel.set_load(Load { available_bytes: GIB / 16, pids: 100 });
-        scene.until("eviction", s(30), |scene| scene.heard("Attempting to reclaim memory").then_some(())).await;
+        scene.until("eviction", s(30), |scene| scene.has_event("Attempting to reclaim memory").then_some(())).await;
         kernel.set_load(Load { available_bytes: 3 * GIB, pids: 100 });
         scene.gone("greedy", s(10)).await;
         assert_eq!(phase_of(&scene.api.pod("modest").unwrap()), "Running");
@@ -124,7 +124,7 @@ fn a_terminating_pod_that_fills_the_memory_goes_before_others() {
 }
 
 #[test]
-fn the_pod_with_most_processes_goes_when_process_ids_are_short() {
+fn the_pod_with_most_processes_is_evicted_under_pid_pressure() {
     let configure = |config: &mut AgentConfig| {
         config.containers.cgroup_driver = Some(CgroupDriver::Cgroupfs);
         config.upkeep = Upkeep::parse([("evictionHard.pid.available", "10%")]).unwrap();
@@ -189,7 +189,7 @@ fn a_mirror_pod_is_deleted_without_running() {
     with_node_on(Some(kernel()), 1, |scene| async move {
         scene.api.create_pod(&annotated("mirror", "kubernetes.io/config.mirror"));
         scene.gone("mirror", s(30)).await;
-        assert!(!scene.heard("Container started") && !scene.heard("Pulling"));
+        assert!(!scene.has_event("Container started") && !scene.has_event("Pulling"));
         assert!(scene.api.history("mirror").iter().all(|pod| phase_of(pod) != "Running"));
     });
 }

@@ -52,7 +52,7 @@ fn a_pod_waits_for_its_config_map_and_then_follows_it() {
         let file = "kubernetes.io~configmap/v/key";
         scene.api.create_pod(&pod("a", json!({"name": "v", "configMap": {"name": "c"}})));
         let why = "MountVolume.SetUp failed for volume \"v\" : configmap \"c\" not found";
-        scene.until("event", s(20), |scene| scene.heard(why).then_some(())).await;
+        scene.until("event", s(20), |scene| scene.has_event(why).then_some(())).await;
         assert!(!is_ready(&scene.api.pod("a").unwrap()));
         scene.api.put("configmaps", "default", config_map("1"));
         let pod = scene.ready("a").await;
@@ -93,7 +93,7 @@ fn each_pod_keeps_the_immutable_config_map_that_it_started_with() {
 }
 
 #[test]
-fn tokens_are_renewed_and_gone_with_the_power() {
+fn tokens_are_renewed_and_lost_on_power_loss() {
     check(|scene, kernel| async move {
         let file = "kubernetes.io~projected/v/token";
         let token = json!({"serviceAccountToken": {"path": "token", "expirationSeconds": 600}});
@@ -134,11 +134,11 @@ fn labels_reach_files_at_once() {
 }
 
 #[test]
-fn a_pod_that_never_got_its_volumes_ends_at_once() {
+fn a_pod_that_never_got_its_volumes_terminates_at_once() {
     check(|scene, _| async move {
         scene.api.create_pod(&pod("a", json!({"name": "v", "fc": {}})));
         let why = "fc volumes are not supported by this node yet";
-        scene.until("event", s(20), |scene| scene.heard(why).then_some(())).await;
+        scene.until("event", s(20), |scene| scene.has_event(why).then_some(())).await;
         sleep(s(100)).await;
         scene.api.delete_pod("a", 30);
         scene.gone("a", s(5)).await;
@@ -163,7 +163,7 @@ fn a_config_map_is_followed_while_a_token_cannot_be_renewed() {
         sleep(s(70)).await;
         assert_eq!(read(&scene, &pod, "kubernetes.io~configmap/v/key").await.as_deref(), Some("2"));
         assert_eq!(read(&scene, &pod, "kubernetes.io~projected/t/token").await.as_deref(), Some("token-1"));
-        assert!(scene.heard("MountVolume.SetUp failed for volume \"t\" : token expired and refresh failed"));
+        assert!(scene.has_event("MountVolume.SetUp failed for volume \"t\" : token expired and refresh failed"));
     });
 }
 
@@ -192,7 +192,7 @@ fn a_local_volume_gets_a_group_only_while_no_other_pod_uses_it() {
         scene.world.restart(scene.node);
         assert_eq!(start_in_group(&scene, "second", 2000).await, (1000, 0o600));
         let warning = "The requested fsGroup is 2000, but the volume pv has GID 1000. The volume may not be shareable.";
-        scene.until("event", s(20), |scene| scene.heard(warning).then_some(())).await;
+        scene.until("event", s(20), |scene| scene.has_event(warning).then_some(())).await;
         for name in ["first", "second"] {
             scene.api.delete_pod(name, 1);
             scene.gone(name, s(30)).await;
@@ -232,7 +232,7 @@ fn every_file_that_a_pod_can_grow_counts_against_its_limit() {
 }
 
 #[test]
-fn a_mount_that_stays_busy_holds_up_no_other_pod() {
+fn a_mount_that_stays_busy_blocks_no_other_pod() {
     check(|scene, kernel| async move {
         for name in ["a", "b"] {
             scene.api.create_pod(&pod(name, json!({"name": "v", "emptyDir": {"medium": "Memory"}})));

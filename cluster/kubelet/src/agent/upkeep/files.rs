@@ -1,9 +1,9 @@
 //! Measures the files that pods can grow, other than their writable layers.
 //!
-//! Logs and `/etc/hosts` are measured in every round, as in Kubernetes. All else may be a tree of
-//! any size, so each pod has a task for it, which no round waits for long.
+//! Logs and `/etc/hosts` are measured in every round, as in Kubernetes. Everything else may be a tree of any size, so
+//! each pod has a task for it, and a round waits only briefly for these tasks.
 
-use super::super::files::{LAST_WORDS, POD_HOSTS};
+use super::super::files::{POD_HOSTS, TERMINATION_MESSAGES};
 use super::super::health::UpkeepPod;
 use super::{UpkeepLoop, is_due};
 use crate::upkeep::logs;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// Interval between measurements of a pod's trees, as in Kubernetes for volumes.
 const TREES_PERIOD: Duration = Duration::from_secs(60);
-/// Time for which a round waits for the trees of all pods. A later round takes the results that come later.
+/// Time for which a round waits for the trees of all pods. Later results are picked up by a later round.
 const TREES_WAIT: Duration = Duration::from_secs(2);
 
 /// The measurements of one pod's trees.
@@ -51,7 +51,8 @@ impl UpkeepLoop {
             }
         }
         let (began, folders) = (Instant::now(), &self.config.folders);
-        let (all_pods, all_logs) = (Place::open(&folders.pod("")).await, Place::open(&folders.pod_logs).await);
+        let (all_pods, all_logs) =
+            (MeasuredDir::open(&folders.pod("")).await, MeasuredDir::open(&folders.pod_logs).await);
         for kept in pods {
             let (uid, logs) = (kept.pod.uid(), logs::folder(&kept.pod));
             let measuring = known.entry(uid.to_owned()).or_default();
@@ -77,16 +78,16 @@ impl UpkeepLoop {
 
     async fn measure_trees(self, kept: UpkeepPod) -> PodUsage {
         let (pod, mut usage) = (&kept.pod, PodUsage::default());
-        let own = Place::open(&self.config.folders.pod(pod.uid())).await;
+        let own = MeasuredDir::open(&self.config.folders.pod(pod.uid())).await;
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         let volumes: Vec<_> = volumes.filter(|it| it.empty_dir.is_some()).collect();
         for volume in volumes {
             let used = own.used(&format!("volumes/kubernetes.io~empty-dir/{}", volume.name)).await;
             usage.volumes.insert(volume.name.clone(), used);
         }
-        usage.node_files = own.used(LAST_WORDS).await;
+        usage.node_files = own.used(TERMINATION_MESSAGES).await;
         if let Some(folder) = self.runtime.folder() {
-            let runtime = Place::open(&folder).await;
+            let runtime = MeasuredDir::open(&folder).await;
             let mut paths: Vec<_> = kept.sandboxes.iter().map(|id| format!("sandboxes/{id}")).collect();
             paths.extend(kept.containers.iter().map(|(_, id, _)| format!("containers/{id}/volumes")));
             for path in paths {
@@ -97,15 +98,15 @@ impl UpkeepLoop {
     }
 }
 
-/// A folder of the agent or the runtime, which may not exist yet.
-struct Place {
+/// A directory of the agent or the runtime, which may not exist yet.
+struct MeasuredDir {
     path: String,
     folder: Option<Folder>,
 }
 
-impl Place {
-    async fn open(path: &str) -> Place {
-        Place { path: path.to_owned(), folder: Folder::open(path).await.ok() }
+impl MeasuredDir {
+    async fn open(path: &str) -> MeasuredDir {
+        MeasuredDir { path: path.to_owned(), folder: Folder::open(path).await.ok() }
     }
 
     /// Returns the disk usage of a file or tree in it; zero if that does not exist.

@@ -17,8 +17,8 @@ const COUNTS: &str = "/proc/vmstat";
 const COUNTS_BYTES: usize = 64 * 1024;
 
 impl UpkeepLoop {
-    /// Sets the limits of the QoS classes' cgroups, and removes the cgroups of pods that are over or gone.
-    pub(super) async fn tend_groups(&self) {
+    /// Sets the limits of the QoS classes' cgroups, and removes the cgroups of terminated or deleted pods.
+    pub(super) async fn sync_cgroups(&self) {
         let Some(groups) = &self.groups else { return };
         let driver = groups.driver;
         // Cgroups first: every pod that has one now is among the pods that are read next.

@@ -56,9 +56,9 @@ impl UpkeepLoop {
             let used = 100 - u128::from(available) * 100 / u128::from(capacity.max(1));
             let capacity = size(capacity);
             let message = format!(
-                "Insufficient free disk space on the node's image filesystem ({used}% of {capacity} used). Failed to free \
-                 sufficient space by deleting unused images (freed {freed} bytes). Investigate disk usage, as it could be used \
-                 by active images, logs, volumes, or other data."
+                "Insufficient free disk space on the node's image filesystem ({used}% of {capacity} used). Failed to \
+                 free sufficient space by deleting unused images (freed {freed} bytes). Investigate disk usage, as it \
+                 could be used by active images, logs, volumes, or other data."
             );
             self.note(true, "FreeDiskSpaceFailed", message);
         }

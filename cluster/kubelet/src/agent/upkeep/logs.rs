@@ -1,6 +1,6 @@
 //! Links, rotates and removes containers' logs on the node.
 //!
-//! A pod that mounts the log folder may plant links there, so it is reached through a handle.
+//! A pod that mounts the log directory may plant links there, so it is reached through a handle.
 
 use super::super::health::UpkeepPod;
 use super::{Memory, UpkeepLoop};
@@ -17,14 +17,14 @@ use streams::Gzip;
 
 /// Go's default compression level, which Kubernetes uses for logs.
 const LEVEL: i32 = 6;
-/// Size of the pieces in which a log is read to compress it.
-const PIECE: usize = 256 * 1024;
-/// Mode of log folders: everybody may read them, as in Kubernetes.
+/// Size of the chunks in which a log is read to compress it.
+const CHUNK_BYTES: usize = 256 * 1024;
+/// Mode of log directories: world-readable, as in Kubernetes.
 const FOLDER_MODE: u32 = 0o755;
 
 impl UpkeepLoop {
-    /// Links new logs into the folder that log shippers read, and rotates long ones.
-    pub(super) async fn tend_logs(&self, memory: &mut Memory) {
+    /// Links new logs into the directory that log shippers read, and rotates long ones.
+    pub(super) async fn sync_logs(&self, memory: &mut Memory) {
         let pods = self.shared.lock().kept();
         let mut linked = BTreeSet::new();
         let all = Folder::open(&self.config.folders.pod_logs).await;
@@ -49,7 +49,7 @@ impl UpkeepLoop {
     async fn rotate(&self, all: &Folder, folder: &str, log: &str, id: &str) -> io::Result<()> {
         let path = format!("{folder}/{log}");
         let metadata = all.metadata(&path).await;
-        // The usual case comes first, because each look at the disk costs a switch of threads, for every container.
+        // The usual case comes first, because each disk access costs a thread switch, for every container.
         if metadata.as_ref().is_ok_and(|it| it.kind != Kind::File || it.length < self.config.upkeep.logs.max_bytes) {
             return Ok(());
         }
@@ -72,7 +72,7 @@ impl UpkeepLoop {
         let rotated = format!("{folder}/{}", logs::rotated(log, self.clock.now().wall));
         all.rename(&path, &rotated).await?;
         if let Err(error) = self.runtime.reopen_log(id).await {
-            // Undo the rename: otherwise, those who follow the log would miss its next lines.
+            // Undo the rename: otherwise, clients that follow the log would miss its next lines.
             all.rename(&rotated, &path).await?;
             return Err(io::Error::other(error));
         }
@@ -83,7 +83,7 @@ impl UpkeepLoop {
     pub(super) async fn remove_logs(&self) {
         let folders = &self.config.folders;
         let Ok(all) = Folder::open(&folders.pod_logs).await else { return };
-        // Folders first: each of them belongs to a pod that is among those read next, or to nobody.
+        // List directories first: each then belongs to one of the pods that are read next, or is orphaned.
         let found = names(&all, "", Kind::Dir).await.unwrap_or_default();
         let shipped = Folder::open(&folders.container_logs).await;
         let links = match &shipped {
@@ -138,7 +138,7 @@ async fn remove_old(all: &Folder, path: &str, kept: &UpkeepPod) -> io::Result<()
     Ok(())
 }
 
-/// Links a container's log into the folder that log shippers read.
+/// Links a container's log into the directory that log shippers read.
 async fn link(folders: &Folders, pod: &Pod, container: &str, id: &str, attempt: u32) -> io::Result<()> {
     let log = format!("{}/{}/{container}/{attempt}.log", folders.pod_logs, logs::folder(pod));
     fs::create_dir_all(&folders.container_logs, FOLDER_MODE).await?;
@@ -155,9 +155,9 @@ async fn compress(all: &Folder, path: &str, mode: u32) -> io::Result<()> {
     let mut at = 0;
     all.write(&unfinished, Vec::new(), mode).await?;
     loop {
-        let (piece, _) = all.read_at(path, at, PIECE).await?;
+        let (piece, _) = all.read_at(path, at, CHUNK_BYTES).await?;
         at += piece.len() as u64;
-        let last = piece.len() < PIECE;
+        let last = piece.len() < CHUNK_BYTES;
         all.append(&unfinished, gzip.push(&piece, last).map_err(io::Error::other)?).await?;
         if last {
             break;
@@ -176,7 +176,7 @@ async fn kind(all: &Folder, path: impl AsRef<Path>) -> io::Result<Option<Kind>> 
     }
 }
 
-/// Returns the names of one kind in a folder, without those that are not text, which no log has.
+/// Returns the names of one kind in a directory. Skips names that are not UTF-8, which no log has.
 async fn names(all: &Folder, path: &str, kind: Kind) -> io::Result<Vec<String>> {
     let entries = all.entries(path).await?.into_iter().filter(|entry| entry.kind == kind);
     Ok(entries.filter_map(|entry| entry.name.into_string().ok()).collect())

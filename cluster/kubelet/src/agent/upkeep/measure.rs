@@ -9,8 +9,8 @@ use rt::fs::Usage;
 use std::collections::BTreeMap;
 
 impl UpkeepLoop {
-    /// Measures everything but the processes of pods. Returns `None` if the runtime does not answer, because nothing is
-    /// known about pods then.
+    /// Measures everything but the processes of pods. Returns `None` if the runtime does not respond, because nothing
+    /// is known about pods then.
     pub(super) async fn measure(&self, memory: &mut Memory, pods: &[UpkeepPod]) -> Option<Measured> {
         let stats = match self.runtime.stats().await {
             Ok(stats) => stats,

@@ -1,5 +1,5 @@
-//! The loop that keeps the node healthy. It measures the node, asks the pure functions in [`upkeep`](crate::upkeep)
-//! what to do, and does it.
+//! The loop that keeps the node healthy. It measures the node, and executes the decisions of the pure functions in
+//! [`upkeep`](crate::upkeep).
 //!
 //! ```text
 //! runtime, file systems, kernel ──▶ measure ──▶ pressure ──evict, reclaim──▶ the agent's loop (health.rs)
@@ -11,7 +11,7 @@
 //!
 //! The loop runs only on nodes with a kernel, real or simulated: others have nothing that could run out.
 //!
-//! Whatever concerns a pod goes through the agent's loop and the pod's record, so that an eviction survives a restart.
+//! Every action on a pod goes through the agent's loop and the pod's record, so that an eviction survives a restart.
 
 mod files;
 mod groups;
@@ -38,9 +38,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Pause between two rounds, as in Kubernetes for evictions and log rotation.
+/// Interval between two rounds, as in Kubernetes for evictions and log rotation.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Interval between removals of what deleted pods left behind, as in Kubernetes.
+/// Interval between cleanups after deleted pods, as in Kubernetes.
 const GARBAGE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Tasks that keep the node healthy.
@@ -96,7 +96,7 @@ impl UpkeepLoop {
     }
 
     /// Updates the Node's status if the network of pods has failed or works again.
-    fn look_at_network(&self) {
+    fn check_network(&self) {
         let Some(guard) = &self.config.guard else { return };
         let now = (guard.trouble(), guard.remark());
         let mut inner = self.shared.lock();
@@ -113,20 +113,20 @@ impl UpkeepLoop {
         let mut memory = Memory::default();
         loop {
             if self.shared.lock().synced {
-                self.look_at_network();
+                self.check_network();
                 self.list_images(&mut memory).await;
                 let evicted = self.relieve(&mut memory).await;
                 self.note_kills(&mut memory).await;
-                self.tend_logs(&mut memory).await;
+                self.sync_logs(&mut memory).await;
                 let now = self.clock.now().monotonic;
                 if is_due(&mut memory.garbage_removed, GARBAGE_PERIOD, now) {
                     self.order(UpkeepRequest::FindStrays).await;
                     self.remove_logs().await;
-                    self.tend_groups().await;
+                    self.sync_cgroups().await;
                 }
                 self.clean_images(&mut memory).await;
                 if !evicted.is_empty() {
-                    self.await_end(&evicted).await;
+                    self.await_termination(&evicted).await;
                     continue;
                 }
             }
@@ -134,7 +134,7 @@ impl UpkeepLoop {
         }
     }
 
-    /// Sends an order to the agent's loop.
+    /// Sends a request to the agent's loop.
     async fn order(&self, order: UpkeepRequest) {
         // Sending fails only when the agent is gone.
         drop(self.sender.send(Message::Upkeep(order)).await);

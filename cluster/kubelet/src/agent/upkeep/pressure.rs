@@ -1,5 +1,4 @@
-//! Relieves a node that is short of a resource: removes dead containers and unused images first, then evicts one pod
-//! after the other.
+//! Relieves node pressure: removes dead containers and unused images first, then evicts pods one at a time.
 
 use super::super::health::{UpkeepPod, UpkeepRequest};
 use super::{Memory, PERIOD, UpkeepLoop};
@@ -16,17 +15,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Grace period of pods that have to end at once, as in Kubernetes.
+/// Grace period of a hard eviction, as in Kubernetes.
 const HARD_GRACE_S: u64 = 1;
-/// Longest wait for the end of evicted pods before others are considered, as in Kubernetes.
-const END: Duration = Duration::from_secs(30);
-/// Interval between checks whether evicted pods have ended, as in Kubernetes.
-const END_POLL: Duration = Duration::from_secs(1);
+/// Maximum wait for evicted pods to terminate before others are considered, as in Kubernetes.
+const TERMINATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Interval between checks whether evicted pods have terminated, as in Kubernetes.
+const TERMINATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for the removal of dead containers, before its effect is measured.
-const RECLAIM: Duration = Duration::from_secs(5);
+const RECLAIM_DELAY: Duration = Duration::from_secs(5);
 
 impl UpkeepLoop {
-    /// Finds out what the node is short of, and relieves it. Returns the UIDs of the pods that it evicts.
+    /// Detects resource pressure and relieves it. Returns the UIDs of the evicted pods.
     pub(super) async fn relieve(&self, memory: &mut Memory) -> Vec<String> {
         let pods = self.shared.lock().kept();
         let Some(mut measured) = self.measure(memory, &pods).await else { return Vec::new() };
@@ -35,12 +34,12 @@ impl UpkeepLoop {
         let observed = measured.observations();
         let thresholds = upkeep.all_thresholds();
         thresholds.iter().for_each(|threshold| self.metrics.add(EVICTIONS, [threshold.signal.name()], 0));
-        let pressure = memory.watch.look(&thresholds, upkeep.pressure_transition, &observed, now);
+        let pressure = memory.watch.evaluate(&thresholds, upkeep.pressure_transition, &observed, now);
         if pressure.starved.as_ref().is_some_and(|threshold| threshold.signal == Signal::Pids) {
             self.count_processes(&pods, &mut measured).await;
         }
         let measured = Arc::new(measured);
-        self.learn(pressure.conditions, measured.clone());
+        self.update_conditions(pressure.conditions, measured.clone());
         let active = pods.iter().filter(|kept| kept.is_active && !evict::is_critical(&kept.pod));
         let mut evicted = Vec::new();
         let default_limit = upkeep.pod_storage.map(|amount| amount.of(self.config.capacity.storage_bytes));
@@ -70,7 +69,7 @@ impl UpkeepLoop {
         evicted
     }
 
-    /// Frees disk space without ending pods. Returns whether that was enough.
+    /// Frees disk space without evicting pods. Returns whether that was enough.
     async fn reclaim(&self, memory: &mut Memory, threshold: &Threshold, one_disk: bool, pods: &[UpkeepPod]) -> bool {
         let frees = match threshold.signal {
             Signal::ImageBytes | Signal::ImageInodes => true,
@@ -82,7 +81,7 @@ impl UpkeepLoop {
             return false;
         }
         self.order(UpkeepRequest::Reclaim).await;
-        rt::time::sleep(RECLAIM).await;
+        rt::time::sleep(RECLAIM_DELAY).await;
         self.remove_unused_images(memory).await;
         let measured = self.measure(memory, pods).await;
         measured.is_some_and(|measured| is_relieved(&self.config.upkeep.all_thresholds(), &measured.observations()))
@@ -94,11 +93,11 @@ impl UpkeepLoop {
         self.order(UpkeepRequest::Evict { uid: pod.uid().to_owned(), reason: EVICTED, message, eviction }).await;
     }
 
-    /// Waits until evicted pods have ended, because their usage counts until then. Gives up after a time limit.
-    pub(super) async fn await_end(&self, evicted: &[String]) {
-        let deadline = self.clock.now().monotonic + END;
+    /// Waits until evicted pods have terminated, because their usage counts until then. Gives up after a timeout.
+    pub(super) async fn await_termination(&self, evicted: &[String]) {
+        let deadline = self.clock.now().monotonic + TERMINATION_TIMEOUT;
         while self.clock.now().monotonic < deadline {
-            rt::time::sleep(END_POLL).await;
+            rt::time::sleep(TERMINATION_POLL_INTERVAL).await;
             let inner = self.shared.lock();
             if evicted.iter().all(|uid| inner.pods.get(uid).is_none_or(|entry| entry.ended)) {
                 return;
@@ -109,7 +108,7 @@ impl UpkeepLoop {
     }
 
     /// Updates the Node's conditions, and records an event for each one that changed.
-    fn learn(&self, conditions: BTreeSet<Condition>, measured: Arc<Measured>) {
+    fn update_conditions(&self, conditions: BTreeSet<Condition>, measured: Arc<Measured>) {
         let before = {
             let mut inner = self.shared.lock();
             inner.health.measured = Some(measured);
@@ -133,8 +132,9 @@ impl UpkeepLoop {
     }
 }
 
-/// Returns the pods whose end would free something. That includes those that are terminating: a shorter grace period for them
-/// spares others. The listing counts only if the runtime has measured nothing, because it is older than the measurement.
+/// Returns the pods whose eviction would free resources. That includes terminating pods: shortening their grace period
+/// spares others. The listing is used only if the runtime has measured nothing, because it is older than the
+/// measurement.
 fn candidates<'a>(pods: &'a [UpkeepPod], measured: &'a Measured) -> Vec<Candidate<'a>> {
     let has_none = measured.pods.values().all(|usage| usage.containers.is_empty());
     let candidates = pods.iter().filter_map(|kept| {

@@ -1,8 +1,8 @@
-//! Ends pods before the machine shuts down.
+//! Terminates pods before the machine shuts down.
 //!
 //! ```text
 //! systemd-inhibit (a child process)  delays the shutdown
-//! system bus ──signal──▶ groups of pods end one after the other ──▶ the child is stopped, and the shutdown goes on
+//! system bus ──signal──▶ groups of pods terminate in order ──▶ the child is stopped, and the shutdown continues
 //! ```
 
 use super::super::health::UpkeepRequest;
@@ -17,17 +17,17 @@ use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Pause after the connection to the system bus was lost, as in Kubernetes.
-const RECONNECT: Duration = Duration::from_secs(1);
-/// Pause where systemd does not run, so that frequent tries are of no use.
-const ABSENT: Duration = Duration::from_secs(60);
-/// Interval between checks whether pods have ended.
-const POLL: Duration = Duration::from_millis(500);
-/// Time limit of systemd's programs.
-const ANSWER: Duration = Duration::from_secs(10);
+/// Delay before reconnecting to the system bus, as in Kubernetes.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// Retry delay on machines without systemd, where frequent retries are pointless.
+const NO_SYSTEMD_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// Interval between checks whether pods have terminated.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout of systemd commands.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size of one read from the bus.
-const PIECE: usize = 4096;
-/// Folder with settings of systemd's login service. One of them makes it wait as long as pods may need; the kubelet
+const READ_BYTES: usize = 4096;
+/// Directory with settings of systemd's login service. One of them makes it wait as long as pods may need; the kubelet
 /// writes the same file.
 const SETTINGS: &str = "/etc/systemd/logind.conf.d";
 
@@ -43,30 +43,30 @@ impl UpkeepLoop {
     /// Waits for shutdowns, forever.
     pub(super) async fn await_shutdown(self) {
         loop {
-            let wait = match self.hold_up().await {
-                Ok(()) => RECONNECT,
+            let wait = match self.inhibit().await {
+                Ok(()) => RECONNECT_DELAY,
                 Err(error) => {
                     tracing::warn!(%error, "cannot delay shutdowns of this machine; pods will not end gracefully");
-                    if error.kind() == io::ErrorKind::NotFound { ABSENT } else { RECONNECT }
+                    if error.kind() == io::ErrorKind::NotFound { NO_SYSTEMD_RETRY_DELAY } else { RECONNECT_DELAY }
                 }
             };
             rt::time::sleep(wait).await;
         }
     }
 
-    /// Delays one shutdown until pods have ended.
-    async fn hold_up(&self) -> io::Result<()> {
+    /// Delays one shutdown until pods have terminated.
+    async fn inhibit(&self) -> io::Result<()> {
         let mut bus = Bus::connect().await?;
-        self.allow_time().await?;
-        let lock = self.linux.processes.start(&systemd::hold_up(std::process::id())).await?;
+        self.ensure_inhibit_delay().await?;
+        let lock = self.linux.processes.start(&systemd::inhibit(std::process::id())).await?;
         let result = loop {
             match bus.next().await {
                 Ok(true) => {
                     self.shut_down(true);
-                    self.end_pods(&mut bus).await;
-                    // Systemd goes on as soon as nothing delays it.
+                    self.terminate_pods(&mut bus).await;
+                    // Systemd continues as soon as nothing inhibits the shutdown.
                     drop(self.linux.processes.signal(lock, Signal::Terminate).await);
-                    break bus.until_called_off().await;
+                    break bus.until_cancelled().await;
                 }
                 Ok(false) => {}
                 Err(error) => break Err(error),
@@ -88,24 +88,24 @@ impl UpkeepLoop {
     }
 
     /// Makes systemd wait as long as all pods may need.
-    async fn allow_time(&self) -> io::Result<()> {
+    async fn ensure_inhibit_delay(&self) -> io::Result<()> {
         let needed = ShutdownPeriod::total(&self.config.upkeep.shutdown).as_secs();
-        let answer = self.ask(&systemd::ask_delay()).await?;
+        let answer = self.run_command(&systemd::read_delay()).await?;
         if systemd::delay_s(&answer).is_some_and(|delay_s| delay_s >= needed) {
             return Ok(());
         }
         rt::fs::create_dir_all(SETTINGS, 0o755).await?;
         rt::fs::write(&format!("{SETTINGS}/99-kubelet.conf"), systemd::delay_settings(needed).into_bytes(), 0o644)
             .await?;
-        self.ask(&systemd::reload_settings()).await.map(drop)
+        self.run_command(&systemd::reload_settings()).await.map(drop)
     }
 
-    async fn ask(&self, program: &Program) -> io::Result<Vec<u8>> {
-        self.linux.processes.run(program, &[], ANSWER).await?.success(&program.name)
+    async fn run_command(&self, program: &Program) -> io::Result<Vec<u8>> {
+        self.linux.processes.run(program, &[], COMMAND_TIMEOUT).await?.success(&program.name)
     }
 
-    /// Ends all pods, one group after the other, unless the shutdown is cancelled.
-    async fn end_pods(&self, bus: &mut Bus) {
+    /// Terminates all pods, one group after the other, unless the shutdown is cancelled.
+    async fn terminate_pods(&self, bus: &mut Bus) {
         let pods = self.shared.lock().kept();
         let active = pods.iter().filter(|kept| !kept.is_over).map(|kept| &*kept.pod);
         for group in groups(&self.config.upkeep.shutdown, active) {
@@ -116,21 +116,21 @@ impl UpkeepLoop {
             }
             let uids: Vec<&String> = group.pods.iter().map(|(uid, _)| uid).collect();
             let ended = async {
-                while !self.have_ended(&uids) {
-                    rt::time::sleep(POLL).await;
+                while !self.have_terminated(&uids) {
+                    rt::time::sleep(POLL_INTERVAL).await;
                 }
             };
             tokio::select! {
                 biased;
                 () = ended => {}
                 () = rt::time::sleep(Duration::from_secs(group.grace_s)) => {}
-                // The shutdown was cancelled: pods that were told to end do so, the others stay.
+                // The shutdown was cancelled: pods that are already terminating finish, and the others keep running.
                 Ok(false) = bus.next() => return,
             }
         }
     }
 
-    fn have_ended(&self, uids: &[&String]) -> bool {
+    fn have_terminated(&self, uids: &[&String]) -> bool {
         let inner = self.shared.lock();
         uids.iter().all(|uid| inner.pods.get(*uid).is_none_or(|entry| entry.ended))
     }
@@ -142,7 +142,7 @@ impl Bus {
         // As root: only root can run real containers.
         writer.write_all(&bus::authentication(0)).await?;
         let mut answer = Vec::new();
-        while !answer.ends_with(b"\r\n") && answer.len() < PIECE {
+        while !answer.ends_with(b"\r\n") && answer.len() < READ_BYTES {
             if reader.read_buf(&mut answer).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
@@ -157,7 +157,7 @@ impl Bus {
     /// Waits for the next signal. Returns whether the machine is about to shut down.
     async fn next(&mut self) -> io::Result<bool> {
         loop {
-            let mut piece = Vec::with_capacity(PIECE);
+            let mut piece = Vec::with_capacity(READ_BYTES);
             if self.reader.read_buf(&mut piece).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
@@ -167,7 +167,7 @@ impl Bus {
         }
     }
 
-    async fn until_called_off(&mut self) -> io::Result<()> {
+    async fn until_cancelled(&mut self) -> io::Result<()> {
         while self.next().await? {}
         Ok(())
     }

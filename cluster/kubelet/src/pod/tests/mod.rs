@@ -1,4 +1,4 @@
-//! Lives of pods in a short notation.
+//! Pod lifecycles in a short notation.
 //!
 //! A pod is `POLICY: CONTAINER ...`. A container is `[i.|s.]NAME[+PROBES]`: `i.` marks an init container and `s.` a
 //! sidecar; the letters `srl` stand for its startup, readiness and liveness probes, and `p` for a preStop hook. A
@@ -32,7 +32,7 @@ fn check(text: &str, script: &str, expect: Expect) {
 }
 
 #[test]
-fn a_pod_starts_and_is_ready_when_its_probe_says_so() {
+fn a_pod_starts_and_is_ready_when_its_probe_succeeds() {
     check(
         "Always: a+r b",
         "go ready.a unready.a agent ready.a agent",
@@ -73,7 +73,7 @@ fn initial_containers_run_one_after_the_other() {
 }
 
 #[test]
-fn sidecars_start_before_and_end_after() {
+fn sidecars_start_first_and_stop_last() {
     check(
         "Always: s.x+s i.y a",
         "go up.x exit.y=0 exit.x=1 wait.10",
@@ -162,7 +162,7 @@ fn restart_policies() {
 }
 
 #[test]
-fn each_crash_is_told_although_nobody_saw_the_container_run() {
+fn each_crash_is_reported_even_if_the_container_was_never_seen_running() {
     check(
         "Always: a",
         "crashes wait.10 wait.19 wait.1",
@@ -233,7 +233,7 @@ fn liveness_and_startup_failures_restart_a_container() {
 }
 
 #[test]
-fn deletion_gives_its_grace_once_and_a_shorter_one_counts() {
+fn a_grace_period_applies_once_and_can_be_shortened() {
     check(
         "Always: a",
         "go delete wait.10 delete.=10 exit.a=0",
@@ -279,7 +279,7 @@ fn a_deadline_fails_the_pod() {
 }
 
 #[test]
-fn a_reboot_starts_all_anew_unless_that_is_forbidden() {
+fn a_reboot_restarts_all_containers_if_the_policy_allows() {
     check(
         "Always: i.x a",
         "go exit.x=0 reboot exit.x=0",
@@ -310,7 +310,7 @@ fn a_reboot_starts_all_anew_unless_that_is_forbidden() {
 }
 
 #[test]
-fn a_wiped_disk_fails_what_must_not_start_twice() {
+fn a_wiped_disk_fails_pods_that_must_not_start_twice() {
     check(
         "Never: a",
         "go wiped",
@@ -352,7 +352,7 @@ fn a_failing_image_shows_and_is_tried_again() {
 }
 
 #[test]
-fn ephemeral_containers_start_once_and_count_for_nothing() {
+fn ephemeral_containers_start_once_and_do_not_affect_the_pod() {
     check(
         "Always: i.x a",
         "go debug.e exit.e=1 wait.60 exit.x=0 reboot",
@@ -389,7 +389,7 @@ fn ephemeral_containers_start_once_and_count_for_nothing() {
 }
 
 #[test]
-fn sidecars_wait_for_a_container_whose_start_is_not_answered_yet() {
+fn sidecars_wait_for_a_container_whose_start_is_pending() {
     let mut life = Model::new("Always: s.x a");
     life.settle();
     let starting = life.listing.containers.pop().unwrap();
@@ -402,7 +402,7 @@ fn sidecars_wait_for_a_container_whose_start_is_not_answered_yet() {
 }
 
 #[test]
-fn hooks_of_sidecars_run_while_others_end() {
+fn hooks_of_sidecars_run_while_others_terminate() {
     check(
         "Always: s.x+p s.y+p a",
         "go delete exit.a=0 hooked exit.y=0 exit.x=0",
@@ -428,7 +428,7 @@ fn hooks_of_sidecars_run_while_others_end() {
 }
 
 #[test]
-fn containers_are_resized_while_they_run_unless_they_want_to_start_anew() {
+fn containers_are_resized_in_place_unless_their_policy_requires_a_restart() {
     check(
         "Always: a b",
         "size.a=1 size.a=2 size.b=1! exit.b=143",
@@ -457,7 +457,7 @@ fn a_container_that_restarts_during_a_deferred_resize_keeps_its_old_sizes() {
 }
 
 #[test]
-fn another_image_starts_a_container_anew() {
+fn a_new_image_restarts_a_container() {
     check(
         "OnFailure: a b",
         "go exit.a=1 change.a=hollow/web:2 exit.a=143 exit.a=0",
@@ -480,7 +480,7 @@ fn another_image_starts_a_container_anew() {
 }
 
 #[test]
-fn volumes_come_before_the_sandbox_and_go_after_it() {
+fn volumes_are_set_up_before_the_sandbox_and_removed_after_it() {
     let mut life = Model::new("Never: a");
     life.facts.volumes = Volumes::Unknown;
     assert_eq!(life.settle(), ["volumes", "sandbox 0", "start a 0"]);
@@ -493,7 +493,7 @@ fn volumes_come_before_the_sandbox_and_go_after_it() {
 }
 
 #[test]
-fn the_last_but_one_start_stays_for_its_log() {
+fn the_previous_container_is_kept_for_its_log() {
     let mut life = Model::new("Always: a");
     for word in ["go", "exit.a=1", "exit.a=1", "wait.10"] {
         life.word(word);
@@ -505,7 +505,7 @@ fn the_last_but_one_start_stays_for_its_log() {
 
 proptest! {
     #[test]
-    fn random_lives_keep_the_promises(
+    fn random_lifecycles_keep_the_invariants(
         policy in prop::sample::select(vec!["Never", "OnFailure", "Always"]),
         shape in prop::sample::select(vec!["a", "a b", "i.x a", "s.x a b", "i.x s.y a+l"]),
         words in prop::collection::vec(prop::sample::select(vec![
@@ -543,7 +543,9 @@ proptest! {
             }
             let succeeded = life.status.phase.as_deref() == Some("Succeeded");
             if succeeded {
-                let ended = |it: &ContainerStatus| it.state.as_ref().and_then(|it| it.terminated.as_ref()).map(|it| it.exit_code);
+                let ended = |it: &ContainerStatus| {
+                    it.state.as_ref().and_then(|it| it.terminated.as_ref()).map(|it| it.exit_code)
+                };
                 prop_assert!(life.status.container_statuses.iter().flatten().all(|it| ended(it) == Some(0)));
             }
         }

@@ -27,7 +27,7 @@ pub(super) struct Model {
     pub(super) started: BTreeMap<String, u32>,
     pub(super) ended: bool,
     wake: Option<Duration>,
-    /// True if containers crash before anybody sees them run.
+    /// True if containers crash before they are observed running.
     crashes: bool,
 }
 
@@ -207,7 +207,7 @@ impl Model {
         }
     }
 
-    /// Ends a running container.
+    /// Makes a running container exit.
     pub(super) fn exit(&mut self, name: &str, code: i32) -> bool {
         let wall = self.wall();
         let mut running = self.listing.containers.iter_mut().filter(|it| it.name == name);

@@ -1,10 +1,10 @@
-//! Starts that got no answer: their containers are created, and may run at any later time.
+//! Starts that got no response: their containers are created, and may run at any later time.
 
 use super::*;
 use crate::pod::{Failure, FailureKind, Hook};
 use std::time::Duration;
 
-/// Makes the latest container one that has not started. Returns its former state.
+/// Resets the latest container to not started. Returns its former state.
 fn hold_back(life: &mut Model) -> ContainerState {
     std::mem::replace(&mut life.listing.containers.last_mut().unwrap().state, ContainerState::Created)
 }
@@ -28,7 +28,7 @@ fn a_restart_counts_only_when_it_has_happened() {
 }
 
 #[test]
-fn a_pod_does_not_end_while_a_container_may_still_start() {
+fn a_pod_does_not_terminate_while_a_container_may_still_start() {
     let mut life = Model::new("Never: a");
     life.settle();
     hold_back(&mut life);
@@ -84,7 +84,7 @@ fn the_error_of_a_start_is_forgotten_when_its_container_runs() {
 }
 
 #[test]
-fn a_container_whose_start_got_no_answer_is_removed_before_sidecars_stop() {
+fn a_container_whose_start_timed_out_is_removed_before_sidecars_stop() {
     let mut life = Model::new("Always: s.x a");
     life.settle();
     life.listing.containers[1].state = ContainerState::Created;
@@ -96,7 +96,7 @@ fn a_container_whose_start_got_no_answer_is_removed_before_sidecars_stop() {
 }
 
 #[test]
-fn a_start_without_an_answer_is_decided_by_the_listing() {
+fn a_timed_out_start_is_decided_by_the_listing() {
     for (state, starts) in
         [(ContainerState::Created, 2), (ContainerState::Running { started_at: Timestamp::UNIX_EPOCH }, 1)]
     {

@@ -84,7 +84,7 @@ fn headers_replace_the_defaults() {
 }
 
 #[test]
-fn the_status_counts_whatever_follows_it() {
+fn only_the_status_counts_and_not_the_body() {
     let outcome = |response: &str| probe("/", &[], &[response]).0;
     assert_eq!(outcome(&format!("HTTP/1.0 500 No\r\n\r\n{}", "x".repeat(11_000))), "500, 10240 bytes");
     assert_eq!(outcome("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n"), "200, 0 bytes");

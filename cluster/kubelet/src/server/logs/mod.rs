@@ -29,13 +29,13 @@ use tail::Tail;
 use tokio::sync::mpsc;
 
 /// Size of one read.
-const PART_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
-/// First and longest wait for more of a log. People do not notice the first; the longest is Kubernetes' interval.
+/// Initial and maximum wait for more log output. The first is imperceptible; the maximum is Kubernetes' interval.
 const WAIT: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// Answers a request for a container's log.
-pub(super) async fn answer(
+/// Handles a request for a container's log.
+pub(super) async fn respond(
     pods: &Arc<dyn Pods>,
     runtime: &Arc<dyn ContainerRuntime>,
     target: &Target<'_>,
@@ -91,7 +91,7 @@ impl Log {
         let mut tail = Tail::new(lines, size);
         let mut end = size;
         loop {
-            let from = end.saturating_sub(PART_BYTES as u64);
+            let from = end.saturating_sub(CHUNK_BYTES as u64);
             let part = self.range(from, end).await?;
             if let Some(start) = tail.take(from, &part) {
                 self.at = start;
@@ -105,7 +105,7 @@ impl Log {
     async fn range(&self, mut from: u64, to: u64) -> Result<Vec<u8>, RuntimeError> {
         let mut bytes = Vec::new();
         while from < to {
-            let part = self.read(from, usize::try_from(to - from).unwrap_or(PART_BYTES)).await?;
+            let part = self.read(from, usize::try_from(to - from).unwrap_or(CHUNK_BYTES)).await?;
             if part.bytes.is_empty() || part.generation != self.generation {
                 break;
             }
@@ -116,14 +116,14 @@ impl Log {
     }
 
     /// Sends the selected part of the log: up to the end that it had at first or, if the client follows it, until the
-    /// container has ended.
+    /// container has terminated.
     async fn copy(mut self, options: Options, runs: impl Fn() -> bool, parts: mpsc::Sender<Bytes>) {
         let mut select = Select::new(&options);
         let mut wait = WAIT.0;
         let mut has_ended = false;
         while !select.is_full() && (options.follow || self.at < self.end) {
             let left = if options.follow { u64::MAX } else { self.end - self.at };
-            let limit = usize::try_from(left).unwrap_or(PART_BYTES).min(PART_BYTES);
+            let limit = usize::try_from(left).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
             let part = match self.read(self.at, limit).await {
                 Ok(part) => part,
                 Err(error) => {

@@ -13,7 +13,7 @@ pub(super) enum Stream {
 /// The options of a request for a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::server) struct Options {
-    /// True to continue until the container has ended.
+    /// True to continue until the container has terminated.
     pub(super) follow: bool,
     /// True for the log of the container's previous run.
     pub(super) previous: bool,
@@ -23,13 +23,13 @@ pub(in crate::server) struct Options {
     pub(super) tail: Option<u64>,
     /// Time of the earliest lines.
     pub(super) since: Option<Timestamp>,
-    /// Largest number of bytes.
+    /// Maximum number of bytes.
     pub(super) limit_bytes: Option<u64>,
     /// The only stream to show; `None` for all.
     pub(super) stream: Option<Stream>,
 }
 
-/// The answer to an invalid request: status code and text.
+/// The response to an invalid request: status code and text.
 pub(super) type Refusal = (u16, &'static str);
 
 const NOT_DECODED: Refusal = (400, "{\"message\": \"Unable to decode query.\"}");
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_options_are_rejected() {
         for (query, code) in [
             ("tailLines=x", 400),
             ("sinceTime=yesterday", 400),

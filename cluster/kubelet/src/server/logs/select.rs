@@ -60,7 +60,7 @@ pub(super) struct Select {
     timestamps: bool,
     since: Option<Timestamp>,
     stream: Option<Stream>,
-    /// Number of bytes that the client still takes.
+    /// Number of bytes that may still be sent to the client.
     left: u64,
     place: Place,
     /// True if the client's text is at the beginning of a line.
@@ -177,14 +177,11 @@ mod tests {
     use super::*;
     use expect_test::{Expect, expect};
 
-    const LOG: &str = "2016-10-06T00:17:09.1Z stdout F one\n\
-        2016-10-06T00:17:10Z stderr P two \n\
-        nonsense\n\
-        2016-10-06T00:17:10.000000001Z stderr F halves\n\
-        2016-10-06T02:17:11.123456789+02:00 stdout F:x \n\
-        2016-10-06T00:17:12Z stdout F no end";
+    const LOG: &str = "2016-10-06T00:17:09.1Z stdout F one\n2016-10-06T00:17:10Z stderr P two \
+                       \nnonsense\n2016-10-06T00:17:10.000000001Z stderr F \
+                       halves\n2016-10-06T02:17:11.123456789+02:00 stdout F:x \n2016-10-06T00:17:12Z stdout F no end";
 
-    /// Checks the selected text, however the log is cut into parts.
+    /// Checks the selected text for every way of splitting the log into chunks.
     fn check(options: &Options, expected: Expect) {
         for length in [1, 7, 64, LOG.len()] {
             let mut select = Select::new(options);
@@ -206,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_begin_with_their_time_if_that_is_wanted() {
+    fn lines_begin_with_a_timestamp_if_requested() {
         check(
             &Options { timestamps: true, ..Options::default() },
             expect![[r"
@@ -218,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_wanted_is_selected() {
+    fn only_the_requested_lines_are_selected() {
         let since = Some("2016-10-06T00:17:11Z".parse().unwrap());
         check(
             &Options { since, ..Options::default() },

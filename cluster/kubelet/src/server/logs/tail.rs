@@ -10,9 +10,9 @@ pub(super) struct Tail {
     found: u64,
     /// The first known bytes of the line whose beginning is not known yet.
     head: Vec<u8>,
-    /// Position of the earliest line that was looked at.
+    /// Position of the earliest line that was scanned.
     start: u64,
-    /// True until a line was looked at.
+    /// True until a line was scanned.
     is_last: bool,
 }
 
@@ -49,7 +49,7 @@ impl Tail {
         self.head = head;
     }
 
-    /// Looks at the line that begins at `start`. Returns whether there are enough lines after it.
+    /// Scans the line that begins at `start`. Returns whether there are enough lines after it.
     fn line(&mut self, start: u64) -> bool {
         let line = std::mem::take(&mut self.head);
         if let Some((head, _)) = Head::parse(&line) {
@@ -71,10 +71,10 @@ impl Tail {
 mod tests {
     use super::*;
 
-    const LOG: &str = "1970-01-01T00:00:00Z stdout F one\n1970-01-01T00:00:00Z stdout P two \nnonsense\n\
-        1970-01-01T00:00:00Z stdout F halves\n1970-01-01T00:00:00Z stdout F three\n";
+    const LOG: &str = "1970-01-01T00:00:00Z stdout F one\n1970-01-01T00:00:00Z stdout P two \
+                       \nnonsense\n1970-01-01T00:00:00Z stdout F halves\n1970-01-01T00:00:00Z stdout F three\n";
 
-    /// Checks the last lines, however the log is cut into parts.
+    /// Checks the last lines for every way of splitting the log into chunks.
     fn check(log: &str, wanted: u64, expected: &str) {
         for length in [1, 5, 40, 1000] {
             let mut tail = Tail::new(wanted, log.len() as u64);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_being_written_is_one() {
+    fn an_incomplete_last_line_counts() {
         check(&LOG[..LOG.len() - 1], 1, "F three");
         check(&LOG[..LOG.find("nonsense").unwrap()], 1, "P two ");
         check("", 1, "");

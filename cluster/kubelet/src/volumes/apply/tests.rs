@@ -29,7 +29,7 @@ async fn inode(path: &str) -> u64 {
     fs::metadata(path).await.unwrap().inode
 }
 
-/// Sets up, changes and removes the volumes of a pod in the empty folder `top`.
+/// Sets up, changes and removes the volumes of a pod in the empty directory `top`.
 async fn script(mounts: &dyn Mounts, top: &str) {
     let layout = Layout { pod: format!("{top}/pods/u") };
     let folder = |name: &str| format!("{}/kind/{name}", layout.volumes());
@@ -74,7 +74,7 @@ async fn script(mounts: &dyn Mounts, top: &str) {
     bind(mounts, &scratch, "new/folder", &target).await.unwrap();
     assert_eq!(fs::metadata(&format!("{scratch}/new")).await.unwrap().mode, 0o700);
 
-    // Files outside of the pod's folder survive its removal.
+    // Files outside of the pod's directory survive its removal.
     let (outside, host) = (format!("{top}/outside"), format!("{top}/host/new"));
     fs::create_dir(&outside, 0o700).await.unwrap();
     fs::write(&format!("{outside}/data"), "mine", 0o600).await.unwrap();
@@ -92,8 +92,8 @@ async fn script(mounts: &dyn Mounts, top: &str) {
     remove(mounts, &layout).await.unwrap();
 }
 
-/// Runs a test in a folder of its own.
-async fn in_folder(test: impl AsyncFnOnce(&str)) {
+/// Runs a test in a directory of its own.
+async fn in_temp_dir(test: impl AsyncFnOnce(&str)) {
     let folder = std::env::temp_dir().join(format!("volumes-{:016x}", rt::random::stream("test").next_u64()));
     let folder = folder.to_str().unwrap();
     fs::create_dir(folder, 0o700).await.unwrap();
@@ -104,17 +104,17 @@ async fn in_folder(test: impl AsyncFnOnce(&str)) {
 #[test]
 fn volumes_are_set_up_changed_and_removed() {
     let mounts = Kernel::new(Config::default()).agent().mounts;
-    block_on(in_folder(async |top| script(&*mounts, top).await));
+    block_on(in_temp_dir(async |top| script(&*mounts, top).await));
 }
 
 #[test]
 fn links_in_place_of_projected_files_lead_nowhere() {
     let mounts = Kernel::new(Config::default()).agent().mounts;
-    block_on(in_folder(async |top| {
+    block_on(in_temp_dir(async |top| {
         let (volume, outside) = (format!("{top}/volume"), format!("{top}/outside"));
         let plan = Plan::Files { medium: Medium::Disk, payload: payload(&[("a", "same")]) };
         set_up(&*mounts, &plan, Some(&volume), at(0)).await.unwrap();
-        // If the link were followed, the volume would tell whether a guess of the file's content is right.
+        // If the link were followed, the volume would reveal whether a guess of the file's content is right.
         fs::write(&outside, "same", 0o600).await.unwrap();
         fs::remove_file(&format!("{volume}/..data/a")).await.unwrap();
         fs::symlink(&outside, &format!("{volume}/..data/a")).await.unwrap();
@@ -128,7 +128,7 @@ fn links_in_place_of_projected_files_lead_nowhere() {
 #[ignore = "needs root"]
 fn secrets_reach_no_disk() {
     needs::root();
-    block_on(in_folder(async |top| {
+    block_on(in_temp_dir(async |top| {
         let mounts = Linux::real().mounts;
         script(&*mounts, top).await;
 
@@ -141,7 +141,7 @@ fn secrets_reach_no_disk() {
         let file = file.unwrap();
         assert_eq!((root.mode, root.gid), (0o3777, 2000));
         assert_eq!((file.mode, file.uid, file.gid), (0o440, 1000, 2000));
-        // Without the mount, the folder is empty, as after a reboot. Then its content is restored.
+        // Without the mount, the directory is empty, as after a reboot. Then its content is restored.
         mounts.unmount(folder.as_ref(), false).await.unwrap();
         assert_eq!(fs::read_dir(&folder).await.unwrap(), []);
         set_up(&*mounts, &plan, Some(&folder), at(1)).await.unwrap();
