@@ -17,8 +17,8 @@ impl PodCidr {
         text.parse().ok().map(PodCidr)
     }
 
-    /// Returns the next free address after `last`. Starts over at the end of the range, so that an address rests before
-    /// it is used again. Returns `None` if all are taken.
+    /// Returns the next free address after `last`. Wraps around at the end of the range, so that addresses are reused
+    /// as late as possible. Returns `None` if all are taken.
     pub fn allocate(&self, taken: &BTreeSet<IpAddr>, last: Option<IpAddr>) -> Option<IpAddr> {
         // The last IPv4 address is for broadcast.
         let end = self.0.size() - u128::from(self.0.is_ipv4());
@@ -41,14 +41,14 @@ mod tests {
     }
 
     #[test]
-    fn the_network_the_gateway_and_the_broadcast_are_never_given_out() {
+    fn network_gateway_and_broadcast_addresses_are_never_allocated() {
         assert_eq!(check("10.1.2.0/24", &[], None).as_deref(), Some("10.1.2.2"));
         assert_eq!(check("10.1.2.0/30", &["10.1.2.2"], None), None);
         assert_eq!(check("10.1.2.0/30", &[], Some("10.1.2.2")).as_deref(), Some("10.1.2.2"));
     }
 
     #[test]
-    fn an_address_rests_before_it_is_used_again() {
+    fn addresses_are_reused_as_late_as_possible() {
         assert_eq!(check("10.1.2.0/29", &["10.1.2.2"], Some("10.1.2.3")).as_deref(), Some("10.1.2.4"));
         assert_eq!(check("10.1.2.0/29", &["10.1.2.2"], Some("10.1.2.6")).as_deref(), Some("10.1.2.3"));
         assert_eq!(

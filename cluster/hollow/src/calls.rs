@@ -8,13 +8,13 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest wait of a client for an answer that does not come. Kubernetes waits two minutes; simulations have less time.
-const CALL_LIMIT: Duration = Duration::from_secs(5);
+/// Time for which a client waits for a response. Kubernetes waits two minutes; simulations have less time.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longest delay of a flaky call: enough for other calls to overtake it.
-const LONGEST_DELAY: Duration = Duration::from_secs(2);
+/// Maximum delay of a flaky call: enough for other calls to overtake it.
+const MAX_DELAY: Duration = Duration::from_secs(2);
 
-/// A function of a call's name, such as `stop_container`. Returns the phases that run before and after the call's effect.
+/// Given a call's name, such as `stop_container`, returns the phases that run before and after the call's effect.
 pub type CallHook = dyn Fn(&'static str) -> [CallPhase; 2] + Send + Sync;
 
 /// Work that a [`CallHook`] adds to a call. Its error becomes that of the call.
@@ -73,24 +73,24 @@ impl Outcome {
             Outcome::Stuck => {}
             Outcome::Answered | Outcome::Unanswered => {
                 let answer = call.await?;
-                // Read after the call, so that the fault also strikes calls that are under way.
+                // Read after the call, so that the fault also affects calls that are in progress.
                 if self == Outcome::Answered && !runtime.0.faults.runtime().mute {
                     return Ok(answer);
                 }
                 sometimes!("answer of the hollow runtime lost after the effect");
             }
         }
-        sleep(CALL_LIMIT).await;
+        sleep(CALL_TIMEOUT).await;
         Err(RuntimeError::Unanswered("context deadline exceeded".to_owned()))
     }
 }
 
 fn delay() -> Duration {
-    rt::random::stream("hollow-delays").jitter(LONGEST_DELAY)
+    rt::random::stream("hollow-delays").jitter(MAX_DELAY)
 }
 
 impl Hollow {
-    /// Makes a call under the present faults of the runtime.
+    /// Makes a call under the current faults of the runtime.
     pub(crate) fn call<'a, T: Send + 'a>(
         &'a self,
         name: &'static str,
@@ -99,13 +99,14 @@ impl Hollow {
         self.hooked(name, Box::pin(Outcome::draw(self.0.faults.runtime()).apply(self, call)))
     }
 
-    /// Starts a container under the present faults. A start that is stuck goes on after its client has given up, as in containerd.
+    /// Starts a container under the current faults. A stuck start continues after its client has given up, as in
+    /// containerd.
     pub(crate) fn call_start<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
         let outcome = Outcome::draw(self.0.faults.runtime());
         if let Outcome::Stuck = outcome {
             let (state, id) = (Arc::downgrade(&self.0), id.to_owned());
             drop(rt::task::spawn("hollow-late-start", async move {
-                sleep(CALL_LIMIT + delay()).await;
+                sleep(CALL_TIMEOUT + delay()).await;
                 state.upgrade()?.start(&id).await.ok()
             }));
         }

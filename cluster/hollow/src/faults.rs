@@ -22,7 +22,7 @@ struct Inner {
     running: BTreeMap<Target, Running>,
     lasting: BTreeMap<Target, LastingFaults>,
     shots: BTreeMap<Target, ImmediateFault>,
-    /// Beginnings of the names of images that cannot be pulled.
+    /// Name prefixes of the images that cannot be pulled.
     pulls: BTreeSet<String>,
     /// True while there is no registry to pull from.
     registry_is_gone: bool,
@@ -33,9 +33,9 @@ struct Inner {
 /// Faults of the runtime itself, as the clients of a real one would see them. Containers keep running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RuntimeTrouble {
-    /// True if the runtime takes no calls.
+    /// True if the runtime accepts no calls.
     pub down: bool,
-    /// True if calls have their effect but get no answer.
+    /// True if calls have their effect but get no response.
     pub mute: bool,
     /// Age of listings when they arrive.
     pub late: Duration,
@@ -64,19 +64,19 @@ pub struct Running {
 /// A fault of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The container ends now with this exit code.
+    /// The container exits now with this code.
     Crash(i32),
-    /// The container ends now with exit code 137 and the reason `OOMKilled`.
+    /// The container exits now with code 137 and the reason `OOMKilled`.
     OutOfMemory,
-    /// The container accepts connections but never answers, until cleared.
+    /// The container accepts connections but never responds, until cleared.
     Hang,
-    /// The container answers 503 on `/healthz` and `/readyz`, until cleared.
+    /// The container returns 503 on `/healthz` and `/readyz`, until cleared.
     Unready,
-    /// The container answers after this delay, until cleared.
+    /// The container responds after this delay, until cleared.
     Slow(Duration),
     /// The container is unready for this time, then ready for as long, and so on, until cleared.
     Flap(Duration),
-    /// The container does not end when asked to, until cleared.
+    /// The container ignores SIGTERM, until cleared.
     IgnoreTerm,
 }
 
@@ -90,7 +90,7 @@ pub(crate) struct LastingFaults {
     pub(crate) ignore_term: bool,
 }
 
-/// A fault that ends a container now.
+/// A fault that terminates a container now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ImmediateFault {
     Crash(i32),
@@ -126,13 +126,13 @@ impl HollowFaults {
         runs
     }
 
-    /// Ends all lasting faults of a container.
+    /// Clears all lasting faults of a container.
     pub fn clear(&self, target: &Target) {
         self.lock().lasting.remove(target);
         self.0.changed.notify_waiters();
     }
 
-    /// Ends all lasting faults of the node's containers, registry and runtime.
+    /// Clears all lasting faults of the node's containers, registry and runtime.
     pub fn clear_all(&self) {
         {
             let mut inner = self.lock();
@@ -149,7 +149,7 @@ impl HollowFaults {
         self.lock().pulls.insert(beginning.to_owned());
     }
 
-    /// Makes pulls fail of images that the node does not have, until [`HollowFaults::clear_all`].
+    /// Fails pulls of images that the node does not have, until [`HollowFaults::clear_all`].
     pub fn take_registry(&self) {
         self.lock().registry_is_gone = true;
     }
@@ -179,7 +179,7 @@ impl HollowFaults {
     }
 
     /// Forgets all running containers, because a new process starts without any.
-    pub(crate) fn begin_anew(&self) {
+    pub(crate) fn reset_running(&self) {
         let mut inner = self.lock();
         inner.running.clear();
         inner.shots.clear();
@@ -193,11 +193,11 @@ impl HollowFaults {
         self.lock().pulls.iter().any(|beginning| image.starts_with(beginning))
     }
 
-    pub(crate) fn begins(&self, target: &Target, running: Running) {
+    pub(crate) fn container_started(&self, target: &Target, running: Running) {
         self.lock().running.insert(target.clone(), running);
     }
 
-    pub(crate) fn ends(&self, target: &Target, id: &str) {
+    pub(crate) fn container_exited(&self, target: &Target, id: &str) {
         let mut inner = self.lock();
         if inner.running.get(target).is_some_and(|running| running.id == id) {
             inner.running.remove(target);
@@ -205,7 +205,7 @@ impl HollowFaults {
         }
     }
 
-    /// Forgets the lasting faults of a pod's containers, which never come back.
+    /// Forgets the lasting faults of a pod's containers, which will not run again.
     pub(crate) fn forget(&self, pod_uid: &str) {
         let mut inner = self.lock();
         inner.lasting.retain(|target, _| target.pod_uid != pod_uid);
@@ -216,7 +216,7 @@ impl HollowFaults {
         self.lock().lasting.get(target).copied().unwrap_or_default()
     }
 
-    pub(crate) fn take_shot(&self, target: &Target) -> Option<ImmediateFault> {
+    pub(crate) fn take_immediate_fault(&self, target: &Target) -> Option<ImmediateFault> {
         self.lock().shots.remove(target)
     }
 

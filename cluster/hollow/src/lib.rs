@@ -15,14 +15,14 @@
 //!
 //! | image | behaviour |
 //! |---|---|
-//! | `hollow/web:TAG`, any unknown one | serves HTTP on every declared TCP port; exits with 0 when told to stop |
+//! | `hollow/web:TAG`, any unknown one | serves HTTP on every declared TCP port; exits with 0 on SIGTERM |
 //! | any unknown one, in an init container | exits at once with 0 |
 //! | `hollow/job`, `hollow/fail` | serves nothing; exits after 5 s with 0, with 1 |
 //! | `hollow/sleep` | serves nothing; runs until it is stopped |
 //! | `hollow/crash`, `hollow/oom` | serves; exits after 1 s with 1, with 137 (OOMKilled) |
 //! | `hollow/never-ready`, `hollow/flapping` | serves; is never ready, is ready every other 15 s |
 //! | `hollow/slow-start` | serves after 20 s |
-//! | `hollow/hang` | accepts connections and never answers |
+//! | `hollow/hang` | accepts connections and never responds |
 //! | `hollow/stubborn` | serves; ignores SIGTERM |
 //! | `hollow/missing` | cannot be pulled |
 //!
@@ -30,17 +30,17 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `VERSION` | `version` in answers; default: the image's tag |
+//! | `VERSION` | `version` in responses; default: the image's tag |
 //! | `HOLLOW_RUN_MS`, `HOLLOW_EXIT_CODE` | exits after this time, with this code |
 //! | `HOLLOW_OOM_MS` | is killed for lack of memory after this time |
 //! | `HOLLOW_START_MS` | listens only after this time |
 //! | `HOLLOW_READY=never`, `HOLLOW_FLAP_MS` | is never ready; changes at this interval, beginning unready |
-//! | `HOLLOW_HANG=1`, `HOLLOW_SLOW_MS` | never answers; answers after this delay |
+//! | `HOLLOW_HANG=1`, `HOLLOW_SLOW_MS` | never responds; responds after this delay |
 //! | `HOLLOW_IGNORE_TERM=1` | ignores SIGTERM |
 //! | `HOLLOW_CPU_MILLI`, `HOLLOW_MEMORY_MIB` | claimed usage (1 and 8), for `kubectl top` and autoscalers |
-//! | `HOLLOW_DRAIN_MS`, `HOLLOW_TERM_CODE` | time to exit when told to (50 ms), and the exit code then (0) |
+//! | `HOLLOW_DRAIN_MS`, `HOLLOW_TERM_CODE` | time to exit after SIGTERM (50 ms), and the exit code then (0) |
 //!
-//! **Answers.** While the container is not ready, `/healthz` and `/readyz` return 503. Everything else, such as
+//! **Responses.** While the container is not ready, `/healthz` and `/readyz` return 503. Everything else, such as
 //! `/livez`, returns 200 and identifies the container: `pod`, `namespace`, `node`, `uid`, `container`, `id`, `version`,
 //! `image`, `ip`. The same ports speak gRPC's health protocol: the server as a whole and the service `readiness` are
 //! serving while the container is ready, `liveness` always is.
@@ -53,7 +53,7 @@
 //!
 //! **Invariant:** a container starts only once its start is on disk (`an_intent_is_durable_before_a_container_starts`).
 //!
-//! **Invariant:** the end of a container is reported only once it is on disk (`an_end_is_told_when_it_is_on_disk`).
+//! **Invariant:** a container's exit is reported only once it is on disk (`an_exit_is_reported_once_it_is_on_disk`).
 
 mod addresses;
 mod calls;
@@ -95,7 +95,7 @@ const FILE: &str = "hollow.json";
 /// Settings of a hollow runtime.
 #[derive(Clone, Debug)]
 pub struct HollowConfig {
-    /// The node's name, for the containers' answers.
+    /// The node's name, for the containers' responses.
     pub node: String,
     /// The node's address, which pods in the host network share.
     pub ip: IpAddr,
@@ -123,10 +123,11 @@ impl HollowConfig {
     }
 }
 
-/// First and longest wait between attempts to save the state.
-const SAVE_AGAIN: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
+/// Initial and maximum delay between attempts to save the state.
+const SAVE_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
-/// The hollow runtime. Dropping it ends its containers' tasks, but not their lives: see the module's documentation.
+/// The hollow runtime. Dropping it aborts its containers' tasks, but they still count as running; see the module's
+/// documentation.
 pub struct Hollow(Arc<HollowState>);
 
 struct HollowState {
@@ -143,7 +144,7 @@ struct HollowState {
 
 struct Inner {
     state: State,
-    /// Number that rises with each change of the state.
+    /// Counter that increases with each change of the state.
     version: u64,
     live: BTreeMap<String, Live>,
     /// Logs by container id, of containers that run or ran in this process.
@@ -152,7 +153,7 @@ struct Inner {
     images: BTreeSet<String>,
     ids: Random,
     trouble: Option<String>,
-    /// True if the trouble has ended and the agent was not told yet.
+    /// True if the runtime has recovered and the agent has not been notified yet.
     has_recovered: bool,
     /// The task that runs [`HollowState::recover`].
     recovery: Option<AbortOnDrop<()>>,
@@ -200,12 +201,12 @@ impl Hollow {
                 changed: Notify::new(),
                 unsaved: Notify::new(),
             };
-            shared.faults.begin_anew();
+            shared.faults.reset_running();
             let hollow = Hollow(Arc::new(shared));
             hollow.0.durable().await.map_err(|error| io::Error::other(error.to_string()))?;
             let recovery = rt::task::spawn("hollow-recovery", Arc::clone(&hollow.0).recover());
             hollow.0.lock().recovery = Some(recovery.abort_on_drop());
-            hollow.take_up();
+            hollow.resume_containers();
             Ok(hollow)
         })
     }
@@ -215,9 +216,9 @@ impl Hollow {
         self.0.listing(None)
     }
 
-    /// Resumes the containers that ran before this process started. Reports the exits of those that had ended, in case
-    /// the earlier process did not get to that.
-    fn take_up(&self) {
+    /// Resumes the containers that ran before this process started. Reports the exits of terminated ones, in case the
+    /// earlier process did not.
+    fn resume_containers(&self) {
         let (sandboxes, ended, containers) = {
             let inner = self.0.lock();
             let ready: Vec<SandboxSpec> =
@@ -288,11 +289,12 @@ impl HollowState {
         }
     }
 
-    /// Writes the state again after each failure. A node with this trouble gets no pods, so nothing else may ever write it.
+    /// Retries writing the state after each failure. A node with this problem gets no pods, so nothing else might write
+    /// it.
     async fn recover(self: Arc<Self>) {
         loop {
             self.unsaved.notified().await;
-            rt::time::sleep(SAVE_AGAIN.1).await;
+            rt::time::sleep(SAVE_BACKOFF.1).await;
             // A failure notifies this task again.
             if self.durable().await.is_ok() {
                 self.lock().has_recovered = true;
@@ -308,8 +310,8 @@ impl HollowState {
         change(&mut inner)
     }
 
-    /// Notifies the agent that something of a pod changed by itself.
-    fn tell(&self, pod_uid: &str) {
+    /// Notifies the agent of a change in a pod that it did not request.
+    fn notify_changed(&self, pod_uid: &str) {
         self.lock().changed.insert(pod_uid.to_owned());
         self.changed.notify_one();
     }
@@ -371,7 +373,7 @@ impl HollowState {
     }
 
     async fn stop_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
-        for container in self.inside(id) {
+        for container in self.containers_in(id) {
             self.stop(&container, Duration::ZERO).await?;
         }
         self.change(|inner| {
@@ -392,10 +394,10 @@ impl HollowState {
 
     async fn remove_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
         self.stop_sandbox(id).await?;
-        let inside = self.inside(id);
+        let ids = self.containers_in(id);
         self.change(|inner| {
-            inner.state.containers.retain(|id, _| !inside.contains(id));
-            inner.logs.retain(|id, _| !inside.contains(id));
+            inner.state.containers.retain(|id, _| !ids.contains(id));
+            inner.logs.retain(|id, _| !ids.contains(id));
             let Some(removed) = inner.state.sandboxes.remove(id) else { return };
             let pod_uid = removed.config.pod_uid;
             if !inner.state.sandboxes.values().any(|it| it.config.pod_uid == pod_uid) {
@@ -406,10 +408,10 @@ impl HollowState {
     }
 
     /// Returns the ids of the containers in a sandbox.
-    fn inside(&self, sandbox_id: &str) -> BTreeSet<String> {
+    fn containers_in(&self, sandbox_id: &str) -> BTreeSet<String> {
         let inner = self.lock();
-        let inside = inner.state.containers.iter().filter(|(_, container)| container.config.sandbox_id == sandbox_id);
-        inside.map(|(id, _)| id.clone()).collect()
+        let ids = inner.state.containers.iter().filter(|(_, container)| container.config.sandbox_id == sandbox_id);
+        ids.map(|(id, _)| id.clone()).collect()
     }
 
     async fn create(&self, config: &ContainerConfig) -> Result<String, RuntimeError> {
@@ -452,16 +454,16 @@ impl HollowState {
     }
 
     async fn stop(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
-        let (control, face) = {
+        let (control, server_state) = {
             let inner = self.lock();
             match (inner.live.get(id), inner.state.containers.contains_key(id)) {
-                (Some(live), _) => (live.control.clone(), live.face.clone()),
+                (Some(live), _) => (live.control.clone(), live.server_state.clone()),
                 (None, true) => return Ok(()),
                 (None, false) => return Err(not_found(id)),
             }
         };
         let signalled = |signal| {
-            let Target { pod_uid, container } = &face.target;
+            let Target { pod_uid, container } = &server_state.target;
             mark::container_signalled(&self.config.node, pod_uid, container, id, signal);
         };
         if !self.has_ended(id) && control.terminate() {
@@ -482,7 +484,8 @@ impl HollowState {
         inner.state.listing(pod_uid, |id| inner.live.contains_key(id))
     }
 
-    /// Returns whether a container's program has ended, so that nothing is left to signal. This may not be on disk yet.
+    /// Returns whether a container's program has exited, so that nothing is left to signal. This may not be on disk
+    /// yet.
     fn has_ended(&self, id: &str) -> bool {
         self.lock().state.containers.get(id).is_none_or(|container| matches!(container.phase, Phase::Exited(_)))
     }
@@ -504,12 +507,12 @@ impl HollowState {
     }
 
     /// Adds a line to a container's log.
-    fn say(&self, id: &str, text: &str) {
-        self.lock().logs.entry(id.to_owned()).or_default().say(wall(), text);
+    fn write_log(&self, id: &str, text: &str) {
+        self.lock().logs.entry(id.to_owned()).or_default().write_log(wall(), text);
     }
 
-    /// Records the end of a container, and returns once it is on disk, however long that takes: whatever is reported
-    /// from then on stays true. Returns the UID of the container's pod, if the container is still known.
+    /// Records the exit of a container, and returns once it is on disk, however long that takes, so that a reported
+    /// exit is never lost. Returns the UID of the container's pod, if the container is still known.
     async fn ended(&self, id: &str, exit: Exit) -> Option<String> {
         let pod_uid = self.change(|inner| {
             let container = inner.state.containers.get_mut(id)?;
@@ -517,7 +520,7 @@ impl HollowState {
             Some(container.config.pod_uid.clone())
         });
         if pod_uid.is_some() {
-            let mut backoff = Backoff::new(SAVE_AGAIN.0, SAVE_AGAIN.1);
+            let mut backoff = Backoff::new(SAVE_BACKOFF.0, SAVE_BACKOFF.1);
             let mut random = rt::random::stream("hollow-saves");
             while self.durable().await.is_err() {
                 sometimes!("end of a hollow container is not on disk yet");

@@ -1,4 +1,4 @@
-//! The life of a hollow container: its task, and the signals that end it.
+//! The lifecycle of a hollow container: its task, and the signals that stop it.
 
 use crate::HollowState;
 use crate::faults::{ImmediateFault, Running, Target};
@@ -20,22 +20,22 @@ use tokio::sync::Notify;
 /// A container that runs in this process.
 pub(crate) struct Live {
     pub(crate) control: Arc<Control>,
-    pub(crate) face: Arc<ServerState>,
+    pub(crate) server_state: Arc<ServerState>,
     _task: AbortOnDrop<()>,
 }
 
-/// The signals to a container, and the notification about its end.
+/// The signals to a container, and the notification of its exit.
 #[derive(Default)]
 pub(crate) struct Control {
-    orders: Mutex<Orders>,
+    signals: Mutex<Signals>,
     changed: Notify,
-    /// Notified once the container has ended.
+    /// Notified once the container has terminated.
     over: Notify,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Orders {
-    /// Time of the first request to end.
+struct Signals {
+    /// Time of the first SIGTERM.
     terminate: Option<Instant>,
     kill: bool,
     over: bool,
@@ -45,9 +45,9 @@ impl Control {
     /// Sends SIGTERM. Only the first one counts; returns whether this is it.
     pub(crate) fn terminate(&self) -> bool {
         let first = {
-            let mut orders = self.lock();
-            let first = orders.terminate.is_none();
-            orders.terminate.get_or_insert_with(Instant::now);
+            let mut signals = self.lock();
+            let first = signals.terminate.is_none();
+            signals.terminate.get_or_insert_with(Instant::now);
             first
         };
         self.changed.notify_waiters();
@@ -61,7 +61,7 @@ impl Control {
         first
     }
 
-    /// Waits until the container has ended.
+    /// Waits until the container has terminated.
     pub(crate) async fn ended(&self) {
         loop {
             let over = self.over.notified();
@@ -72,33 +72,33 @@ impl Control {
         }
     }
 
-    fn is_over(&self) {
+    fn mark_exited(&self) {
         self.lock().over = true;
         self.over.notify_waiters();
     }
 
-    fn orders(&self) -> Orders {
+    fn signals(&self) -> Signals {
         *self.lock()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Orders> {
-        rt::lock(&self.orders)
+    fn lock(&self) -> MutexGuard<'_, Signals> {
+        rt::lock(&self.signals)
     }
 }
 
 /// The exit of a program.
-struct Ending {
+struct ProgramExit {
     code: i32,
     reason: &'static str,
     message: String,
 }
 
-impl Ending {
+impl ProgramExit {
     fn of(code: i32) -> Self {
-        Ending { code, reason: if code == 0 { "Completed" } else { "Error" }, message: String::new() }
+        ProgramExit { code, reason: if code == 0 { "Completed" } else { "Error" }, message: String::new() }
     }
     fn out_of_memory() -> Self {
-        Ending { code: 137, reason: "OOMKilled", message: String::new() }
+        ProgramExit { code: 137, reason: "OOMKilled", message: String::new() }
     }
 }
 
@@ -110,9 +110,9 @@ impl HollowState {
         };
         let program = self.programs.program(&config);
         let target = Target { pod_uid: config.pod_uid.clone(), container: config.name.clone() };
-        // An adopted container does not go through its slow start again, and its run time includes that of before.
+        // An adopted container does not repeat its slow start, and its run time includes the earlier time.
         let ran = if adopted { wall().duration_since(started_at) } else { SignedDuration::ZERO };
-        let face = Arc::new(ServerState {
+        let server_state = Arc::new(ServerState {
             target: target.clone(),
             body: body(&self.config.node, id, &config, &program),
             program,
@@ -121,21 +121,22 @@ impl HollowState {
             ran: Duration::try_from(ran).unwrap_or_default(),
         });
         let node = &self.config.node;
-        self.say(id, &format!("{} {}", config.image, if adopted { "runs on" } else { "started" }));
+        self.write_log(id, &format!("{} {}", config.image, if adopted { "runs on" } else { "started" }));
         if adopted {
             mark::container_adopted(node, &config.pod_uid, &config.name, id, &config.ip.to_string());
         } else {
             mark::container_started(node, &config.pod_uid, &config.name, id, &config.ip.to_string());
         }
         let (namespace, pod, image) = (config.namespace.clone(), config.pod_name.clone(), config.image.clone());
-        self.faults.begins(&target, Running { namespace, pod, id: id.to_owned(), image });
+        self.faults.container_started(&target, Running { namespace, pod, id: id.to_owned(), image });
         let control = Arc::new(Control::default());
         let task = {
-            let (shared, id, control, face) = (self.clone(), id.to_owned(), control.clone(), face.clone());
+            let (shared, id, control, server_state) =
+                (self.clone(), id.to_owned(), control.clone(), server_state.clone());
             rt::task::spawn("hollow-container", async move {
-                let ending = run(&config, &control, &face).await;
-                shared.say(&id, &format!("ended with exit code {}", ending.code));
-                shared.faults.ends(&face.target, &id);
+                let ending = run(&config, &control, &server_state).await;
+                shared.write_log(&id, &format!("ended with exit code {}", ending.code));
+                shared.faults.container_exited(&server_state.target, &id);
                 let exit = Exit {
                     code: ending.code,
                     reason: ending.reason.to_owned(),
@@ -146,15 +147,15 @@ impl HollowState {
                 let pod_uid = shared.ended(&id, exit).await;
                 mark::container_exited(&shared.config.node, &config.pod_uid, &config.name, &id, ending.code);
                 let live = shared.lock().live.remove(&id);
-                control.is_over();
+                control.mark_exited();
                 if let Some(pod_uid) = pod_uid {
-                    shared.tell(&pod_uid);
+                    shared.notify_changed(&pod_uid);
                 }
                 // Last, because it drops this task's own handle.
                 drop(live);
             })
         };
-        let live = Live { control, face, _task: task.abort_on_drop() };
+        let live = Live { control, server_state, _task: task.abort_on_drop() };
         let mut inner = self.lock();
         if let Some(container) = inner.state.containers.get_mut(id)
             && matches!(container.phase, Phase::Starting { .. })
@@ -165,7 +166,7 @@ impl HollowState {
     }
 }
 
-/// Returns the JSON text of the container's answers.
+/// Returns the JSON body of the container's responses.
 fn body(node: &str, id: &str, config: &ContainerSpec, program: &Program) -> String {
     #[derive(serde::Serialize)]
     struct Body<'a> {
@@ -193,23 +194,23 @@ fn body(node: &str, id: &str, config: &ContainerSpec, program: &Program) -> Stri
     serde_json::to_string(&body).expect("plain text has a form in JSON")
 }
 
-/// Runs a program to its end.
-async fn run(config: &ContainerSpec, control: &Control, face: &Arc<ServerState>) -> Ending {
-    let program = &face.program;
-    let listens_at = face.since + program.starts_after.saturating_sub(face.ran);
-    let ends_at = program.ends.map(|end: End| (face.since + end.after.saturating_sub(face.ran), end));
+/// Runs a program to completion.
+async fn run(config: &ContainerSpec, control: &Control, server_state: &Arc<ServerState>) -> ProgramExit {
+    let program = &server_state.program;
+    let listens_at = server_state.since + program.starts_after.saturating_sub(server_state.ran);
+    let ends_at = program.ends.map(|end: End| (server_state.since + end.after.saturating_sub(server_state.ran), end));
     let mut servers: Vec<Server> = Vec::new();
     let mut waits_to_listen = program.serves;
     loop {
         // Subscribe before reading the state, so that no change is missed in between.
-        let (ordered, hurt) = (control.changed.notified(), face.faults.changed());
-        let orders = control.orders();
-        if orders.kill {
-            return Ending { reason: "Error", ..Ending::of(137) };
+        let (signalled, faulted) = (control.changed.notified(), server_state.faults.changed());
+        let signals = control.signals();
+        if signals.kill {
+            return ProgramExit { reason: "Error", ..ProgramExit::of(137) };
         }
-        match face.faults.take_shot(&face.target) {
-            Some(ImmediateFault::Crash(code)) => return Ending::of(code),
-            Some(ImmediateFault::OutOfMemory) => return Ending::out_of_memory(),
+        match server_state.faults.take_immediate_fault(&server_state.target) {
+            Some(ImmediateFault::Crash(code)) => return ProgramExit::of(code),
+            Some(ImmediateFault::OutOfMemory) => return ProgramExit::out_of_memory(),
             None => {}
         }
         let now = Instant::now();
@@ -221,17 +222,17 @@ async fn run(config: &ContainerSpec, control: &Control, face: &Arc<ServerState>)
         if let Some((at, end)) = ends_at
             && due(at)
         {
-            return if end.out_of_memory { Ending::out_of_memory() } else { Ending::of(end.code) };
+            return if end.out_of_memory { ProgramExit::out_of_memory() } else { ProgramExit::of(end.code) };
         }
-        let ignores = program.ignores_term || face.faults.lasting(&face.target).ignore_term;
-        if let Some(since) = orders.terminate.filter(|_| !ignores) {
+        let ignores = program.ignores_term || server_state.faults.lasting(&server_state.target).ignore_term;
+        if let Some(since) = signals.terminate.filter(|_| !ignores) {
             servers.iter_mut().for_each(Server::drain);
             if due(since + program.drain) {
-                return Ending::of(program.term_code);
+                return ProgramExit::of(program.term_code);
             }
         } else if waits_to_listen && due(listens_at) {
             waits_to_listen = false;
-            match listen(config, face).await {
+            match listen(config, server_state).await {
                 Ok(listening) => servers = listening,
                 Err(ending) => return ending,
             }
@@ -241,16 +242,16 @@ async fn run(config: &ContainerSpec, control: &Control, face: &Arc<ServerState>)
             Some(at) => {
                 tokio::select! {
                     biased;
-                    () = ordered => {}
-                    () = hurt => {}
+                    () = signalled => {}
+                    () = faulted => {}
                     () = sleep_until(at) => {}
                 }
             }
             None => {
                 tokio::select! {
                     biased;
-                    () = ordered => {}
-                    () = hurt => {}
+                    () = signalled => {}
+                    () = faulted => {}
                 }
             }
         }
@@ -258,14 +259,17 @@ async fn run(config: &ContainerSpec, control: &Control, face: &Arc<ServerState>)
 }
 
 /// Listens on all declared ports.
-async fn listen(config: &ContainerSpec, face: &Arc<ServerState>) -> Result<Vec<Server>, Ending> {
+async fn listen(config: &ContainerSpec, server_state: &Arc<ServerState>) -> Result<Vec<Server>, ProgramExit> {
     let mut servers = Vec::new();
     for port in &config.ports {
         match TcpListener::bind_or_stand_in(SocketAddr::new(config.ip, *port)).await {
-            Ok(listener) => servers.push(Server::start(listener, face.clone())),
+            Ok(listener) => servers.push(Server::start(listener, server_state.clone())),
             Err(error) => {
                 sometimes!("port of a hollow container is not to be had");
-                return Err(Ending { message: format!("listen on {}:{port}: {error}", config.ip), ..Ending::of(1) });
+                return Err(ProgramExit {
+                    message: format!("listen on {}:{port}: {error}", config.ip),
+                    ..ProgramExit::of(1)
+                });
             }
         }
     }

@@ -6,8 +6,8 @@ use api::Timestamp;
 use bytes::Bytes;
 use kubelet::runtime::LogPart;
 
-/// Size limit. A hollow container logs one line when it starts and one when it ends, so only one that is adopted again
-/// and again gets there.
+/// Size limit. A hollow container logs one line when it starts and one when it exits, so only one that is adopted
+/// repeatedly reaches it.
 const MAX_BYTES: usize = 16 * 1024;
 
 /// Log lines in the CRI's format.
@@ -18,7 +18,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    pub(crate) fn say(&mut self, at: Timestamp, text: &str) {
+    pub(crate) fn write_log(&mut self, at: Timestamp, text: &str) {
         if self.bytes.len() > MAX_BYTES {
             self.bytes.clear();
             self.generation += 1;
@@ -40,15 +40,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_is_read_in_parts_and_begins_anew_when_it_is_full() {
+    fn a_log_is_read_in_parts_and_restarts_when_it_is_full() {
         let mut log = Log::default();
-        log.say(Timestamp::UNIX_EPOCH, "a");
+        log.write_log(Timestamp::UNIX_EPOCH, "a");
         let line = b"1970-01-01T00:00:00.000000000Z stdout F a\n";
         assert_eq!(log.read(0, 99).bytes, line.as_slice());
         assert_eq!(log.read(41, 99).bytes, b"\n".as_slice());
         assert_eq!(log.read(99, 99), LogPart { bytes: Bytes::new(), size: 42, generation: 0 });
-        log.say(Timestamp::UNIX_EPOCH, &"x".repeat(MAX_BYTES));
-        log.say(Timestamp::UNIX_EPOCH, "a");
+        log.write_log(Timestamp::UNIX_EPOCH, &"x".repeat(MAX_BYTES));
+        log.write_log(Timestamp::UNIX_EPOCH, "a");
         assert_eq!(log.read(0, 99), LogPart { bytes: Bytes::from_static(line), size: 42, generation: 1 });
     }
 }

@@ -20,51 +20,51 @@ pub trait Programs: Send + Sync + 'static {
 /// The behaviour of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Program {
-    /// True if it listens on the pod's address at every TCP port that it declares, and answers HTTP.
+    /// True if it serves HTTP on the pod's address at every TCP port that it declares.
     pub serves: bool,
-    /// The `version` in its answers.
+    /// The `version` in its responses.
     pub version: String,
     /// Delay before it listens.
     pub starts_after: Duration,
-    /// Its end, if it exits by itself.
+    /// Its exit, if it exits by itself.
     pub ends: Option<End>,
     pub never_ready: bool,
     /// Interval at which it changes between unready and ready, beginning unready.
     pub flaps: Option<Duration>,
-    /// True if it accepts connections and never answers.
+    /// True if it accepts connections and never responds.
     pub hangs: bool,
-    /// Delay of its answers.
+    /// Delay of its responses.
     pub slow: Duration,
-    /// True if it does not exit when told to.
+    /// True if it ignores SIGTERM.
     pub ignores_term: bool,
-    /// Time that it takes to exit when told to. It accepts no connections in that time.
+    /// Time that it takes to exit after SIGTERM. It accepts no connections in that time.
     pub drain: Duration,
-    /// Exit code when it was told to exit.
+    /// Exit code after SIGTERM.
     pub term_code: i32,
 }
 
-/// The end of a program that exits by itself.
+/// The exit of a program that exits by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct End {
-    /// Time from its start to its end.
+    /// Time from its start to its exit.
     pub after: Duration,
     pub code: i32,
     /// True if the system killed it for lack of memory.
     pub out_of_memory: bool,
 }
 
-/// Prefix of the images whose names say what their containers do.
+/// Prefix of the images whose names select their containers' behaviour.
 const OWN_IMAGES: &str = "hollow/";
-/// Time in which a server finishes its work when it is told to exit.
-const DRAIN: Duration = Duration::from_millis(50);
+/// Time in which a server finishes its work after SIGTERM.
+const DRAIN_DURATION: Duration = Duration::from_millis(50);
 /// Default duration of a job.
-const JOB: Duration = Duration::from_secs(5);
+const JOB_DURATION: Duration = Duration::from_secs(5);
 /// Run time of programs that crash by themselves.
-const CRASH: Duration = Duration::from_secs(1);
+const CRASH_DELAY: Duration = Duration::from_secs(1);
 /// Default duration of a slow start.
 const SLOW_START: Duration = Duration::from_secs(20);
 /// Default interval at which a flapping program changes.
-const FLAP: Duration = Duration::from_secs(15);
+const FLAP_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Program {
     /// Returns a server without any fault.
@@ -79,7 +79,7 @@ impl Program {
             hangs: false,
             slow: Duration::ZERO,
             ignores_term: false,
-            drain: DRAIN,
+            drain: DRAIN_DURATION,
             term_code: 0,
         }
     }
@@ -99,7 +99,7 @@ impl Programs for StandardPrograms {
     fn program(&self, container: &ContainerSpec) -> Program {
         let (name, tag) = split(&container.image);
         let mut program = if container.is_initial && !name.starts_with(OWN_IMAGES) {
-            // A server would hold up the rest of its pod forever.
+            // A server would block the rest of its pod forever.
             Program { version: tag.to_owned(), ..Program::job(Duration::ZERO, 0) }
         } else {
             of_image(name, tag)
@@ -126,14 +126,14 @@ fn split(image: &str) -> (&str, &str) {
 fn of_image(name: &str, tag: &str) -> Program {
     let server = Program::server(tag);
     match name {
-        "hollow/job" => Program { version: tag.to_owned(), ..Program::job(JOB, 0) },
-        "hollow/fail" => Program { version: tag.to_owned(), ..Program::job(JOB, 1) },
-        "hollow/sleep" => Program { ends: None, version: tag.to_owned(), ..Program::job(JOB, 0) },
-        "hollow/crash" => Program { ends: Some(End { after: CRASH, code: 1, out_of_memory: false }), ..server },
-        "hollow/oom" => Program { ends: Some(End { after: CRASH, code: 137, out_of_memory: true }), ..server },
+        "hollow/job" => Program { version: tag.to_owned(), ..Program::job(JOB_DURATION, 0) },
+        "hollow/fail" => Program { version: tag.to_owned(), ..Program::job(JOB_DURATION, 1) },
+        "hollow/sleep" => Program { ends: None, version: tag.to_owned(), ..Program::job(JOB_DURATION, 0) },
+        "hollow/crash" => Program { ends: Some(End { after: CRASH_DELAY, code: 1, out_of_memory: false }), ..server },
+        "hollow/oom" => Program { ends: Some(End { after: CRASH_DELAY, code: 137, out_of_memory: true }), ..server },
         "hollow/never-ready" => Program { never_ready: true, ..server },
         "hollow/slow-start" => Program { starts_after: SLOW_START, ..server },
-        "hollow/flapping" => Program { flaps: Some(FLAP), ..server },
+        "hollow/flapping" => Program { flaps: Some(FLAP_INTERVAL), ..server },
         "hollow/hang" => Program { hangs: true, ..server },
         "hollow/stubborn" => Program { ignores_term: true, ..server },
         _ => server,
@@ -146,7 +146,7 @@ fn of_command(container: &ContainerSpec, program: &mut Program) {
     let new = match words.as_slice() {
         ["true" | "/bin/true"] => job(Duration::ZERO, 0),
         ["false" | "/bin/false"] => job(Duration::ZERO, 1),
-        ["sleep" | "/bin/sleep", "infinity"] => Program { ends: None, ..job(JOB, 0) },
+        ["sleep" | "/bin/sleep", "infinity"] => Program { ends: None, ..job(JOB_DURATION, 0) },
         ["sleep" | "/bin/sleep", seconds] => match seconds.parse() {
             Ok(seconds) => job(Duration::from_secs(seconds), 0),
             Err(_) => job(Duration::ZERO, 1),

@@ -1,4 +1,5 @@
-//! The server in a hollow container: identifies the container in short HTTP/1.1 answers, and its health by gRPC.
+//! The server in a hollow container: identifies the container in short HTTP/1.1 responses, and reports its health by
+//! gRPC.
 //!
 //! HTTP/1.1 is implemented here rather than by a library, because it must cost next to nothing: each node gets some
 //! tens of requests per simulated second.
@@ -23,10 +24,10 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";
 /// Size limit of a request's body, which is read and dropped. A connection that sends more is closed.
 const MAX_BODY_BYTES: usize = 1024 * 1024;
 /// Time after which an idle connection is closed, so that peers that are gone leave nothing behind.
-const IDLE: Duration = Duration::from_secs(120);
-/// Limit of connections that one port serves at once; further ones are closed. A simulated node sees some tens.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum number of concurrent connections to one port; further ones are closed. A simulated node sees a few dozen.
 const MAX_CONNECTIONS: usize = 512;
-/// Pause after a failed accept. The cause is a lack of some resource, which passes.
+/// Delay after a failed accept. The cause is a temporary lack of some resource.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The identity and health that a container's servers show.
@@ -93,8 +94,8 @@ async fn serve(listener: TcpListener, state: Arc<ServerState>, mut draining: one
                 if connections.len() < MAX_CONNECTIONS {
                     let state = state.clone();
                     let task = rt::task::spawn("hollow-connection", async move {
-                        // A broken connection concerns only the peer.
-                        drop(converse(stream, &state).await);
+                        // A broken connection affects only the peer.
+                        drop(serve_connection(stream, &state).await);
                     });
                     connections.push(task.abort_on_drop());
                 }
@@ -107,15 +108,15 @@ async fn serve(listener: TcpListener, state: Arc<ServerState>, mut draining: one
     drop(connections);
 }
 
-/// Answers the requests on a connection, one after the other.
-async fn converse(mut stream: TcpStream, state: &ServerState) -> io::Result<()> {
+/// Serves the requests on a connection, one after the other.
+async fn serve_connection(mut stream: TcpStream, state: &ServerState) -> io::Result<()> {
     let mut buffer = Vec::with_capacity(1024);
     loop {
         let Some(request) = read_request(&mut stream, &mut buffer).await? else { return Ok(()) };
         if request.http2 {
-            let stream = preceded(HTTP2_PREFACE, buffer, stream);
+            let stream = with_prefix(HTTP2_PREFACE, buffer, stream);
             let lookup: Lookup<'_> = Box::new(|service| Box::pin(health(service, state)));
-            return grpc::health::serve(Box::new(stream), IDLE, lookup).await.map_err(io::Error::other);
+            return grpc::health::serve(Box::new(stream), IDLE_TIMEOUT, lookup).await.map_err(io::Error::other);
         }
         if state.hangs() {
             return pending().await;
@@ -124,7 +125,7 @@ async fn converse(mut stream: TcpStream, state: &ServerState) -> io::Result<()> 
         if !slow.is_zero() {
             sleep(slow).await;
         }
-        stream.write_all(answer(&request, state).as_bytes()).await?;
+        stream.write_all(respond(&request, state).as_bytes()).await?;
         stream.flush().await?;
         if request.close {
             return stream.shutdown().await;
@@ -150,7 +151,7 @@ async fn health(service: String, state: &ServerState) -> Option<ServingStatus> {
 }
 
 /// Returns a stream that starts with bytes that were read already.
-fn preceded(head: &'static [u8], rest: Vec<u8>, stream: TcpStream) -> impl AsyncRead + AsyncWrite + Unpin {
+fn with_prefix(head: &'static [u8], rest: Vec<u8>, stream: TcpStream) -> impl AsyncRead + AsyncWrite + Unpin {
     let (reader, writer) = tokio::io::split(stream);
     tokio::io::join(head.chain(Cursor::new(rest)).chain(reader), writer)
 }
@@ -201,13 +202,13 @@ async fn read_request(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> io::Resul
 }
 
 async fn more(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> io::Result<bool> {
-    match timeout(IDLE, stream.read_buf(buffer)).await {
+    match timeout(IDLE_TIMEOUT, stream.read_buf(buffer)).await {
         Ok(read) => Ok(read? > 0),
         Err(_) => Ok(false),
     }
 }
 
-fn answer(request: &Request, state: &ServerState) -> String {
+fn respond(request: &Request, state: &ServerState) -> String {
     let path = request.path.split('?').next().unwrap_or_default();
     let (line, body) = match path {
         "/healthz" | "/readyz" if !state.is_ready() => ("503 Service Unavailable", "{\"ready\":false}"),

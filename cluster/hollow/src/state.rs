@@ -16,7 +16,7 @@ pub(crate) struct State {
     pub(crate) sandboxes: BTreeMap<String, SandboxRecord>,
     /// Containers by id.
     pub(crate) containers: BTreeMap<String, ContainerRecord>,
-    /// The address that was assigned last. Kept so that each address rests before it is used again.
+    /// The address that was assigned last. Kept so that addresses are reused as late as possible.
     #[serde(default)]
     pub(crate) last_ip: Option<IpAddr>,
 }
@@ -76,7 +76,7 @@ pub struct ContainerSpec {
     pub ip: IpAddr,
     /// Declared TCP ports.
     pub ports: Vec<u16>,
-    /// True if the pod's other containers start only after this one has ended.
+    /// True if the pod's other containers start only after this one has terminated.
     #[serde(default)]
     pub is_initial: bool,
     /// Paths on the node of the volumes that it can write to.
@@ -108,7 +108,7 @@ impl ContainerSpec {
     }
 }
 
-/// The phase of a container's life.
+/// The lifecycle phase of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Phase {
     Created,
@@ -149,8 +149,8 @@ impl State {
         self
     }
 
-    /// Lists one pod, or all. A container that has ended shows as running while it is `live`, which is until its end is
-    /// on disk.
+    /// Lists one pod, or all. An exited container shows as running while it is `live`, which is until its exit is on
+    /// disk.
     pub(crate) fn listing(&self, pod_uid: Option<&str>, live: impl Fn(&str) -> bool) -> Listing {
         let wanted = |uid: &str| pod_uid.is_none_or(|wanted| wanted == uid);
         let sandboxes = self.sandboxes.iter().filter(|(_, sandbox)| wanted(&sandbox.config.pod_uid));

@@ -1,4 +1,4 @@
-//! Commands in hollow containers, for probes, hooks and people.
+//! Commands in hollow containers, for probes, hooks and users.
 //!
 //! | command | effect |
 //! |---|---|
@@ -17,20 +17,20 @@ use std::time::Duration;
 use streams::{Reader, Session, Writer};
 use tokio::io::AsyncWriteExt;
 
-/// Size limit of output that nobody has read yet.
+/// Size limit of unread output.
 const PIPE_BYTES: usize = 64 * 1024;
 
 impl HollowState {
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     pub(crate) async fn exec(&self, id: &str, command: &[String]) -> Result<ExecOutput, RuntimeError> {
-        let (face, spec) = {
+        let (server_state, spec) = {
             let inner = self.lock();
             let live =
                 inner.live.get(id).ok_or_else(|| RuntimeError::State(format!("container {id} is not running")))?;
             let spec = inner.state.containers.get(id).ok_or_else(|| not_found(id))?.config.clone();
-            (live.face.clone(), spec)
+            (live.server_state.clone(), spec)
         };
-        if face.hangs() {
+        if server_state.hangs() {
             return pending().await;
         }
         let words: Vec<&str> = command.iter().map(String::as_str).collect();
@@ -50,7 +50,7 @@ impl HollowState {
                 says(spec.env.iter().map(|(name, value)| format!("{name}={value}\n")).collect())
             }
             ["hostname" | "/bin/hostname"] => says(format!("{}\n", spec.pod_name)),
-            [.., last] if last.ends_with("ready") => silent(i32::from(!face.is_ready())),
+            [.., last] if last.ends_with("ready") => silent(i32::from(!server_state.is_ready())),
             _ => silent(0),
         })
     }
@@ -80,7 +80,7 @@ impl HollowState {
         let run = async move {
             let ended = shared.exec(&id, &command).await;
             if let Ok(ended) = &ended {
-                // A client that hung up wants no output.
+                // A client that has disconnected needs no output.
                 drop(sink.write_all(ended.output.as_bytes()).await);
             }
             drop(sink);

@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[test]
-fn an_end_is_told_when_it_is_on_disk() {
-    an_end_waits_for(DiskFaults { stalled: true, ..DiskFaults::default() });
+fn an_exit_is_reported_once_it_is_on_disk() {
+    check_exit_waits_for(DiskFaults { stalled: true, ..DiskFaults::default() });
 }
 
 #[test]
-fn an_end_that_cannot_be_written_is_not_told() {
-    an_end_waits_for(failing_writes());
+fn an_exit_that_cannot_be_written_is_not_reported() {
+    check_exit_waits_for(failing_writes());
 }
 
 #[test]
-fn trouble_ends_with_the_fault_of_the_disk_although_nothing_else_is_written() {
+fn the_runtime_recovers_from_a_disk_fault_without_further_writes() {
     on_a_host(|hollow, _, set_disk| async move {
         set_disk(failing_writes());
         hollow.run_sandbox(&SandboxConfig::default()).await.unwrap_err();
@@ -34,8 +34,8 @@ fn trouble_ends_with_the_fault_of_the_disk_although_nothing_else_is_written() {
     });
 }
 
-/// Checks that the end of a container is reported only after the disk has recovered from this fault.
-fn an_end_waits_for(trouble: DiskFaults) {
+/// Checks that the exit of a container is reported only after the disk has recovered from this fault.
+fn check_exit_waits_for(trouble: DiskFaults) {
     on_a_host(move |hollow, faults, set_disk| async move {
         let pod_uid = "u".to_owned();
         let pod = PodId { uid: pod_uid.clone(), namespace: "default".to_owned(), name: "a".to_owned() };
