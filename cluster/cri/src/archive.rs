@@ -18,14 +18,14 @@ pub struct ImageArchive {
     pub user: String,
     /// Environment variables, as `NAME=VALUE`.
     pub environment: Vec<String>,
-    /// Files in order. A folder comes before its content.
+    /// Files in order. A directory comes before its content.
     pub files: Vec<ImageFile>,
 }
 
 /// A file of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageFile {
-    /// Path without a leading slash. A folder's path ends with a slash.
+    /// Path without a leading slash. A directory's path ends with a slash.
     pub path: String,
     /// Permission bits.
     pub mode: u32,

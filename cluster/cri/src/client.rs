@@ -21,12 +21,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use telemetry::Registry;
 
-/// Time limit of most calls, as in upstream.
-pub(crate) const CALL: Duration = Duration::from_secs(120);
+/// Timeout of most calls, as in upstream.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between attempts to reach a runtime that is starting.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Time limit of calls that a working runtime answers at once.
-const VERSION_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// Timeout of calls to which a working runtime responds at once.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The namespace in which containerd keeps the objects of CRI. Its own services need it, and CRI ignores it.
 const NAMESPACE: (&str, &str) = ("containerd-namespace", "k8s.io");
 
@@ -37,7 +37,7 @@ pub struct CriConfig {
     pub socket: String,
     /// Pod network to set up for the runtime. If `None`, the host's own configuration is used.
     pub network: Option<PodNetwork>,
-    /// Time to wait for a runtime that does not answer yet.
+    /// Time to wait for a runtime that does not respond yet.
     pub connect_timeout: Duration,
 }
 
@@ -51,7 +51,7 @@ impl CriConfig {
 /// The reason why a runtime cannot be reached, as a sentence for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The runtime does not answer.
+    /// The runtime does not respond.
     #[error("{0}")]
     Silent(String),
 }
@@ -82,7 +82,7 @@ pub(crate) struct Known {
     /// Names of images that must not be collected, although the runtime may not mark them.
     pub(crate) pinned: BTreeSet<String>,
     pub(crate) features: Features,
-    /// containerd's folder for the files of sandboxes and containers.
+    /// containerd's directory for the files of sandboxes and containers.
     pub(crate) folder: Option<String>,
     /// Details of containers, by container id.
     pub(crate) containers: BTreeMap<String, Details>,
@@ -100,7 +100,7 @@ impl Cri {
     /// Waits for a runtime and connects to it.
     ///
     /// # Errors
-    /// Returns an error if the runtime does not answer within [`CriConfig::connect_timeout`].
+    /// Returns an error if the runtime does not respond within [`CriConfig::connect_timeout`].
     pub fn open(config: CriConfig, linux: &Linux) -> BoxFuture<'_, Result<Self, OpenError>> {
         Box::pin(async move {
             let shared = Arc::new(CriState {
@@ -112,18 +112,18 @@ impl Cri {
                 known: Mutex::default(),
             });
             let began = Instant::now();
-            while let Err(error) = shared.learn_version().await {
+            while let Err(error) = shared.query_version().await {
                 if began.elapsed() >= config.connect_timeout {
                     return Err(OpenError::Silent(error.to_string()));
                 }
-                sleep(LOOK_EVERY).await;
+                sleep(CONNECT_RETRY_INTERVAL).await;
             }
             shared.known().awaits_pod_cidr = shared.network.is_some();
-            shared.learn_cgroup_driver().await;
-            shared.learn_configuration().await;
-            shared.learn_apparmor().await;
+            shared.detect_cgroup_driver().await;
+            shared.read_configuration().await;
+            shared.detect_apparmor().await;
             if health::refresh(&shared).await.is_err() {
-                // Upstream's words. The next health check replaces them soon.
+                // Upstream's message. The next health check replaces it soon.
                 let trouble = "container runtime status check may not have completed yet";
                 shared.known().trouble = Some(Trouble::of_runtime(trouble.to_owned()));
             }
@@ -171,33 +171,34 @@ impl CriState {
     {
         let service = if method.contains("Image") { "ImageService" } else { "RuntimeService" };
         let began = Instant::now();
-        let answer = self.client.call(&format!("runtime.v1.{service}/{method}"), request, limit).await;
-        crate::metrics::called(&self.metrics, method, answer.is_err(), began.elapsed());
-        answer.map_err(|error| subject.error(error))
+        let response = self.client.call(&format!("runtime.v1.{service}/{method}"), request, limit).await;
+        crate::metrics::called(&self.metrics, method, response.is_err(), began.elapsed());
+        response.map_err(|error| subject.error(error))
     }
 
     /// Queries the runtime's cgroup driver. Versions before containerd 2 and CRI-O 1.28 only report it as a part of
     /// their configuration.
-    async fn learn_cgroup_driver(&self) {
-        let answer = self.call("RuntimeConfig", &proto::Empty::default(), VERSION_LIMIT, Subject::Other).await;
+    async fn detect_cgroup_driver(&self) {
+        let response = self.call("RuntimeConfig", &proto::Empty::default(), VERSION_TIMEOUT, Subject::Other).await;
         let told: Option<proto::LinuxRuntimeConfiguration> =
-            answer.ok().and_then(|answer: proto::RuntimeConfigResponse| answer.linux);
+            response.ok().and_then(|response: proto::RuntimeConfigResponse| response.linux);
         let systemd = match told {
             Some(told) => told.cgroup_driver() == proto::CgroupDriver::Systemd,
             None => {
                 let request = proto::StatusRequest { verbose: true };
-                let answer = self.call("Status", &request, VERSION_LIMIT, Subject::Other).await;
-                answer.is_ok_and(|answer: proto::StatusResponse| has_systemd_cgroups(&answer))
+                let response = self.call("Status", &request, VERSION_TIMEOUT, Subject::Other).await;
+                response.is_ok_and(|response: proto::StatusResponse| has_systemd_cgroups(&response))
             }
         };
         self.known().cgroup_driver = if systemd { CgroupDriver::Systemd } else { CgroupDriver::Cgroupfs };
     }
 
     /// Reads containerd's configuration. Pins its sandbox image, which containerd 1.6 does not do by itself.
-    async fn learn_configuration(&self) -> Option<()> {
+    async fn read_configuration(&self) -> Option<()> {
         let request = proto::StatusRequest { verbose: true };
-        let answer: proto::StatusResponse = self.call("Status", &request, VERSION_LIMIT, Subject::Other).await.ok()?;
-        let config: serde_json::Value = serde_json::from_str(answer.info.get("config")?).ok()?;
+        let response: proto::StatusResponse =
+            self.call("Status", &request, VERSION_TIMEOUT, Subject::Other).await.ok()?;
+        let config: serde_json::Value = serde_json::from_str(response.info.get("config")?).ok()?;
         self.known().folder = config.get("rootDir").and_then(|dir| dir.as_str()).map(str::to_owned);
         let name = kubelet::images::canonical_name(config.get("sandboxImage")?.as_str()?)?;
         self.known().pinned.insert(name);
@@ -205,18 +206,18 @@ impl CriState {
     }
 
     /// Queries the runtime's name and version.
-    pub(crate) async fn learn_version(&self) -> Result<(), CallError> {
+    pub(crate) async fn query_version(&self) -> Result<(), CallError> {
         let request = proto::VersionRequest { version: "v1".to_owned() };
         let method = "runtime.v1.RuntimeService/Version";
-        let version: proto::VersionResponse = self.client.call(method, &request, VERSION_LIMIT).await?;
+        let version: proto::VersionResponse = self.client.call(method, &request, VERSION_TIMEOUT).await?;
         self.known().version = format!("{}://{}", version.runtime_name, version.runtime_version);
         Ok(())
     }
 }
 
 /// Reads the cgroup driver from the configuration in containerd's status.
-fn has_systemd_cgroups(answer: &proto::StatusResponse) -> bool {
-    let config = answer.info.get("config").and_then(|config| serde_json::from_str::<serde_json::Value>(config).ok());
+fn has_systemd_cgroups(response: &proto::StatusResponse) -> bool {
+    let config = response.info.get("config").and_then(|config| serde_json::from_str::<serde_json::Value>(config).ok());
     let Some(containerd) = config.as_ref().and_then(|config| config.get("containerd")) else { return false };
     let runtime = containerd.get("defaultRuntimeName").and_then(serde_json::Value::as_str).unwrap_or("runc");
     let option =
@@ -235,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn containerd_shows_who_makes_its_cgroups() {
+    fn the_cgroup_driver_is_read_from_containerds_status() {
         let with = |config: &str| proto::StatusResponse {
             info: [("config".to_owned(), config.to_owned())].into(),
             ..proto::StatusResponse::default()
@@ -246,6 +247,6 @@ mod tests {
             )
         };
         let answers = [with(&of("true")), with(&of("false")), with("{}"), proto::StatusResponse::default()];
-        assert_eq!(answers.map(|answer| has_systemd_cgroups(&answer)), [true, false, false, false]);
+        assert_eq!(answers.map(|response| has_systemd_cgroups(&response)), [true, false, false, false]);
     }
 }

@@ -1,9 +1,9 @@
 //! The pod network of a node: a configuration for the CNI plug-ins `ptp`, `host-local` and `portmap`.
 //!
 //! Each pod has its own veth pair and route, so traffic between pods on one node is routed like traffic between nodes.
-//! Traffic within the cluster keeps its source address. What leaves it is masqueraded by whoever sets up the routes
-//! between the nodes, with one rule for all pods. The plug-in's own rules, two for each pod, triple the time that it
-//! takes: 100 ms instead of 37 ms to connect a pod. So it adds them only if the cluster's ranges are unknown.
+//! Traffic within the cluster keeps its source address. Traffic that leaves it is masqueraded by the component that
+//! sets up the routes between the nodes, with one rule for all pods. The plug-in's own rules, two for each pod, triple
+//! the time to connect a pod: 100 ms instead of 37 ms. So it adds them only if the cluster's ranges are unknown.
 //!
 //! There is no bridge, because packets between pods on a bridge can bypass the firewall's rules.
 
@@ -13,17 +13,17 @@ use std::fmt::Write;
 use std::io;
 use std::net::IpAddr;
 
-/// File name of the configuration. The runtime uses the first file in the folder.
+/// File name of the configuration. The runtime uses the first file in the directory.
 pub(crate) const FILE: &str = "10-seaworthy.conflist";
-/// More than any address has as text.
+/// Read limit, longer than any address as text.
 const ADDRESS_BYTES: usize = 100;
 
 /// The pod network to set up for a runtime.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodNetwork {
-    /// Folder in which the runtime looks for configurations.
+    /// Directory in which the runtime looks for configurations.
     pub conf_dir: String,
-    /// Folder in which `host-local` records allocated addresses.
+    /// Directory in which `host-local` records allocated addresses.
     pub data_dir: String,
     /// Pod ranges of the whole cluster, within which traffic keeps its source address. If there are none, only traffic
     /// within the node's own range does.
@@ -32,8 +32,9 @@ pub struct PodNetwork {
     pub mtu: Option<u32>,
 }
 
-/// Makes `host-local` keep the address that it gave out last in the folder `kept`, and not in `data_dir`, which a reboot
-/// clears. It would start over otherwise, with addresses that other nodes still know as those of the pods before the reboot.
+/// Makes `host-local` keep its last allocated address in the directory `kept`, and not in `data_dir`, which a reboot
+/// clears. It would start over otherwise, with addresses that other nodes still associate with the pods from before the
+/// reboot.
 pub(crate) async fn keep_last_address(data_dir: &str, kept: &str) -> io::Result<()> {
     let network = format!("{data_dir}/seaworthy");
     fs::create_dir_all(&network, 0o755).await?;
@@ -54,7 +55,7 @@ pub(crate) async fn keep_last_address(data_dir: &str, kept: &str) -> io::Result<
     Ok(())
 }
 
-/// A pod range of a node, with the addresses that have a meaning.
+/// A pod range of a node, with its special addresses.
 struct OwnRange {
     range: Range,
     first: IpAddr,
@@ -161,12 +162,13 @@ mod tests {
         assert_eq!(ranges(&["10.9.0.0/16"], "10.1.2.0/24"), "10.1.2.0/24 10.1.2.2 10.1.2.254 10.1.2.1");
         assert_eq!(
             ranges(&["10.1.0.0/16", "fd00::/48"], "10.1.2.0/24,fd00:0:0:5::/64"),
-            "10.1.0.0/16 10.1.2.2 10.1.2.254 10.1.2.1; fd00::/48 fd00:0:0:5::2 fd00::5:ffff:ffff:ffff:fffe fd00:0:0:5::1"
+            "10.1.0.0/16 10.1.2.2 10.1.2.254 10.1.2.1; fd00::/48 fd00:0:0:5::2 fd00::5:ffff:ffff:ffff:fffe \
+             fd00:0:0:5::1"
         );
     }
 
     #[test]
-    fn what_is_no_range_is_refused() {
+    fn invalid_ranges_are_rejected() {
         let (conf_dir, data_dir) = (String::new(), String::new());
         let network = PodNetwork { conf_dir, data_dir, cluster_cidrs: Vec::new(), mtu: None };
         for wrong in ["", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/31", "a/24"] {

@@ -6,8 +6,8 @@ use crate::proto::ContainerStatus;
 use api::Timestamp;
 use kubelet::runtime::Exit;
 
-/// Maximum size of a termination message. Longer ones lose their beginning. Upstream's limit.
-const MESSAGE_BYTES: usize = 4096;
+/// Maximum size of a termination message. Longer ones are truncated at the start. Upstream's limit.
+const MAX_MESSAGE_BYTES: usize = 4096;
 /// Maximum size and number of lines of a log's end that replaces a missing message. Upstream's limits.
 const LOG_BYTES: usize = 2048;
 const LOG_LINES: usize = 80;
@@ -20,7 +20,7 @@ pub(crate) async fn read(status: &ContainerStatus) -> Exit {
     let path = annotation(TERMINATION_MESSAGE_PATH);
     let mount = status.mounts.iter().find(|mount| !path.is_empty() && mount.container_path == path);
     let mut words = match mount {
-        Some(mount) => match output::message(&mount.host_path, MESSAGE_BYTES).await {
+        Some(mount) => match output::message(&mount.host_path, MAX_MESSAGE_BYTES).await {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             Err(error) => format!("Error on reading termination log {}: {error}", mount.host_path),
@@ -82,14 +82,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_log_is_its_text() {
-        let log = "5Z stdout F cut\n2026-01-01T00:00:00.5Z stdout P one \n2026-01-01T00:00:00.5Z stdout F line\n\
-                   2026-01-01T00:00:01+01:00 stderr F and  another\n";
+    fn a_log_tail_has_only_the_text_of_records() {
+        let log = "5Z stdout F cut\n2026-01-01T00:00:00.5Z stdout P one \n2026-01-01T00:00:00.5Z stdout F \
+                   line\n2026-01-01T00:00:01+01:00 stderr F and  another\n";
         assert_eq!(end_of_log(log.as_bytes()), "one line\nand  another\n");
     }
 
     #[test]
-    fn the_end_of_a_log_is_short() {
+    fn a_log_tail_is_truncated() {
         let line = |number: usize| format!("2026-01-01T00:00:00Z stdout F {number}\n");
         let many: String = (0..100).map(line).collect();
         let end = end_of_log(many.as_bytes());

@@ -5,13 +5,13 @@ use crate::proto::StatusResponse;
 use rt::fs;
 
 impl CriState {
-    pub(crate) async fn learn_apparmor(&self) {
+    pub(crate) async fn detect_apparmor(&self) {
         let is_mounted = fs::metadata("/sys/kernel/security/apparmor").await.is_ok();
         let enabled = fs::read_at("/sys/module/apparmor/parameters/enabled", 0, 1).await;
         self.known().features.apparmor = is_mounted && enabled.is_ok_and(|text| text.starts_with(b"Y"));
     }
 
-    pub(crate) fn take_features(&self, status: &StatusResponse) {
+    pub(crate) fn update_features(&self, status: &StatusResponse) {
         let features = &mut self.known().features;
         features.strict_groups = status.supplemental_groups_policy == Some(true);
         features.recursive_read_only = has_recursive_read_only(status);

@@ -13,7 +13,7 @@ pub(crate) async fn tail(path: &str, limit: usize) -> io::Result<Vec<u8>> {
     fs::read_at(path, length.saturating_sub(limit as u64), limit).await
 }
 
-/// Replaces a file atomically. Creates the file and its folder if necessary.
+/// Replaces a file atomically. Creates the file and its directory if necessary.
 pub(crate) async fn replace(dir: &str, name: &str, text: &str) -> io::Result<()> {
     fs::create_dir_all(dir, DIR_MODE).await?;
     let unfinished = format!("{dir}/.{name}.tmp");

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval between checks, as in upstream.
-const EVERY: Duration = Duration::from_secs(5);
-/// A runtime that takes longer to report its status hangs.
-const LIMIT: Duration = Duration::from_secs(10);
-/// Time without an answer before the runtime counts as down, as in upstream.
-const SILENCE: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Timeout of a status call. A runtime that takes longer is hanging.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time without a response before the runtime counts as down, as in upstream.
+const DOWN_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// The reason why the runtime is not ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,10 +34,10 @@ pub(crate) async fn run(shared: Arc<CriState>) {
     let mut answered = Instant::now();
     let mut told = None;
     loop {
-        sleep(EVERY).await;
+        sleep(CHECK_INTERVAL).await;
         match refresh(&shared).await {
             Ok(()) => answered = Instant::now(),
-            Err(error) if answered.elapsed() >= SILENCE => {
+            Err(error) if answered.elapsed() >= DOWN_THRESHOLD => {
                 shared.known().trouble = Some(Trouble::of_runtime(format!("container runtime is down: {error}")));
             }
             Err(error) => tracing::debug!(%error, "cannot read the container runtime's status"),
@@ -56,15 +56,15 @@ pub(crate) async fn run(shared: Arc<CriState>) {
 
 /// Queries the runtime's status.
 pub(crate) async fn refresh(shared: &CriState) -> Result<(), RuntimeError> {
-    let answer: StatusResponse = shared.call("Status", &Empty::default(), LIMIT, Subject::Other).await?;
-    shared.take_features(&answer);
-    shared.known().trouble = trouble(&answer);
+    let response: StatusResponse = shared.call("Status", &Empty::default(), STATUS_TIMEOUT, Subject::Other).await?;
+    shared.update_features(&response);
+    shared.known().trouble = trouble(&response);
     Ok(())
 }
 
-/// Returns the problem that a status reports, in upstream's words.
-fn trouble(answer: &StatusResponse) -> Option<Trouble> {
-    let conditions = answer.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+/// Returns the problem that a status reports, with upstream's wording.
+fn trouble(response: &StatusResponse) -> Option<Trouble> {
+    let conditions = response.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     let unmet = |name: &str, complaint: &str| {
         let Some(it) = conditions.iter().find(|it| it.r#type == name) else {
             return Some(format!("{complaint}: the runtime does not report {name}"));
@@ -84,7 +84,7 @@ mod tests {
     use crate::proto::{RuntimeCondition, RuntimeStatus};
 
     #[test]
-    fn trouble_is_told_as_upstream_does() {
+    fn problems_are_reported_with_upstreams_messages() {
         let condition = |name: &str, status| RuntimeCondition {
             r#type: name.to_owned(),
             status,

@@ -20,9 +20,9 @@ pub(crate) const CGROUP_PARENT: &str = "seaworthy/cgroup-parent";
 
 /// Annotation that runc applies to the container's systemd scope. Without it, a shutdown or reboot waits 90 s for a
 /// program that ignores SIGTERM, as a sandbox's does.
-pub(crate) const SYSTEMD_STOP_LIMIT: &str = "org.systemd.property.TimeoutStopUSec";
+pub(crate) const SYSTEMD_STOP_TIMEOUT: &str = "org.systemd.property.TimeoutStopUSec";
 /// systemd's default. A pod's grace period must not delay a machine's shutdown beyond it.
-const MOST_STOP_LIMIT_S: u64 = 90;
+const MAX_STOP_TIMEOUT_S: u64 = 90;
 
 /// Termination message policy that uses the end of the log if the message is empty.
 pub(crate) const FALLBACK_TO_LOGS: &str = "FallbackToLogsOnError";
@@ -55,7 +55,7 @@ pub(crate) fn pod_of(labels: &Pairs) -> Option<PodId> {
 /// Returns a sandbox's annotations: the pod's own annotations and the stop timeout for systemd.
 pub(crate) fn sandbox_annotations(config: &SandboxConfig) -> Pairs {
     let mut annotations = config.annotations.clone();
-    annotations.insert(SYSTEMD_STOP_LIMIT.to_owned(), systemd_stop_limit(0));
+    annotations.insert(SYSTEMD_STOP_TIMEOUT.to_owned(), systemd_stop_timeout(0));
     annotations
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn annotations(config: &ContainerConfig, sandbox: &SandboxConfig) -> 
         (TERMINATION_MESSAGE_POLICY, policy.to_owned()),
         (GRACE_PERIOD, config.grace_s.to_string()),
         (CGROUP_PARENT, sandbox.cgroup_parent.clone()),
-        (SYSTEMD_STOP_LIMIT, systemd_stop_limit(config.grace_s)),
+        (SYSTEMD_STOP_TIMEOUT, systemd_stop_timeout(config.grace_s)),
     ]
     .map(|(name, value)| (name.to_owned(), value))
     .into();
@@ -88,8 +88,8 @@ pub(crate) fn grace(annotations: &Pairs) -> Duration {
 }
 
 /// Formats the stop timeout for runc: a D-Bus type and microseconds. At least 1 s, because 0 means no limit.
-fn systemd_stop_limit(grace_s: u64) -> String {
-    format!("uint64 {}", grace_s.clamp(1, MOST_STOP_LIMIT_S) * 1_000_000)
+fn systemd_stop_timeout(grace_s: u64) -> String {
+    format!("uint64 {}", grace_s.clamp(1, MAX_STOP_TIMEOUT_S) * 1_000_000)
 }
 
 /// Returns a hash of the fields that cannot change without a restart: FNV-1a over name and image.

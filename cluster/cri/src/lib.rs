@@ -3,7 +3,7 @@
 //! ```text
 //! agent ─ContainerRuntime─▶ Cri ─gRPC─▶ runtime's socket
 //!                            │ ▲
-//!   request: build requests ◀┘ └─ listing, exit: interpret answers
+//!   request: build requests ◀┘ └─ listing, exit: interpret responses
 //!
 //! watch, health: background tasks that notice changes in the runtime
 //! containerd: runs a containerd that belongs to the node and outlives the agent

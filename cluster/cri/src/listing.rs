@@ -3,7 +3,7 @@
 //! CRI's listings lack the start and the exit of containers. These are queried once per container, because they never
 //! change.
 
-use crate::client::{CALL, CriState};
+use crate::client::{CALL_TIMEOUT, CriState};
 use crate::errors::Subject;
 use crate::exit;
 use crate::labels;
@@ -32,13 +32,15 @@ impl CriState {
         let sandboxes = async {
             let filter = proto::PodSandboxFilter { label_selector: selector.clone() };
             let request = proto::ListPodSandboxRequest { filter: Some(filter) };
-            self.call::<_, proto::ListPodSandboxResponse>("ListPodSandbox", &request, CALL, Subject::Other).await
+            self.call::<_, proto::ListPodSandboxResponse>("ListPodSandbox", &request, CALL_TIMEOUT, Subject::Other)
+                .await
         };
         let containers = async {
             let filter =
                 proto::ContainerFilter { label_selector: selector.clone(), ..proto::ContainerFilter::default() };
             let request = proto::ListContainersRequest { filter: Some(filter) };
-            self.call::<_, proto::ListContainersResponse>("ListContainers", &request, CALL, Subject::Other).await
+            self.call::<_, proto::ListContainersResponse>("ListContainers", &request, CALL_TIMEOUT, Subject::Other)
+                .await
         };
         let (sandboxes, containers) = tokio::try_join!(sandboxes, containers)?;
         let mut listing = Listing::default();
@@ -62,7 +64,7 @@ impl CriState {
         let ips = match known {
             Some(ips) => ips,
             None => {
-                let status = self.call("PodSandboxStatus", &it.id, CALL, Subject::Id(&it.id)).await;
+                let status = self.call("PodSandboxStatus", &it.id, CALL_TIMEOUT, Subject::Id(&it.id)).await;
                 let status: proto::PodSandboxStatusResponse = match status {
                     Err(RuntimeError::NotFound(_)) => return Ok(None),
                     status => status?,
@@ -83,13 +85,13 @@ impl CriState {
         };
         let state = seen(it.state());
         if it.state() == proto::ContainerState::Unknown {
-            self.end_lost(&it.id);
+            self.stop_lost(&it.id);
         }
         let known = self.known().containers.get(&it.id).cloned();
         let told = known.as_ref().and_then(|details| details.state(state));
         let (details, state) = match (known, told) {
             (Some(details), Some(state)) => (details, state),
-            _ => match self.learn(&it.id, &pod.uid).await? {
+            _ => match self.inspect(&it.id, &pod.uid).await? {
                 Some(learned) => learned,
                 None => return Ok(None),
             },
@@ -106,7 +108,7 @@ impl CriState {
     }
 
     /// Queries a container's details and state. Returns `None` if the container is gone.
-    pub(crate) async fn learn(
+    pub(crate) async fn inspect(
         &self,
         id: &str,
         pod_uid: &str,
@@ -132,7 +134,7 @@ impl CriState {
 
     /// Stops a container that the runtime lost track of when it restarted. Its program may still run, so it gets its
     /// pod's grace period and is listed as running until then.
-    fn end_lost(self: &Arc<Self>, id: &str) {
+    fn stop_lost(self: &Arc<Self>, id: &str) {
         if !self.known().lost.insert(id.to_owned()) {
             return;
         }
@@ -150,9 +152,11 @@ impl CriState {
     }
 
     pub(crate) async fn container_status(&self, id: &str) -> Result<Option<proto::ContainerStatus>, RuntimeError> {
-        match self.call("ContainerStatus", &id.to_owned(), CALL, Subject::Id(id)).await {
+        match self.call("ContainerStatus", &id.to_owned(), CALL_TIMEOUT, Subject::Id(id)).await {
             Err(RuntimeError::NotFound(_)) => Ok(None),
-            answer => answer.map(|answer: proto::ContainerStatusResponse| Some(answer.status.unwrap_or_default())),
+            response => {
+                response.map(|response: proto::ContainerStatusResponse| Some(response.status.unwrap_or_default()))
+            }
         }
     }
 

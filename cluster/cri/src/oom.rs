@@ -1,8 +1,8 @@
 //! Finds out whether the kernel killed a container because it was out of memory.
 //!
 //! containerd learns about an OOM kill separately from the container's exit: later, or never if the container's cgroup
-//! is already gone, as systemd removes it at once. With cgroup v2, the OOM kill counter of the pod's cgroup answers the
-//! question anyway. With cgroup v1, containerd is polled for a while.
+//! is already gone, as systemd removes it at once. With cgroup v2, the OOM kill counter of the pod's cgroup shows it
+//! anyway. With cgroup v1, containerd is polled for a while.
 
 use crate::client::CriState;
 use crate::labels;
@@ -16,8 +16,8 @@ use std::time::Duration;
 const KILLED: i32 = 137;
 const OUT_OF_MEMORY: &str = "OOMKilled";
 /// Interval and number of polls. containerd mostly needs milliseconds, and more on a busy machine.
-const ASK_EVERY: Duration = Duration::from_millis(50);
-const ASK_TIMES: u32 = 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLLS: u32 = 10;
 /// The reason of an exit older than this no longer changes.
 const RECENT: Duration = Duration::from_secs(1);
 
@@ -38,10 +38,10 @@ impl CriState {
             Some(false) => {}
             None => {
                 let age_ns = Timestamp::now().unix_ns.abs_diff(status.finished_at);
-                let mut left = if u128::from(age_ns) < RECENT.as_nanos() { ASK_TIMES } else { 0 };
+                let mut left = if u128::from(age_ns) < RECENT.as_nanos() { MAX_POLLS } else { 0 };
                 while left > 0 && is_unexplained(&status) {
                     left -= 1;
-                    sleep(ASK_EVERY).await;
+                    sleep(POLL_INTERVAL).await;
                     let Some(newer) = self.container_status(&status.id).await? else { return Ok(None) };
                     status = newer;
                 }

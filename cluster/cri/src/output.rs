@@ -4,10 +4,10 @@ use kubelet::runtime::LogPart;
 use rt::folder::Folder;
 use std::io;
 
-/// Number of names in a log's path below the folder of all logs: the pod, the container and the file.
+/// Number of names in a log's path below the directory of all logs: the pod, the container and the file.
 const LOG_NAMES: usize = 3;
 
-/// Reads the end of a termination message. `path` is the source of a mount, so no container can change its folder.
+/// Reads the end of a termination message. `path` is the source of a mount, so no container can change its directory.
 pub(crate) async fn message(path: &str, limit: usize) -> io::Result<Vec<u8>> {
     tail(open(path, 1).await?, limit).await
 }
@@ -25,7 +25,7 @@ pub(crate) async fn log_part(path: &str, from: u64, limit: usize) -> io::Result<
     Ok(LogPart { bytes: bytes.into(), size, generation: file.inode })
 }
 
-/// Opens the folder that is `names` above `path`. Also returns the rest of the path.
+/// Opens the directory that is `names` above `path`. Also returns the rest of the path.
 async fn open(path: &str, names: usize) -> io::Result<(Folder, &str)> {
     let slash = path.rmatch_indices('/').take(names).last();
     let (folder, rest) = path.split_at(slash.map_or(0, |(at, _)| at + 1));
@@ -53,7 +53,7 @@ mod tests {
             for (target, link) in [("0.log", "pods/pod/web/1.log"), ("", "pods/pod/linked"), ("pods", "logs")] {
                 top.symlink(&at(target), link).await.unwrap();
             }
-            // The folder of all logs may be a link, because only an administrator can make that one.
+            // The directory of all logs may be a link, because only an administrator can make that one.
             assert_eq!(log_tail(&at("logs/pod/web/0.log"), 5).await.unwrap(), b"words");
             assert_eq!(message(&at("pods/pod/web/0.log"), 99).await.unwrap(), b"own words");
             for path in [at("pods/pod/web/1.log"), at("pods/pod/linked/0.log")] {

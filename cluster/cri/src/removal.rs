@@ -1,10 +1,10 @@
 //! Removes containers and sandboxes.
 //!
-//! If a client dies while containerd starts a container, containerd may keep the container's task, which is its name for the
-//! process. CRI lists the container as exited and does not know the task, but containerd refuses to remove a container that has
-//! one (containerd issue 11037). Only containerd's own API, on the same socket, can delete the task.
+//! If a client dies while containerd starts a container, containerd may keep the container's task, which is its name
+//! for the process. CRI lists the container as exited and does not know the task, but containerd refuses to remove a
+//! container that has one (containerd issue 11037). Only containerd's own API, on the same socket, can delete the task.
 
-use crate::client::{CALL, CriState};
+use crate::client::{CALL_TIMEOUT, CriState};
 use crate::errors::{Subject, ignore_not_found};
 use crate::proto::{self, Empty};
 use kubelet::runtime::RuntimeError;
@@ -22,7 +22,7 @@ impl CriState {
         }
         let filter = proto::ContainerFilter { pod_sandbox_id: id.to_owned(), ..proto::ContainerFilter::default() };
         let request = proto::ListContainersRequest { filter: Some(filter) };
-        let left: proto::ContainerStates = self.call("ListContainers", &request, CALL, Subject::Other).await?;
+        let left: proto::ContainerStates = self.call("ListContainers", &request, CALL_TIMEOUT, Subject::Other).await?;
         for container in left.containers {
             self.remove_container(&container.id).await?;
         }
@@ -54,7 +54,7 @@ impl CriState {
     /// Calls containerd's service of tasks. Succeeds if the task or its process is gone.
     async fn call_tasks(&self, method: &str, id: &str, request: &impl Message) -> Result<(), RuntimeError> {
         let method = format!("containerd.services.tasks.v1.Tasks/{method}");
-        let answer = self.client.call::<Empty>(&method, request, CALL).await;
-        ignore_not_found(answer.map_err(|error| Subject::Id(id).error(error)))
+        let response = self.client.call::<Empty>(&method, request, CALL_TIMEOUT).await;
+        ignore_not_found(response.map_err(|error| Subject::Id(id).error(error)))
     }
 }

@@ -1,6 +1,6 @@
 //! [`Cri`] as a [`ContainerRuntime`].
 
-use crate::client::{CALL, Cri, CriState};
+use crate::client::{CALL_TIMEOUT, Cri, CriState};
 use crate::errors::{Subject, ignore_not_found};
 use crate::proto::{self, Empty};
 use crate::{cni, files, health, labels, output, request};
@@ -13,11 +13,11 @@ use rt::time::{Instant, sleep};
 use std::time::Duration;
 use streams::{Duplex, Session, Streams};
 
-/// Time limit of a pull. Layers may have many gigabytes, and networks may be slow.
-const PULL: Duration = Duration::from_secs(3600);
-/// Time limit for the runtime to notice a new network configuration. It mostly takes milliseconds.
-const NETWORK_LIMIT: Duration = Duration::from_secs(10);
-const NETWORK_LOOK: Duration = Duration::from_millis(20);
+/// Timeout of a pull. Layers may have many gigabytes, and networks may be slow.
+const PULL_TIMEOUT: Duration = Duration::from_secs(3600);
+/// Timeout for the runtime to notice a new network configuration. It mostly takes milliseconds.
+const NETWORK_TIMEOUT: Duration = Duration::from_secs(10);
+const NETWORK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl ContainerRuntime for Cri {
     fn version(&self) -> String {
@@ -59,9 +59,9 @@ impl ContainerRuntime for Cri {
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<Image>, RuntimeError>> {
         Box::pin(async move {
-            let answer: proto::ListImagesResponse =
-                self.shared.call("ListImages", &Empty::default(), CALL, Subject::Other).await?;
-            let mut images: Vec<Image> = answer.images.into_iter().map(|it| image_of(it, &self.shared)).collect();
+            let response: proto::ListImagesResponse =
+                self.shared.call("ListImages", &Empty::default(), CALL_TIMEOUT, Subject::Other).await?;
+            let mut images: Vec<Image> = response.images.into_iter().map(|it| image_of(it, &self.shared)).collect();
             images.sort_by(|a, b| a.id.cmp(&b.id));
             Ok(images)
         })
@@ -70,7 +70,7 @@ impl ContainerRuntime for Cri {
     fn remove_image<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
         Box::pin(async move {
             let request = proto::ImageRequest { image: Some(request::image(id)) };
-            ignore_not_found(self.shared.call("RemoveImage", &request, CALL, Subject::Id(id)).await)
+            ignore_not_found(self.shared.call("RemoveImage", &request, CALL_TIMEOUT, Subject::Id(id)).await)
         })
     }
 
@@ -85,7 +85,7 @@ impl ContainerRuntime for Cri {
             };
             // Twice the limit, as in upstream, because the runtime may have to pull an image and to wait for the
             // network.
-            self.shared.call::<_, String>("RunPodSandbox", &request, 2 * CALL, Subject::Other).await
+            self.shared.call::<_, String>("RunPodSandbox", &request, 2 * CALL_TIMEOUT, Subject::Other).await
         })
     }
 
@@ -108,14 +108,14 @@ impl ContainerRuntime for Cri {
                 config: Some(request::container(config, sandbox)),
                 sandbox_config: Some(request::sandbox(sandbox)),
             };
-            self.shared.call::<_, String>("CreateContainer", &request, CALL, Subject::Other).await
+            self.shared.call::<_, String>("CreateContainer", &request, CALL_TIMEOUT, Subject::Other).await
         })
     }
 
     fn start_container<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
         Box::pin(async move {
             // "Not found" may refer to the container's program.
-            self.shared.call("StartContainer", &id.to_owned(), CALL, Subject::Other).await
+            self.shared.call("StartContainer", &id.to_owned(), CALL_TIMEOUT, Subject::Other).await
         })
     }
 
@@ -135,7 +135,7 @@ impl ContainerRuntime for Cri {
         Box::pin(async move {
             let linux = Some(request::resources(resources));
             let request = proto::UpdateContainerResourcesRequest { container_id: id.to_owned(), linux };
-            self.shared.call("UpdateContainerResources", &request, CALL, Subject::Id(id)).await
+            self.shared.call("UpdateContainerResources", &request, CALL_TIMEOUT, Subject::Id(id)).await
         })
     }
 
@@ -163,9 +163,9 @@ impl ContainerRuntime for Cri {
     fn forward<'a>(&'a self, sandbox_id: &'a str, port: u16) -> BoxFuture<'a, Result<Box<dyn Duplex>, RuntimeError>> {
         Box::pin(async move {
             let request = proto::PortForwardRequest { pod_sandbox_id: sandbox_id.to_owned(), port: vec![port.into()] };
-            let answer: proto::StreamingResponse =
-                self.shared.call("PortForward", &request, CALL, Subject::Id(sandbox_id)).await?;
-            let (stream, target) = dial(&answer.url).await?;
+            let response: proto::StreamingResponse =
+                self.shared.call("PortForward", &request, CALL_TIMEOUT, Subject::Id(sandbox_id)).await?;
+            let (stream, target) = dial(&response.url).await?;
             let opened = streams::open_port(stream, &target, port).await;
             let (connection, driver) = opened.map_err(|error| RuntimeError::Refused(error.to_string()))?;
             // The task ends with the connection.
@@ -180,7 +180,7 @@ impl ContainerRuntime for Cri {
             let path = match known {
                 Some(path) => path,
                 None => {
-                    let learned = self.shared.learn(id, "").await?;
+                    let learned = self.shared.inspect(id, "").await?;
                     learned.ok_or_else(|| RuntimeError::NotFound(id.to_owned()))?.0.log_path
                 }
             };
@@ -197,14 +197,16 @@ impl ContainerRuntime for Cri {
     }
 
     fn reopen_log<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(async move { self.shared.call("ReopenContainerLog", &id.to_owned(), CALL, Subject::Id(id)).await })
+        Box::pin(
+            async move { self.shared.call("ReopenContainerLog", &id.to_owned(), CALL_TIMEOUT, Subject::Id(id)).await },
+        )
     }
 
     fn stats(&self) -> BoxFuture<'_, Result<Vec<ContainerStats>, RuntimeError>> {
         Box::pin(async move {
-            let answer: proto::ListContainerStatsResponse =
-                self.shared.call("ListContainerStats", &Empty::default(), CALL, Subject::Other).await?;
-            let mut stats: Vec<ContainerStats> = answer.stats.into_iter().filter_map(stats_of).collect();
+            let response: proto::ListContainerStatsResponse =
+                self.shared.call("ListContainerStats", &Empty::default(), CALL_TIMEOUT, Subject::Other).await?;
+            let mut stats: Vec<ContainerStats> = response.stats.into_iter().filter_map(stats_of).collect();
             stats.sort_by(|a, b| a.id.cmp(&b.id));
             Ok(stats)
         })
@@ -216,9 +218,9 @@ impl ContainerRuntime for Cri {
 
     fn filesystem(&self) -> BoxFuture<'_, Result<FilesystemUsage, RuntimeError>> {
         Box::pin(async move {
-            let answer: proto::ImageFsInfoResponse =
-                self.shared.call("ImageFsInfo", &Empty::default(), CALL, Subject::Other).await?;
-            let usage = answer.image_filesystems.into_iter().next().unwrap_or_default();
+            let response: proto::ImageFsInfoResponse =
+                self.shared.call("ImageFsInfo", &Empty::default(), CALL_TIMEOUT, Subject::Other).await?;
+            let usage = response.image_filesystems.into_iter().next().unwrap_or_default();
             Ok(FilesystemUsage {
                 mountpoint: usage.fs_id.unwrap_or_default().mountpoint,
                 used_bytes: usage.used_bytes.unwrap_or_default(),
@@ -229,16 +231,16 @@ impl ContainerRuntime for Cri {
 }
 
 impl Cri {
-    /// Ends the pods with these UIDs, with all of their containers, and leaves everything else in the runtime alone.
+    /// Removes the pods with these UIDs, with all of their containers, and leaves everything else in the runtime alone.
     /// Returns the number of sandboxes that they had.
     ///
     /// # Errors
-    /// Returns an error if a sandbox cannot be listed or removed. Some pods may have ended then.
+    /// Returns an error if a sandbox cannot be listed or removed. Some pods may have been removed then.
     pub fn end_pods<'a>(&'a self, uids: &'a [String]) -> BoxFuture<'a, Result<usize, RuntimeError>> {
         Box::pin(async move {
             let mut ended = 0;
             for uid in uids {
-                // Listing one pod at a time, because a listing also ends containers that the runtime has lost track of.
+                // List one pod at a time, because a listing also stops containers that the runtime has lost track of.
                 for sandbox in self.list(Some(uid)).await?.sandboxes {
                     self.remove_sandbox(&sandbox.id).await?;
                     ended += 1;
@@ -250,21 +252,21 @@ impl Cri {
 }
 
 impl CriState {
-    /// Calls a method that ends or removes something. Succeeds if that is already gone.
+    /// Calls a method that stops or removes an object. Succeeds if the object is already gone.
     pub(crate) async fn by_id(&self, method: &str, id: &str) -> Result<(), RuntimeError> {
-        ignore_not_found(self.call(method, &id.to_owned(), CALL, Subject::Id(id)).await)
+        ignore_not_found(self.call(method, &id.to_owned(), CALL_TIMEOUT, Subject::Id(id)).await)
     }
 
     pub(crate) async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
         // If containerd hangs while its caller gives up or dies, it records the stop signal as sent without sending it.
-        // The next call then kills the container without having asked it to stop. So containerd has to answer another
-        // call first.
+        // The next call then kills the container without having asked it to stop. So containerd has to respond to
+        // another call first.
         if !grace.is_zero() && self.container_status(id).await?.is_none() {
             return Ok(());
         }
         self.known().stopped.insert(id.to_owned());
         let request = proto::StopContainerRequest { container_id: id.to_owned(), timeout: whole_seconds(grace) };
-        self.call("StopContainer", &request, CALL + grace, Subject::Id(id)).await
+        self.call("StopContainer", &request, CALL_TIMEOUT + grace, Subject::Id(id)).await
     }
 
     async fn set_pod_cidr(&self, cidr: &str) -> Result<(), RuntimeError> {
@@ -272,7 +274,7 @@ impl CriState {
             let network_config = Some(proto::NetworkConfig { pod_cidr: cidr.to_owned() });
             let runtime_config = Some(proto::RuntimeConfig { network_config });
             let request = proto::UpdateRuntimeConfigRequest { runtime_config };
-            return self.call("UpdateRuntimeConfig", &request, CALL, Subject::Other).await;
+            return self.call("UpdateRuntimeConfig", &request, CALL_TIMEOUT, Subject::Other).await;
         };
         let text = network.configuration(cidr).map_err(RuntimeError::Refused)?;
         let written = files::replace(&network.conf_dir, cni::FILE, &text).await;
@@ -284,18 +286,19 @@ impl CriState {
             let trouble = self.known().trouble.clone();
             match trouble {
                 None => return Ok(()),
-                Some(trouble) if began.elapsed() >= NETWORK_LIMIT => {
+                Some(trouble) if began.elapsed() >= NETWORK_TIMEOUT => {
                     return Err(RuntimeError::Network(trouble.message));
                 }
-                Some(_) => sleep(NETWORK_LOOK).await,
+                Some(_) => sleep(NETWORK_POLL_INTERVAL).await,
             }
         }
     }
 
     pub(crate) async fn image(&self, name: &str) -> Result<Option<Image>, RuntimeError> {
         let request = proto::ImageRequest { image: Some(request::image(name)) };
-        let answer: proto::ImageStatusResponse = self.call("ImageStatus", &request, CALL, Subject::Image).await?;
-        Ok(answer.image.map(|it| image_of(it, self)))
+        let response: proto::ImageStatusResponse =
+            self.call("ImageStatus", &request, CALL_TIMEOUT, Subject::Image).await?;
+        Ok(response.image.map(|it| image_of(it, self)))
     }
 
     async fn pull(
@@ -309,7 +312,7 @@ impl CriState {
             auth: credentials.map(request::credentials),
             sandbox_config: Some(request::sandbox(sandbox)),
         };
-        let id: String = self.call("PullImage", &request, PULL, Subject::Image).await?;
+        let id: String = self.call("PullImage", &request, PULL_TIMEOUT, Subject::Image).await?;
         // Look it up by id, because the name may refer to another image by now.
         let pulled = self.image(&id).await?;
         pulled.ok_or_else(|| RuntimeError::Image(format!("{name} was pulled, but is no longer there")))
@@ -318,17 +321,17 @@ impl CriState {
     async fn open(&self, id: &str, what: &Terminal) -> Result<Session, RuntimeError> {
         let Terminal { command, stdin, stdout, stderr, tty } = what.clone();
         let container_id = id.to_owned();
-        let answer: proto::StreamingResponse = match command {
+        let response: proto::StreamingResponse = match command {
             Some(cmd) => {
                 let request = proto::ExecRequest { container_id, cmd, tty, stdin, stdout, stderr };
-                self.call("Exec", &request, CALL, Subject::Id(id)).await?
+                self.call("Exec", &request, CALL_TIMEOUT, Subject::Id(id)).await?
             }
             None => {
                 let request = proto::AttachRequest { container_id, stdin, tty, stdout, stderr };
-                self.call("Attach", &request, CALL, Subject::Id(id)).await?
+                self.call("Attach", &request, CALL_TIMEOUT, Subject::Id(id)).await?
             }
         };
-        let (stream, target) = dial(&answer.url).await?;
+        let (stream, target) = dial(&response.url).await?;
         let opened = streams::open_session(stream, &target, Streams { stdin, stdout, stderr, tty }).await;
         let (session, driver) = opened.map_err(|error| RuntimeError::Refused(error.to_string()))?;
         // The task ends with the session.

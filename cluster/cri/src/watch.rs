@@ -1,10 +1,10 @@
-//! Detects containers and sandboxes that ended, by comparing listings.
+//! Detects containers and sandboxes that have stopped, by comparing listings.
 //!
 //! If the runtime sends events, a listing follows soon after each exit event, and listings are rare otherwise. Events
 //! are only hints, because one may arrive before the listings show the change, and none arrive while the connection is
 //! broken.
 
-use crate::client::{CALL, CriState};
+use crate::client::{CALL_TIMEOUT, CriState};
 use crate::errors::Subject;
 use crate::metrics::{RELIST_DURATION, RELIST_INTERVAL};
 use crate::proto::{
@@ -22,20 +22,20 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// Interval between listings, as in upstream.
-const EVERY: Duration = Duration::from_secs(1);
+const RELIST_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between listings if the runtime sends events.
-const EVERY_WHEN_TOLD: Duration = Duration::from_secs(10);
+const EVENTED_RELIST_PERIOD: Duration = Duration::from_secs(10);
 /// Delay between an exit event and the first listing. The delay then doubles with each listing.
-const SOON: Duration = Duration::from_millis(20);
+const EVENT_RELIST_DELAY: Duration = Duration::from_millis(20);
 /// Time after which a runtime that refused to send events is asked again.
-const ASK_AGAIN: Duration = Duration::from_secs(300);
+const RESUBSCRIBE_INTERVAL: Duration = Duration::from_secs(300);
 
-/// The UIDs of pods in which something ended since the last call of [`Changes::wait`].
+/// The UIDs of pods in which a container or sandbox has stopped since the last call of [`Changes::wait`].
 #[derive(Default)]
 pub(crate) struct Changes {
     pods: Mutex<BTreeSet<String>>,
-    /// True if the runtime's trouble has changed since then.
-    has_news: AtomicBool,
+    /// True if the runtime's health has changed since then.
+    health_changed: AtomicBool,
     told: Notify,
 }
 
@@ -47,9 +47,9 @@ impl Changes {
         }
     }
 
-    /// Ends the next wait, so that the agent looks at the runtime's trouble.
+    /// Wakes the next wait, so that the agent checks the runtime's health.
     pub(crate) fn trouble_changed(&self) {
-        self.has_news.store(true, Ordering::Relaxed);
+        self.health_changed.store(true, Ordering::Relaxed);
         self.told.notify_waiters();
     }
 
@@ -60,7 +60,7 @@ impl Changes {
             // From here on, no notification is missed.
             told.as_mut().enable();
             let pods = std::mem::take(&mut *rt::lock(&self.pods));
-            if self.has_news.swap(false, Ordering::Relaxed) || !pods.is_empty() {
+            if self.health_changed.swap(false, Ordering::Relaxed) || !pods.is_empty() {
                 return pods.into_iter().collect();
             }
             told.await;
@@ -71,11 +71,11 @@ impl Changes {
 /// Compares listings forever.
 pub(crate) async fn run(shared: Arc<CriState>) {
     let mut before = States::new();
-    let mut ends = Ends::default();
-    let mut pause = SOON;
+    let mut ends = ExitEvents::default();
+    let mut pause = EVENT_RELIST_DELAY;
     loop {
         if ends.subscribe(&shared).await {
-            pause = SOON;
+            pause = EVENT_RELIST_DELAY;
         }
         let _interval = shared.metrics.time(RELIST_INTERVAL, []);
         let listing = shared.metrics.time(RELIST_DURATION, []);
@@ -87,10 +87,10 @@ pub(crate) async fn run(shared: Arc<CriState>) {
             Err(error) => tracing::debug!(%error, "cannot list the containers of the runtime"),
         }
         drop(listing);
-        let longest = if ends.answers.is_some() { EVERY_WHEN_TOLD } else { EVERY };
+        let longest = if ends.responses.is_some() { EVENTED_RELIST_PERIOD } else { RELIST_PERIOD };
         tokio::select! {
             biased;
-            () = ends.next() => pause = SOON,
+            () = ends.next() => pause = EVENT_RELIST_DELAY,
             () = sleep(pause) => pause = (pause * 2).min(longest),
         }
     }
@@ -98,46 +98,46 @@ pub(crate) async fn run(shared: Arc<CriState>) {
 
 /// A subscription to the runtime's exit events.
 #[derive(Default)]
-struct Ends {
-    answers: Option<Responses>,
+struct ExitEvents {
+    responses: Option<Responses>,
     refused: Option<Instant>,
     /// True if the events come from containerd's own service, which all of its versions have.
     of_containerd: bool,
 }
 
-impl Ends {
+impl ExitEvents {
     /// Subscribes to exit events, unless a subscription exists or the runtime refused one recently. Returns whether it
     /// subscribed.
     async fn subscribe(&mut self, shared: &CriState) -> bool {
-        if self.answers.is_some() || self.refused.is_some_and(|refused| refused.elapsed() < ASK_AGAIN) {
+        if self.responses.is_some() || self.refused.is_some_and(|refused| refused.elapsed() < RESUBSCRIBE_INTERVAL) {
             return false;
         }
         self.of_containerd = shared.is_containerd();
-        let answers = if self.of_containerd {
+        let responses = if self.of_containerd {
             let filters = vec![r#"namespace==k8s.io,topic=="/tasks/exit""#.to_owned()];
             shared.client.stream("containerd.services.events.v1.Events/Subscribe", &SubscribeRequest { filters }).await
         } else {
             shared.client.stream("runtime.v1.RuntimeService/GetContainerEvents", &Empty::default()).await
         };
-        self.answers = answers.ok();
-        self.answers.is_some()
+        self.responses = responses.ok();
+        self.responses.is_some()
     }
 
-    /// Waits until a container ends or the connection breaks. Cancel safe.
+    /// Waits until a container exits or the connection breaks. Cancel safe.
     async fn next(&mut self) {
-        let Some(answers) = &mut self.answers else { return std::future::pending().await };
-        let told = if self.of_containerd { next_exit(answers).await } else { next_stop(answers).await };
+        let Some(responses) = &mut self.responses else { return std::future::pending().await };
+        let told = if self.of_containerd { next_exit(responses).await } else { next_stop(responses).await };
         if let Err(error) = told {
             tracing::debug!(%error, "cannot watch the events of the container runtime");
-            self.answers = None;
+            self.responses = None;
             self.refused = matches!(error, CallError::Status { .. }).then(Instant::now);
         }
     }
 }
 
-async fn next_exit(answers: &mut Responses) -> Result<(), CallError> {
+async fn next_exit(responses: &mut Responses) -> Result<(), CallError> {
     loop {
-        let envelope: Envelope = answers.next().await?.ok_or_else(over)?;
+        let envelope: Envelope = responses.next().await?.ok_or_else(stream_closed)?;
         let event = envelope.event.and_then(|event| TaskExit::decode(event.value.as_slice()).ok());
         if event.is_some_and(|event| event.id == event.container_id) {
             return Ok(());
@@ -145,16 +145,16 @@ async fn next_exit(answers: &mut Responses) -> Result<(), CallError> {
     }
 }
 
-async fn next_stop(answers: &mut Responses) -> Result<(), CallError> {
+async fn next_stop(responses: &mut Responses) -> Result<(), CallError> {
     loop {
-        let event: ContainerEventResponse = answers.next().await?.ok_or_else(over)?;
+        let event: ContainerEventResponse = responses.next().await?.ok_or_else(stream_closed)?;
         if event.container_event_type() == ContainerEventType::Stopped {
             return Ok(());
         }
     }
 }
 
-fn over() -> CallError {
+fn stream_closed() -> CallError {
     CallError::Unanswered("it closed the event stream".to_owned())
 }
 
@@ -163,8 +163,8 @@ type States = BTreeMap<String, (String, bool)>;
 
 async fn states(shared: &CriState) -> Result<States, RuntimeError> {
     let (sandboxes, containers) = (ListPodSandboxRequest::default(), ListContainersRequest::default());
-    let sandboxes: SandboxStates = shared.call("ListPodSandbox", &sandboxes, CALL, Subject::Other).await?;
-    let containers: ContainerStates = shared.call("ListContainers", &containers, CALL, Subject::Other).await?;
+    let sandboxes: SandboxStates = shared.call("ListPodSandbox", &sandboxes, CALL_TIMEOUT, Subject::Other).await?;
+    let containers: ContainerStates = shared.call("ListContainers", &containers, CALL_TIMEOUT, Subject::Other).await?;
     let mut states = States::new();
     for it in sandboxes.items {
         let alive = it.state() == PodSandboxState::Ready;
@@ -181,7 +181,7 @@ async fn states(shared: &CriState) -> Result<States, RuntimeError> {
     Ok(states)
 }
 
-/// Returns the pods in which something ended: it was alive before or is new, and is now dead or gone.
+/// Returns the pods with a stopped container or sandbox: one that was alive before or is new, and is now dead or gone.
 fn ended(before: &States, now: &States) -> BTreeSet<String> {
     let was_alive = |id: &String| before.get(id).is_none_or(|(_, alive)| *alive);
     let died = now.iter().filter(|(id, (_, alive))| !alive && was_alive(id));
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_trouble_ends_one_wait() {
+    fn a_health_change_wakes_one_wait() {
         use futures::FutureExt;
         let changes = Changes::default();
         changes.trouble_changed();
@@ -209,11 +209,11 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_is_told_once() {
+    fn each_exit_is_reported_once() {
         let told = |before: &str, now: &str| ended(&states(before), &states(now)).into_iter().collect::<String>();
         assert_eq!(told("a+ b+", "a+ b-"), "b");
         assert_eq!(told("a+ b-", "a+ b-"), "");
-        // It started and ended between two listings.
+        // It started and exited between two listings.
         assert_eq!(told("", "a+ b-"), "b");
         assert_eq!(told("a+ b-", ""), "a");
     }

@@ -19,8 +19,8 @@ use std::process::Command;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Time limit of a test. Anything that takes longer hangs.
-const LIMIT: Duration = Duration::from_secs(60);
+/// Timeout of a test. Anything that takes longer hangs.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a test on its own node, which is removed afterwards.
 fn on_node(name: &str, test: impl AsyncFnOnce(&TestNode)) {
@@ -39,7 +39,7 @@ async fn container(node: &TestNode, sandbox: &SandboxConfig, id: &str) -> Contai
     listing.containers.into_iter().find(|it| it.id == id).expect("it is listed")
 }
 
-/// Waits until a container has ended, and returns its exit.
+/// Waits until a container has terminated, and returns its exit.
 async fn exit(node: &TestNode, sandbox: &SandboxConfig, id: &str) -> Exit {
     let wait = async {
         loop {
@@ -49,10 +49,10 @@ async fn exit(node: &TestNode, sandbox: &SandboxConfig, id: &str) -> Exit {
             node.cri.changed().await;
         }
     };
-    timeout(LIMIT, wait).await.expect("it ends")
+    timeout(TEST_TIMEOUT, wait).await.expect("it ends")
 }
 
-/// Runs a script to its end in its own container.
+/// Runs a script to completion in its own container.
 async fn run(node: &TestNode, sandbox: &SandboxConfig, sandbox_id: &str, name: &str, script: &str) -> (String, Exit) {
     let config = node.shell(sandbox, sandbox_id, name, script).await;
     let id = node.cri.create_container(&config, sandbox).await.unwrap();
@@ -106,7 +106,7 @@ fn a_pods_containers_live_and_die_and_are_read_back() {
 
 #[test]
 #[ignore = "needs root and containerd"]
-fn a_plugin_of_the_administrators_connects_the_pods() {
+fn an_external_cni_plugin_connects_the_pods() {
     rt::task::block_on(async {
         let plain = r#"{"cniVersion": "0.4.0", "name": "plain", "plugins": [{"type": "ptp",
             "ipam": {"type": "host-local", "subnet": "198.18.7.0/24", "dataDir": "DIR"}}]}"#;
@@ -127,7 +127,7 @@ fn a_plugin_of_the_administrators_connects_the_pods() {
 
 #[test]
 #[ignore = "needs root and containerd"]
-fn last_words_come_from_their_file_or_from_the_log() {
+fn termination_messages_come_from_their_file_or_from_the_log() {
     on_node("words", async |node| {
         let sandbox = node.sandbox("a");
         let sandbox_id = node.cri.run_sandbox(&sandbox).await.unwrap();
@@ -218,7 +218,7 @@ fn commands_and_ports_are_reached() {
         node.cri.start_container(&id).await.unwrap();
 
         let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        let answer = node.cri.exec(&id, &words("/bin/cat /tmp/index.html /none"), LIMIT).await.unwrap();
+        let answer = node.cri.exec(&id, &words("/bin/cat /tmp/index.html /none"), TEST_TIMEOUT).await.unwrap();
         assert_eq!(answer.code, 1);
         assert!(answer.output.starts_with("hello") && answer.output.contains("No such file"), "{answer:?}");
         let (slow, limit) = (words("/bin/sleep 1000"), Duration::from_secs(2));
@@ -290,7 +290,7 @@ fn the_layer_of_a_stopped_container_is_measured() {
 
 #[test]
 #[ignore = "needs root and containerd"]
-fn a_log_that_is_moved_away_goes_on_in_a_new_file() {
+fn a_rotated_log_continues_in_a_new_file() {
     on_node("log", async |node| {
         let sandbox = node.sandbox("a");
         let sandbox_id = node.cri.run_sandbox(&sandbox).await.unwrap();
@@ -335,7 +335,7 @@ fn a_runtime_that_dies_leaves_calls_unanswered_and_is_found_again() {
         let first = process(&node.config);
 
         let command = ["/bin/sleep", "1000"].map(str::to_owned);
-        let waiting = node.cri.exec(&id, &command, LIMIT);
+        let waiting = node.cri.exec(&id, &command, TEST_TIMEOUT);
         let kill = async {
             sleep(Duration::from_millis(300)).await;
             node.linux.processes.signal(first, Signal::Kill).await.unwrap();
@@ -351,7 +351,7 @@ fn a_runtime_that_dies_leaves_calls_unanswered_and_is_found_again() {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        assert_eq!(timeout(LIMIT, again).await.expect("it is started again"), before);
+        assert_eq!(timeout(TEST_TIMEOUT, again).await.expect("it is started again"), before);
         assert_ne!(process(&node.config), first);
 
         // Another agent finds the running containerd, and changed settings reach it.
@@ -359,13 +359,13 @@ fn a_runtime_that_dies_leaves_calls_unanswered_and_is_found_again() {
         let other = cri::containerd::start(&node.config, &node.linux).await.unwrap();
         assert_eq!((other.list(None).await.unwrap(), process(&node.config)), (before.clone(), second));
         node.cri.stop_container(&id, Duration::ZERO).await.unwrap();
-        assert_eq!(timeout(LIMIT, other.changed()).await, Ok(vec!["uid-a".to_owned()]));
+        assert_eq!(timeout(TEST_TIMEOUT, other.changed()).await, Ok(vec!["uid-a".to_owned()]));
     });
 }
 
 #[test]
 #[ignore = "needs root and containerd"]
-fn a_container_that_its_runtime_lost_track_of_is_asked_to_end() {
+fn a_container_that_its_runtime_lost_track_of_is_stopped_gracefully() {
     on_node("lost", async |node| {
         let sandbox = node.sandbox("a");
         let sandbox_id = node.cri.run_sandbox(&sandbox).await.unwrap();
@@ -390,13 +390,13 @@ fn a_container_that_its_runtime_lost_track_of_is_asked_to_end() {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        assert_eq!(timeout(LIMIT, ended).await.expect("it ends").code, 7);
+        assert_eq!(timeout(TEST_TIMEOUT, ended).await.expect("it ends").code, 7);
     });
 }
 
 #[test]
 #[ignore = "needs root and containerd"]
-fn a_runtime_that_hung_while_its_agent_died_still_asks_containers_to_end() {
+fn a_runtime_that_hung_while_its_agent_died_still_sends_the_stop_signal() {
     on_node("hung", async |node| {
         let sandbox = node.sandbox("a");
         let sandbox_id = node.cri.run_sandbox(&sandbox).await.unwrap();
@@ -489,7 +489,7 @@ fn a_node_starts_although_its_runtime_is_killed_over_and_over() {
             last = Some(process(&node.config));
         };
         let start = async { containerd::start(&node.config, &node.linux).await.unwrap() };
-        (node.cri, ()) = timeout(LIMIT, async { tokio::join!(start, kills) }).await.expect("it starts");
+        (node.cri, ()) = timeout(TEST_TIMEOUT, async { tokio::join!(start, kills) }).await.expect("it starts");
         let image = async {
             loop {
                 match node.cri.image(BUSYBOX).await {
@@ -498,7 +498,7 @@ fn a_node_starts_although_its_runtime_is_killed_over_and_over() {
                 }
             }
         };
-        assert!(timeout(LIMIT, image).await.expect("it is started again").is_some());
+        assert!(timeout(TEST_TIMEOUT, image).await.expect("it is started again").is_some());
         assert_eq!(Some(process(&node.config)), last);
         node.end().await;
     });
@@ -523,7 +523,7 @@ fn nodes_on_one_machine_do_not_see_each_other() {
 
 #[test]
 #[ignore = "needs root and containerd"]
-fn ending_some_pods_leaves_the_others_alone() {
+fn removing_some_pods_leaves_the_others_alone() {
     on_node("some", async |node| {
         for pod in ["a", "b", "c"] {
             node.cri.run_sandbox(&node.sandbox(pod)).await.unwrap();
@@ -605,7 +605,7 @@ fn archives_are_imported_once_and_their_images_stay() {
             let began = Instant::now();
             // The other two are busybox and the sandbox image.
             while cri.images().await.unwrap().iter().filter(|image| image.pinned).count() < tools.len() + 2 {
-                assert!(began.elapsed() < LIMIT, "{:?}", cri.images().await);
+                assert!(began.elapsed() < TEST_TIMEOUT, "{:?}", cri.images().await);
                 sleep(Duration::from_millis(20)).await;
             }
             std::fs::metadata(format!("{}/imported.json", config.dir)).unwrap().modified().unwrap()
@@ -618,7 +618,7 @@ fn archives_are_imported_once_and_their_images_stay() {
     });
 }
 
-/// Simulates a reboot: ends the node's processes, and removes its mounts and everything that was in memory.
+/// Simulates a reboot: kills the node's processes, and removes its mounts and everything that was in memory.
 fn reboot(config: &ContainerdConfig) {
     let run_dir = &config.run_dir;
     let command_line = |pid: &str| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -653,7 +653,7 @@ fn after_a_reboot_containers_are_known_to_be_dead() {
         let id = node.cri.create_container(&config, &sandbox).await.unwrap();
         node.cri.start_container(&id).await.unwrap();
         let TestNode { cri, config, linux, pods } = node;
-        // The agent ends first, or it would restart containerd.
+        // Stop the agent first, or it would restart containerd.
         drop(cri);
         reboot(&config);
         let cri = cri::containerd::start(&config, &linux).await.unwrap();

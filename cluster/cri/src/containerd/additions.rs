@@ -1,6 +1,6 @@
 //! Merges the administrator's additions into containerd's configuration.
 //!
-//! containerd's own `imports` will not do: before version 2 they replace the whole section of a plugin.
+//! containerd's own `imports` are not enough: before version 2 they replace the whole section of a plugin.
 
 use toml::{Table, Value};
 
@@ -14,7 +14,7 @@ const HANDLERS: [&str; 4] = ["plugins", CRI, "containerd", "runtimes"];
 /// Returns the configuration with an addition. Tables are merged, and other values replaced.
 ///
 /// # Errors
-/// Returns the mistake in the addition, in one sentence.
+/// Returns the error in the addition, in one sentence.
 pub(super) fn add(config: &str, addition: &str) -> Result<String, String> {
     let (mut config, addition) = (parse(config)?, parse(addition)?);
     let mut plugins = addition.get("plugins").and_then(Value::as_table).into_iter().flat_map(Table::keys);
@@ -55,7 +55,8 @@ fn merge(base: &mut Value, addition: Value) {
     }
 }
 
-/// Gives handlers of runc's type the settings of runc as defaults. With another cgroup driver, their pods would not start.
+/// Gives handlers of runc's type the settings of runc as defaults. With another cgroup driver, their pods would not
+/// start.
 fn inherit(config: &mut Value) {
     let handlers = HANDLERS.into_iter().try_fold(config, |value, key| value.get_mut(key));
     let Some(Value::Table(handlers)) = handlers else { return };
@@ -90,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn errors_are_reported() {
         for (addition, why) in [
             ("version = 3", "use version 2"),
             ("[plugins.cri]", "use version 2"),

@@ -1,18 +1,19 @@
-//! A folder of links to the CNI plugins of the distribution and of add-ons, since containerd before 2.1 searches only one.
+//! A directory of links to the CNI plugins of the distribution and of add-ons, since containerd before 2.1 searches
+//! only one.
 
 use rt::fs;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-/// Folder into which add-ons such as Calico install their plugins.
+/// Directory into which add-ons such as Calico install their plugins.
 const ADD_ONS: &str = "/opt/cni/bin";
 /// Interval between updates. Add-ons install their plugins from a pod, long after the node's start.
-const UPDATE_EVERY: Duration = Duration::from_secs(1);
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct CniLinks {
     pub(super) dir: String,
-    /// Folder with the distribution's plugins, which yield to those of add-ons.
+    /// Directory with the distribution's plugins. Those of add-ons take precedence.
     pub(super) distribution: String,
 }
 
@@ -24,7 +25,7 @@ impl CniLinks {
             if let Err(error) = self.update(&mut linked).await {
                 tracing::warn!(%error, dir = self.dir, "cannot link the CNI plugins");
             }
-            rt::time::sleep(UPDATE_EVERY).await;
+            rt::time::sleep(UPDATE_INTERVAL).await;
         }
     }
 

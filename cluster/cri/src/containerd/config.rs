@@ -1,20 +1,20 @@
 //! Writes containerd's configuration and the files that describe registries.
 
 use super::{IMAGE, Registries};
-use crate::labels::SYSTEMD_STOP_LIMIT;
+use crate::labels::SYSTEMD_STOP_TIMEOUT;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 /// The values that containerd's configuration depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Facts {
-    /// Folder for persistent data.
+    /// Directory for persistent data.
     pub(super) dir: String,
-    /// Folder for the socket and for data that a reboot clears.
+    /// Directory for the socket and for data that a reboot clears.
     pub(super) run_dir: String,
-    /// Folder with the CNI plug-ins.
+    /// Directory with the CNI plug-ins.
     pub(super) cni_bin_dir: String,
-    /// Folder in which containerd looks for the configuration of the pod network.
+    /// Directory in which containerd looks for the configuration of the pod network.
     pub(super) cni_conf_dir: String,
     /// True if systemd manages the containers' cgroups.
     pub(super) systemd_cgroups: bool,
@@ -55,8 +55,8 @@ conf_dir = {conf_dir}
 
 [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
 runtime_type = "io.containerd.runc.v2"
-pod_annotations = ["{SYSTEMD_STOP_LIMIT}"]
-container_annotations = ["{SYSTEMD_STOP_LIMIT}"]
+pod_annotations = ["{SYSTEMD_STOP_TIMEOUT}"]
+container_annotations = ["{SYSTEMD_STOP_TIMEOUT}"]
 
 [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
 SystemdCgroup = {systemd_cgroups}
@@ -67,12 +67,12 @@ config_path = {registries}
     )
 }
 
-/// Returns the folder that has a subfolder for each registry.
+/// Returns the directory that has a subdirectory for each registry.
 pub(super) fn registries_dir(dir: &str) -> String {
     format!("{dir}/registries")
 }
 
-/// Returns the `hosts.toml` of each configured registry, by the name of its folder.
+/// Returns the `hosts.toml` of each configured registry, by the name of its directory.
 pub(super) fn registries(registries: &Registries) -> BTreeMap<String, String> {
     let Registries { mirrors, authorities } = registries;
     let names: BTreeSet<&String> = mirrors.iter().map(|(host, _)| host).chain(authorities.keys()).collect();

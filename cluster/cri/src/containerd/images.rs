@@ -13,19 +13,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time limit of an import. Archives may have many gigabytes, and disks may be slow.
-const IMPORT_LIMIT: Duration = Duration::from_secs(1800);
+/// Timeout of an import. Archives may have many gigabytes, and disks may be slow.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(1800);
 /// Number of failed imports with one containerd process before giving up, and the pause between them. An import can
 /// fail because containerd garbage-collects a part of the image at the same time.
-const ATTEMPTS: u32 = 3;
-const PAUSE: Duration = Duration::from_millis(500);
-/// Time limit for the CRI service to list an imported image. It mostly takes a moment.
-const SEEN_LIMIT: Duration = Duration::from_secs(10);
-const SEEN_LOOK: Duration = Duration::from_millis(10);
+const MAX_ATTEMPTS: u32 = 3;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Timeout for the CRI service to list an imported image. It usually takes only a moment.
+const LISTED_TIMEOUT: Duration = Duration::from_secs(10);
+const LISTED_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between checks of the sandbox image, without which no pod starts.
-const CHECK_EVERY: Duration = Duration::from_secs(10);
-/// File name extensions of the archives in a folder.
-const ENDINGS: [&str; 10] =
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// File name extensions of the archives in a directory.
+const EXTENSIONS: [&str; 10] =
     [".tar", ".tar.gz", ".tgz", ".tar.zst", ".tzst", ".tar.bz2", ".tbz", ".tar.xz", ".txz", ".tar.lz4"];
 /// First bytes of compressed files, with their programs. Only some versions of `ctr` decompress by themselves.
 const COMPRESSIONS: [(&[u8], &str); 6] = [
@@ -40,15 +40,15 @@ const COMPRESSIONS: [(&[u8], &str); 6] = [
 /// File with the [`Imported`] archives, and its size limit. If it is lost, they are imported again.
 const RECORD: &str = "imported.json";
 const RECORD_BYTES: usize = 16 << 20;
-/// Limit of links that lead to a file, as in Linux.
-const LINKS_MAX: usize = 40;
+/// Maximum length of a chain of links to a file, as in Linux.
+const MAX_LINKS: usize = 40;
 
 /// The inode, size and modification time of a file.
 type Stamp = (u64, u64, i64);
 /// The stamps of archives and the names of their images, by path.
 type Imported = BTreeMap<String, (Stamp, Vec<String>)>;
 
-/// The means to import images into a node's containerd.
+/// Imports images into a node's containerd.
 pub(super) struct Importer {
     pub(super) cri: Arc<CriState>,
     pub(super) containerd: Arc<Supervisor>,
@@ -76,18 +76,18 @@ impl Importer {
         self.import(&path).await.map_err(failed)?;
         let began = Instant::now();
         while !self.has(IMAGE).await {
-            if began.elapsed() >= SEEN_LIMIT {
+            if began.elapsed() >= LISTED_TIMEOUT {
                 return Err(failed(io::Error::other("containerd does not list it")));
             }
-            sleep(SEEN_LOOK).await;
+            sleep(LISTED_POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Imports the sandbox image again whenever somebody removes it, as `crictl rmi --prune` does.
+    /// Imports the sandbox image again whenever it is removed, for example by `crictl rmi --prune`.
     pub(super) async fn keep_sandbox(self) {
         loop {
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             if self.cri.image(IMAGE).await == Ok(None)
                 && let Err(error) = self.import_sandbox().await
             {
@@ -145,14 +145,14 @@ impl Importer {
         let (began, mut failures) = (Instant::now(), 0);
         loop {
             let process = self.containerd.process();
-            let error = match self.processes.run(&program, b"", IMPORT_LIMIT).await?.success("ctr") {
+            let error = match self.processes.run(&program, b"", IMPORT_TIMEOUT).await?.success("ctr") {
                 Ok(output) => return Ok(unpacked(&String::from_utf8_lossy(&output))),
                 Err(error) => error,
             };
-            // A killed process closes its connections a moment before it counts as ended.
-            sleep(PAUSE).await;
+            // A killed process closes its connections a moment before it counts as exited.
+            sleep(RETRY_DELAY).await;
             failures += u32::from(self.containerd.is_still(process).await || began.elapsed() >= START_TIMEOUT);
-            if failures == ATTEMPTS {
+            if failures == MAX_ATTEMPTS {
                 return Err(error);
             }
         }
@@ -178,9 +178,9 @@ impl Importer {
     }
 }
 
-/// Returns the files among the paths, and the archives in those that are folders.
+/// Returns the files among the paths, and the archives in those that are directories.
 async fn archives(paths: &[String]) -> Result<Vec<String>, StartError> {
-    let is_archive = |entry: &fs::Entry| ENDINGS.iter().any(|ending| entry.name.ends_with(ending));
+    let is_archive = |entry: &fs::Entry| EXTENSIONS.iter().any(|ending| entry.name.ends_with(ending));
     let mut all = Vec::new();
     for path in paths {
         match fs::read_dir(path).await {
@@ -195,7 +195,7 @@ async fn archives(paths: &[String]) -> Result<Vec<String>, StartError> {
 /// Returns the stamp of a file, or of the target of a link.
 async fn stamp(path: &str) -> io::Result<Stamp> {
     let mut path = path.to_owned();
-    for _ in 0..LINKS_MAX {
+    for _ in 0..MAX_LINKS {
         let found = fs::metadata(&path).await?;
         if found.kind == Kind::File {
             return Ok((found.inode, found.length, found.mtime.unix_ns));

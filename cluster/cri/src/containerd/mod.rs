@@ -1,18 +1,18 @@
-//! A containerd that belongs to the node: sets it up, starts it, restarts it when it ends, and finds it again after the
-//! agent restarts.
+//! A containerd that belongs to the node: sets it up, starts it, restarts it when it exits, and finds it again after
+//! the agent restarts.
 //!
 //! ```text
 //! DIR/config.toml, registries/, cni/    written at each start
 //! DIR/root/                             images and layers of containers
-//! DIR/addresses/                        the pod address that was given out last
+//! DIR/addresses/                        the last allocated pod address
 //! DIR/imported.json                     archives that need no further import
 //! DIR/containerd.log
-//! RUN/containerd.sock, process, state/  cleared by a reboot, which also ends the containers
+//! RUN/containerd.sock, process, state/  cleared by a reboot, which also kills the containers
 //! RUN/cni/                              allocated pod addresses, cleared by a reboot too
 //! ```
 //!
-//! containerd runs as a separate process, so containers keep running however the agent ends. Each container has its own
-//! parent process, so containerd can be restarted too.
+//! containerd runs as a separate process, so containers keep running however the agent exits. Each container has its
+//! own parent process, so containerd can be restarted too.
 //!
 //! The machine's own containerd service is not used, because it may have the wrong cgroup driver, or CRI turned off.
 //!
@@ -50,27 +50,28 @@ use std::time::Duration;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size limit of a configuration file. containerd's defaults take 10 KB.
 const CONFIG_BYTES: usize = 1 << 20;
-/// This folder exists if the machine was booted with systemd.
+/// This directory exists if the machine was booted with systemd.
 const SYSTEMD: &str = "/run/systemd/system";
-/// Folder of the sockets. A socket's path can have at most 107 bytes, which a path in a data directory easily exceeds.
+/// Directory of the sockets. A socket's path can have at most 107 bytes, which a path in a data directory easily
+/// exceeds.
 const RUN_DIR: &str = "/run/seaworthy";
 
 /// The configuration of a node's own containerd.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerdConfig {
-    /// Absolute path of the folder for persistent data.
+    /// Absolute path of the directory for persistent data.
     pub dir: String,
-    /// Folder for the socket and for data that a reboot clears.
+    /// Directory for the socket and for data that a reboot clears.
     pub run_dir: String,
     /// Pod ranges of the whole cluster, within which traffic keeps its source address.
     pub cluster_cidrs: Vec<String>,
     /// Size in bytes of the largest packet that a pod may send. If `None`, that is the kernel's default.
     pub pod_mtu: Option<u32>,
-    /// Folder with the CNI configuration of a plugin that the administrator has installed. If `None`, the node has a
+    /// Directory with the CNI configuration of a plugin that the administrator has installed. If `None`, the node has a
     /// network of its own.
     pub cni_conf_dir: Option<String>,
     pub registries: Registries,
-    /// Archives of images, or folders with such archives, to import at the start and to keep.
+    /// Archives of images, or directories with such archives, to import at the start and to keep.
     pub image_archives: Vec<String>,
     /// Files to merge into containerd's configuration, in this order.
     pub additions: Vec<String>,
@@ -89,10 +90,10 @@ pub struct Registries {
 /// The reason why a node's containerd cannot be started, as a sentence for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The machine lacks something. The text says how to get it.
+    /// A prerequisite is missing. The message explains how to install it.
     #[error("{0}")]
     Needs(String),
-    /// A file or folder cannot be accessed.
+    /// A file or directory cannot be accessed.
     #[error("{path}: {error}")]
     Io { path: String, error: io::Error },
     /// containerd does not start or does not keep running.
@@ -110,7 +111,7 @@ pub enum StartError {
 impl ContainerdConfig {
     /// Returns a configuration that keeps persistent data in `dir`, with default settings.
     pub fn new(dir: &str) -> Self {
-        // FNV-1a is stable, so that a later agent finds the same folder.
+        // FNV-1a is stable, so that a later agent finds the same directory.
         let hash = rt::hash::fnv64(dir);
         Self { dir: dir.to_owned(), run_dir: format!("{RUN_DIR}/{hash:016x}"), ..Self::default() }
     }
@@ -138,7 +139,7 @@ pub fn check(linux: &Linux) -> BoxFuture<'_, Result<(), StartError>> {
 }
 
 /// Finds or starts a node's containerd, and connects to it. While the [`Cri`] exists, containerd is restarted whenever
-/// it ends.
+/// it exits.
 ///
 /// # Errors
 /// Returns what the machine lacks, before changing anything, or the reason why containerd does not run.
@@ -168,7 +169,7 @@ pub fn start<'a>(config: &'a ContainerdConfig, linux: &'a Linux) -> BoxFuture<'a
 }
 
 /// Like [`start`], but prefers the configuration of the last start, whose runtime handlers and CNI plugins are needed
-/// to end its pods.
+/// to stop its pods.
 ///
 /// # Errors
 /// Those of [`start`].
@@ -186,10 +187,10 @@ pub fn resume<'a>(config: &'a ContainerdConfig, linux: &'a Linux) -> BoxFuture<'
     })
 }
 
-/// Runs containerd with the configuration on disk, and imports images. With `anew`, restarts it if it runs.
-async fn run(config: &ContainerdConfig, linux: &Linux, anew: bool) -> Result<Cri, StartError> {
+/// Runs containerd with the configuration on disk, and imports images. With `restart`, restarts it if it runs.
+async fn run(config: &ContainerdConfig, linux: &Linux, restart: bool) -> Result<Cri, StartError> {
     let keeper = Arc::new(Supervisor::new(config, linux));
-    keeper.start(anew).await?;
+    keeper.start(restart).await?;
     let network = config.cni_conf_dir.is_none().then(|| PodNetwork {
         conf_dir: cni_conf_dir(config),
         data_dir: format!("{}/cni", config.run_dir),
@@ -259,7 +260,7 @@ async fn write(config: &ContainerdConfig, facts: &Facts, linux: &Linux) -> Resul
     for path in &config.additions {
         text = extend(&text, path, &config.run_dir, linux).await.map_err(io(path))?;
     }
-    // containerd reads the registries' files at each pull. Files of registries that are no longer configured must go.
+    // containerd reads these files at each pull, so remove those of registries that are no longer configured.
     let registries = config::registries_dir(&config.dir);
     match fs::remove_dir_all(&registries).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(&registries)(error)),

@@ -5,7 +5,7 @@ use rt::fs;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-/// Folders in which distributions and installers put the CNI plug-ins.
+/// Directories in which distributions and installers put the CNI plug-ins.
 const CNI_DIRS: [&str; 4] = ["/usr/lib/cni", "/opt/cni/bin", "/usr/libexec/cni", "/usr/local/libexec/cni"];
 /// Plug-ins that the pod network uses.
 const PLUGINS: [&str; 4] = ["ptp", "host-local", "portmap", "loopback"];
@@ -13,9 +13,9 @@ const PLUGINS: [&str; 4] = ["ptp", "host-local", "portmap", "loopback"];
 const CONTAINERD: [u32; 2] = [1, 6];
 /// First version of runc that accepts seccomp and cgroup v2 settings in the form that containerd 1.6 uses.
 const RUNC: [u32; 2] = [1, 0];
-/// Time limit for a program to print its version. It is long because many programs compete on a machine that has just
+/// Timeout for a program to print its version. It is long because many programs compete on a machine that has just
 /// started.
-const VERSION_LIMIT: Duration = Duration::from_secs(60);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(60);
 /// File with this process's user ids and capabilities.
 const STATUS: &str = "/proc/self/status";
 const STATUS_BYTES: usize = 64 << 10;
@@ -25,7 +25,7 @@ const SYS_RESOURCE: u32 = 24;
 /// The facts that the check found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Found {
-    /// Folder with the CNI plug-ins.
+    /// Directory with the CNI plug-ins.
     pub(super) cni_bin_dir: String,
     /// True if this process may not lower an `oom_score_adj`.
     pub(super) restricted_oom_score: bool,
@@ -34,7 +34,7 @@ pub(super) struct Found {
 /// Checks everything that a node needs.
 ///
 /// # Errors
-/// Returns one sentence that says what to do.
+/// Returns one sentence with the remedy.
 pub(super) async fn check(processes: &dyn Processes) -> Result<Found, String> {
     let status = fs::read(STATUS, STATUS_BYTES).await.unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
@@ -43,7 +43,7 @@ pub(super) async fn check(processes: &dyn Processes) -> Result<Found, String> {
     }
     let mut missing = Vec::new();
     for (name, least) in [("containerd", CONTAINERD), ("runc", RUNC)] {
-        match version(&said(processes, name, VERSION_LIMIT).await?.unwrap_or_default()) {
+        match version(&version_output(processes, name, VERSION_TIMEOUT).await?.unwrap_or_default()) {
             Some(found) if found >= least => {}
             Some([major, minor]) => {
                 missing.push(format!("{name} {}.{} or newer instead of {major}.{minor}", least[0], least[1]));
@@ -56,7 +56,7 @@ pub(super) async fn check(processes: &dyn Processes) -> Result<Found, String> {
         missing.push("the CNI plugins".to_owned());
     }
     for (program, package) in [("iptables", "iptables"), ("nft", "nftables"), ("ip", "iproute2")] {
-        if said(processes, program, VERSION_LIMIT).await?.is_none() {
+        if version_output(processes, program, VERSION_TIMEOUT).await?.is_none() {
             missing.push(package.to_owned());
         }
     }
@@ -73,7 +73,7 @@ pub(super) async fn check(processes: &dyn Processes) -> Result<Found, String> {
 }
 
 /// Returns the output of `name --version`, or `None` if there is no such program.
-async fn said(processes: &dyn Processes, name: &str, limit: Duration) -> Result<Option<String>, String> {
+async fn version_output(processes: &dyn Processes, name: &str, limit: Duration) -> Result<Option<String>, String> {
     let program = Program { name: name.to_owned(), arguments: vec!["--version".to_owned()], ..Program::default() };
     printed(name, limit, processes.run(&program, b"", limit).await)
 }
@@ -81,7 +81,7 @@ async fn said(processes: &dyn Processes, name: &str, limit: Duration) -> Result<
 /// Returns what a program printed, or `None` if there is no such program.
 ///
 /// # Errors
-/// Returns an error if the program did not end in time. Installing it would not help: a machine that has just started
+/// Returns an error if the program did not exit in time. Installing it would not help: a machine that has just started
 /// may be too busy.
 fn printed(name: &str, limit: Duration, run: io::Result<Output>) -> Result<Option<String>, String> {
     match run {
@@ -94,7 +94,7 @@ fn printed(name: &str, limit: Duration, run: io::Result<Output>) -> Result<Optio
     }
 }
 
-/// Returns the first folder that has all plug-ins.
+/// Returns the first directory that has all plug-ins.
 async fn plugins() -> Option<String> {
     for dir in CNI_DIRS {
         let mut all = true;
@@ -109,8 +109,8 @@ async fn plugins() -> Option<String> {
 }
 
 /// Returns the first version in a program's output, such as `v1.7.2` or `1.6.20~ds1`.
-fn version(said: &str) -> Option<[u32; 2]> {
-    said.split_whitespace().find_map(|word| {
+fn version(output: &str) -> Option<[u32; 2]> {
+    output.split_whitespace().find_map(|word| {
         let mut parts = word.trim_start_matches('v').split('.');
         Some([parts.next()?.parse().ok()?, parts.next()?.parse().ok()?])
     })
@@ -135,18 +135,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_found_in_what_programs_say() {
-        let said = [
+    fn versions_are_parsed_from_program_output() {
+        let output = [
             "containerd github.com/containerd/containerd 1.6.20~ds1 1.6.20~ds1-1+deb12u3",
             "containerd github.com/containerd/containerd/v2 v2.1.4 75cb2b7193e4",
             "runc version 1.1.5+ds1\ncommit: 1.1.5+ds1-1+deb12u1\nspec: 1.0.2-dev",
             "sh: not found",
         ];
-        assert_eq!(said.map(version), [Some([1, 6]), Some([2, 1]), Some([1, 1]), None]);
+        assert_eq!(output.map(version), [Some([1, 6]), Some([2, 1]), Some([1, 1]), None]);
     }
 
     #[test]
-    fn a_program_without_an_answer_is_not_missing() {
+    fn a_program_that_times_out_is_not_reported_as_missing() {
         let limit = Duration::from_secs(5);
         let busy = printed("runc", limit, Err(ErrorKind::TimedOut.into()));
         assert!(busy.is_err_and(|message| message.contains("`runc --version` did not exit within 5 s")));

@@ -1,6 +1,6 @@
-//! The program of a sandbox. It holds the pod's namespaces open, and as their first process it takes care that orphaned
-//! processes do not remain as zombies. It is a static program with two system calls, assembled here because an image
-//! with such a program cannot always be pulled.
+//! The program of a sandbox. It holds the pod's namespaces open, and as their first process it reaps orphaned
+//! processes. It is a static program with two system calls, assembled here because an image with such a program cannot
+//! always be pulled.
 
 use crate::archive::{Content, ImageArchive, ImageFile};
 
@@ -13,7 +13,7 @@ const BASE: u64 = 0x40_0000;
 const HEAD_BYTES: u64 = 64;
 const SEGMENT_BYTES: u64 = 56;
 
-/// Signal action for SIGCHLD: ignore it, so that the kernel removes ended children at once.
+/// Signal action for SIGCHLD: ignore it, so that the kernel reaps exited children at once.
 const IGNORE: [u64; 4] = [1, 0, 0, 0];
 
 /// Returns the image for an architecture in the notation of registries, or `None` if there is no program for it.

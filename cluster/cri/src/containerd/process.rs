@@ -12,17 +12,17 @@ use std::time::Duration;
 /// File name of the configuration.
 pub(super) const CONFIG: &str = "config.toml";
 /// File that names the process that was started last.
-const NOTE: &str = "process";
-/// Interval of checks whether containerd has ended.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Interval of checks while something waits for the process to end.
-const LOOK_SOON: Duration = Duration::from_millis(20);
+const PROCESS_FILE: &str = "process";
+/// Interval between checks whether containerd has exited.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks while waiting for the process to exit.
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time to stop before containerd is killed. Containers are not affected.
-const STOP_LIMIT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size above which the log is emptied.
-const LOG_BYTES: u64 = 10 << 20;
-/// Size of the log's end that is searched for the reason why containerd ended.
-const LAST_WORDS_BYTES: usize = 4096;
+const MAX_LOG_BYTES: u64 = 10 << 20;
+/// Size of the log's tail that is searched for the reason why containerd exited.
+const LOG_TAIL_BYTES: usize = 4096;
 
 pub(super) fn config_path(dir: &str) -> String {
     format!("{dir}/{CONFIG}")
@@ -32,7 +32,7 @@ fn log_path(dir: &str) -> String {
     format!("{dir}/containerd.log")
 }
 
-/// A supervisor of containerd: starts it, and restarts it when it ends.
+/// A supervisor of containerd: starts it, and restarts it when it exits.
 pub(super) struct Supervisor {
     dir: String,
     run_dir: String,
@@ -48,7 +48,7 @@ impl Supervisor {
             log: log_path(&dir),
             ..Program::default()
         };
-        let daemon = Daemon::new(Arc::clone(&linux.processes), program, &format!("{run_dir}/{NOTE}"));
+        let daemon = Daemon::new(Arc::clone(&linux.processes), program, &format!("{run_dir}/{PROCESS_FILE}"));
         Self { dir, run_dir, daemon }
     }
 
@@ -60,10 +60,9 @@ impl Supervisor {
         log_path(&self.dir)
     }
 
-    /// Finds the process or starts it. With `anew`, restarts a running process so that it reads its configuration
-    /// again.
-    pub(super) async fn start(&self, anew: bool) -> Result<(), StartError> {
-        if anew {
+    /// Finds the process or starts it. With `restart`, restarts a running process so that it rereads its configuration.
+    pub(super) async fn start(&self, restart: bool) -> Result<(), StartError> {
+        if restart {
             self.stop().await;
         } else {
             self.daemon.find().await;
@@ -77,7 +76,7 @@ impl Supervisor {
     async fn is_running(&self) -> bool {
         match self.process() {
             Some(_) => self.daemon.is_running().await,
-            // containerd may answer although the note about its process is lost.
+            // containerd may be running although its process file is lost.
             None => UnixStream::connect(&socket(&self.run_dir)).await.is_ok(),
         }
     }
@@ -89,7 +88,7 @@ impl Supervisor {
     /// Stops the process if it runs. Its containers keep running.
     pub(super) async fn stop(&self) {
         self.daemon.find().await;
-        self.daemon.stop(STOP_LIMIT).await;
+        self.daemon.stop(STOP_TIMEOUT).await;
     }
 
     /// Returns whether `process` is still the current containerd and running.
@@ -101,10 +100,10 @@ impl Supervisor {
     pub(super) async fn keep_until_it_fails(&self) -> String {
         loop {
             while self.is_running().await {
-                sleep(LOOK_SOON).await;
+                sleep(FAST_POLL_INTERVAL).await;
             }
             if matches!(self.daemon.exit().await, Some(Exit::Code(_))) {
-                return self.last_words().await;
+                return self.last_log_line().await;
             }
             if let Err(error) = self.spawn().await {
                 return error.to_string();
@@ -112,24 +111,24 @@ impl Supervisor {
         }
     }
 
-    async fn last_words(&self) -> String {
-        let log = files::tail(&self.log(), LAST_WORDS_BYTES).await.unwrap_or_default();
+    async fn last_log_line(&self) -> String {
+        let log = files::tail(&self.log(), LOG_TAIL_BYTES).await.unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let last = log.trim_end().lines().next_back().unwrap_or("it exited without any output");
         format!("{last} (see {})", self.log())
     }
 
-    /// Restarts containerd whenever it ends.
+    /// Restarts containerd whenever it exits.
     pub(super) async fn run(self: Arc<Self>) {
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             if !self.is_running().await {
                 tracing::warn!("containerd exited; restarting it while containers keep running");
                 if let Err(error) = self.spawn().await {
                     tracing::warn!(%error, "cannot restart containerd");
                 }
             }
-            self.daemon.trim_log(LOG_BYTES).await;
+            self.daemon.trim_log(MAX_LOG_BYTES).await;
         }
     }
 }

@@ -345,7 +345,7 @@ pub(crate) struct AttachRequest {
     pub(crate) stderr: bool,
 }
 
-/// The URL at which the runtime's streaming server waits for a client. Answer to `Exec`, `Attach` and `PortForward`.
+/// The URL at which the runtime's streaming server waits for a client. Response to `Exec`, `Attach` and `PortForward`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct StreamingResponse {
     #[prost(string, tag = "1")]

@@ -47,8 +47,8 @@ pub(crate) struct ImageStatusResponse {
     pub(crate) image: Option<Image>,
 }
 
-/// Lacks `server_address`, as the kubelet's requests do: containerd would drop the credentials unless it is a URL of the
-/// very host that it asks. `Debug` shows no field.
+/// Omits `server_address`, as the kubelet's requests do: containerd would drop the credentials unless it is a URL of
+/// the exact host that it contacts. `Debug` shows no field.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 pub(crate) struct AuthConfig {

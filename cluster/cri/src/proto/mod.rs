@@ -1,7 +1,7 @@
 //! The CRI v1 messages that the agent uses. They only have the fields that it uses, and decoding skips all others.
 //!
 //! prost encodes a bare number or string like a message with that value in field 1. This is used for optional numbers,
-//! and for requests and answers that consist only of an id.
+//! and for requests and responses that consist only of an id.
 //!
 //! The messages are not generated, because the crates that contain them need `protoc` to build.
 //!
@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 /// Labels and annotations.
 pub(crate) type Pairs = BTreeMap<String, String>;
 
-/// An empty request or answer.
+/// An empty request or response.
 pub(crate) type Empty = ();
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -18,7 +18,7 @@ pub const BUSYBOX: &str = "example.com/busybox:1";
 /// Base address of the nodes' pod ranges. Each node has a /24 in it, chosen by process id and node number.
 const PODS: u32 = 0x0a63_0000;
 
-/// A node's containerd with its own folders.
+/// A node's containerd with its own directories.
 pub struct TestNode {
     pub cri: Cri,
     pub config: ContainerdConfig,
@@ -68,7 +68,7 @@ impl TestNode {
         self.cri.image(BUSYBOX).await.unwrap().expect("it was imported")
     }
 
-    /// Returns the configuration of a pod's sandbox, with logs in the node's folder.
+    /// Returns the configuration of a pod's sandbox, with logs in the node's directory.
     pub fn sandbox(&self, pod: &str) -> SandboxConfig {
         SandboxConfig {
             pod: PodId { uid: format!("uid-{pod}"), namespace: "default".to_owned(), name: pod.to_owned() },

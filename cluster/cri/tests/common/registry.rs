@@ -39,7 +39,7 @@ pub fn busybox(name: &str) -> ImageArchive {
 pub struct Registry {
     /// Address as `127.0.0.1:PORT`.
     pub address: String,
-    /// Folder with its files, among them the certificate `tls.pem`.
+    /// Directory with its files, among them the certificate `tls.pem`.
     pub dir: PathBuf,
     process: Child,
 }
@@ -50,7 +50,7 @@ impl Registry {
     /// User name and password of a private registry.
     pub const USER: [&str; 2] = ["ann", "secret"];
 
-    /// Starts a registry, which serves everybody or, if `private`, only [`USER`](Self::USER).
+    /// Starts a registry, which is public or, if `private`, serves only [`USER`](Self::USER).
     pub async fn start(name: &str, private: bool, tls: bool) -> Registry {
         let dir = std::env::temp_dir().join(format!("seaworthy-registry-{name}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
@@ -62,16 +62,16 @@ impl Registry {
         let auth = format!("auth: {{htpasswd: {{realm: test, path: {path}/users}}}}\n");
         let mut certificate = String::new();
         if tls {
-            let request = "req -x509 -newkey ed25519 -nodes -keyout tls.key -out tls.pem -subj /CN=test \
-                           -addext subjectAltName=IP:127.0.0.1";
+            let request = "req -x509 -newkey ed25519 -nodes -keyout tls.key -out tls.pem -subj /CN=test -addext \
+                           subjectAltName=IP:127.0.0.1";
             assert!(
                 Command::new("openssl").args(request.split(' ')).current_dir(&dir).output().unwrap().status.success()
             );
             certificate = format!(", tls: {{certificate: {path}/tls.pem, key: {path}/tls.key}}");
         }
         let config = format!(
-            "version: 0.1\nlog: {{level: error}}\nstorage: {{filesystem: {{rootdirectory: {path}/data}}}}\n\
-             http: {{addr: \"{address}\"{certificate}}}\n{}",
+            "version: 0.1\nlog: {{level: error}}\nstorage: {{filesystem: {{rootdirectory: {path}/data}}}}\nhttp: \
+             {{addr: \"{address}\"{certificate}}}\n{}",
             if private { &auth } else { "" }
         );
         fs::write(dir.join("config.yml"), config).unwrap();
@@ -101,7 +101,7 @@ impl Registry {
 
 impl Drop for Registry {
     fn drop(&mut self) {
-        // It may have ended by itself, which the test has already reported.
+        // It may have exited by itself, which the test has already reported.
         let _ = self.process.kill();
         let _ = self.process.wait();
         let _ = fs::remove_dir_all(&self.dir);
