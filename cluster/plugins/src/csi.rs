@@ -7,8 +7,8 @@ use rt::task::BoxFuture;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Time limit of a call, as in Kubernetes.
-const LIMIT: Duration = Duration::from_secs(120);
+/// Timeout of a call, as in Kubernetes.
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 type Pairs = BTreeMap<String, String>;
 
@@ -20,10 +20,11 @@ impl NodeService {
         Self(Client::new("the CSI driver", endpoint.trim_start_matches("unix://")))
     }
 
-    /// Asks the driver about itself and the node.
+    /// Queries the driver's capabilities and node information.
     pub(crate) async fn info(&self) -> Result<DriverInfo, String> {
-        let node: NodeInfo = self.ask("NodeGetInfo", &()).await.map_err(|error| error.to_string())?;
-        let listed: CapabilityList = self.ask("NodeGetCapabilities", &()).await.map_err(|error| error.to_string())?;
+        let node: NodeInfo = self.unary_call("NodeGetInfo", &()).await.map_err(|error| error.to_string())?;
+        let listed: CapabilityList =
+            self.unary_call("NodeGetCapabilities", &()).await.map_err(|error| error.to_string())?;
         if node.node_id.is_empty() {
             return Err("error adding CSI driver node info: driverNodeID must not be empty".to_owned());
         }
@@ -36,8 +37,8 @@ impl NodeService {
         })
     }
 
-    async fn ask<A: Message + Default>(&self, method: &str, request: &impl Message) -> Result<A, DriverError> {
-        self.0.call(&format!("csi.v1.Node/{method}"), request, LIMIT).await.map_err(meaning)
+    async fn unary_call<A: Message + Default>(&self, method: &str, request: &impl Message) -> Result<A, DriverError> {
+        self.0.call(&format!("csi.v1.Node/{method}"), request, CALL_TIMEOUT).await.map_err(classify_error)
     }
 
     async fn perform(&self, call: Call) -> Result<(), DriverError> {
@@ -46,22 +47,26 @@ impl NodeService {
                 let capability = capability(&volume);
                 let Access { handle, context, publish_context, secrets, .. } = volume;
                 let request = Stage { handle, publish_context, staging, capability, secrets, context };
-                self.ask("NodeStageVolume", &request).await
+                self.unary_call("NodeStageVolume", &request).await
             }
-            Call::Unstage { handle, staging } => self.ask("NodeUnstageVolume", &Undo { handle, path: staging }).await,
+            Call::Unstage { handle, staging } => {
+                self.unary_call("NodeUnstageVolume", &Undo { handle, path: staging }).await
+            }
             Call::Publish { volume, staging, target, read_only } => {
                 let capability = capability(&volume);
                 let Access { handle, context, publish_context, secrets, .. } = volume;
                 let request =
                     Publish { handle, publish_context, staging, target, capability, read_only, secrets, context };
-                self.ask("NodePublishVolume", &request).await
+                self.unary_call("NodePublishVolume", &request).await
             }
-            Call::Unpublish { handle, target } => self.ask("NodeUnpublishVolume", &Undo { handle, path: target }).await,
+            Call::Unpublish { handle, target } => {
+                self.unary_call("NodeUnpublishVolume", &Undo { handle, path: target }).await
+            }
             Call::Expand { volume, staging, target, bytes } => {
                 let (capability, required_bytes) = (capability(&volume), Some(bytes));
                 let Access { handle, secrets, .. } = volume;
                 let request = Expand { handle, target, required_bytes, staging, capability, secrets };
-                self.ask("NodeExpandVolume", &request).await
+                self.unary_call("NodeExpandVolume", &request).await
             }
         }
     }
@@ -73,12 +78,12 @@ impl Driver for NodeService {
     }
 
     fn max_volumes(&self) -> BoxFuture<'_, Result<Option<i64>, DriverError>> {
-        Box::pin(async move { Ok(Some(self.ask::<NodeInfo>("NodeGetInfo", &()).await?.max_volumes)) })
+        Box::pin(async move { Ok(Some(self.unary_call::<NodeInfo>("NodeGetInfo", &()).await?.max_volumes)) })
     }
 }
 
-/// Returns what a failure says about the call's effect. Some codes mean that the driver may still be at work.
-fn meaning(error: CallError) -> DriverError {
+/// Classifies a failure by the call's possible effect. Some codes mean that the operation may still be in progress.
+fn classify_error(error: CallError) -> DriverError {
     let (code, message) = match error {
         CallError::Unanswered(message) => return DriverError::Unanswered(message),
         CallError::Status { code, message } => {
@@ -218,7 +223,7 @@ mod tests {
 
     #[test]
     fn an_operation_that_is_still_pending_has_not_failed() {
-        let of = |code| meaning(CallError::Status { code, message: "why".to_owned() });
+        let of = |code| classify_error(CallError::Status { code, message: "why".to_owned() });
         assert_eq!(of(code::ABORTED), DriverError::Unanswered("rpc error: code = Aborted desc = why".to_owned()));
         assert_eq!(of(13), DriverError::Refused("rpc error: code = Internal desc = why".to_owned()));
     }

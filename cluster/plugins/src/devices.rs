@@ -1,4 +1,4 @@
-//! Device plug-ins of the version `v1beta1`: their registration at `device-plugins/kubelet.sock`, and the calls to them.
+//! Device plug-ins of version `v1beta1`: their registration at `device-plugins/kubelet.sock`, and the calls to them.
 
 use crate::FOLDER_MODE;
 use grpc::Client;
@@ -14,17 +14,17 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Time limit of a call, which is Kubernetes' for `PreStartContainer`.
-const LIMIT: Duration = Duration::from_secs(30);
-/// Time for which the devices of a plug-in that is away stay in the node's capacity, as in Kubernetes.
-const GRACE: Duration = Duration::from_secs(300);
+/// Timeout of a call, which is Kubernetes' for `PreStartContainer`.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for which the devices of a disconnected plug-in stay in the node's capacity, as in Kubernetes.
+const GRACE_PERIOD: Duration = Duration::from_secs(300);
 /// Pause between attempts to reach a plug-in that has registered, and their number.
-const CONNECT: (Duration, u32) = (Duration::from_millis(500), 20);
+const CONNECT_RETRIES: (Duration, u32) = (Duration::from_millis(500), 20);
 
 /// The task that follows the plug-in of each resource.
 type Followers = Arc<Mutex<BTreeMap<String, AbortOnDrop<()>>>>;
 
-/// Takes the registrations of plug-ins and keeps `plugins` in step with their devices, forever.
+/// Accepts the registrations of plug-ins and keeps `plugins` in sync with their devices. Runs forever.
 pub fn serve_devices(folders: Folders, plugins: DevicePlugins) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let folder = format!("{}/device-plugins", folders.root);
@@ -35,7 +35,7 @@ pub fn serve_devices(folders: Folders, plugins: DevicePlugins) -> BoxFuture<'sta
         let (followers, mut connections) = (Followers::default(), Vec::<AbortOnDrop<()>>::new());
         loop {
             let Ok(stream) = listener.accept().await else {
-                sleep(CONNECT.0).await;
+                sleep(CONNECT_RETRIES.0).await;
                 continue;
             };
             let (folder, plugins, followers) = (folder.clone(), plugins.clone(), followers.clone());
@@ -85,7 +85,7 @@ fn check(request: &RegisterRequest) -> Result<(), String> {
     Ok(())
 }
 
-/// Follows the devices of a plug-in until it goes away.
+/// Watches the devices of a plug-in until it disconnects.
 async fn follow(socket: String, resource: String, plugins: DevicePlugins) {
     let error = match Plugin::connect(&socket).await {
         Ok(plugin) => Arc::new(plugin).watch(&resource, &plugins).await.err(),
@@ -93,7 +93,7 @@ async fn follow(socket: String, resource: String, plugins: DevicePlugins) {
     };
     tracing::warn!(error = error.map(|error| error.to_string()), resource, "a device plug-in has gone away");
     plugins.withdraw(&resource);
-    sleep(GRACE).await;
+    sleep(GRACE_PERIOD).await;
     plugins.offer(&resource, Offer::default());
 }
 
@@ -106,9 +106,9 @@ impl Plugin {
     async fn connect(socket: &str) -> Result<Self, grpc::CallError> {
         let (client, mut attempts) = (Client::new("the device plug-in", socket), 1);
         loop {
-            match client.call("v1beta1.DevicePlugin/GetDevicePluginOptions", &(), LIMIT).await {
-                Err(grpc::CallError::Unanswered(_)) if attempts < CONNECT.1 => sleep(CONNECT.0).await,
-                answer => return answer.map(|options| Self { client, options }),
+            match client.call("v1beta1.DevicePlugin/GetDevicePluginOptions", &(), CALL_TIMEOUT).await {
+                Err(grpc::CallError::Unanswered(_)) if attempts < CONNECT_RETRIES.1 => sleep(CONNECT_RETRIES.0).await,
+                response => return response.map(|options| Self { client, options }),
             }
             attempts += 1;
         }
@@ -123,9 +123,9 @@ impl Plugin {
         Ok(())
     }
 
-    async fn ask<A: Message + Default>(&self, method: &str, request: &impl Message) -> Result<A, String> {
-        let answer = self.client.call(&format!("v1beta1.DevicePlugin/{method}"), request, LIMIT).await;
-        answer.map_err(|error| format!("{method} failed: {error}"))
+    async fn unary_call<A: Message + Default>(&self, method: &str, request: &impl Message) -> Result<A, String> {
+        let response = self.client.call(&format!("v1beta1.DevicePlugin/{method}"), request, CALL_TIMEOUT).await;
+        response.map_err(|error| format!("{method} failed: {error}"))
     }
 }
 
@@ -140,16 +140,17 @@ impl DevicePlugin for Plugin {
                 required: choice.required.clone(),
                 count: i32::try_from(choice.count).unwrap_or(i32::MAX),
             });
-            let answer: OneContainer = self.ask("GetPreferredAllocation", &PreferenceRequest { choice }).await?;
-            Ok(answer.container.unwrap_or_default().ids)
+            let response: OneContainer =
+                self.unary_call("GetPreferredAllocation", &PreferenceRequest { choice }).await?;
+            Ok(response.container.unwrap_or_default().ids)
         })
     }
 
     fn allocate<'a>(&'a self, ids: &'a [String]) -> BoxFuture<'a, Result<Allocation, String>> {
         Box::pin(async move {
             let request = OneContainer { container: Some(Ids { ids: ids.to_vec() }) };
-            let answer: AllocateResponse = self.ask("Allocate", &request).await?;
-            let given = answer.container.ok_or("Allocate returned nothing for the container")?;
+            let response: AllocateResponse = self.unary_call("Allocate", &request).await?;
+            let given = response.container.ok_or("Allocate returned nothing for the container")?;
             let device = |DeviceSpec { container_path, host_path, permissions }| kubelet::runtime::Device {
                 container_path,
                 host_path,
@@ -167,7 +168,7 @@ impl DevicePlugin for Plugin {
     }
 
     fn pre_start<'a>(&'a self, ids: &'a [String]) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(async move { self.ask("PreStartContainer", &Ids { ids: ids.to_vec() }).await })
+        Box::pin(async move { self.unary_call("PreStartContainer", &Ids { ids: ids.to_vec() }).await })
     }
 }
 
@@ -209,7 +210,7 @@ struct Ids {
     ids: Vec<String>,
 }
 
-/// A list of containers with one entry, as the request to allocate and as the answer about preferences.
+/// A list of containers with one entry, used as the allocation request and as the preference response.
 #[derive(Clone, PartialEq, Message)]
 struct OneContainer {
     #[prost(message, optional, tag = "1")]

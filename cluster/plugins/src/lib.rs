@@ -1,4 +1,4 @@
-//! The plug-ins of a node, which are programs behind Unix sockets below the agent's root folder.
+//! The plug-ins of a node, which are programs behind Unix sockets below the agent's root directory.
 //!
 //! ```text
 //! plugins_registry/*.sock ─registry─▶ csi ─▶ kubelet::csi::Drivers ◀─ agent
@@ -15,5 +15,5 @@ mod registry;
 pub use devices::serve_devices;
 pub use registry::watch_drivers;
 
-/// Mode of the folders for sockets, as in Kubernetes.
+/// Mode of the directories for sockets, as in Kubernetes.
 const FOLDER_MODE: u32 = 0o750;

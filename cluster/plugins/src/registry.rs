@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Interval between listings of the folder, as in Kubernetes' reconciler.
-const LIST_EVERY: Duration = Duration::from_secs(1);
-/// Time limit of a registrar's answer.
-const LIMIT: Duration = Duration::from_secs(10);
-/// First and longest pause before a failed registration is tried again. A dead registrar leaves its socket behind.
-const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(120));
+/// Interval between listings of the directory, as in Kubernetes' reconciler.
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout of a registrar's response.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Initial and maximum delay before a failed registration is retried. A dead registrar leaves its socket behind.
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(120));
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct PluginInfo {
@@ -41,15 +41,15 @@ struct RegistrationStatus {
 /// A socket's path, inode and time of creation. A registrar that restarts makes a new one at the same path.
 type Socket = (String, u64, i64);
 
-/// The socket by which each driver registered last. During an update, the old one goes after the new one has come.
+/// The socket by which each driver registered last. During an update, the old one is removed after the new one appears.
 type Owners = Arc<Mutex<BTreeMap<String, Socket>>>;
 
-/// Keeps `drivers` in step with the sockets, forever.
+/// Keeps `drivers` in sync with the sockets. Runs forever.
 pub fn watch_drivers(folders: Folders, drivers: Drivers) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let folder = format!("{}/plugins_registry", folders.root);
         for path in [folder.clone(), format!("{}/plugins", folders.root), format!("{}/pods", folders.root)] {
-            // The pods of drivers mount these folders.
+            // The pods of drivers mount these directories.
             if let Err(error) = fs::create_dir_all(&path, FOLDER_MODE).await {
                 tracing::warn!(%error, path, "cannot create a folder for CSI drivers");
             }
@@ -73,7 +73,7 @@ pub fn watch_drivers(folders: Folders, drivers: Drivers) -> BoxFuture<'static, (
                         .or_insert_with(|| rt::task::spawn("plugins-registration", task).abort_on_drop());
                 }
             }
-            rt::time::sleep(LIST_EVERY).await;
+            rt::time::sleep(LIST_INTERVAL).await;
         }
     })
 }
@@ -91,17 +91,17 @@ async fn sockets(folder: &str) -> std::io::Result<BTreeSet<Socket>> {
 }
 
 async fn register(socket: Socket, drivers: Drivers, owners: Owners) {
-    let mut pause = RETRY.0;
+    let mut pause = RETRY_BACKOFF.0;
     while let Err(error) = try_to_register(&socket, &drivers, &owners).await {
         tracing::warn!(error, socket = socket.0, "cannot register a plug-in");
         rt::time::sleep(pause).await;
-        pause = (pause * 2).min(RETRY.1);
+        pause = (pause * 2).min(RETRY_BACKOFF.1);
     }
 }
 
 async fn try_to_register(socket: &Socket, drivers: &Drivers, owners: &Owners) -> Result<(), String> {
     let registrar = Client::new("the plug-in", &socket.0);
-    let plugin = registrar.call::<PluginInfo>("pluginregistration.Registration/GetInfo", &(), LIMIT).await;
+    let plugin = registrar.call::<PluginInfo>("pluginregistration.Registration/GetInfo", &(), CALL_TIMEOUT).await;
     let plugin = plugin.map_err(|error| error.to_string())?;
     let registered = async {
         check(&plugin)?;
@@ -117,7 +117,7 @@ async fn try_to_register(socket: &Socket, drivers: &Drivers, owners: &Owners) ->
     let result = registered.await;
     let status =
         RegistrationStatus { plugin_registered: result.is_ok(), error: result.clone().err().unwrap_or_default() };
-    let told = registrar.call("pluginregistration.Registration/NotifyRegistrationStatus", &status, LIMIT).await;
+    let told = registrar.call("pluginregistration.Registration/NotifyRegistrationStatus", &status, CALL_TIMEOUT).await;
     result.and(told.map_err(|error| error.to_string()))
 }
 
