@@ -31,10 +31,10 @@ const MAX_ERROR_BYTES: usize = 64 * 1024;
 /// Buffer between a connection and its user, for each stream and direction.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// Sizes of a terminal that may wait to be sent to the runtime.
+/// Maximum number of terminal resizes that wait to be sent to the runtime.
 const QUEUED_SIZES: usize = 4;
 
-/// A future that moves the bytes of a connection, until the connection has ended or nobody uses it any more.
+/// A future that moves the bytes of a connection, until the connection is closed or no longer used.
 pub type Driver = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 type SpdyWriter<T> = Mutex<spdy::Writer<WriteHalf<T>>>;
@@ -84,7 +84,7 @@ pub async fn open_session(
             exited.await.unwrap_or_else(|_| Err("lost the connection to the runtime".to_owned()))
         }),
     };
-    let streams = SessionStreams { ids, outputs, exit: Some(exit), told: AtomicBool::new(false) };
+    let streams = SessionStreams { ids, outputs, exit: Some(exit), exit_reported: AtomicBool::new(false) };
     Ok((session, Box::pin(streams.drive(reader, Mutex::new(spdy), input, sizes, hung_up))))
 }
 
@@ -94,7 +94,7 @@ struct SessionStreams {
     outputs: BTreeMap<u32, DuplexStream>,
     exit: Option<oneshot::Sender<Result<i32, String>>>,
     /// Set once the exit status of the command is known.
-    told: AtomicBool,
+    exit_reported: AtomicBool,
 }
 
 impl SessionStreams {
@@ -106,7 +106,7 @@ impl SessionStreams {
         mut sizes: mpsc::Receiver<Size>,
         hung_up: oneshot::Receiver<()>,
     ) {
-        let Self { ids, mut outputs, mut exit, told } = self;
+        let Self { ids, mut outputs, mut exit, exit_reported } = self;
         let (accepted, all_accepted) = watch::channel(0);
         let expected = ids.len();
         let receive = async {
@@ -143,7 +143,7 @@ impl SessionStreams {
                     if Some(&id) == ids.get(&ERROR)
                         && let Some(exit) = exit.take()
                     {
-                        told.store(true, Ordering::Release);
+                        exit_reported.store(true, Ordering::Release);
                         let _ = exit.send(status::read(&error));
                     }
                 }
@@ -169,7 +169,7 @@ impl SessionStreams {
         };
         let hung_up = async {
             let _ = hung_up.await;
-            if told.load(Ordering::Acquire) {
+            if exit_reported.load(Ordering::Acquire) {
                 std::future::pending::<()>().await;
             }
         };
@@ -179,7 +179,7 @@ impl SessionStreams {
             () = hung_up => {}
             () = send => {}
         }
-        leave(&writer).await;
+        disconnect(&writer).await;
     }
 }
 
@@ -229,7 +229,7 @@ pub async fn open_port(io: impl Duplex + 'static, target: &str, port: u16) -> Re
                     Frame::Open { .. } | Frame::GoAway => {}
                 }
             }
-            // Set the error before the end, so that whoever reads the end finds it.
+            // Set the error before closing, so that a reader that sees EOF finds it.
             if !error.is_empty() {
                 let _ = failure.set(String::from_utf8_lossy(&error).into_owned());
             }
@@ -237,7 +237,7 @@ pub async fn open_port(io: impl Duplex + 'static, target: &str, port: u16) -> Re
         };
         let send = async {
             pump(from_user, &writer, DATA_ID, 2, all_accepted).await;
-            // A user that has only ended this direction still reads.
+            // A user that has only shut down this direction still reads.
             let _ = hung_up.await;
         };
         tokio::select! {
@@ -245,7 +245,7 @@ pub async fn open_port(io: impl Duplex + 'static, target: &str, port: u16) -> Re
             () = receive => {}
             () = send => {}
         }
-        leave(&writer).await;
+        disconnect(&writer).await;
     };
     Ok((Box::new(connection), Box::pin(driver)))
 }
@@ -309,7 +309,7 @@ async fn pump<T: AsyncWrite>(
     }
 }
 
-async fn leave<T: AsyncWrite>(writer: &SpdyWriter<T>) {
+async fn disconnect<T: AsyncWrite>(writer: &SpdyWriter<T>) {
     let mut writer = writer.lock().await;
     // The runtime may have hung up first.
     let _ = writer.go_away(0).await;

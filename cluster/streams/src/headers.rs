@@ -15,8 +15,8 @@ const MAX_BLOCK_BYTES: usize = 64 * 1024;
 /// Window of the compressor: the smallest that holds the dictionary, because blocks are short.
 const WINDOW_BITS: u8 = 11;
 
-/// The compression dictionary that both ends have before the first block (SPDY/3, 2.6.10.1). It begins with texts that
-/// have their lengths before them.
+/// The compression dictionary that both ends have before the first block (SPDY/3, 2.6.10.1). It begins with
+/// length-prefixed strings.
 static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let mut dictionary = Vec::new();
     for word in WORDS.split('|') {
@@ -28,17 +28,18 @@ static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
     dictionary
 });
 
-const WORDS: &str = "options|head|post|put|delete|trace|accept|accept-charset|accept-encoding|accept-language|accept-ranges|\
-    age|allow|authorization|cache-control|connection|content-base|content-encoding|content-language|content-length|\
-    content-location|content-md5|content-range|content-type|date|etag|expect|expires|from|host|if-match|if-modified-since|\
-    if-none-match|if-range|if-unmodified-since|last-modified|location|max-forwards|pragma|proxy-authenticate|\
-    proxy-authorization|range|referer|retry-after|server|te|trailer|transfer-encoding|upgrade|user-agent|vary|via|warning|\
-    www-authenticate|method|get|status|200 OK|version|HTTP/1.1|url|public|set-cookie|keep-alive|origin";
+const WORDS: &str = "options|head|post|put|delete|trace|accept|accept-charset|accept-encoding|accept-language|\
+    accept-ranges|age|allow|authorization|cache-control|connection|content-base|content-encoding|content-language|\
+    content-length|content-location|content-md5|content-range|content-type|date|etag|expect|expires|from|host|\
+    if-match|if-modified-since|if-none-match|if-range|if-unmodified-since|last-modified|location|max-forwards|pragma|\
+    proxy-authenticate|proxy-authorization|range|referer|retry-after|server|te|trailer|transfer-encoding|upgrade|\
+    user-agent|vary|via|warning|www-authenticate|method|get|status|200 OK|version|HTTP/1.1|url|public|set-cookie|\
+    keep-alive|origin";
 
 const TAILS: [&str; 5] = [
     "100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505",
-    "203 Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request401 Unauthorized403 Forbidden\
-     404 Not Found500 Internal Server Error501 Not Implemented503 Service Unavailable",
+    "203 Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request401 Unauthorized403 \
+     Forbidden404 Not Found500 Internal Server Error501 Not Implemented503 Service Unavailable",
     "Jan Feb Mar Apr May Jun Jul Aug Sept Oct Nov Dec 00:00:00 Mon, Tue, Wed, Thu, Fri, Sat, Sun, GMT",
     "chunked,text/html,image/png,image/jpg,image/gif,application/xml,application/xhtml+xml,text/plain,text/javascript,",
     "publicprivatemax-age=gzip,deflate,sdchcharset=utf-8charset=iso-8859-1,utf-,*,enq=0.",
@@ -95,7 +96,7 @@ impl Decoder {
     /// Reads a block.
     ///
     /// # Errors
-    /// The block is malformed or too large. The connection is of no use any more.
+    /// The block is malformed or too large. The connection is unusable afterwards.
     pub(crate) fn decode(&mut self, block: &[u8]) -> Result<Headers, Error> {
         let text = self.decompress(block)?;
         parse(&text).ok_or_else(|| Error::Protocol("headers of a SPDY stream are malformed".to_owned()))
@@ -182,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_grows_without_end_is_refused() {
+    fn an_oversized_block_is_rejected() {
         let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new());
         let (mut block, value) = (Vec::new(), "a".repeat(MAX_BLOCK_BYTES));
         encoder.encode(&[("a", &value)], &mut block).unwrap();
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_no_block() {
+    fn a_malformed_block_is_rejected() {
         assert!(Decoder::new().decode(b"GET / HTTP/1.1").is_err());
         assert!(Decoder::new().decode(b"").is_err());
     }

@@ -1,10 +1,10 @@
-//! A buffer for arriving bytes, which are taken in pieces whose lengths a protocol gives.
+//! A buffer for incoming bytes, which a protocol consumes in chunks of known length.
 
 use bytes::{BufMut, BytesMut};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Maximum size of one read, and of one piece of data: as much as kubectl and the runtimes write at once.
+/// Maximum size of one read, and of one chunk of data: as much as kubectl and the runtimes write at once.
 pub(crate) const CHUNK_BYTES: usize = 32 * 1024;
 
 /// Bytes that have arrived and are not used yet.
@@ -19,7 +19,7 @@ impl<R: AsyncRead + Unpin> Input<R> {
         Self { io, buffer: BytesMut::new() }
     }
 
-    /// Waits until `count` bytes are there. Returns false if the stream ends before the first of them. Cancel safe.
+    /// Waits until `count` bytes are buffered. Returns false if the stream ends before the first of them. Cancel safe.
     pub(crate) async fn fill(&mut self, count: usize) -> io::Result<bool> {
         while self.buffer.len() < count {
             self.buffer.reserve(CHUNK_BYTES);
@@ -30,12 +30,12 @@ impl<R: AsyncRead + Unpin> Input<R> {
         Ok(true)
     }
 
-    /// Waits until `count` bytes are there. The end of the stream is an error.
+    /// Waits until `count` bytes are buffered. The end of the stream is an error.
     pub(crate) async fn need(&mut self, count: usize) -> io::Result<()> {
         if self.fill(count).await? { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 
-    /// Returns the bytes that are there.
+    /// Returns the buffered bytes.
     pub(crate) fn peek(&self) -> &[u8] {
         &self.buffer
     }

@@ -6,14 +6,14 @@
 //!                                  negotiate, serve_ports ────▶ Duplex ───▶ open_port
 //! ```
 //!
-//! A [`Session`] is the near end of a command that runs in a container. The protocols carry it.
+//! A [`Session`] is the local end of a command that runs in a container. The protocols carry it.
 //!
-//! [`Gzip`] compresses data that is not needed piece by piece: responses, and logs that nobody writes any more.
+//! [`Gzip`] compresses data that need not be flushed chunk by chunk: responses, and rotated logs.
 //!
 //! Nothing here reads a clock or starts a task: the caller passes a `sleep`, and runs a [`Driver`].
 //!
-//! Limits: if somebody does not read, bytes are held up and not stored. That holds up all streams of a connection,
-//! because neither protocol has flow-control windows that its clients use.
+//! Limits: a slow reader causes backpressure rather than buffering. That blocks all streams of a connection, because
+//! neither protocol has flow-control windows that its clients use.
 
 mod client;
 mod gzip;
@@ -62,7 +62,7 @@ pub struct Size {
     pub height: u16,
 }
 
-/// The near end of a command that runs in a container. Dropping it hangs up.
+/// The local end of a command that runs in a container. Dropping it hangs up.
 pub struct Session {
     /// The command's input. It ends when this is shut down or dropped.
     pub stdin: Option<Writer>,

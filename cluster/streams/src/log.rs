@@ -15,7 +15,7 @@ const PIPE_BYTES: usize = 32 * 1024;
 /// `sleep` waits for the duration that it is given.
 ///
 /// # Errors
-/// The client is gone or violates the protocol. It cannot be told, so the error is for the caller's own log.
+/// The client is gone or violates the protocol. The error cannot be sent to it, so the caller should log it.
 pub async fn serve_log<T, F>(io: T, mut log: impl AsyncRead + Unpin, sleep: impl Fn(Duration) -> F) -> Result<(), Error>
 where
     T: AsyncRead + AsyncWrite,

@@ -1,4 +1,4 @@
-//! The client's side of WebSocket, for whoever reads what a server sends: the output of a command, or a log.
+//! A WebSocket client that reads what a server sends: the output of a command, or a log.
 
 use crate::client::request_upgrade;
 use crate::input::Input;
@@ -17,7 +17,7 @@ pub struct Messages {
     writer: WriteHalf<Box<dyn Duplex>>,
 }
 
-/// What a command wrote, and how it ended.
+/// The output and exit status of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Output {
     pub stdout: Bytes,
@@ -26,10 +26,10 @@ pub struct Output {
     pub exit: Result<i32, String>,
 }
 
-/// The protocol in which [`Messages::output`] reads: a `Status` tells how a command ended.
+/// The protocol that [`Messages::output`] reads, in which a `Status` reports the command's exit.
 pub const COMMAND_PROTOCOL: &str = "v5.channel.k8s.io";
 
-/// Requests `target`, a path with its query, over a new connection, and returns the messages that answer it. `nonce` is
+/// Requests `target`, a path with its query, over a new connection, and returns the server's messages. `nonce` is
 /// random.
 ///
 /// # Errors
@@ -70,7 +70,7 @@ impl Messages {
             match self.reader.next().await? {
                 None | Some(Incoming::Close) => return Ok(None),
                 Some(Incoming::Ping(bytes)) => self.pong(&bytes).await?,
-                Some(Incoming::Piece { bytes, last, .. }) => {
+                Some(Incoming::Chunk { bytes, last, .. }) => {
                     message.extend_from_slice(&bytes);
                     if last {
                         return Ok(Some(message.freeze()));
@@ -80,7 +80,7 @@ impl Messages {
         }
     }
 
-    /// Returns what a command writes until it ends, in [`COMMAND_PROTOCOL`].
+    /// Collects the output of a command until it exits, in [`COMMAND_PROTOCOL`].
     ///
     /// # Errors
     /// The connection broke.

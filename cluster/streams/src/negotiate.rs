@@ -1,4 +1,4 @@
-//! Choice of the protocol to speak with a client, made from the headers of its request as the kubelet does it.
+//! Chooses the protocol for a client from the headers of its request, as the kubelet does.
 
 use crate::websocket;
 use http::header::{
@@ -204,12 +204,12 @@ mod tests {
         }
     }
 
-    const WEBSOCKET: &str = "Connection: keep-alive, Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\n\
-        Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\nSec-WebSocket-Protocol: ";
+    const WEBSOCKET: &str = "Connection: keep-alive, Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: \
+                             13\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\nSec-WebSocket-Protocol: ";
     const SPDY: &str = "Connection: Upgrade\nUpgrade: SPDY/3.1\nX-Stream-Protocol-Version: ";
 
     #[test]
-    fn the_first_that_both_know_is_spoken() {
+    fn the_first_common_protocol_is_chosen() {
         let session = |kind: &str, names: &str| check(StreamPurpose::Session, &format!("{kind}{names}"));
         let v5 = "v5.channel.k8s.io WebSocket { version: 5, base64: false }";
         assert_eq!(session(WEBSOCKET, "v6.channel.k8s.io, v5.channel.k8s.io, v4.channel.k8s.io"), v5);
@@ -222,12 +222,12 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_served_is_refused_as_upstream_does() {
+    fn unsupported_requests_are_refused_as_upstream_does() {
         assert_eq!(check(StreamPurpose::Session, ""), "400 unable to upgrade: X-Stream-Protocol-Version is required");
         let no_upgrade = "400 unable to upgrade: missing upgrade headers in request";
         assert_eq!(check(StreamPurpose::Session, "X-Stream-Protocol-Version: v4.channel.k8s.io"), no_upgrade);
         let unknown = "403 unable to upgrade: unable to negotiate protocol: client supports [a b], server accepts \
-            [v4.channel.k8s.io v3.channel.k8s.io v2.channel.k8s.io channel.k8s.io]";
+                       [v4.channel.k8s.io v3.channel.k8s.io v2.channel.k8s.io channel.k8s.io]";
         assert_eq!(check(StreamPurpose::Session, &format!("{SPDY}a, b")), unknown);
         assert!(
             check(StreamPurpose::Ports, &format!("{WEBSOCKET}v5.channel.k8s.io"))

@@ -25,8 +25,8 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 /// Maximum number of connections of one client, including half-opened ones: more than a browser or a load test opens.
 const MAX_CONNECTIONS: usize = 512;
 
-/// Pieces of data that may wait for one connection. The next piece blocks the client, for all its connections.
-const QUEUED_PIECES: usize = 2;
+/// Maximum number of chunks queued for one connection. The next chunk blocks the client, for all its connections.
+const MAX_QUEUED_CHUNKS: usize = 2;
 
 /// Buffer of a tunnel, for each direction.
 const TUNNEL_BYTES: usize = 64 * 1024;
@@ -57,7 +57,7 @@ impl Forwarded {
 /// `sleep` waits for the duration that it is given.
 ///
 /// # Errors
-/// The client is gone or violates the protocol. It cannot be told, so the error is for a log.
+/// The client is gone or violates the protocol. The error cannot be sent to it, so the caller should log it.
 pub async fn serve_ports<T, C, F>(
     io: T,
     negotiated: &Negotiated,
@@ -96,11 +96,11 @@ struct Pair {
     error: Option<u32>,
 }
 
-/// The ends by which the reader controls a connection.
+/// The handles by which the reader controls a connection.
 struct Connection {
     /// Queue of data for the port; `None` once the client writes no more.
     input: Option<mpsc::Sender<Bytes>>,
-    /// Ends the connection when it is dropped.
+    /// Closes the connection when it is dropped.
     _alive: oneshot::Sender<()>,
 }
 
@@ -142,13 +142,13 @@ where
                     writer.lock().await.accept(id).await?;
                     if let Some((data, error)) = whole {
                         pairs.remove(&request);
-                        let (input, from_client) = mpsc::channel(QUEUED_PIECES);
+                        let (input, from_client) = mpsc::channel(MAX_QUEUED_CHUNKS);
                         let (alive, hung_up) = oneshot::channel();
                         lock(&connections).insert(data, Connection { input: Some(input), _alive: alive });
                         let (writer, connections) = (&writer, &connections);
                         let task = async move {
                             let streams = ConnectionStreams { writer, data, error };
-                            // If writing to the client fails, it is gone, and then its reader ends everything.
+                            // A failed write means that the client is gone, and the reader then closes everything.
                             let _ = streams.serve(port, forwarded, connect, from_client, hung_up).await;
                             lock(connections).remove(&data);
                         };
@@ -159,7 +159,7 @@ where
                 Frame::Data { id, bytes, fin } => {
                     let input = lock(&connections).get(&id).and_then(|connection| connection.input.clone());
                     if let Some(input) = input.filter(|_| !bytes.is_empty()) {
-                        // A connection that has ended takes no data.
+                        // A closed connection accepts no data.
                         let _ = input.send(bytes).await;
                     }
                     if fin && let Some(connection) = lock(&connections).get_mut(&id) {
@@ -243,7 +243,7 @@ impl<T: AsyncWrite> ConnectionStreams<'_, T> {
         }
     }
 
-    /// Carries bytes until the port's end has no more. Returns the error to report to the client, if there is one.
+    /// Copies bytes until the port reaches EOF. Returns the error to report to the client, if there is one.
     async fn carry(
         &self,
         connection: Box<dyn Duplex>,
@@ -280,7 +280,7 @@ fn is_reset(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
 }
 
-/// Writes the client's data to the port, then ends that direction.
+/// Writes the client's data to the port, then shuts down that direction.
 async fn write_all(mut from_client: mpsc::Receiver<Bytes>, mut to_port: impl AsyncWrite + Unpin) {
     while let Some(bytes) = from_client.recv().await {
         if to_port.write_all(&bytes).await.is_err() || to_port.flush().await.is_err() {
@@ -306,11 +306,11 @@ where
     let (begin, arriving) = mpsc::channel::<Task<'_>>(MAX_PORTS);
     let mut inputs: Vec<mpsc::Sender<Bytes>> = Vec::new();
     for (at, port) in forwarded.ports.iter().take(MAX_PORTS).enumerate() {
-        let (input, from_client) = mpsc::channel(QUEUED_PIECES);
+        let (input, from_client) = mpsc::channel(MAX_QUEUED_CHUNKS);
         inputs.push(input);
         let (sender, channel) = (&sender, u8::try_from(2 * at).unwrap_or(u8::MAX));
         let task = async move {
-            // If writing to the client fails, it is gone, and then its reader ends everything.
+            // A failed write means that the client is gone, and the reader then closes everything.
             let _ = serve_channel(sender, channel, *port, forwarded, connect, from_client).await;
         };
         let _ = begin.send(Box::pin(task)).await;

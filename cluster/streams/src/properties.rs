@@ -124,7 +124,7 @@ fn read_websocket(from: End, wire: &[u8], segment: usize) -> Result<Vec<Message>
     let (mut messages, mut partial) = (Vec::new(), None::<Vec<u8>>);
     while let Some(incoming) = run(reader.next())? {
         match incoming {
-            Incoming::Piece { first, bytes, last } => {
+            Incoming::Chunk { first, bytes, last } => {
                 assert_eq!(first, partial.is_none());
                 partial.get_or_insert_default().extend_from_slice(&bytes);
                 messages.extend(partial.take_if(|_| last).map(Message::binary));
@@ -175,7 +175,7 @@ fn read_spdy(wire: &[u8], segment: usize) -> Result<Vec<spdy::Frame>, Error> {
     std::iter::from_fn(|| run(reader.next()).transpose()).collect::<Result<_, _>>().map(join_data)
 }
 
-/// Joins adjacent data of a stream, because a reader may return a frame in several pieces.
+/// Joins adjacent data of a stream, because a reader may return a frame in several chunks.
 fn join_data(mut frames: Vec<spdy::Frame>) -> Vec<spdy::Frame> {
     frames.dedup_by(|next, previous| match (previous, next) {
         (spdy::Frame::Data { id, bytes, fin }, spdy::Frame::Data { id: next_id, bytes: more, fin: next_fin })

@@ -12,10 +12,10 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc};
 
-/// Time limit for a client to open its streams over SPDY, the same as upstream's.
+/// Timeout for a client to open its streams over SPDY, the same as upstream's.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Time limit for a client to hang up after it has got everything. Closing first could cost it the end of the output.
+/// Timeout for a client to hang up after it has got everything. Closing first could cost it the end of the output.
 pub(crate) const LINGER: Duration = Duration::from_secs(10);
 
 /// Maximum size of an incomplete resize message.
@@ -77,7 +77,7 @@ pub(crate) fn resize_document(size: Size) -> Vec<u8> {
 /// `sleep` waits for the duration that it is given.
 ///
 /// # Errors
-/// The client is gone or violates the protocol. It cannot be told, so the error is for a log.
+/// The client is gone or violates the protocol. The error cannot be sent to it, so the caller should log it.
 pub async fn serve_session<T, F>(
     io: T,
     negotiated: &Negotiated,
@@ -138,7 +138,7 @@ where
 async fn send<T: AsyncWrite>(sender: &Mutex<Sender<T>>, channel: u8, output: Option<Reader>) -> Result<(), Error> {
     if let Some(mut output) = output {
         let mut buffer = vec![0; CHUNK_BYTES];
-        // A command whose output breaks off has ended, and its exit status tells how.
+        // A read error means that the command has exited, and its exit status has the reason.
         while let Ok(count @ 1..) = output.read(&mut buffer).await {
             sender.lock().await.data(channel, &buffer[..count], false).await?;
         }
@@ -187,7 +187,7 @@ async fn receive<T: AsyncRead + AsyncWrite>(
     Ok(())
 }
 
-/// Takes the complete sizes out of `text`, and discards what is not a size.
+/// Removes and returns the complete sizes in `text`, and discards invalid data.
 fn take_sizes(text: &mut Vec<u8>) -> Vec<Size> {
     let mut stream = serde_json::Deserializer::from_slice(text).into_iter::<Resize>();
     let mut sizes = Vec::new();

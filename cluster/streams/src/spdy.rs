@@ -1,7 +1,7 @@
 //! Frames of SPDY/3.1, as Kubernetes speaks it.
 //!
 //! This end ignores SPDY's flow-control windows: spdystream, which kubectl and the runtimes use, neither respects nor
-//! updates them. A writer slows down only because nobody reads the connection, so one slow stream holds up the others.
+//! updates them. The only backpressure is that of the connection, so one slow stream blocks the others.
 
 use crate::Error;
 use crate::headers::{Decoder, Encoder, Headers};
@@ -34,14 +34,14 @@ pub(crate) enum Reset {
     Cancelled = 5,
 }
 
-/// A received frame, or a piece of one.
+/// A received frame, or a chunk of one.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
     /// The other end opens a stream. If `fin`, it writes nothing to it.
     Open { id: u32, fin: bool, headers: Headers },
     /// The other end accepts a stream that this end has opened.
     Accepted { id: u32, fin: bool },
-    /// Data. A frame may arrive in several pieces, of which only the last has `fin`.
+    /// Data. A frame may arrive in several chunks, of which only the last has `fin`.
     Data { id: u32, bytes: Bytes, fin: bool },
     /// A stream has ended in both directions.
     Reset { id: u32 },
@@ -129,7 +129,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             PING => Frame::Ping(number(body, 0)?),
             GOAWAY => Frame::GoAway,
             HEADERS => {
-                // Nobody sends these, but decompressing later headers depends on them.
+                // No known peer sends these, but decompressing later headers depends on them.
                 self.headers.decode(after(4)?)?;
                 if !fin {
                     return Ok(None);
@@ -193,7 +193,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         self.end().await
     }
 
-    /// Sends a ping, or the answer to one.
+    /// Sends a ping, or the reply to one.
     pub(crate) async fn ping(&mut self, id: u32) -> io::Result<()> {
         self.begin(PING, &[id]);
         self.end().await

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 /// More polls than any test needs: a test that is still not done then is stuck.
 const MAX_POLLS: usize = 10_000_000;
 
-/// Runs a test to its end on this thread. No test waits for anything outside it.
+/// Runs a test to completion on this thread. No test waits for anything outside it.
 pub(crate) fn run<F: Future>(test: F) -> F::Output {
     let mut test = pin!(test);
     for _ in 0..MAX_POLLS {
@@ -30,7 +30,7 @@ pub(crate) fn run<F: Future>(test: F) -> F::Output {
     panic!("the test hangs");
 }
 
-/// A `sleep` that never ends.
+/// A `sleep` that never completes.
 async fn never(_: Duration) {
     pending().await
 }
@@ -71,7 +71,7 @@ impl Command {
     }
 }
 
-/// Reads a request and answers it as an agent does.
+/// Reads a request and responds to it as an agent does.
 async fn accept(io: &mut DuplexStream, want: StreamPurpose) -> crate::Negotiated {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -154,7 +154,7 @@ fn a_command_can_be_read_through_messages() {
 }
 
 #[test]
-fn a_terminal_hears_of_its_size() {
+fn a_terminal_receives_resizes() {
     run(async {
         let (client, mut server) = duplex(1000);
         let (session, mut command) = command(TERMINAL);
@@ -179,8 +179,8 @@ fn a_terminal_hears_of_its_size() {
 }
 
 #[test]
-fn whoever_reads_slowly_slows_the_command_and_loses_nothing() {
-    const WHOLE: usize = 5_000_000;
+fn a_slow_reader_causes_backpressure_without_loss() {
+    const TOTAL_BYTES: usize = 5_000_000;
     run(async {
         let (client, mut server) = duplex(1000);
         let (session, mut command) = command(COMMAND);
@@ -190,7 +190,7 @@ fn whoever_reads_slowly_slows_the_command_and_loses_nothing() {
         };
         let written = AtomicUsize::new(0);
         let write = async {
-            while written.load(Ordering::Relaxed) < WHOLE {
+            while written.load(Ordering::Relaxed) < TOTAL_BYTES {
                 command.stdout.write_all(&[7; 1000]).await.unwrap();
                 written.fetch_add(1000, Ordering::Relaxed);
             }
@@ -209,7 +209,7 @@ fn whoever_reads_slowly_slows_the_command_and_loses_nothing() {
                 assert!((1..300_000).contains(&before), "{before} bytes are held");
                 let mut all = Vec::new();
                 session.stdout.unwrap().read_to_end(&mut all).await.unwrap();
-                assert_eq!(all.len(), WHOLE);
+                assert_eq!(all.len(), TOTAL_BYTES);
             };
             tokio::join!(driver, read);
         };
@@ -223,7 +223,7 @@ async fn yield_now() {
 }
 
 /// Returns all messages, each with its first byte, that a WebSocket client gets until the server is done.
-async fn told(mut io: impl AsyncRead + Unpin) -> Vec<(u8, Vec<u8>)> {
+async fn read_messages(mut io: impl AsyncRead + Unpin) -> Vec<(u8, Vec<u8>)> {
     let mut all = Vec::new();
     while let Ok(head) = io.read_u8().await {
         let length = match io.read_u8().await.unwrap() {
@@ -264,24 +264,24 @@ async fn websocket_session(protocol: &'static str, messages: &[&[u8]]) -> Vec<(u
         for message in messages {
             writer.write_all(&websocket::tests::frame(true, 2, message)).await.unwrap();
         }
-        let told = told(reader).await;
+        let received = read_messages(reader).await;
         writer.write_all(&websocket::tests::frame(true, 8, b"")).await.unwrap();
-        told
+        received
     };
-    let (served, told, ()) = tokio::join!(serve, user, command.echo(Ok(0)));
+    let (served, received, ()) = tokio::join!(serve, user, command.echo(Ok(0)));
     served.unwrap();
-    told
+    received
 }
 
 const SUCCESS: &[u8] = br#"{"metadata":{},"status":"Success"}"#;
 const NORMAL: &[u8] = &[3, 232];
 
 #[test]
-fn a_websocket_of_v5_ends_the_input_alone() {
-    let told = run(websocket_session("v5.channel.k8s.io", &[b"\0hello", b"\xff\0"]));
+fn a_v5_websocket_can_close_only_stdin() {
+    let received = run(websocket_session("v5.channel.k8s.io", &[b"\0hello", b"\xff\0"]));
     let expected = [(0x82, [b"\x01", &b"hello"[..]].concat()), (0x82, b"\x02done".to_vec())];
     let end = [(0x82, [b"\x03", SUCCESS].concat()), (0x88, NORMAL.to_vec())];
-    assert_eq!(told, [expected, end].concat());
+    assert_eq!(received, [expected, end].concat());
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn a_client_that_vanishes_hangs_up() {
 }
 
 #[test]
-fn a_client_that_opens_no_streams_is_given_up() {
+fn a_client_that_opens_no_streams_times_out() {
     run(async {
         let (_client, server) = duplex(1000);
         let (session, _command) = command(COMMAND);
@@ -326,15 +326,15 @@ fn a_client_that_opens_no_streams_is_given_up() {
 }
 
 #[test]
-fn a_runtime_that_refuses_says_why() {
+fn a_runtimes_refusal_includes_its_reason() {
     run(async {
         let (client, mut server) = duplex(1000);
         let answer = b"HTTP/1.1 404 Not Found\r\nContent-Length: 14\r\n\r\ntoken expired\n";
         server.write_all(answer).await.unwrap();
         let refused = crate::open_session(client, "/exec/token", COMMAND).await.err().unwrap();
         assert_eq!(refused.to_string(), "the server answers 404: token expired");
-        let request = "POST /exec/token HTTP/1.1\r\nHost: localhost\r\nX-Stream-Protocol-Version: v4.channel.k8s.io\r\n\
-            Content-Length: 0\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\n";
+        let request = "POST /exec/token HTTP/1.1\r\nHost: localhost\r\nX-Stream-Protocol-Version: \
+                       v4.channel.k8s.io\r\nContent-Length: 0\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\n";
         assert_eq!(read(server).await, request);
     });
 }
@@ -406,8 +406,8 @@ fn a_port_is_reached_through_both_ends() {
             if port == 7 {
                 assert_eq!((text.as_str(), read), ("7hello", Ok(6)));
             } else {
-                let told = "error forwarding port 80 to pod web, uid u1: connection refused";
-                assert_eq!((text.as_str(), read), ("", Err(told.to_owned())));
+                let expected = "error forwarding port 80 to pod web, uid u1: connection refused";
+                assert_eq!((text.as_str(), read), ("", Err(expected.to_owned())));
             }
         }
     });
@@ -485,7 +485,7 @@ fn many_connections_share_a_tunnel() {
 }
 
 #[test]
-fn ports_in_channels_say_their_number_first() {
+fn port_channels_begin_with_the_port_number() {
     run(async {
         let (client, server) = duplex(1000);
         let agreed = by_websocket(StreamPurpose::Ports, "v4.channel.k8s.io");
@@ -535,7 +535,7 @@ fn bytes_of(hex: &str) -> Vec<u8> {
 fn frames_of_spdystream_are_read() {
     run(async {
         let mut bytes = bytes_of(&OPENED.concat());
-        // A window update, which is ignored, a ping, data with its end, a reset, and the farewell.
+        // A window update, which is ignored, a ping, data with FIN, a reset, and a GOAWAY.
         bytes.extend(bytes_of("80030009000000080000000100010000"));
         bytes.extend(bytes_of("800300060000000400000001"));
         bytes.extend(bytes_of("00000003010000026869"));
@@ -558,7 +558,7 @@ fn frames_of_spdystream_are_read() {
 }
 
 #[test]
-fn what_is_no_spdy_is_refused() {
+fn invalid_spdy_frames_are_rejected() {
     run(async {
         let refused = |bytes: &'static [u8]| async { frames(bytes).await.unwrap_err().to_string() };
         assert_eq!(refused(b"\x80\x02\0\x01\0\0\0\x0a").await, "invalid SPDY/3.1 frame: version 2, 10 bytes");

@@ -1,4 +1,4 @@
-//! Frames of WebSocket (RFC 6455), at either end: what clients send is masked, what servers send is not.
+//! WebSocket frames (RFC 6455), at either end: client frames are masked, server frames are not.
 
 use crate::Error;
 use crate::input::{CHUNK_BYTES, Input};
@@ -30,11 +30,11 @@ pub(crate) fn accept(key: &str) -> String {
     STANDARD.encode(sha1_smol::Sha1::from(both).digest().bytes())
 }
 
-/// A received frame, or a piece of one.
+/// A received frame, or a chunk of one.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Incoming {
-    /// A piece of a message, no matter how the message was cut into frames.
-    Piece { first: bool, bytes: Bytes, last: bool },
+    /// A chunk of a message, regardless of how the message was split into frames.
+    Chunk { first: bool, bytes: Bytes, last: bool },
     /// A ping, to be answered with a pong.
     Ping(Bytes),
     /// The other end closes the connection.
@@ -45,7 +45,7 @@ pub(crate) enum Incoming {
 struct Rest {
     length: u64,
     mask: [u8; 4],
-    /// The next piece is the first of a message.
+    /// The next chunk is the first of a message.
     first: bool,
     /// The frame is the last of a message.
     last: bool,
@@ -78,7 +78,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Self { input, frame: None, within: false, from }
     }
 
-    /// Returns the next frame or piece, or `None` at the end of the connection. Cancel safe.
+    /// Returns the next frame or chunk, or `None` at the end of the connection. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Incoming>, Error> {
         loop {
             if let Some(rest) = &mut self.frame {
@@ -89,12 +89,12 @@ impl<R: AsyncRead + Unpin> Reader<R> {
                 let bytes = unmask(bytes, &mut rest.mask);
                 rest.length -= bytes.len() as u64;
                 let ended = rest.length == 0;
-                let piece = Incoming::Piece { first: rest.first, bytes, last: rest.last && ended };
+                let chunk = Incoming::Chunk { first: rest.first, bytes, last: rest.last && ended };
                 rest.first = false;
                 if ended {
                     self.frame = None;
                 }
-                return Ok(Some(piece));
+                return Ok(Some(chunk));
             }
             if !self.input.fill(2).await? {
                 return Ok(None);
@@ -148,7 +148,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 }
 
-/// Removes the mask, and rotates it to fit the next piece.
+/// Removes the mask, and rotates it to fit the next chunk.
 fn unmask(mut bytes: BytesMut, mask: &mut [u8; 4]) -> Bytes {
     for (byte, key) in bytes.iter_mut().zip(mask.iter().cycle()) {
         *byte ^= key;
@@ -178,7 +178,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         self.send(TEXT, head, text.as_bytes()).await
     }
 
-    /// Answers a ping.
+    /// Replies to a ping.
     pub(crate) async fn pong(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.send(PONG, &[], bytes).await
     }
@@ -262,7 +262,7 @@ async fn carry_inwards<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 ) -> Result<(), Error> {
     while let Some(incoming) = reader.next().await? {
         match incoming {
-            Incoming::Piece { bytes, .. } => inner.write_all(&bytes).await?,
+            Incoming::Chunk { bytes, .. } => inner.write_all(&bytes).await?,
             Incoming::Ping(bytes) => writer.lock().await.pong(&bytes).await?,
             Incoming::Close => break,
         }
@@ -299,12 +299,12 @@ pub(crate) mod tests {
         Ok(all)
     }
 
-    fn piece(first: bool, bytes: &'static str, last: bool) -> Incoming {
-        Incoming::Piece { first, bytes: Bytes::from_static(bytes.as_bytes()), last }
+    fn chunk(first: bool, bytes: &'static str, last: bool) -> Incoming {
+        Incoming::Chunk { first, bytes: Bytes::from_static(bytes.as_bytes()), last }
     }
 
     #[test]
-    fn a_key_is_answered_as_in_the_specification() {
+    fn the_accept_key_matches_the_specification() {
         assert_eq!(accept("dGhlIHNhbXBsZSBub25jZQ=="), "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
     }
 
@@ -313,22 +313,22 @@ pub(crate) mod tests {
         crate::tests::run(async {
             // RFC 6455, 5.7: a single frame of text, masked.
             let hello = [0x81, 0x85, 0x37, 0xfa, 0x21, 0x3d, 0x7f, 0x9f, 0x4d, 0x51, 0x58];
-            assert_eq!(read(&hello).await, Ok(vec![piece(true, "Hello", true)]));
+            assert_eq!(read(&hello).await, Ok(vec![chunk(true, "Hello", true)]));
             let fragments = [frame(false, TEXT, b"Hel"), frame(true, PING, b"?"), frame(true, CONTINUATION, b"lo")];
             let ping = Incoming::Ping(Bytes::from_static(b"?"));
-            let expected = vec![piece(true, "Hel", false), ping, piece(false, "lo", true)];
+            let expected = vec![chunk(true, "Hel", false), ping, chunk(false, "lo", true)];
             assert_eq!(read(&fragments.concat()).await, Ok(expected));
         });
     }
 
     #[test]
-    fn a_message_of_any_length_comes_in_pieces() {
+    fn a_message_of_any_length_arrives_in_chunks() {
         crate::tests::run(async {
             let long: Vec<u8> = (0..200_001_u32).map(|number| number as u8).collect();
             let pieces = read(&frame(true, BINARY, &long)).await.unwrap();
             let mut whole = Vec::new();
-            for (at, piece) in pieces.iter().enumerate() {
-                let Incoming::Piece { first, bytes, last } = piece else { panic!("{piece:?}") };
+            for (at, chunk) in pieces.iter().enumerate() {
+                let Incoming::Chunk { first, bytes, last } = chunk else { panic!("{chunk:?}") };
                 assert_eq!((*first, *last), (at == 0, at == pieces.len() - 1));
                 assert!(bytes.len() <= 2 * CHUNK_BYTES);
                 whole.extend_from_slice(bytes);
@@ -338,7 +338,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_no_client_may_send_is_refused() {
+    fn invalid_client_frames_are_rejected() {
         crate::tests::run(async {
             let no_frame = Err("invalid WebSocket frame from a client".to_owned());
             assert_eq!(read(b"\x81\x05Hello").await, no_frame, "not masked");

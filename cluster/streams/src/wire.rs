@@ -77,7 +77,7 @@ pub(crate) fn split<T: AsyncRead + AsyncWrite>(io: T, protocol: Protocol) -> (Re
 }
 
 impl Message {
-    /// Reads a piece of a message, whose first byte names the channel.
+    /// Reads a chunk of a message, whose first byte names the channel.
     fn read(&mut self, first: bool, mut bytes: Bytes, last: bool) -> Result<Option<Event>, Error> {
         if first {
             self.channel = None;
@@ -148,7 +148,7 @@ impl<T: AsyncRead + AsyncWrite> Receiver<T> {
                             writer.pong(&bytes).await?;
                         }
                     }
-                    Some(Incoming::Piece { first, bytes, last }) => {
+                    Some(Incoming::Chunk { first, bytes, last }) => {
                         if let Some(event) = message.read(first, bytes, last)? {
                             return Ok(Some(event));
                         }
