@@ -1,6 +1,6 @@
 //! Tracing events through which product code reports rare situations, leadership and effects to a trial.
 //!
-//! Product code does not know who listens. It reports what happens through `tracing` alone, on these targets:
+//! Product code does not depend on any subscriber. It reports events only through `tracing`, on these targets:
 //!
 //! | target | reports that | emitted by |
 //! |---|---|---|
@@ -40,12 +40,12 @@ macro_rules! sometimes {
     };
 }
 
-/// Reports that `member` believes from now on that it leads in `term`.
+/// Reports that `member` now considers itself the leader of `term`.
 pub fn leads(member: u64, term: u64) {
     tracing::event!(target: "lead", tracing::Level::INFO, lead = "leads", member, term);
 }
 
-/// Reports that `member` no longer believes that it leads in `term`.
+/// Reports that `member` no longer considers itself the leader of `term`.
 pub fn steps_down(member: u64, term: u64) {
     tracing::event!(target: "lead", tracing::Level::INFO, lead = "steps down", member, term);
 }
@@ -87,13 +87,19 @@ pub fn effect(controller: &str, key: &str, index: u64, before: bool) {
 /// Reports that container `id`, named `container` in the pod with UID `pod_uid`, starts on `node` at this instant,
 /// with the IP address `address`.
 pub fn container_started(node: &str, pod_uid: &str, container: &str, id: &str, address: &str) {
-    tracing::event!(target: "container", tracing::Level::INFO, container = "started", node, pod_uid, name = container, id, address);
+    tracing::event!(
+        target: "container", tracing::Level::INFO,
+        container = "started", node, pod_uid, name = container, id, address
+    );
 }
 
 /// Reports that container `id` is now managed by a new process of `node`. If it never started before, it starts at this
 /// instant.
 pub fn container_adopted(node: &str, pod_uid: &str, container: &str, id: &str, address: &str) {
-    tracing::event!(target: "container", tracing::Level::INFO, container = "adopted", node, pod_uid, name = container, id, address);
+    tracing::event!(
+        target: "container", tracing::Level::INFO,
+        container = "adopted", node, pod_uid, name = container, id, address
+    );
 }
 
 /// Reports that container `id` on `node` exits at this instant with exit code `code`.
@@ -114,6 +120,7 @@ pub fn container_signalled(node: &str, pod_uid: &str, container: &str, id: &str,
 /// on.
 pub fn probed(node: &str, pod_uid: &str, container: &str, id: &str, probe: &str, success: bool) {
     tracing::event!(
-        target: "container", tracing::Level::INFO, container = "probed", node, pod_uid, name = container, id, probe, success
+        target: "container", tracing::Level::INFO,
+        container = "probed", node, pod_uid, name = container, id, probe, success
     );
 }
