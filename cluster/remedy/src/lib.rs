@@ -1,8 +1,8 @@
 //! The next steps that error messages, logs and `seaworthy status` advise when a cluster needs repair.
 //!
-//! A message prints a [`Remedy`] instead of its own advice. The simulated administrator finds remedies in the output and
-//! follows them, so trials test the sentences that people read. A remedy applies to the machine that printed it, or in
-//! `status` to the machines whose names begin the line.
+//! A message prints a [`Remedy`] instead of its own advice. The simulated administrator finds remedies in the output
+//! and follows them, so trials test the sentences that people read. A remedy applies to the machine that printed it, or
+//! in `status` to the machines whose names begin the line.
 
 use std::fmt;
 
@@ -34,12 +34,13 @@ remedies! {
     StartOrRecover "start the other servers, or run `seaworthy recover` if they are lost for good"
     StartAsUsual "start this server as usual"
     Rejoin "move this data directory away and start with an empty one"
-    RejoinOrRecover "If a majority of the members still runs, move this data directory away and start with an empty one. \
-        Otherwise run `seaworthy recover` on a surviving server, or `seaworthy snapshot restore`"
+    RejoinOrRecover "If a majority of the members still runs, move this data directory away and start with an empty \
+        one. Otherwise run `seaworthy recover` on a surviving server, or `seaworthy snapshot restore`"
     RecoverOnLeader "stop the others and run `seaworthy recover` on the last leader"
     RestoreSnapshot "run `seaworthy snapshot restore` into a new directory"
     RepeatCommand "repeat that command"
-    KeepOneCluster "choose the cluster to keep, stop the servers of the other, and let them join with empty data directories"
+    KeepOneCluster "choose the cluster to keep, stop the servers of the other, and let them join with empty data \
+        directories"
     MoveFileAway "move it away, and the server writes it again"
     CheckPeerPort "check that the other servers reach its peer port"
 
@@ -66,7 +67,7 @@ remedies! {
 }
 
 impl Remedy {
-    /// Returns the remedies in a message. One that only occurs as a part of another does not count.
+    /// Returns the remedies in a message, except those that occur only as part of another remedy.
     pub fn find(message: &str) -> Vec<Self> {
         let count = |text: &str, remedy: Self| text.matches(remedy.text()).count();
         let stands_alone = |remedy: &Self| {
@@ -89,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_remedy_is_found_in_its_own_text_and_no_other_is() {
+    fn each_remedy_text_matches_only_that_remedy() {
         for remedy in Remedy::ALL {
             assert_eq!(Remedy::find(&format!("s1: it failed; {remedy}.")), [*remedy]);
         }
