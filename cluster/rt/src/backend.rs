@@ -3,7 +3,7 @@
 //! Each method serves the public function of the same name, whose documentation is its contract. Arguments are checked
 //! before they get here. Nothing is generic, so a backend is compiled once and no caller depends on its code.
 //!
-//! Only backends use this module. Every thread starts with the real one, and a simulator selects its own with [`enter`].
+//! Only backends use this module. Threads start with the real backend; a simulator selects its own with [`enter`].
 
 use crate::folder::{Held, Sharing};
 use crate::fs::{Entry, Metadata, Shown, Space, Usage};
@@ -48,7 +48,7 @@ pub trait Backend: Network + Process + Sync {
     fn monotonic_ns(&self) -> u64;
     /// Returns the nanoseconds since 1970 in UTC.
     fn wall_ns(&self) -> i64;
-    /// Returns a timer that ends when [`Self::monotonic_ns`] reaches `deadline_ns`.
+    /// Returns a timer that fires when [`Self::monotonic_ns`] reaches `deadline_ns`.
     fn timer(&self, deadline_ns: u64) -> Timer;
 
     fn random(&self, name: &str) -> Random;
@@ -60,13 +60,13 @@ pub trait Backend: Network + Process + Sync {
 
     /// Returns `None` on a host without TLS.
     fn cryptography(&self) -> Option<&'static dyn Cryptography>;
-    /// Returns the signer of a [`TokenKey`](crate::tls::TokenKey) that was not read from anywhere.
+    /// Returns the signer of a [`TokenKey`](crate::tls::TokenKey) for which no key was loaded.
     fn default_signer(&self) -> Option<Arc<dyn Signer>>;
 }
 
 thread_local!(static SELECTED: Cell<Option<&'static dyn Backend>> = const { Cell::new(None) });
 
-/// Makes `backend` serve this thread until the guard is dropped.
+/// Selects `backend` for this thread until the guard is dropped.
 pub fn enter(backend: &'static dyn Backend) -> Entered {
     Entered { previous: SELECTED.replace(Some(backend)), not_send: PhantomData }
 }
@@ -98,7 +98,7 @@ pub type Output = Box<dyn Any + Send>;
 /// A computation that may block.
 pub type Work = Box<dyn FnOnce() -> Output + Send>;
 
-/// A timer. It is not polled again after it has ended.
+/// A timer. It is not polled again after it has fired.
 pub type Timer = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 /// A held lock, which is released when it is dropped.
@@ -129,7 +129,7 @@ pub trait Process {
     fn host_name(&self) -> io::Result<String>;
 }
 
-/// The backend of [`tls`](crate::tls): the cryptography that draws randomness.
+/// The backend of [`tls`](crate::tls): cryptographic operations that need randomness.
 pub trait Cryptography: Sync {
     /// Returns the provider of handshakes, and of the signatures of certificates and tokens.
     fn provider(&self) -> Arc<CryptoProvider>;

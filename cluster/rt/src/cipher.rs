@@ -1,7 +1,8 @@
 //! Authenticated encryption with AES-256-GCM, key derivation with HKDF, and SHA-256.
 //!
 //! Nonces come from [`random::secret`], so this works in a simulator too. They depend on no counter or clock, which a
-//! restart or a restored disk could set back. Random nonces limit a key to 2^32 messages; derive further keys with new salts.
+//! restart or a restored disk could set back. Random nonces limit a key to 2^32 messages; derive further keys with new
+//! salts.
 
 use crate::random;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce};

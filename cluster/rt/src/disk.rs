@@ -16,7 +16,8 @@
 //! - Buffers are owned, so an operation whose caller was dropped never refers to freed memory.
 //!
 //! **Invariant:** the simulated disk guarantees exactly these statements and nothing more
-//! (harness/simulation/simulator/tests/integration/disk.rs has one check for each, which fails when the disk breaks it on purpose).
+//! (harness/simulation/simulator/tests/integration/disk.rs has one check for each, which fails when the disk breaks it
+//! on purpose).
 //!
 //! The task determines the backend: a task of a simulated host uses that host's disk, anything else the real file
 //! system.
@@ -53,7 +54,7 @@ impl Dir {
     /// # Errors
     /// `InvalidInput` if `name` is not a plain name; otherwise those of the file system.
     pub async fn sub(&self, name: &str) -> io::Result<Dir> {
-        plain(name)?;
+        check_name(name)?;
         self.0.sub(name).await.map(Dir)
     }
 
@@ -62,7 +63,7 @@ impl Dir {
     /// # Errors
     /// `WouldBlock` if another process holds it; otherwise those of the file system.
     pub async fn lock(&self, name: &str) -> io::Result<DirLock> {
-        plain(name)?;
+        check_name(name)?;
         self.0.lock(name).await.map(DirLock)
     }
 
@@ -79,7 +80,7 @@ impl Dir {
     /// # Errors
     /// Those of the file system.
     pub async fn exists(&self, name: &str) -> io::Result<bool> {
-        plain(name)?;
+        check_name(name)?;
         self.0.exists(name).await
     }
 
@@ -88,7 +89,7 @@ impl Dir {
     /// # Errors
     /// `AlreadyExists`; `StorageFull`; otherwise those of the file system.
     pub async fn create(&self, name: &str) -> io::Result<File> {
-        plain(name)?;
+        check_name(name)?;
         self.0.create(name).await.map(File)
     }
 
@@ -97,7 +98,7 @@ impl Dir {
     /// # Errors
     /// `NotFound`; otherwise those of the file system.
     pub async fn open_file(&self, name: &str) -> io::Result<File> {
-        plain(name)?;
+        check_name(name)?;
         self.0.open_file(name).await.map(File)
     }
 
@@ -107,8 +108,8 @@ impl Dir {
     /// # Errors
     /// `NotFound`; otherwise those of the file system.
     pub async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        plain(from)?;
-        plain(to)?;
+        check_name(from)?;
+        check_name(to)?;
         self.0.rename(from, to).await
     }
 
@@ -117,11 +118,11 @@ impl Dir {
     /// # Errors
     /// `NotFound`; otherwise those of the file system.
     pub async fn remove(&self, name: &str) -> io::Result<()> {
-        plain(name)?;
+        check_name(name)?;
         self.0.remove(name).await
     }
 
-    /// Like [`Self::remove`], but a missing file is no error.
+    /// Like [`Self::remove`], but succeeds if the file is missing.
     ///
     /// # Errors
     /// Those of the file system.
@@ -129,7 +130,7 @@ impl Dir {
         self.remove(name).await.or_else(ignore_not_found)
     }
 
-    /// Makes the present names in this directory durable.
+    /// Makes the current entries of this directory durable.
     ///
     /// # Errors
     /// Those of the file system. The names may or may not be durable then.
@@ -144,8 +145,8 @@ impl Dir {
     /// Those of the file system. The file then has the old content or the new one. The call may be repeated, because it
     /// never reuses a file whose sync has failed.
     pub async fn replace(&self, name: &str, unfinished: &str, data: impl Into<Bytes>) -> io::Result<()> {
-        plain(name)?;
-        plain(unfinished)?;
+        check_name(name)?;
+        check_name(unfinished)?;
         self.0.replace(name, unfinished, data.into()).await
     }
 
@@ -214,7 +215,7 @@ impl File {
         self.0.sync_data().await
     }
 
-    /// Does [`File::write_at`] and then [`File::sync_data`], with half as many switches between threads.
+    /// Performs [`File::write_at`] and then [`File::sync_data`], with half as many thread switches.
     ///
     /// # Errors
     /// The outer error is the write's, and the inner one is the sync's. Only a write may be tried again.
@@ -224,7 +225,7 @@ impl File {
 }
 
 /// Checks that `name` is a single path component, so that no operation leaves its directory.
-fn plain(name: &str) -> io::Result<()> {
+fn check_name(name: &str) -> io::Result<()> {
     if name.is_empty() || name == "." || name == ".." || name.contains(['/', '\0']) {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is not a plain file name")));
     }

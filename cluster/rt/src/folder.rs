@@ -1,22 +1,23 @@
-//! Handles of directories that cannot be left: the way to every file that a pod can write.
+//! Directory handles that paths cannot escape. All files that a pod can write are accessed through them.
 //!
 //! A container may rename, replace and delete its files at any moment, so a path that was checked can lead elsewhere
-//! when it is used. A [`Folder`] stays the directory that was opened, and a path in it is resolved one name after the
-//! other, from handle to handle.
+//! when it is used. A [`Folder`] always refers to the directory that was opened, and resolves paths one component at a
+//! time, from handle to handle.
 //!
-//! - Paths are relative bytes without `..`. The empty path is the folder itself.
-//! - No symbolic link is followed. One on the way fails with ENOTDIR, and one at the end is treated as by the changes of
-//!   [`fs`](crate::fs). Only [`Folder::hold`] follows links, as long as they stay inside.
-//! - Only regular files are opened, because opening a device or a pipe has effects.
-//! - Walks of trees stay out of mounts, skip what vanishes, need a few dozen descriptors, and end when their future is
-//!   dropped.
+//! - Paths are relative bytes without `..`. The empty path is the directory itself.
+//! - Symbolic links are not followed. A link in an intermediate component fails with ENOTDIR, and one in the last
+//!   component is treated as in the write operations of [`fs`](crate::fs). Only [`Folder::hold`] follows links, as long
+//!   as they stay inside the directory.
+//! - Only regular files are opened, because opening a device or a pipe has side effects.
+//! - Tree walks do not cross mount points, skip files that are deleted concurrently, need a few dozen descriptors, and
+//!   stop when their future is dropped.
 //!
-//! Owners and modes can be changed, and trees measured, only here.
+//! Only this module can change owners and modes, and measure disk usage.
 //!
-//! **Invariant:** whatever a process does inside a folder, no call reads or changes a file outside of it
-//! (`a_process_that_swaps_files_leads_no_call_out_of_its_folder`).
+//! **Invariant:** whatever a process does inside the directory, no call reads or changes a file outside of it
+//! (`concurrent_file_swaps_cannot_escape_the_directory`).
 //!
-//! **Invariant:** both backends return the same for the same calls (`simulated_folders_answer_as_real_ones` in
+//! **Invariant:** both backends return the same results (`simulated_folders_answer_as_real_ones` in
 //! harness/simulation/simulator).
 
 use crate::backend::{self, Change};
@@ -34,12 +35,12 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Folder(Arc<dyn backend::Folder>);
 
-/// A file or directory that stays the same, whatever happens to its name.
+/// A handle that refers to the same file or directory even if it is renamed or replaced.
 pub struct Held {
-    /// A path that leads this process to the file until the value is dropped, and to any other file afterwards.
+    /// A path that resolves to the file in this process. After the value is dropped, it may resolve to any other file.
     pub path: String,
     pub kind: Kind,
-    /// What the backend keeps open.
+    /// The backend's open handle.
     pub handle: Box<dyn Any + Send + Sync>,
 }
 
@@ -73,12 +74,12 @@ impl Folder {
         file_system(path)?.open_folder(path).await.map(Folder)
     }
 
-    /// Holds the file or directory `path`, for mounting it. With `create`, missing directories are made with that mode.
+    /// Pins the file or directory `path` for mounting. With `create`, creates missing directories with that mode.
     ///
     /// # Errors
     /// `CrossesDevices` if `path` or a link in it leads outside, and others of the file system.
     pub async fn hold(&self, path: impl AsRef<Path>, create: Option<u32>) -> io::Result<Held> {
-        let path = inside(path.as_ref()).map_err(|error| io::Error::new(ErrorKind::CrossesDevices, error))?;
+        let path = confine(path.as_ref()).map_err(|error| io::Error::new(ErrorKind::CrossesDevices, error))?;
         self.0.hold(path, create).await
     }
 
@@ -87,7 +88,7 @@ impl Folder {
     /// # Errors
     /// Those of the file system.
     pub async fn metadata(&self, path: impl AsRef<Path>) -> io::Result<Metadata> {
-        self.0.metadata(inside(path.as_ref())?).await
+        self.0.metadata(confine(path.as_ref())?).await
     }
 
     /// Returns the entries of the directory `path`, sorted by name.
@@ -95,7 +96,7 @@ impl Folder {
     /// # Errors
     /// `FileTooLarge` for more than half a million, and others of the file system.
     pub async fn entries(&self, path: impl AsRef<Path>) -> io::Result<Vec<Entry<OsString>>> {
-        let mut entries = self.0.entries(inside(path.as_ref())?).await?;
+        let mut entries = self.0.entries(confine(path.as_ref())?).await?;
         entries.sort();
         Ok(entries)
     }
@@ -105,7 +106,7 @@ impl Folder {
     /// # Errors
     /// `InvalidInput` for pipes, sockets and devices, and others of the file system.
     pub async fn read_at(&self, path: impl AsRef<Path>, offset: u64, limit: usize) -> io::Result<(Vec<u8>, Metadata)> {
-        self.0.read_at(inside(path.as_ref())?, offset, limit).await
+        self.0.read_at(confine(path.as_ref())?, offset, limit).await
     }
 
     /// Returns the target of the symbolic link `path`.
@@ -113,7 +114,7 @@ impl Folder {
     /// # Errors
     /// `InvalidInput` if it is not a link, and others of the file system.
     pub async fn read_link(&self, path: impl AsRef<Path>) -> io::Result<PathBuf> {
-        self.0.read_link(inside(path.as_ref())?).await
+        self.0.read_link(confine(path.as_ref())?).await
     }
 
     /// Returns the disk usage of the file or tree `path`. Hard links share the bytes of their file.
@@ -121,10 +122,10 @@ impl Folder {
     /// # Errors
     /// `InvalidFilename` for more than 65,536 nested directories, and others of the file system.
     pub async fn usage(&self, path: impl AsRef<Path>) -> io::Result<Usage> {
-        self.0.usage(inside(path.as_ref())?).await
+        self.0.usage(confine(path.as_ref())?).await
     }
 
-    /// Gives all files in the folder to a group. The folder itself comes last, so it shows that the work is complete.
+    /// Grants a group access to all files in the directory. The directory itself is changed last, to mark completion.
     ///
     /// # Errors
     /// Those of [`Folder::usage`]. Some files may have changed then.
@@ -169,7 +170,7 @@ impl Folder {
     /// # Errors
     /// Those of the file system. Nothing has changed then.
     pub async fn rename(&self, from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
-        self.change(from.as_ref(), Change::Rename { to: inside(to.as_ref())? }).await
+        self.change(from.as_ref(), Change::Rename { to: confine(to.as_ref())? }).await
     }
 
     /// Removes the file or link `path`.
@@ -183,7 +184,7 @@ impl Folder {
     /// Removes the directory `path` with its contents, however deep.
     ///
     /// # Errors
-    /// `ResourceBusy` for the folder itself, or if something is mounted there or below. Others of the file system. A
+    /// `ResourceBusy` for the root directory, or if something is mounted there or below. Others of the file system. A
     /// part may then have been removed.
     pub async fn remove_dir_all(&self, path: impl AsRef<Path>) -> io::Result<()> {
         self.change(path.as_ref(), Change::RemoveDirAll).await
@@ -206,12 +207,12 @@ impl Folder {
     }
 
     async fn change(&self, path: &Path, change: Change) -> io::Result<()> {
-        self.0.change(inside(path)?, change).await
+        self.0.change(confine(path)?, change).await
     }
 }
 
-/// Returns `path` as plain names.
-fn inside(path: &Path) -> io::Result<PathBuf> {
+/// Normalizes `path`, and rejects it if it is absolute or contains `..`.
+fn confine(path: &Path) -> io::Result<PathBuf> {
     let names = path.components().filter(|part| *part != Component::CurDir).map(|part| match part {
         Component::Normal(name) if !name.as_encoded_bytes().contains(&0) => Ok(name),
         _ => Err(io::Error::new(ErrorKind::InvalidInput, format!("{path:?} is not a path inside a directory"))),

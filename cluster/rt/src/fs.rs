@@ -1,15 +1,15 @@
-//! Files with modes and symbolic links, by path. Those that a pod can write are reached through a
-//! [`Folder`](crate::folder::Folder) instead.
+//! Files with modes and symbolic links, accessed by path. Use a [`Folder`](crate::folder::Folder) instead for files
+//! that a pod can write.
 //!
 //! Paths are absolute UTF-8 text. Nothing here is synced: a power loss undoes the changes of the last seconds, so
 //! callers must be able to write again. Use [`disk`](crate::disk) for data that must survive.
 //!
 //! - Both backends fail with the error numbers of Linux, so that callers can match error kinds.
 //! - Files and directories get exactly the requested mode, whatever the umask, and never have wider permissions before.
-//! - Changes never follow a symbolic link in the last component of a path: `write` and `append` fail with ELOOP, and the
-//!   others act on the link itself. Reads follow links.
+//! - Changes never follow a symbolic link in the last component of a path: `write` and `append` fail with ELOOP, and
+//!   the others act on the link itself. Reads follow links.
 //!
-//! **Invariant:** both backends return the same for the same calls (`the_simulated_side_answers_as_the_real_one`
+//! **Invariant:** both backends return the same results (`the_simulated_side_answers_as_the_real_one`
 //! in harness/simulation/simulator).
 
 use crate::backend::{self, FileSystem};
@@ -207,7 +207,7 @@ pub async fn remove_dir_all(path: &str) -> io::Result<()> {
     file_system(path)?.remove_dir_all(path).await
 }
 
-/// Returns the metadata of `path`. If it is a link, that of the link itself.
+/// Returns the metadata of `path`, without following a link.
 ///
 /// # Errors
 /// Those of the file system.
@@ -231,8 +231,8 @@ pub async fn space(path: &str) -> io::Result<Space> {
     file_system(path)?.space(path).await
 }
 
-/// Mounts `shown` at `target` on a simulated host, for code that simulates mounts. Does nothing on a real host, whose
-/// kernel knows its mounts.
+/// Mounts `shown` at `target` on a simulated host, for code that simulates mounts. Does nothing on a real host, where
+/// the kernel tracks mounts.
 ///
 /// # Errors
 /// `NotFound`, and `NotADirectory` if only one of source and target is a directory.

@@ -16,7 +16,8 @@ pub fn fnv32(bytes: impl AsRef<[u8]>) -> u32 {
     bytes.as_ref().iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
 
-/// Derives the seed of a random stream: [`fnv64`], then SplitMix64's finalizer, so that similar inputs give unrelated seeds.
+/// Derives the seed of a random stream: [`fnv64`], then SplitMix64's finalizer, so that similar inputs give unrelated
+/// seeds.
 pub fn seed(bytes: &[u8]) -> u64 {
     let mut hash = fnv64(bytes);
     hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -5,10 +5,10 @@ use crate::random::Random;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// Low enough that most knobs are tried while the others have their usual values.
+/// Probability that a knob is extreme. Low enough that most knobs are tested while the others have their usual values.
 const EXTREME_PERMILLE: u32 = 300;
 
-/// The knobs of a simulation, which has its thread to itself.
+/// The knobs of the simulation that runs on this thread.
 struct Drawn {
     seed: u64,
     is_extreme: BTreeMap<&'static str, bool>,

@@ -1,11 +1,11 @@
-//! The swappable layer: network, time, tasks, randomness, disk, files and the surroundings of a process.
+//! The swappable runtime layer: network, time, tasks, randomness, disk, files and the process environment.
 //!
 //! Product code reaches everything outside its own memory through this crate, whose API is shaped like tokio's. The
 //! modules are a facade over a [`backend`], so the production program and the testbed link the same compiled product:
 //!
 //! ```text
 //! product ─▶ task, time, random, net, tls, disk, fs, process ─▶ dyn Backend ─┬─ real: tokio and the operating system
-//!                                                                            └─ harness/simulation/simulator, in the testbed only
+//!                                                                            └─ the simulator, in the testbed only
 //! ```
 //!
 //! The backend is selected for a thread and not for the whole program, so that one test program can have real and
@@ -51,14 +51,14 @@ pub fn open_files_limit() -> u64 {
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Has the threads of [`task::block_on`] call `release` at intervals. An allocator with a heap for each thread can return free
-/// memory to the system only on that thread. Call it once, first in `main`.
+/// Makes the threads of [`task::block_on`] call `release` periodically. An allocator with per-thread heaps can return
+/// free memory to the system only on the owning thread. Call it once, first in `main`.
 pub fn give_memory_back(release: fn()) {
     real::RELEASE_MEMORY.get_or_init(|| release);
 }
 
-/// Locks `mutex`, even if a panic has poisoned it. That panic has ended its task or process and was reported there; the
-/// tasks that go on must not fail with it. Code that panics while it holds a lock therefore has to leave valid data.
+/// Locks `mutex`, even if it is poisoned. The panic has already been reported by its task or process, and must not
+/// spread to other tasks. Code that panics while it holds a lock therefore has to leave valid data.
 ///
 /// Do not hold the guard across an await.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -66,7 +66,7 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Returns the id of this host's current boot: the same for every process until the host reboots or loses power. If the
-/// system cannot tell, each call returns a new id, as after a reboot.
+/// system provides none, each call returns a new id, as after a reboot.
 pub fn boot_id() -> String {
     backend::current().boot_id()
 }
@@ -76,7 +76,7 @@ mod tests {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
     #[test]
-    fn the_limit_of_open_files_is_raised_to_what_is_allowed() {
+    fn open_file_limit_is_raised_to_the_hard_limit() {
         let limit = getrlimit(Resource::Nofile);
         setrlimit(Resource::Nofile, Rlimit { current: Some(100), maximum: limit.maximum }).unwrap();
         super::raise_open_files();

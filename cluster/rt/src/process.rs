@@ -1,4 +1,4 @@
-//! The surroundings of this process: environment variables, working directory, standard streams and host name.
+//! The process environment: environment variables, working directory, standard streams and host name.
 //!
 //! Signals arrive through [`shutdown_signal`](crate::task::shutdown_signal).
 
@@ -42,8 +42,7 @@ pub fn absolute(path: &str) -> io::Result<String> {
     Ok(path.to_string_lossy().into_owned())
 }
 
-/// Reads a text file that the user has named, which may be relative or a pipe. Blocks, so it is only for the start of a
-/// process.
+/// Reads a user-supplied text file, which may be a relative path or a pipe. Blocks, so use it only at startup.
 ///
 /// # Errors
 /// `InvalidData` if it is not UTF-8, and others of the file system.
@@ -54,7 +53,7 @@ pub fn read_input(path: &str) -> io::Result<String> {
 /// Returns the name of this host.
 ///
 /// # Errors
-/// Fails if the system does not tell it.
+/// Fails if the system does not provide it.
 pub fn host_name() -> io::Result<String> {
     backend::current().host_name()
 }

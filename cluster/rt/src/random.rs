@@ -23,7 +23,7 @@ pub fn stream(name: &str) -> Random {
 }
 
 /// Returns unpredictable bytes for keys and tokens. On a real machine they come from the operating system. In the
-/// simulator, where nobody tries to guess them, they come from the stream `name`.
+/// simulator, which needs no secrecy, they come from the stream `name`.
 pub fn secret<const N: usize>(name: &str) -> [u8; N] {
     let mut bytes = [0; N];
     backend::current().secret(name, &mut bytes);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_stay_in_bounds_and_reach_all_of_them() {
+    fn numbers_stay_in_range_and_cover_it() {
         let mut random = Random::from_seed(1);
         let mut seen = [0; 10];
         for _ in 0..10_000 {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn chances_are_thousandths() {
+    fn chance_is_in_permille() {
         let mut random = Random::from_seed(2);
         let hits = (0..100_000).filter(|_| random.chance(30)).count();
         assert!((2700..3300).contains(&hits), "{hits}");
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_filled_to_the_last() {
+    fn fill_writes_every_byte() {
         let mut bytes = [0; 13];
         Random::from_seed(3).fill(&mut bytes);
         assert!(bytes[8..].iter().any(|&b| b != 0) && bytes[..8].iter().any(|&b| b != 0));

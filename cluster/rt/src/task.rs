@@ -1,8 +1,8 @@
 //! Tasks: spawning, joining and aborting them, and the runtime of `main`.
 //!
 //! A spawned task belongs to the process of the task that spawned it. In the simulator it dies with that process, and a
-//! panic in it ends the process. On a real machine a panic ends only the task, and its [`JoinHandle`] reports it.
-//! [`supervise`] is for tasks without which a process would be of no use: it replaces those that panicked.
+//! panic in it terminates the process. On a real machine a panic terminates only the task, and its [`JoinHandle`]
+//! reports it. [`supervise`] restarts essential tasks after a panic.
 
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -37,12 +37,12 @@ fn spawn_boxed<T: Send + 'static>(
     JoinHandle::spawned_by(future, |future| backend::current().spawn(name, supervision, future))
 }
 
-/// Pause before a task that panicked is replaced.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// Delay before a task that panicked is restarted.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs the future that `make` returns as a task called `name`. If it panics, a new one takes its place a second later,
-/// as often as necessary, so that no fault of one component outlasts the data that caused it. Ends when a future
-/// completes, or when the handle is dropped.
+/// Runs the future that `make` returns as a task called `name`. Restarts it one second after each panic, so that a
+/// component recovers once the data that caused the panic is gone. Stops when a future completes, or when the handle is
+/// dropped.
 pub fn supervise<F>(name: &'static str, mut make: impl FnMut() -> F + Send + 'static) -> AbortOnDrop<()>
 where
     F: Future<Output = ()> + Send + 'static,
@@ -50,7 +50,7 @@ where
     supervised(name, Supervision::default(), Box::new(move || Box::pin(make())))
 }
 
-/// Does the same as [`supervise`] for one of several tasks that share a name. `subject` says what this one works on.
+/// Like [`supervise`], for one of several tasks that share a name. `subject` identifies what this task works on.
 pub fn supervise_one<F>(
     name: &'static str,
     subject: &str,
@@ -72,22 +72,22 @@ fn supervised(
         // Aborted only together with the process.
         while (&mut task).await.is_err_and(JoinError::is_panic) {
             tracing::error!(task = name, "a component panicked and is started again");
-            sleep(RESTART_PAUSE).await;
+            sleep(RESTART_DELAY).await;
             task = spawn_boxed(name, Some(supervision.clone()), make()).abort_on_drop();
         }
     };
     spawn("supervisor", supervisor).abort_on_drop()
 }
 
-/// Handle that awaits the end of a task. Dropping it detaches the task, which runs on.
+/// Handle for awaiting a task. Dropping it detaches the task, which keeps running.
 pub struct JoinHandle<T> {
     task: Box<dyn backend::Task>,
     output: PhantomData<fn() -> T>,
 }
 
 impl<T> JoinHandle<T> {
-    /// Erases the output of `future` and passes it to `spawn`, a backend's. An executor is so compiled once, and not for
-    /// each kind of task.
+    /// Erases the output type of `future` and passes it to a backend's `spawn`, so that an executor is compiled once
+    /// instead of once per task type.
     pub fn spawned_by(
         mut future: BoxFuture<'static, T>,
         spawn: impl FnOnce(BoxFuture<'static, Output>) -> Box<dyn backend::Task>,
@@ -99,12 +99,12 @@ impl<T> JoinHandle<T> {
         JoinHandle { task: spawn(Box::pin(erased)), output: PhantomData }
     }
 
-    /// Aborts the task: it is dropped soon, at its next await point. Has no effect on a task that has ended.
+    /// Aborts the task: it is dropped at its next await point. Has no effect on a finished task.
     pub fn abort(&self) {
         self.task.abort();
     }
 
-    /// Returns whether the task has ended, for whatever reason.
+    /// Returns whether the task has finished, for whatever reason.
     pub fn is_finished(&self) -> bool {
         self.task.is_finished()
     }
@@ -144,7 +144,7 @@ impl<T> AbortOnDrop<T> {
         self.0.abort();
     }
 
-    /// Returns whether the task has ended, as [`JoinHandle::is_finished`] does.
+    /// Returns whether the task has finished, as [`JoinHandle::is_finished`] does.
     pub fn is_finished(&self) -> bool {
         self.0.is_finished()
     }
@@ -174,13 +174,13 @@ impl JoinError {
     pub const PANICKED: JoinError = JoinError { panicked: true };
     pub const CANCELLED: JoinError = JoinError { panicked: false };
 
-    /// Returns whether the task panicked. In the simulator, where a panic ends the whole process, this is true only after
-    /// a fault that has the same effect on a single task.
+    /// Returns whether the task panicked. In the simulator, where a panic terminates the whole process, this is true
+    /// only after a fault that has the same effect on a single task.
     pub fn is_panic(self) -> bool {
         self.panicked
     }
 
-    /// Returns whether the task was aborted, or its process ended.
+    /// Returns whether the task was aborted, or its process exited.
     pub fn is_cancelled(self) -> bool {
         !self.panicked
     }
@@ -199,10 +199,10 @@ pub async fn yield_now() {
     tokio::task::yield_now().await;
 }
 
-/// Runs `work`, which takes CPU time or blocks, without delaying other tasks: on a thread for blocking work. In the
-/// simulator, where computing takes no time, it runs right here after a [`yield_now`].
+/// Runs CPU-bound or blocking `work` on a blocking thread, so that it does not delay other tasks. In the simulator,
+/// where computing takes no time, it runs inline after a [`yield_now`].
 ///
-/// On a real machine `work` runs to completion even if the caller is dropped. A panic in it is passed on to the caller.
+/// On a real machine `work` runs to completion even if the caller is dropped. A panic in it propagates to the caller.
 /// `name` is for logs.
 pub async fn unblock<T>(name: &'static str, work: impl FnOnce() -> T + Send + 'static) -> T
 where
@@ -222,15 +222,14 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
     output.expect("the future has completed")
 }
 
-/// Runs a computation that can take long, and lets another thread run the other tasks meanwhile. In a simulation it takes no
-/// time.
+/// Runs a long computation in place, while another thread takes over the other tasks. In a simulation it takes no time.
 pub fn compute<T>(work: impl FnOnce() -> T) -> T {
     let (mut work, mut output) = (Some(work), None);
     backend::current().compute(&mut || output = work.take().map(|work| work()));
     output.expect("a backend calls the work exactly once")
 }
 
-/// Completes when the system asks the process to end: on SIGTERM, or on SIGINT, which a terminal sends for ctrl-c.
+/// Completes when the process receives SIGTERM, or SIGINT, which a terminal sends for ctrl-c.
 pub async fn shutdown_signal() {
     backend::current().shutdown_signal().await;
 }

@@ -1,8 +1,8 @@
 //! Time on this node: the monotonic clock, the wall clock, sleeping and timeouts.
 //!
-//! [`Instant`] and [`Timestamp`] are our own types, so that nobody mixes them with the machine's clocks by accident. In
-//! the simulator each host has a monotonic clock with its own rate (0 = frozen) and a wall clock with its own offset.
-//! Sleeps follow the node's clock: when its rate changes, running sleeps end earlier or later.
+//! [`Instant`] and [`Timestamp`] are distinct types, so that they cannot be mixed with the machine's clocks by
+//! accident. In the simulator each host has a monotonic clock with its own rate (0 = frozen) and a wall clock with its
+//! own offset. Sleeps follow the node's clock: when its rate changes, pending sleeps complete earlier or later.
 
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -80,7 +80,7 @@ pub fn sleep_until(deadline: Instant) -> Sleep {
 #[must_use = "it sleeps only while it is awaited"]
 pub struct Sleep {
     deadline: Instant,
-    /// `None` after its end.
+    /// `None` once the timer has fired.
     timer: Option<Timer>,
 }
 
@@ -91,7 +91,7 @@ impl fmt::Debug for Sleep {
 }
 
 impl Sleep {
-    /// Returns the instant at which the sleep ends.
+    /// Returns the instant at which the sleep completes.
     pub fn deadline(&self) -> Instant {
         self.deadline
     }

@@ -1,7 +1,8 @@
 //! A channel that keeps only its latest value, with the interface of `tokio::sync::watch`.
 //!
-//! Tokio's wakes its receivers in a random order, seeded by the number of threads that have used it. With that, only
-//! the first simulation of a process would repeat. This one wakes them in the order in which they began to wait.
+//! Tokio's channel wakes its receivers in a random order, seeded by the number of threads that have used it, so only
+//! the first simulation in a process would be reproducible. This channel wakes them in the order in which they began to
+//! wait.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -14,11 +15,11 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     (sender, receiver)
 }
 
-/// The writing end. Dropping it closes the channel.
+/// The sending half. Dropping it closes the channel.
 #[derive(Debug, Default)]
 pub struct Sender<T>(Arc<Shared<T>>);
 
-/// A reading end, which knows the last value that it has seen.
+/// A receiving half, which tracks the last version that it has seen.
 #[derive(Clone, Debug)]
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
@@ -37,14 +38,14 @@ impl<T> std::ops::Deref for Ref<'_, T> {
     }
 }
 
-/// Error of a wait whose sender is gone.
+/// Error returned when the sender has been dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Closed;
 
 #[derive(Debug, Default)]
 struct Shared<T> {
     value: RwLock<T>,
-    /// Rises only while `value` is locked for writing.
+    /// Incremented only while `value` is locked for writing.
     version: AtomicU64,
     is_closed: AtomicBool,
     changed: Notify,

@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Limit of the headers of a response. Go limits only their size, so hyper's default of 100 would refuse servers that
+/// Maximum number of response headers. Go limits only their size, so hyper's default of 100 would reject servers that
 /// work with Kubernetes.
 const MAX_HEADERS: usize = 1000;
 
@@ -24,7 +24,7 @@ const MAX_HEADERS: usize = 1000;
 /// The connection broke, or the response is not HTTP.
 pub fn send(stream: Box<dyn Duplex>, request: Request<()>) -> BoxFuture<'static, io::Result<Response>> {
     Box::pin(async move {
-        // Small hand-written servers expect header names as Go writes them, and are careless with their own.
+        // Minimal servers expect header names in Go's capitalization, and may send malformed headers.
         let handshake = http1::Builder::new()
             .title_case_headers(true)
             .ignore_invalid_headers_in_responses(true)
@@ -83,11 +83,11 @@ impl Response {
     }
 }
 
-/// The future that does hyper's I/O, until it has ended.
+/// The future that drives hyper's I/O, or `None` once it has completed.
 struct Connection(Option<BoxFuture<'static, hyper::Result<()>>>);
 
 impl Connection {
-    /// Does I/O until `work` completes. If the connection fails, hyper reports that to `work`.
+    /// Drives I/O until `work` completes. If the connection fails, hyper reports that to `work`.
     async fn drive<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
         poll_fn(|context| {
@@ -110,8 +110,8 @@ fn io_error(error: hyper::Error) -> io::Error {
     }
 }
 
-/// A stream that delays reads until the first write. Servers such as `echo ... | nc -l` respond as soon as they accept a
-/// connection, and hyper refuses a response that it sees before it has sent the request.
+/// A stream that delays reads until the first write. Servers such as `echo ... | nc -l` respond as soon as they accept
+/// a connection, and hyper rejects a response that arrives before it has sent the request.
 struct WriteFirst {
     stream: Box<dyn Duplex>,
     has_written: bool,

@@ -1,7 +1,7 @@
-//! A server's end of a connection, over which hyper speaks HTTP/1.1 or, if the client chooses it, HTTP/2.
+//! The server side of a connection, served by hyper with HTTP/1.1 or, if the client chooses it, HTTP/2.
 //!
-//! A connection ends when the client ends it, when nobody uses it any more, or when the server stops. Requests in progress are
-//! finished in the latter two cases.
+//! A connection is closed when the client closes it, when it is idle, or when the server stops. In the last two cases,
+//! requests in progress complete first.
 
 use super::{Executor, Io};
 use crate::lock;
@@ -24,29 +24,29 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Time that a client has to read a response after it has ended: a client on a slow line may lag.
+/// Time allowed for a slow client to read a response after the response's deadline.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time that a client has to leave after it was told that its unused connection ends.
-const FAREWELL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time allowed for a client to disconnect after the graceful shutdown of its idle connection has started.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How a server speaks with its clients.
+/// Connection settings of a server.
 #[derive(Clone, Debug)]
 pub struct Connections {
     pub http1: http1::Builder,
     pub http2: http2::Builder<Executor>,
     /// Time after which a connection without requests is closed.
     pub idle_timeout: Duration,
-    /// Speaks HTTP/2 without negotiation, to a client that has begun with its preface.
+    /// Whether to use HTTP/2 without negotiation, for a client that has sent the HTTP/2 preface.
     pub prior_knowledge: bool,
 }
 
-/// The answer to one request.
+/// The result of handling one request.
 pub struct Answer<B> {
     pub response: Response<B>,
-    /// Time by which the response ends, if that is known. Nothing else would end a response that nobody reads, because it is
-    /// produced only as it is read.
+    /// Deadline of the response, if known. The body is produced only as it is read, so without a deadline an unread
+    /// response would never finish.
     pub ends_by: Option<Instant>,
-    /// The session that uses the connection after the response, which has upgraded it.
+    /// The session that takes over the connection after an upgrade response.
     pub upgraded: Option<BoxFuture<'static, ()>>,
 }
 
@@ -54,8 +54,8 @@ type AnyBody = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;
 type Handler = Box<dyn Fn(Request<Incoming>) -> BoxFuture<'static, Answer<AnyBody>> + Send>;
 
 impl Connections {
-    /// Creates the settings of a server, with hyper's own limits. Responses have no `Date` header, which would show the time
-    /// of the real machine.
+    /// Creates the settings of a server, with hyper's default limits. Responses have no `Date` header, which would show
+    /// the time of the real machine.
     pub fn new(idle_timeout: Duration) -> Self {
         let (mut http1, mut http2) = (http1::Builder::new(), http2::Builder::new(Executor));
         http1.auto_date_header(false);
@@ -63,11 +63,11 @@ impl Connections {
         Self { http1, http2, idle_timeout, prior_knowledge: false }
     }
 
-    /// Serves a connection, and then the session that its last request may have opened. When `stop` completes, the connection
-    /// ends after the requests in progress.
+    /// Serves a connection, and then the session that its last request may have opened. When `stop` completes, the
+    /// connection closes after the requests in progress.
     ///
     /// # Errors
-    /// Returns why the connection broke. That is the client's business.
+    /// The connection failed. The server does not need to act on this.
     pub fn serve<B, F>(
         &self,
         stream: TcpStream,
@@ -128,11 +128,11 @@ impl Connections {
     }
 }
 
-/// Runs a connection until the client ends it, the server stops, or it is of no use any more ([`Activity::until_unused`]).
-/// `leave` tells the client that the connection ends after the requests in progress.
+/// Runs a connection until the client closes it, the server stops, or it is unused ([`Activity::until_unused`]).
+/// `shut_down` starts a graceful shutdown, which lets the requests in progress complete.
 fn run<C>(
     connection: C,
-    leave: fn(Pin<&mut C>),
+    shut_down: fn(Pin<&mut C>),
     activity: Arc<Activity>,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> BoxFuture<'static, hyper::Result<()>>
@@ -145,13 +145,13 @@ where
             biased;
             ended = connection.as_mut() => ended,
             () = stop => {
-                leave(connection.as_mut());
+                shut_down(connection.as_mut());
                 connection.await
             }
             () = activity.until_unused() => {
                 mark::sometimes!("unused connection closed by a server");
-                leave(connection.as_mut());
-                timeout(FAREWELL_TIMEOUT, connection).await.unwrap_or(Ok(()))
+                shut_down(connection.as_mut());
+                timeout(SHUTDOWN_TIMEOUT, connection).await.unwrap_or(Ok(()))
             }
         }
     })
@@ -161,18 +161,18 @@ where
 #[derive(Debug)]
 struct Activity {
     requests: Mutex<Requests>,
-    /// Notifies [`Activity::until_unused`] that a request has set its end.
-    news: Notify,
+    /// Notifies [`Activity::until_unused`] that a request has set its deadline.
+    deadline_set: Notify,
     idle_timeout: Duration,
     unread_timeout: Duration,
 }
 
 #[derive(Debug)]
 struct Requests {
-    /// Latest end of each response, by number; `None` for responses without one.
-    under_way: BTreeMap<u64, Option<Instant>>,
+    /// Deadline of each response, by request number; `None` for responses without one.
+    in_flight: BTreeMap<u64, Option<Instant>>,
     next: u64,
-    /// Time since which there are no requests.
+    /// Time at which the connection became idle.
     idle_since: Instant,
 }
 
@@ -184,36 +184,36 @@ struct Busy {
 
 impl Activity {
     fn new(idle_timeout: Duration, unread_timeout: Duration) -> Self {
-        let requests = Requests { under_way: BTreeMap::new(), next: 0, idle_since: Instant::now() };
-        Self { requests: Mutex::new(requests), news: Notify::new(), idle_timeout, unread_timeout }
+        let requests = Requests { in_flight: BTreeMap::new(), next: 0, idle_since: Instant::now() };
+        Self { requests: Mutex::new(requests), deadline_set: Notify::new(), idle_timeout, unread_timeout }
     }
 
     fn begin(self: &Arc<Self>) -> Busy {
         let mut requests = lock(&self.requests);
         let number = requests.next;
         requests.next += 1;
-        requests.under_way.insert(number, None);
+        requests.in_flight.insert(number, None);
         Busy { activity: Arc::clone(self), number }
     }
 
-    /// Completes when there was no request for too long, or when a client does not read a response that has ended.
+    /// Completes when the connection has been idle too long, or a response is still unread after its deadline.
     async fn until_unused(&self) {
         loop {
-            let news = self.news.notified();
-            let over_at = {
+            let deadline_set = self.deadline_set.notified();
+            let expires_at = {
                 let requests = lock(&self.requests);
-                let unread = requests.under_way.values().flatten().min().map(|end| *end + self.unread_timeout);
-                unread.or(requests.under_way.is_empty().then(|| requests.idle_since + self.idle_timeout))
+                let unread = requests.in_flight.values().flatten().min().map(|end| *end + self.unread_timeout);
+                unread.or(requests.in_flight.is_empty().then(|| requests.idle_since + self.idle_timeout))
             };
             let now = Instant::now();
-            if over_at.is_some_and(|over_at| over_at <= now) {
+            if expires_at.is_some_and(|expires_at| expires_at <= now) {
                 return;
             }
-            // Requests that begin or end need not wake this task: it checks again after the wait.
-            let wait = over_at.map_or(self.idle_timeout, |over_at| over_at - now);
+            // Starting or finishing a request need not wake this task: it checks again after the wait.
+            let wait = expires_at.map_or(self.idle_timeout, |expires_at| expires_at - now);
             tokio::select! {
                 biased;
-                () = news => {}
+                () = deadline_set => {}
                 () = sleep(wait) => {}
             }
         }
@@ -221,17 +221,17 @@ impl Activity {
 }
 
 impl Busy {
-    /// Sets the time by which the response ends.
+    /// Sets the deadline of the response.
     fn ends_by(&self, end: Instant) {
-        lock(&self.activity.requests).under_way.insert(self.number, Some(end));
-        self.activity.news.notify_waiters();
+        lock(&self.activity.requests).in_flight.insert(self.number, Some(end));
+        self.activity.deadline_set.notify_waiters();
     }
 }
 
 impl Drop for Busy {
     fn drop(&mut self) {
         let mut requests = lock(&self.activity.requests);
-        requests.under_way.remove(&self.number);
+        requests.in_flight.remove(&self.number);
         requests.idle_since = Instant::now();
     }
 }
@@ -263,20 +263,20 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Tracked<B> {
 mod tests {
     use super::*;
 
-    const MOMENT: Duration = Duration::from_millis(50);
+    const SHORT: Duration = Duration::from_millis(50);
     const LONG: Duration = Duration::from_secs(600);
 
     #[test]
-    fn a_response_that_is_over_and_not_read_ends_its_connection() {
+    fn unread_response_closes_its_connection_after_the_deadline() {
         crate::task::block_on(async {
-            let activity = Arc::new(Activity::new(LONG, 2 * MOMENT));
-            let is_over = async || timeout(MOMENT, activity.until_unused()).await.is_ok();
+            let activity = Arc::new(Activity::new(LONG, 2 * SHORT));
+            let is_over = async || timeout(SHORT, activity.until_unused()).await.is_ok();
             let (watch, _other) = (activity.begin(), activity.begin());
             assert!(!is_over().await);
-            watch.ends_by(Instant::now() + MOMENT);
+            watch.ends_by(Instant::now() + SHORT);
             assert!(!is_over().await, "it may be read for a while");
             let end_is_set = async {
-                sleep(MOMENT).await;
+                sleep(SHORT).await;
                 watch.ends_by(Instant::now());
                 std::future::pending::<()>().await;
             };
@@ -291,15 +291,15 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_without_requests_ends() {
+    fn idle_connection_is_closed() {
         crate::task::block_on(async {
-            let activity = Arc::new(Activity::new(MOMENT, LONG));
+            let activity = Arc::new(Activity::new(SHORT, LONG));
             let request = activity.begin();
-            assert!(timeout(3 * MOMENT, activity.until_unused()).await.is_err());
+            assert!(timeout(3 * SHORT, activity.until_unused()).await.is_err());
             drop(request);
             let ended = Instant::now();
             timeout(LONG, activity.until_unused()).await.expect("nobody uses it");
-            assert!(ended.elapsed() >= MOMENT);
+            assert!(ended.elapsed() >= SHORT);
         });
     }
 }

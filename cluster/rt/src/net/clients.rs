@@ -1,36 +1,37 @@
-//! The open connections of a server, within a limit that no address can use up alone.
+//! The open connections of a server, with a limit that no single client address can exhaust.
 
 use crate::task::AbortOnDrop;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Number of connections below which those that have ended are not looked for.
-const TIDY_FROM: usize = 64;
+/// Minimum number of connections at which finished tasks are pruned.
+const PRUNE_THRESHOLD: usize = 64;
 
-/// The tasks that serve connections, by the address of their client. Dropping it ends them all.
+/// The tasks that serve connections, by client address. Dropping it aborts them all.
 ///
-/// Anybody can open connections without credentials. So at the limit, a new one takes its place from the address that has the
+/// Opening a connection needs no credentials, so at the limit a new connection evicts one from the address that has the
 /// most.
 pub struct Clients {
     limit: usize,
     /// The tasks of each address, oldest first.
     tasks: BTreeMap<IpAddr, Vec<AbortOnDrop<()>>>,
     count: usize,
-    /// Count at which tasks that have ended are removed.
-    tidy_at: usize,
+    /// Count at which finished tasks are pruned.
+    prune_at: usize,
 }
 
 impl Clients {
     /// Creates an empty set for at most `limit` connections.
     pub fn new(limit: usize) -> Self {
-        Self { limit, tasks: BTreeMap::new(), count: 0, tidy_at: 0 }
+        Self { limit, tasks: BTreeMap::new(), count: 0, prune_at: 0 }
     }
 
-    /// Starts the task of a new connection with `serve`, unless the limit is reached and no other address has more to spare.
-    /// Returns the address that lost a connection to the limit, if any: `client` itself if it was refused.
+    /// Starts the task of a new connection with `serve`, unless the limit is reached and no other address has enough
+    /// connections to evict one. Returns the address that lost a connection to the limit, if any: `client` itself if it
+    /// was refused.
     pub fn admit(&mut self, client: IpAddr, serve: impl FnOnce() -> AbortOnDrop<()>) -> Option<IpAddr> {
-        if self.count >= self.tidy_at {
-            self.tidy();
+        if self.count >= self.prune_at {
+            self.prune();
         }
         let mut loser = None;
         if self.count >= self.limit {
@@ -39,7 +40,7 @@ impl Clients {
             let Some((address, tasks)) = largest.filter(|(_, tasks)| tasks.len() > own + 1) else {
                 return Some(client);
             };
-            // The newest goes, since older ones at that address are more likely to be watches and terminals in use.
+            // Evict the newest, since older connections are more likely to be active watches and terminals.
             tasks.pop();
             self.count -= 1;
             loser = Some(*address);
@@ -49,7 +50,7 @@ impl Clients {
         loser
     }
 
-    /// Waits until all connections have ended.
+    /// Waits until all connections have closed.
     pub async fn ended(self) {
         for task in self.tasks.into_values().flatten() {
             // A panic has been reported where it happened.
@@ -57,14 +58,14 @@ impl Clients {
         }
     }
 
-    fn tidy(&mut self) {
+    fn prune(&mut self) {
         self.tasks.retain(|_, tasks| {
             tasks.retain(|task| !task.is_finished());
             !tasks.is_empty()
         });
         self.count = self.tasks.values().map(Vec::len).sum();
         // The next cleanup comes when the count has doubled, which keeps the average cost low.
-        self.tidy_at = (self.count * 2).max(TIDY_FROM).min(self.limit);
+        self.prune_at = (self.count * 2).max(PRUNE_THRESHOLD).min(self.limit);
     }
 }
 
@@ -73,8 +74,9 @@ mod tests {
     use super::*;
     use crate::task::{block_on, spawn, yield_now};
 
-    /// Admits a connection that stays open for each digit, from the address that ends in it. Shows who lost one each time.
-    fn losers(clients: &mut Clients, arrivals: &str) -> String {
+    /// Admits one long-lived connection per digit, from the address with that last digit. Returns the address that lost
+    /// a connection at each step.
+    fn evictions(clients: &mut Clients, arrivals: &str) -> String {
         let admit = |digit| {
             let stay = || spawn("connection", std::future::pending()).abort_on_drop();
             let loser = clients.admit([10, 0, 0, digit - b'0'].into(), stay);
@@ -84,22 +86,22 @@ mod tests {
     }
 
     #[test]
-    fn no_address_keeps_others_from_connecting() {
+    fn one_address_cannot_block_other_clients() {
         block_on(async {
-            assert_eq!(losers(&mut Clients::new(4), "111112221"), "----11121");
-            assert_eq!(losers(&mut Clients::new(2), "1231"), "--31");
+            assert_eq!(evictions(&mut Clients::new(4), "111112221"), "----11121");
+            assert_eq!(evictions(&mut Clients::new(2), "1231"), "--31");
         });
     }
 
     #[test]
-    fn connections_that_have_ended_take_no_place() {
+    fn closed_connections_do_not_count_toward_the_limit() {
         block_on(async {
             let mut clients = Clients::new(1);
             clients.admit([10, 0, 0, 1].into(), || spawn("connection", async {}).abort_on_drop());
             while !clients.tasks.values().flatten().all(AbortOnDrop::is_finished) {
                 yield_now().await;
             }
-            assert_eq!(losers(&mut clients, "11"), "-1");
+            assert_eq!(evictions(&mut clients, "11"), "-1");
         });
     }
 }

@@ -1,11 +1,11 @@
-//! Rules about the connections that the pods of a host accept and make: NetworkPolicies, as data.
+//! Ingress and egress rules for the pods of a host: NetworkPolicies, as data.
 //!
 //! ```text
-//! 10.1.2.3:40000 -> 10.1.4.5:80: may 10.1.2.3 make it (its host's filter)? may 10.1.4.5 accept it (its host's)?
+//! 10.1.2.3:40000 -> 10.1.4.5:80: the source host checks egress of 10.1.2.3, the destination host ingress of 10.1.4.5
 //! ```
 //!
-//! The filter belongs to the host's kernel: it outlives the process that set it, and a reboot clears it. It is asked once
-//! for each connection. A connection that it does not allow gets no answer.
+//! The filter belongs to the host's kernel: it outlives the process that set it, and a reboot clears it. It is
+//! evaluated once per connection. Denied connections are silently dropped.
 
 use super::Range;
 use crate::backend::{self, KernelChange};
@@ -32,17 +32,17 @@ pub struct PodFilter {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Allowed {
     pub peers: Peers,
-    /// Ports at the accepting end; all ports of all protocols if there are none.
+    /// Destination ports. An empty list matches all ports of all protocols.
     pub ports: Vec<Ports>,
 }
 
-/// The other ends of connections.
+/// The remote addresses that a rule matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Peers {
     All,
     /// Addresses of pods.
     Pods(Arc<BTreeSet<IpAddr>>),
-    /// The addresses of a range without those of others.
+    /// An address range, minus excluded ranges.
     Block {
         range: Range,
         except: Vec<Range>,
@@ -54,11 +54,11 @@ pub enum Peers {
 pub struct Ports {
     pub protocol: Protocol,
     pub first: u16,
-    /// The last port, which is part of it.
+    /// The last port, inclusive.
     pub last: u16,
 }
 
-/// A transport protocol that Services and NetworkPolicies know.
+/// A transport protocol that Services and NetworkPolicies support.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Protocol {
     #[default]
@@ -89,12 +89,12 @@ impl Protocol {
 }
 
 impl Filter {
-    /// Returns whether the pod at `pod`, if it is one of this host, accepts a connection from `peer` to its `port`.
+    /// Returns whether this host's rules allow a connection from `peer` to `port` of `pod`.
     pub fn accepts(&self, pod: IpAddr, peer: IpAddr, protocol: Protocol, port: u16) -> bool {
         self.0.get(&pod).is_none_or(|rules| allow(rules.ingress.as_deref(), peer, protocol, port))
     }
 
-    /// Returns whether the pod at `pod`, if it is one of this host, may connect to the `port` of `peer`.
+    /// Returns whether this host's rules allow a connection from `pod` to `port` of `peer`.
     pub fn may_connect(&self, pod: IpAddr, peer: IpAddr, protocol: Protocol, port: u16) -> bool {
         self.0.get(&pod).is_none_or(|rules| allow(rules.egress.as_deref(), peer, protocol, port))
     }
@@ -103,12 +103,12 @@ impl Filter {
 fn allow(rules: Option<&[Allowed]>, peer: IpAddr, protocol: Protocol, port: u16) -> bool {
     let is_port = |ports: &Ports| ports.protocol == protocol && (ports.first..=ports.last).contains(&port);
     rules.is_none_or(|rules| {
-        rules.iter().any(|rule| rule.peers.have(peer) && (rule.ports.is_empty() || rule.ports.iter().any(is_port)))
+        rules.iter().any(|rule| rule.peers.matches(peer) && (rule.ports.is_empty() || rule.ports.iter().any(is_port)))
     })
 }
 
 impl Peers {
-    fn have(&self, address: IpAddr) -> bool {
+    fn matches(&self, address: IpAddr) -> bool {
         match self {
             Peers::All => true,
             Peers::Pods(addresses) => addresses.contains(&address),
@@ -119,8 +119,8 @@ impl Peers {
     }
 }
 
-/// Sets the filter for new connections of this host's pods. The host itself reaches its pods in any case, as upstream's
-/// probes need it. Existing connections are not affected.
+/// Sets the filter for new connections of this host's pods. The host itself can always reach its pods, as in
+/// Kubernetes, where probes depend on it. Existing connections are not affected.
 ///
 /// # Errors
 /// `Unsupported` on a real machine.

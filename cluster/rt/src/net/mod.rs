@@ -39,10 +39,10 @@ pub struct TcpStream {
 impl TcpStream {
     /// Connects to `address`, `host:port` or `ip:port`, trying the addresses of a name one after the other.
     ///
-    /// A host that is dead or cut off does not answer: limit the wait with [`timeout`](crate::time::timeout).
+    /// A host that is down or partitioned does not respond: limit the wait with [`timeout`](crate::time::timeout).
     ///
     /// # Errors
-    /// `ConnectionRefused` if nobody listens there, `TimedOut` after about two minutes without an answer,
+    /// `ConnectionRefused` if there is no listener, `TimedOut` after about two minutes without a response,
     /// `InvalidInput` if `address` is malformed, others if the name is not known. Retrying later may help in all cases.
     pub async fn connect(address: &str) -> io::Result<TcpStream> {
         Ok(TcpStream { socket: backend::current().connect_tcp(address).await?, tls: None })
@@ -94,13 +94,13 @@ impl TcpStream {
         self.tls.as_ref().is_some_and(|tls| tls.http2)
     }
 
-    /// Returns the subject of the peer's certificate, or `None` if the peer showed none or one that no trusted
-    /// authority signed.
+    /// Returns the subject of the peer's certificate, or `None` if the peer presented no certificate signed by a
+    /// trusted authority.
     pub fn peer_subject(&self) -> Option<&Subject> {
         self.tls.as_ref()?.peer.as_ref()
     }
 
-    /// Returns whether the peer showed a certificate that has expired, is not valid yet, or is of an unknown authority.
+    /// Returns whether the peer presented a certificate that is expired, not yet valid, or from an unknown authority.
     pub fn is_certificate_refused(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.refused)
     }
@@ -108,7 +108,7 @@ impl TcpStream {
     /// Returns the local address of the connection.
     ///
     /// # Errors
-    /// If the system has forgotten the connection.
+    /// If the connection no longer exists.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
@@ -169,8 +169,9 @@ impl TcpListener {
         backend::current().bind_or_stand_in(address).await.map(TcpListener)
     }
 
-    /// Listens at `address` as [`TcpListener::bind`] does, or else with the socket that one of the processes `owners` has
-    /// there. Each connection then goes to whichever accepts it first, and none is lost when the owner closes its copy.
+    /// Listens at `address` as [`TcpListener::bind`] does, or else shares the socket that one of the processes `owners`
+    /// has bound there. Each connection then goes to the first process to accept it, and none is lost when the owner
+    /// closes its copy.
     ///
     /// # Errors
     /// Those of `bind`. Sharing needs Linux 5.6 and the right to trace the owner.
@@ -194,7 +195,7 @@ impl TcpListener {
     /// Returns the address at which it listens.
     ///
     /// # Errors
-    /// If the system has forgotten the socket.
+    /// If the socket no longer exists.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }

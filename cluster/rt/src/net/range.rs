@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_contain_what_shares_their_prefix() {
+    fn range_contains_addresses_with_its_prefix() {
         let contains = |within: &str, address: &str| range(within).contains(address.parse().unwrap());
         assert!(contains("10.42.7.1/16", "10.42.255.255") && !contains("10.42.0.0/16", "10.43.0.0"));
         assert!(contains("0.0.0.0/0", "1.2.3.4") && !contains("0.0.0.0/0", "::1"));
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn other_text_is_refused() {
+    fn invalid_cidr_is_rejected() {
         for wrong in ["10.0.0.0", "10.0.0.0/33", "a/8", "::/129", "10.0.0.0/"] {
             assert!(wrong.parse::<Range>().is_err(), "{wrong}");
         }

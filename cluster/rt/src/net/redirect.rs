@@ -68,9 +68,9 @@ pub fn add_address(address: IpAddr) -> io::Result<()> {
 }
 
 /// Removes an address that [`add_address`] added: its listeners receive nothing more, and connections to it get no
-/// answer.
+/// response.
 pub fn remove_address(address: IpAddr) {
-    // It fails only where no address can have been added.
+    // This fails only on backends that cannot add addresses.
     let _ = backend::current().configure(KernelChange::RemoveAddress(address));
 }
 
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_with_dashes_is_a_name_of_its_own() {
+    fn dashed_name_resolves_to_its_address() {
         let table = [("web.default".to_owned(), Arc::from([IpAddr::from([10, 96, 0, 1])]))].into_iter().collect();
         let names = Names { table, dashed_under: Some("pod.cluster.local".into()) };
         let found = |name: &str| names.find(name).map(|addresses| addresses[0].to_string());

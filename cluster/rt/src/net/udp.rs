@@ -66,7 +66,7 @@ impl UdpSocket {
     /// Returns the local address.
     ///
     /// # Errors
-    /// If the system has forgotten the socket.
+    /// If the socket no longer exists.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }

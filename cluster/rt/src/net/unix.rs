@@ -19,7 +19,7 @@ impl UnixStream {
     /// Connects to the socket at `path`.
     ///
     /// # Errors
-    /// `NotFound` if there is no such file, `ConnectionRefused` if nobody listens there, `PermissionDenied`. Retrying
+    /// `NotFound` if there is no such file, `ConnectionRefused` if there is no listener, `PermissionDenied`. Retrying
     /// later may help in the first two cases.
     pub async fn connect(path: &str) -> io::Result<UnixStream> {
         Ok(UnixStream { socket: backend::current().connect_unix(path).await? })
@@ -32,11 +32,10 @@ impl UnixStream {
 }
 
 impl UnixListener {
-    /// Listens at `path`, whose directory must exist. Only this user may connect. Replaces a socket file at which
-    /// nobody listens.
+    /// Listens at `path`, whose directory must exist. Only this user may connect. Replaces a stale socket file.
     ///
     /// # Errors
-    /// `AddrInUse` if somebody listens there, or if the file is not a socket; errors of the file system.
+    /// `AddrInUse` if the socket has a listener, or if the file is not a socket; errors of the file system.
     pub async fn bind(path: &str) -> io::Result<UnixListener> {
         backend::current().bind_unix(path, SOCKET_MODE).await.map(UnixListener)
     }

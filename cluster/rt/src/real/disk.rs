@@ -34,7 +34,7 @@ pub(super) struct Dir {
     path: Arc<str>,
     /// Kept open, so that syncing the directory works even if the process has reached its limit of open files.
     handle: Arc<fs::File>,
-    /// Held until a replacement ends. One whose caller was dropped would otherwise rename the next one's incomplete file.
+    /// Held for the whole of a replacement. A cancelled one could otherwise rename the next one's incomplete file.
     replacing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -46,7 +46,7 @@ impl Dir {
     pub(super) async fn open(path: &str) -> io::Result<Self> {
         let path: Arc<str> = path.into();
         let target = PathBuf::from(&*path);
-        let handle = operate(move || {
+        let handle = run_blocking(move || {
             create_durably(&target)?;
             fs::File::open(target)
         });
@@ -55,7 +55,7 @@ impl Dir {
 
     async fn open_with(&self, name: &str, create: bool) -> io::Result<Arc<dyn backend::File>> {
         let path = self.join(name);
-        let file = operate(move || open_file(&path, create)).await?;
+        let file = run_blocking(move || open_file(&path, create)).await?;
         Ok(Arc::new(File { file: Arc::new(file) }))
     }
 
@@ -69,7 +69,7 @@ impl backend::Dir for Dir {
     async fn sub(&self, name: &str) -> io::Result<Arc<dyn backend::Dir>> {
         let target = self.join(name);
         let path: Arc<str> = format!("{}/{name}", self.path).into();
-        let handle = operate(move || match create_dir(&target) {
+        let handle = run_blocking(move || match create_dir(&target) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists || !target.is_dir() => Err(error),
             Err(_) | Ok(()) => fs::File::open(target),
         });
@@ -78,12 +78,12 @@ impl backend::Dir for Dir {
 
     async fn lock(&self, name: &str) -> io::Result<backend::Lock> {
         let path = self.join(name);
-        operate(move || {
+        run_blocking(move || {
             let mut options = fs::OpenOptions::new();
             options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
             let file = options.open(path)?;
             rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
-            // The kernel releases the lock with the descriptor, however the process ends.
+            // The kernel releases the lock with the descriptor, however the process exits.
             Ok(Box::new(file) as backend::Lock)
         })
         .await
@@ -91,7 +91,7 @@ impl backend::Dir for Dir {
 
     async fn list(&self) -> io::Result<Vec<String>> {
         let path = PathBuf::from(&*self.path);
-        operate(move || {
+        run_blocking(move || {
             let mut names = Vec::new();
             for entry in fs::read_dir(path)? {
                 // A name that is not UTF-8 cannot be ours. Its lossy form identifies it in messages.
@@ -105,7 +105,7 @@ impl backend::Dir for Dir {
 
     async fn exists(&self, name: &str) -> io::Result<bool> {
         let path = self.join(name);
-        operate(move || path.try_exists()).await
+        run_blocking(move || path.try_exists()).await
     }
 
     async fn create(&self, name: &str) -> io::Result<Arc<dyn backend::File>> {
@@ -118,24 +118,24 @@ impl backend::Dir for Dir {
 
     async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let (from, to) = (self.join(from), self.join(to));
-        operate(move || fs::rename(from, to)).await
+        run_blocking(move || fs::rename(from, to)).await
     }
 
     async fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.join(name);
-        operate(move || fs::remove_file(path)).await
+        run_blocking(move || fs::remove_file(path)).await
     }
 
     async fn sync(&self) -> io::Result<()> {
         let handle = Arc::clone(&self.handle);
-        operate(move || handle.sync_all()).await
+        run_blocking(move || handle.sync_all()).await
     }
 
-    /// Takes the steps of the default method, which the simulator tests, with only one switch to a blocking thread.
+    /// Performs the steps of the default method, which the simulator tests, in a single switch to a blocking thread.
     async fn replace(&self, name: &str, unfinished: &str, data: Bytes) -> io::Result<()> {
         let (path, unfinished, handle) = (self.join(name), self.join(unfinished), Arc::clone(&self.handle));
         let replacing = Arc::clone(&self.replacing).lock_owned().await;
-        operate(move || {
+        run_blocking(move || {
             let _replacing = replacing;
             fs::remove_file(&unfinished).or_else(ignore_not_found)?;
             let file = open_file(&unfinished, true)?;
@@ -156,12 +156,12 @@ impl backend::Dir for Dir {
 impl backend::File for File {
     async fn size(&self) -> io::Result<u64> {
         let file = self.file.clone();
-        operate(move || Ok(file.metadata()?.len())).await
+        run_blocking(move || Ok(file.metadata()?.len())).await
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let file = self.file.clone();
-        operate(move || {
+        run_blocking(move || {
             let mut data = vec![0; len];
             let mut filled = 0;
             while filled < len {
@@ -180,12 +180,12 @@ impl backend::File for File {
 
     async fn write_at(&self, offset: u64, data: Bytes) -> io::Result<()> {
         let file = self.file.clone();
-        operate(move || file.write_all_at(&data, offset)).await
+        run_blocking(move || file.write_all_at(&data, offset)).await
     }
 
     async fn allocate(&self, len: u64) -> io::Result<()> {
         let file = self.file.clone();
-        operate(move || {
+        run_blocking(move || {
             let mut at = file.metadata()?.len();
             while at < len {
                 let n = (len - at).min(ZEROS_BYTES);
@@ -200,17 +200,17 @@ impl backend::File for File {
 
     async fn set_len(&self, len: u64) -> io::Result<()> {
         let file = self.file.clone();
-        operate(move || file.set_len(len)).await
+        run_blocking(move || file.set_len(len)).await
     }
 
     async fn sync_data(&self) -> io::Result<()> {
         let file = self.file.clone();
-        operate(move || file.sync_data()).await
+        run_blocking(move || file.sync_data()).await
     }
 
     async fn write_and_sync(&self, offset: u64, data: Bytes) -> io::Result<io::Result<()>> {
         let file = self.file.clone();
-        operate(move || file.write_all_at(&data, offset).map(|()| file.sync_data().map_err(used_up))).await
+        run_blocking(move || file.write_all_at(&data, offset).map(|()| file.sync_data().map_err(map_exhaustion))).await
     }
 }
 
@@ -242,15 +242,15 @@ fn create_dir(path: &Path) -> io::Result<()> {
 }
 
 /// Runs a disk operation on a blocking thread.
-async fn operate<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    blocking(work).await.map_err(used_up)
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    blocking(work).await.map_err(map_exhaustion)
 }
 
 /// Maps all errors for exhausted resources (space, quota, open files, memory) to `StorageFull`.
-fn used_up(error: io::Error) -> io::Error {
-    const FOR_NOW: [Errno; 4] = [Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOMEM];
+fn map_exhaustion(error: io::Error) -> io::Error {
+    const EXHAUSTED: [Errno; 4] = [Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOMEM];
     match error.raw_os_error() {
-        Some(number) if FOR_NOW.contains(&Errno::from_raw_os_error(number)) => {
+        Some(number) if EXHAUSTED.contains(&Errno::from_raw_os_error(number)) => {
             io::Error::new(ErrorKind::StorageFull, error)
         }
         _ => error,
@@ -262,12 +262,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_used_up_for_now_is_told_from_what_is_broken() {
+    fn resource_exhaustion_is_distinguished_from_other_errors() {
         for errno in [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOMEM] {
-            let error = used_up(io::Error::from(errno));
+            let error = map_exhaustion(io::Error::from(errno));
             assert_eq!(error.kind(), ErrorKind::StorageFull, "{error}");
             assert_eq!(error.to_string(), io::Error::from(errno).to_string());
         }
-        assert_ne!(used_up(io::Error::from(Errno::IO)).kind(), ErrorKind::StorageFull);
+        assert_ne!(map_exhaustion(io::Error::from(Errno::IO)).kind(), ErrorKind::StorageFull);
     }
 }

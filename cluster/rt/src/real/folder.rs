@@ -1,9 +1,9 @@
-//! Real handles of directories. Each system call gets a descriptor and at most one name.
+//! Real directory handles. Each system call gets a descriptor and at most one path component.
 
 use super::blocking;
-use super::fs::described;
+use super::fs::to_metadata;
 use super::remove::remove_dir_all;
-use super::walk::{self, Wanted};
+use super::walk::{self, CancelToken};
 use crate::backend::{self, Change};
 use crate::folder::{Held, Sharing};
 use crate::fs::{Entry, Kind, Metadata, Usage};
@@ -19,10 +19,10 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Limit of a listing: more names than fit into an object of the API.
-const ENTRIES_MAX: usize = 500_000;
-/// Attempts to resolve a path with links. The kernel gives up at `..` if anything on the machine was renamed meanwhile.
-const ATTEMPTS: usize = 1000;
+/// Maximum number of entries in a listing: more names than fit into an API object.
+const MAX_ENTRIES: usize = 500_000;
+/// Maximum attempts to resolve a path with links. The kernel fails at `..` after any concurrent rename on the machine.
+const MAX_RESOLVE_ATTEMPTS: usize = 1000;
 
 pub(super) struct Folder(Arc<OwnedFd>);
 
@@ -32,16 +32,16 @@ impl Folder {
         Ok(Folder(Arc::new(rustix::fs::open(path, flags, Mode::empty())?)))
     }
 
-    /// Calls `work` on a blocking thread, with the directory and the last name of `path`.
+    /// Calls `work` on a blocking thread, with the parent directory and the last component of `path`.
     async fn at<T: Send + 'static>(
         &self,
         path: PathBuf,
-        work: impl FnOnce(&OwnedFd, &OsStr, &Wanted) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&OwnedFd, &OsStr, &CancelToken) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let (top, (_waiting, wanted)) = (self.0.clone(), Wanted::new());
+        let (top, (_waiting, cancel)) = (self.0.clone(), CancelToken::new());
         blocking(move || {
             let (dir, name) = descend(&top, &path)?;
-            work(&dir, name, &wanted)
+            work(&dir, name, &cancel)
         })
         .await
     }
@@ -63,7 +63,7 @@ impl backend::Folder for Folder {
     }
 
     async fn metadata(&self, path: PathBuf) -> io::Result<Metadata> {
-        self.at(path, |dir, name, _| Ok(described(&File::from(pin(dir, name)?).metadata()?))).await
+        self.at(path, |dir, name, _| Ok(to_metadata(&File::from(pin(dir, name)?).metadata()?))).await
     }
 
     async fn entries(&self, path: PathBuf) -> io::Result<Vec<Entry<OsString>>> {
@@ -75,7 +75,7 @@ impl backend::Folder for Folder {
             let (mut file, mut bytes) = (open_file(dir, name, OFlags::RDONLY)?, Vec::new());
             file.seek(SeekFrom::Start(offset))?;
             (&file).take(limit as u64).read_to_end(&mut bytes)?;
-            Ok((bytes, described(&file.metadata()?)))
+            Ok((bytes, to_metadata(&file.metadata()?)))
         })
         .await
     }
@@ -90,12 +90,12 @@ impl backend::Folder for Folder {
     }
 
     async fn share(&self, sharing: Sharing) -> io::Result<()> {
-        self.at(PathBuf::new(), move |dir, _, wanted| walk::share(dir, sharing, wanted)).await
+        self.at(PathBuf::new(), move |dir, _, cancel| walk::share(dir, sharing, cancel)).await
     }
 
     async fn change(&self, path: PathBuf, change: Change) -> io::Result<()> {
         let top = self.0.clone();
-        self.at(path, move |dir, name, wanted| match change {
+        self.at(path, move |dir, name, cancel| match change {
             Change::CreateDir { mode } => Ok(create_dir(dir, name, mode)?),
             Change::Write { bytes, mode } => create_file(dir, name, mode)?.write_all(&bytes),
             Change::Append { bytes } => open_file(dir, name, OFlags::WRONLY | OFlags::APPEND)?.write_all(&bytes),
@@ -105,7 +105,7 @@ impl backend::Folder for Folder {
                 Ok(rustix::fs::renameat(dir, name, to_dir, to_name)?)
             }
             Change::RemoveFile => Ok(rustix::fs::unlinkat(dir, name, AtFlags::empty())?),
-            Change::RemoveDirAll => remove_dir_all(dir, name, wanted),
+            Change::RemoveDirAll => remove_dir_all(dir, name, cancel),
             Change::Owner { uid, gid } => {
                 let (uid, gid) = (Uid::from_raw_unchecked(uid), Gid::from_raw_unchecked(gid));
                 Ok(rustix::fs::chownat(dir, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?)
@@ -122,7 +122,7 @@ impl backend::Folder for Folder {
     }
 }
 
-/// Returns the directory that has the last name of `path`, and that name; `.` for the empty path.
+/// Returns the parent directory and the last component of `path`, which is `.` for the empty path.
 fn descend<'a>(top: &Arc<OwnedFd>, path: &'a Path) -> Result<(Arc<OwnedFd>, &'a OsStr), Errno> {
     let (mut dir, mut names) = (top.clone(), path.iter());
     let last = names.next_back().unwrap_or(OsStr::new("."));
@@ -141,7 +141,7 @@ pub(super) fn pin(dir: impl AsFd, name: impl Arg) -> Result<OwnedFd, Errno> {
     open(dir, name, OFlags::PATH)
 }
 
-/// Does the same for a directory only.
+/// Like [`pin`], but only for a directory.
 pub(super) fn pin_dir(dir: impl AsFd, name: impl Arg) -> Result<OwnedFd, Errno> {
     open(dir, name, OFlags::PATH | OFlags::DIRECTORY)
 }
@@ -187,7 +187,7 @@ fn open_file(dir: &OwnedFd, name: &OsStr, flags: OFlags) -> io::Result<File> {
     }
 }
 
-/// Returns an empty file with `mode`, which is the existing one if there is one.
+/// Creates or truncates a file, and sets its mode.
 fn create_file(dir: &OwnedFd, name: &OsStr, mode: u32) -> io::Result<File> {
     let (new, mode) = (OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC, Mode::from_raw_mode(mode));
     let file = match rustix::fs::openat(dir, name, new, mode) {
@@ -207,7 +207,7 @@ fn create_dir(dir: &OwnedFd, name: &OsStr, mode: u32) -> Result<(), Errno> {
 fn entries(dir: &OwnedFd, name: &OsStr) -> io::Result<Vec<Entry<OsString>>> {
     let (mut listing, mut entries) = (Dir::new(open_dir(dir, name)?)?, Vec::new());
     while let Some((entry, found)) = walk::next(&mut listing)? {
-        if entries.len() == ENTRIES_MAX {
+        if entries.len() == MAX_ENTRIES {
             return Err(ErrorKind::FileTooLarge.into());
         }
         let name = OsStr::from_bytes(entry.file_name().to_bytes()).to_owned();
@@ -216,11 +216,14 @@ fn entries(dir: &OwnedFd, name: &OsStr) -> io::Result<Vec<Entry<OsString>>> {
     Ok(entries)
 }
 
-/// Pins `path`, through links that stay below `top`.
+/// Pins `path`, following only links that stay below `top`.
 fn open_beneath(top: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
     let (path, resolve) = (Path::new(".").join(path), ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS);
     let open = || rustix::fs::openat2(top, &path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve);
-    std::iter::repeat_with(open).take(ATTEMPTS).find(|it| !matches!(it, Err(Errno::AGAIN))).unwrap_or(Err(Errno::AGAIN))
+    std::iter::repeat_with(open)
+        .take(MAX_RESOLVE_ATTEMPTS)
+        .find(|it| !matches!(it, Err(Errno::AGAIN)))
+        .unwrap_or(Err(Errno::AGAIN))
 }
 
 /// Creates the missing directories of `path`, each in a parent that was found below `top`, and pins the last.

@@ -2,7 +2,7 @@
 
 use super::folder::{Folder, chmod, pin_dir};
 use super::remove::remove_dir_all;
-use super::walk::Wanted;
+use super::walk::CancelToken;
 use super::{Real, blocking};
 use crate::backend::{self, FileSystem};
 use crate::fs::{Entry, Kind, Metadata, Room, Shown, Space};
@@ -63,16 +63,16 @@ impl FileSystem for Real {
     }
 
     async fn remove_dir_all(&self, path: &str) -> io::Result<()> {
-        let (_waiting, wanted) = Wanted::new();
+        let (_waiting, cancel) = CancelToken::new();
         at(path, move |path| {
             let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Err(Errno::BUSY.into()) };
-            remove_dir_all(rustix::fs::open(parent, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?, name, &wanted)
+            remove_dir_all(rustix::fs::open(parent, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?, name, &cancel)
         })
         .await
     }
 
     async fn metadata(&self, path: &str) -> io::Result<Metadata> {
-        at(path, |path| Ok(described(&fs::symlink_metadata(path)?))).await
+        at(path, |path| Ok(to_metadata(&fs::symlink_metadata(path)?))).await
     }
 
     async fn read_dir(&self, path: &str) -> io::Result<Vec<Entry>> {
@@ -158,7 +158,7 @@ fn append(path: &Path, bytes: Bytes, mode: u32) -> io::Result<()> {
     file.write_all(&bytes)
 }
 
-/// Opens a regular file. Does not block on a pipe that nobody has opened at the other end.
+/// Opens a regular file. Does not block on a pipe whose other end is not open.
 fn open(options: &OpenOptions, path: &Path, flags: OFlags) -> io::Result<File> {
     let flags = flags | OFlags::NONBLOCK;
     let file = options.clone().custom_flags(flags.bits().cast_signed()).open(path)?;
@@ -177,7 +177,7 @@ fn read_link(path: &Path) -> io::Result<String> {
     target.into_string().map_err(|_| io::Error::new(ErrorKind::InvalidData, "the link's target is not UTF-8"))
 }
 
-pub(super) fn described(found: &fs::Metadata) -> Metadata {
+pub(super) fn to_metadata(found: &fs::Metadata) -> Metadata {
     Metadata {
         kind: kind(found.file_type()),
         length: found.len(),

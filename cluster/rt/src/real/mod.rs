@@ -27,8 +27,8 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Interval at which free memory returns to the system.
-const RELEASE_EVERY: Duration = Duration::from_secs(10);
+/// Interval at which free memory is returned to the system.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) static RELEASE_MEMORY: OnceLock<fn()> = OnceLock::new();
 
@@ -67,7 +67,7 @@ impl Backend for Real {
                     _ = interrupt.recv() => {}
                 }
             }
-            // Without handlers these signals end the process by themselves.
+            // Without handlers, these signals terminate the process by default.
             _ => std::future::pending().await,
         }
     }
@@ -178,7 +178,7 @@ pub(crate) fn block_on(poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) {
 async fn release_memory() -> Infallible {
     let Some(&release) = RELEASE_MEMORY.get() else { return std::future::pending().await };
     loop {
-        tokio::time::sleep(RELEASE_EVERY).await;
+        tokio::time::sleep(RELEASE_INTERVAL).await;
         release();
         for _ in 0..tokio::runtime::Handle::current().metrics().num_workers() {
             tokio::spawn(async move {
@@ -200,7 +200,7 @@ fn blocking<T: Send + 'static>(
     run(Box::new(move || Box::new(work())))
 }
 
-/// Returns the output of `work`, or `None` if the runtime is shutting down. Passes a panic on to the caller.
+/// Returns the output of `work`, or `None` if the runtime is shutting down. Propagates a panic to the caller.
 async fn on_blocking_thread(work: Work) -> Option<Output> {
     match tokio::task::spawn_blocking(work).await {
         Ok(output) => Some(output),

@@ -1,7 +1,7 @@
 //! The real network: tokio's sockets.
 
 use super::Real;
-use super::stand_in::{self, StandIn};
+use super::stand_in::{self, FallbackGuard};
 use crate::backend::{self, KernelChange, Network};
 use crate::net::{OwnedReadHalf, OwnedWriteHalf};
 use async_trait::async_trait;
@@ -14,11 +14,11 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket, UnixListener, UnixSocket, UnixStream};
 
 /// TCP keep-alive: idle time before the first probe, interval between probes, and number of unanswered probes allowed.
-const ALIVE_AFTER: Duration = Duration::from_secs(60);
-const ALIVE_EVERY: Duration = Duration::from_secs(20);
-const ALIVE_ASKED: u32 = 3;
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
+const KEEPALIVE_PROBES: u32 = 3;
 
-/// Limit of connections that wait to be accepted. Equals Linux' default of `net.core.somaxconn`.
+/// Maximum number of connections waiting to be accepted. Equals Linux's default `net.core.somaxconn`.
 const BACKLOG: u32 = 4096;
 
 #[async_trait]
@@ -31,7 +31,7 @@ impl Network for Real {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket2::SockRef::from(&socket).set_mark(mark)?;
         let stream = socket.connect(address).await?;
-        notice_silence(&stream)?;
+        enable_keepalive(&stream)?;
         Ok(Box::new(stream))
     }
 
@@ -68,12 +68,12 @@ impl Network for Real {
     }
 
     async fn bind_unix(&self, path: &str, mode: u32) -> io::Result<Box<dyn backend::UnixListener>> {
-        if is_abandoned_socket(path).await {
+        if is_stale_socket(path).await {
             std::fs::remove_file(path)?;
         }
         let socket = UnixSocket::new_stream()?;
         socket.bind(path)?;
-        // Nobody can connect between binding and listening, so no other user gets in before the mode is set.
+        // No client can connect between bind and listen, so the mode is set before any other user has access.
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?;
         Ok(Box::new(socket.listen(BACKLOG)?))
     }
@@ -92,7 +92,7 @@ async fn connect(address: &str) -> io::Result<TcpStream> {
         Some(instead) => TcpStream::connect(instead).await?,
         None => TcpStream::connect(address).await?,
     };
-    notice_silence(&stream)?;
+    enable_keepalive(&stream)?;
     Ok(stream)
 }
 
@@ -103,8 +103,8 @@ async fn listen(address: &str) -> io::Result<TcpListener> {
     Ok(listener)
 }
 
-/// Copies a socket that a process has bound to `address`. Unlike `SO_REUSEPORT`, this needs nothing of that process, and
-/// leaves one queue of connections, which outlasts it.
+/// Duplicates a socket that another process has bound to `address`. Unlike `SO_REUSEPORT`, this needs no cooperation
+/// from that process, and keeps a single accept queue, which survives its exit.
 fn copy_socket(pid: u32, address: SocketAddr, fits: impl Fn(&Socket) -> bool) -> io::Result<Socket> {
     let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd"))?;
     let process = pidfd_open(Pid::from_raw(pid.cast_signed()).ok_or(ErrorKind::NotFound)?, PidfdFlags::empty())?;
@@ -125,28 +125,30 @@ fn copy_socket(pid: u32, address: SocketAddr, fits: impl Fn(&Socket) -> bool) ->
 
 async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     let (stream, from) = listener.accept().await?;
-    notice_silence(&stream)?;
+    enable_keepalive(&stream)?;
     Ok((stream, from))
 }
 
-/// Configures the kernel to end a connection within about two minutes if the peer has vanished or does not accept data.
-/// By default that takes a quarter of an hour, or for ever if nothing is sent.
-fn notice_silence(stream: &TcpStream) -> io::Result<()> {
+/// Configures the kernel to close a connection within about two minutes if the peer is unreachable or does not accept
+/// data. By default that takes 15 minutes, or never happens on an idle connection.
+fn enable_keepalive(stream: &TcpStream) -> io::Result<()> {
     let socket = socket2::SockRef::from(stream);
-    let alive =
-        socket2::TcpKeepalive::new().with_time(ALIVE_AFTER).with_interval(ALIVE_EVERY).with_retries(ALIVE_ASKED);
+    let alive = socket2::TcpKeepalive::new()
+        .with_time(KEEPALIVE_IDLE)
+        .with_interval(KEEPALIVE_INTERVAL)
+        .with_retries(KEEPALIVE_PROBES);
     socket.set_tcp_keepalive(&alive)?;
-    socket.set_tcp_user_timeout(Some(ALIVE_AFTER + ALIVE_EVERY * ALIVE_ASKED))
+    socket.set_tcp_user_timeout(Some(KEEPALIVE_IDLE + KEEPALIVE_INTERVAL * KEEPALIVE_PROBES))
 }
 
-async fn is_abandoned_socket(path: &str) -> bool {
+async fn is_stale_socket(path: &str) -> bool {
     std::fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket())
         && UnixStream::connect(path).await.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
 struct Listener {
     socket: TcpListener,
-    _stand_in: Option<StandIn>,
+    _stand_in: Option<FallbackGuard>,
 }
 
 #[async_trait]
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_of_a_connection_notice_silence() {
+    fn keepalive_is_enabled_on_both_ends() {
         crate::task::block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap().to_string();

@@ -1,4 +1,4 @@
-//! The real surroundings of a process.
+//! The real process environment.
 
 use super::Real;
 use crate::backend::Process;

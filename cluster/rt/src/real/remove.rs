@@ -4,7 +4,7 @@
 
 use super::Real;
 use super::folder::pin;
-use super::walk::{OPEN_MAX, Wanted, enter, unless_gone};
+use super::walk::{CancelToken, MAX_OPEN_DIRS, enter, ignore_removed};
 use crate::backend::Backend;
 use rustix::fs::{AtFlags, Dir};
 use rustix::io::Errno;
@@ -12,18 +12,18 @@ use std::ffi::{CStr, OsStr};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Limit of passes through the top directory: the first removes most, and each `OPEN_MAX` levels need another. Also
-/// ends the race with a process that keeps creating files.
-const PASSES_MAX: u32 = 100_000;
+/// Maximum number of passes over the top directory: the first removes most files, and every `MAX_OPEN_DIRS` levels need
+/// another. Also bounds the race with a process that keeps creating files.
+const MAX_PASSES: u32 = 100_000;
 
 /// Removes the directory `name` with its contents.
-pub(super) fn remove_dir_all(dir: impl AsFd, name: &OsStr, wanted: &Wanted) -> io::Result<()> {
+pub(super) fn remove_dir_all(dir: impl AsFd, name: &OsStr, cancel: &CancelToken) -> io::Result<()> {
     if name == "." || name == ".." {
         return Err(Errno::BUSY.into());
     }
-    for _ in 0..PASSES_MAX {
+    for _ in 0..MAX_PASSES {
         let top = enter(&dir, name)?.ok_or(Errno::BUSY)?;
-        Removal { top: pin(top.fd()?, ".")?, wanted }.empty(top, 1)?;
+        Removal { top: pin(top.fd()?, ".")?, cancel }.empty(top, 1)?;
         match rustix::fs::unlinkat(&dir, name, AtFlags::REMOVEDIR) {
             Err(Errno::NOTEMPTY) => {}
             other => return Ok(other?),
@@ -34,18 +34,18 @@ pub(super) fn remove_dir_all(dir: impl AsFd, name: &OsStr, wanted: &Wanted) -> i
 
 struct Removal<'a> {
     top: OwnedFd,
-    wanted: &'a Wanted,
+    cancel: &'a CancelToken,
 }
 
 impl Removal<'_> {
     fn empty(&self, mut dir: Dir, depth: usize) -> Result<(), Errno> {
         while let Some(entry) = dir.read().transpose()? {
-            self.wanted.check()?;
+            self.cancel.check()?;
             if matches!(entry.file_name().to_bytes(), b"." | b"..") {
                 continue;
             }
-            match unless_gone(self.remove(dir.fd()?, entry.file_name(), depth)) {
-                // The next pass gets what was added meanwhile.
+            match ignore_removed(self.remove(dir.fd()?, entry.file_name(), depth)) {
+                // The next pass removes files that were added concurrently.
                 Ok(_) | Err(Errno::NOTEMPTY) => {}
                 Err(error) => return Err(error),
             }
@@ -58,8 +58,8 @@ impl Removal<'_> {
             Err(Errno::ISDIR) => {}
             other => return other,
         }
-        if depth == OPEN_MAX {
-            // A container could take a name that it can guess.
+        if depth == MAX_OPEN_DIRS {
+            // The name is random, because a container could occupy a predictable one.
             let moved = format!(".removed-{:016x}", Real.random("removal").next_u64());
             return rustix::fs::renameat(dir, name, &self.top, moved);
         }

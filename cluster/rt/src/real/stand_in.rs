@@ -1,4 +1,4 @@
-//! Replacements for ports that this user may not bind.
+//! Fallback ports for privileged ports that this user may not bind.
 //!
 //! On most machines only privileged processes may listen below port 1024, but programs in pods expect to. If binding
 //! such a port is not permitted, the listener gets another port, and connections from within this process are
@@ -12,24 +12,24 @@ use std::sync::{Mutex, MutexGuard};
 use tokio::net::TcpListener;
 
 /// Offset of the port that is tried first: 80 becomes 8080, and 443 becomes 8443.
-const HIGHER: u16 = 8000;
+const PORT_OFFSET: u16 = 8000;
 
 /// Addresses actually bound, by requested address.
-static STAND_INS: Mutex<BTreeMap<SocketAddr, SocketAddr>> = Mutex::new(BTreeMap::new());
+static FALLBACKS: Mutex<BTreeMap<SocketAddr, SocketAddr>> = Mutex::new(BTreeMap::new());
 
-/// Guard of a redirect: connections of this process go to the replacement while it lives.
-pub(super) struct StandIn(SocketAddr);
+/// Guard of a redirect: while it exists, connections from this process go to the fallback port.
+pub(super) struct FallbackGuard(SocketAddr);
 
-impl Drop for StandIn {
+impl Drop for FallbackGuard {
     fn drop(&mut self) {
         lock().remove(&self.0);
     }
 }
 
 /// Listens at another port of the same address.
-pub(super) async fn bind(wanted: SocketAddr) -> io::Result<(TcpListener, StandIn)> {
+pub(super) async fn bind(wanted: SocketAddr) -> io::Result<(TcpListener, FallbackGuard)> {
     let mut instead = wanted;
-    instead.set_port(wanted.port().saturating_add(HIGHER));
+    instead.set_port(wanted.port().saturating_add(PORT_OFFSET));
     let listener = match TcpListener::bind(instead).await {
         Ok(listener) => listener,
         Err(_) => {
@@ -40,10 +40,10 @@ pub(super) async fn bind(wanted: SocketAddr) -> io::Result<(TcpListener, StandIn
     let found = listener.local_addr()?;
     lock().insert(wanted, found);
     tracing::info!(%wanted, %found, "this user cannot listen on a privileged port; using another port instead");
-    Ok((listener, StandIn(wanted)))
+    Ok((listener, FallbackGuard(wanted)))
 }
 
-/// Returns the replacement for `address`, if there is one.
+/// Returns the fallback address for `address`, if there is one.
 pub(super) fn of(address: &str) -> Option<SocketAddr> {
     let stand_ins = lock();
     if stand_ins.is_empty() {
@@ -53,7 +53,7 @@ pub(super) fn of(address: &str) -> Option<SocketAddr> {
 }
 
 fn lock() -> MutexGuard<'static, BTreeMap<SocketAddr, SocketAddr>> {
-    crate::lock(&STAND_INS)
+    crate::lock(&FALLBACKS)
 }
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_of_this_process_are_led_to_the_port_that_stands_in() {
+    fn own_connections_are_redirected_to_the_fallback_port() {
         crate::task::block_on(async {
             let wanted = SocketAddr::from(([127, 93, 0, 1], 81));
             let (listener, stand_in) = bind(wanted).await.unwrap();

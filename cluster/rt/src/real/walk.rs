@@ -1,7 +1,7 @@
-//! Walks through a tree that other processes may be changing, to measure it or to give it to a group.
+//! Walks a tree that other processes may be changing, to measure its disk usage or change its group.
 //!
-//! A container can nest more directories than a process may have open. So only the upper levels and the current one stay
-//! open. The walk returns to the others through `..`, if that is still the directory that it came from.
+//! A container can nest more directories than a process may have open, so only the upper levels and the current one
+//! stay open. The walk returns to the others through `..`, if that is still the directory that it came from.
 
 use super::folder::{chmod, kind, open_dir, pin};
 use super::fs::MODE_BITS;
@@ -15,22 +15,22 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::{Arc, Weak};
 
-/// Limit of directories that are open at a time. Ordinary trees are not deeper.
-pub(super) const OPEN_MAX: usize = 32;
-/// Limit of nested directories, 32 times what a path can name. Each takes 24 bytes of memory.
-const DEPTH_MAX: usize = 65_536;
+/// Maximum number of directories open at a time. Ordinary trees are not deeper.
+pub(super) const MAX_OPEN_DIRS: usize = 32;
+/// Maximum nesting depth, 32 times the depth that a path can express. Each level takes 24 bytes of memory.
+const MAX_DEPTH: usize = 65_536;
 /// Size of the blocks in which a file system reports usage, whatever its own block size.
 const BLOCK_BYTES: u64 = 512;
 
-/// Tells a blocking thread whether somebody still waits for its work.
-pub(super) struct Wanted(Weak<()>);
+/// Lets a blocking thread check whether its caller has been cancelled.
+pub(super) struct CancelToken(Weak<()>);
 
-impl Wanted {
-    /// Also returns the value that the caller keeps while it waits.
-    pub(super) fn new() -> (Arc<()>, Wanted) {
+impl CancelToken {
+    /// Returns the guard that the caller holds while it waits, and the token.
+    pub(super) fn new() -> (Arc<()>, CancelToken) {
         let waiting = Arc::new(());
-        let wanted = Wanted(Arc::downgrade(&waiting));
-        (waiting, wanted)
+        let cancel = CancelToken(Arc::downgrade(&waiting));
+        (waiting, cancel)
     }
 
     pub(super) fn check(&self) -> Result<(), Errno> {
@@ -39,10 +39,10 @@ impl Wanted {
 }
 
 /// Returns the disk usage of the file or tree `name`.
-pub(super) fn usage(dir: &OwnedFd, name: &OsStr, wanted: &Wanted) -> io::Result<Usage> {
+pub(super) fn usage(dir: &OwnedFd, name: &OsStr, cancel: &CancelToken) -> io::Result<Usage> {
     let mut usage = Usage::default();
     let mut count = |found: &Statx| {
-        // Remembering the files that have several names would take memory without a bound.
+        // Tracking every hard-linked file would take unbounded memory.
         let names = if kind(found.stx_mode) == Kind::Dir { 1 } else { found.stx_nlink.max(1) };
         usage.bytes = usage.bytes.saturating_add(found.stx_blocks.saturating_mul(BLOCK_BYTES).div_ceil(names.into()));
         usage.inodes += 1;
@@ -51,7 +51,7 @@ pub(super) fn usage(dir: &OwnedFd, name: &OsStr, wanted: &Wanted) -> io::Result<
     let found = stat(&top, "")?;
     count(&found);
     if kind(found.stx_mode) == Kind::Dir {
-        walk(&top, wanted, &mut |_, _, found| {
+        walk(&top, cancel, &mut |_, _, found| {
             count(found);
             Ok(())
         })?;
@@ -59,8 +59,8 @@ pub(super) fn usage(dir: &OwnedFd, name: &OsStr, wanted: &Wanted) -> io::Result<
     Ok(usage)
 }
 
-/// Gives the tree `top` to a group.
-pub(super) fn share(top: &OwnedFd, sharing: Sharing, wanted: &Wanted) -> io::Result<()> {
+/// Grants a group access to the tree `top`.
+pub(super) fn share(top: &OwnedFd, sharing: Sharing, cancel: &CancelToken) -> io::Result<()> {
     let mode = |found: &Statx| u32::from(found.stx_mode) & MODE_BITS;
     let shared_mode = |found: &Statx| sharing.mode(kind(found.stx_mode), mode(found));
     let is_shared = |found: &Statx| found.stx_gid == sharing.gid && mode(found) == shared_mode(found);
@@ -69,7 +69,7 @@ pub(super) fn share(top: &OwnedFd, sharing: Sharing, wanted: &Wanted) -> io::Res
         // Also restores setuid and setgid, which a change of the group clears.
         if kind(found.stx_mode) == Kind::Symlink { Ok(()) } else { chmod(held, shared_mode(found)) }
     };
-    walk(top, wanted, &mut |dir, name, found| {
+    walk(top, cancel, &mut |dir, name, found| {
         if is_shared(found) {
             return Ok(());
         }
@@ -82,16 +82,16 @@ pub(super) fn share(top: &OwnedFd, sharing: Sharing, wanted: &Wanted) -> io::Res
     if is_shared(&found) { Ok(()) } else { Ok(change(top, &found)?) }
 }
 
-/// The work for one entry. Gets its directory, its name and its attributes.
+/// Callback for one entry. Receives its directory, name and attributes.
 type Visit<'a> = &'a mut dyn FnMut(BorrowedFd<'_>, &CStr, &Statx) -> Result<(), Errno>;
 
-/// Calls `visit` for everything below `top`. Files that are moved meanwhile may be missed, or visited twice.
-fn walk(top: &OwnedFd, wanted: &Wanted, visit: Visit<'_>) -> Result<(), Errno> {
+/// Calls `visit` for every entry below `top`. Files that are moved concurrently may be missed, or visited twice.
+fn walk(top: &OwnedFd, cancel: &CancelToken, visit: Visit<'_>) -> Result<(), Errno> {
     let mut open = vec![Dir::new(open_dir(top, ".")?)?];
     // The levels between the last two open ones.
     let mut closed: Vec<Closed> = Vec::new();
     while let Some(mut dir) = open.pop() {
-        wanted.check()?;
+        cancel.check()?;
         let Some((entry, found)) = next(&mut dir)? else {
             match closed.pop().map(|above| above.reopen(&dir)).transpose()?.flatten() {
                 Some(above) => open.push(above),
@@ -99,14 +99,14 @@ fn walk(top: &OwnedFd, wanted: &Wanted, visit: Visit<'_>) -> Result<(), Errno> {
             }
             continue;
         };
-        unless_gone(visit(dir.fd()?, entry.file_name(), &found))?;
+        ignore_removed(visit(dir.fd()?, entry.file_name(), &found))?;
         let is_dir = kind(found.stx_mode) == Kind::Dir;
-        let below = if is_dir { unless_gone(enter(dir.fd()?, entry.file_name()))?.flatten() } else { None };
-        if below.is_none() || open.len() + 1 < OPEN_MAX {
+        let below = if is_dir { ignore_removed(enter(dir.fd()?, entry.file_name()))?.flatten() } else { None };
+        if below.is_none() || open.len() + 1 < MAX_OPEN_DIRS {
             open.push(dir);
-        } else if closed.len() + OPEN_MAX > DEPTH_MAX {
+        } else if closed.len() + MAX_OPEN_DIRS > MAX_DEPTH {
             return Err(Errno::NAMETOOLONG);
-        } else if let Some(found) = unless_gone(stat(dir.fd()?, ""))? {
+        } else if let Some(found) = ignore_removed(stat(dir.fd()?, ""))? {
             closed.push(Closed { id: id(&found), offset: entry.offset() });
         }
         open.extend(below);
@@ -124,8 +124,8 @@ struct Closed {
 impl Closed {
     /// Opens the directory again, unless `below` was moved out of it.
     fn reopen(self, below: &Dir) -> Result<Option<Dir>, Errno> {
-        let Some(above) = unless_gone(open_dir(below.fd()?, ".."))? else { return Ok(None) };
-        if unless_gone(stat(&above, ""))?.is_none_or(|found| id(&found) != self.id) {
+        let Some(above) = ignore_removed(open_dir(below.fd()?, ".."))? else { return Ok(None) };
+        if ignore_removed(stat(&above, ""))?.is_none_or(|found| id(&found) != self.id) {
             return Ok(None);
         }
         let mut above = Dir::new(above)?;
@@ -140,9 +140,9 @@ fn id(found: &Statx) -> (u32, u32, u64) {
 
 /// Returns the next entry of a directory that still exists.
 pub(super) fn next(dir: &mut Dir) -> Result<Option<(DirEntry, Statx)>, Errno> {
-    while let Some(entry) = unless_gone(dir.read().transpose())?.flatten() {
+    while let Some(entry) = ignore_removed(dir.read().transpose())?.flatten() {
         if !matches!(entry.file_name().to_bytes(), b"." | b"..")
-            && let Some(found) = unless_gone(stat(dir.fd()?, entry.file_name()))?
+            && let Some(found) = ignore_removed(stat(dir.fd()?, entry.file_name()))?
         {
             return Ok(Some((entry, found)));
         }
@@ -156,8 +156,8 @@ pub(super) fn enter(dir: impl AsFd, name: impl Arg) -> Result<Option<Dir>, Errno
     if is_mounted(&stat(&below, "")?, dir)? { Ok(None) } else { Dir::new(below).map(Some) }
 }
 
-/// Turns the errors for a file that was removed or replaced meanwhile into `None`.
-pub(super) fn unless_gone<T>(result: Result<T, Errno>) -> Result<Option<T>, Errno> {
+/// Maps the errors for a concurrently removed or replaced file to `None`.
+pub(super) fn ignore_removed<T>(result: Result<T, Errno>) -> Result<Option<T>, Errno> {
     match result {
         Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::STALE) => Ok(None),
         other => other.map(Some),

@@ -35,7 +35,7 @@ mod tests {
     use crate::tls::{Validity, authority};
 
     #[test]
-    fn a_whole_name_comes_before_a_wildcard_which_stands_for_one_label() {
+    fn exact_name_takes_precedence_and_wildcard_matches_one_label() {
         let at = |unix_ns| Timestamp { unix_ns };
         let pair = authority("any", Validity { from: at(0), until: at(1_000_000_000) }).unwrap();
         let certificate = || ServerCertificate::new(&pair).unwrap();

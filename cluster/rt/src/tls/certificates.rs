@@ -7,7 +7,7 @@ use super::no_verification::NoVerification;
 use super::optional_client_cert::OptionalClientCert;
 use super::pinned::Pinned;
 use super::provider::{HostClock, provider};
-use super::session::Front;
+use super::session::ServerSettings;
 use super::{
     Certificate, CertificateRequest, ClientTls, Pair, ServerCertificate, ServerTls, TlsError, Usage, Validity, x509,
 };
@@ -30,7 +30,7 @@ use std::ops::Add;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Protocol that all clients and servers here offer. A client without such an offer would be free to speak HTTP/2.
+/// ALPN protocol that all clients and servers offer. Without ALPN, a client would be free to use HTTP/2.
 const PROTOCOL: &[u8] = b"http/1.1";
 /// Protocol that some servers offer in addition.
 pub(super) const HTTP2: &[u8] = b"h2";
@@ -38,7 +38,7 @@ pub(super) const HTTP2: &[u8] = b"h2";
 pub(super) fn authority(common_name: &str, validity: Validity) -> Result<Pair, TlsError> {
     let (key, pem) = Key::generate()?;
     let mut params = params(common_name, None, &[], validity)?;
-    // It may sign servers and clients, but no further authority.
+    // It may sign server and client certificates, but no intermediate CA.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
     let certificate = params.self_signed(&key).map_err(failed)?;
@@ -78,7 +78,7 @@ pub(super) fn verify_past_client(pair: &Pair, authorities: &str) -> Result<Certi
     let (chain, key) = chain_and_key(pair)?;
     CertifiedKey::from_der(chain, key, &provider()).and_then(|both| both.keys_match()).map_err(refused)?;
     let fields = read(&pair.certificate)?;
-    let issued = UnixTime::since_unix_epoch(moment(Duration::ZERO, fields.validity.from));
+    let issued = UnixTime::since_unix_epoch(to_rcgen_time(Duration::ZERO, fields.validity.from));
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(authorities)?), provider()).build();
     verifier.map_err(failed)?.verify_client_cert(&first(&pair.certificate)?, &[], issued).map_err(refused)?;
     Ok(fields)
@@ -92,8 +92,8 @@ fn params(
 ) -> Result<CertificateParams, TlsError> {
     let mut params = CertificateParams::new(names).map_err(|error| malformed("a certificate's names", &error))?;
     params.distinguished_name = name(common_name, organization);
-    params.not_before = moment(rcgen::date_time_ymd(1970, 1, 1), validity.from);
-    params.not_after = moment(rcgen::date_time_ymd(1970, 1, 1), validity.until);
+    params.not_before = to_rcgen_time(rcgen::date_time_ymd(1970, 1, 1), validity.from);
+    params.not_after = to_rcgen_time(rcgen::date_time_ymd(1970, 1, 1), validity.until);
     Ok(params)
 }
 
@@ -106,14 +106,14 @@ fn name(common_name: &str, organization: Option<&str>) -> DistinguishedName {
     name
 }
 
-/// Converts `at` to the type of rcgen's own time library. `epoch` is 1970 in that type, which needs no name here.
-fn moment<T: Add<Duration, Output = T>>(epoch: T, at: Timestamp) -> T {
+/// Converts `at` to the time type that rcgen uses. `epoch` is 1970 in that type, which avoids naming the type here.
+fn to_rcgen_time<T: Add<Duration, Output = T>>(epoch: T, at: Timestamp) -> T {
     epoch + Duration::from_secs(u64::try_from(at.unix_ns / 1_000_000_000).unwrap_or(0))
 }
 
 pub(super) fn read(pem: &str) -> Result<Certificate, TlsError> {
     let first = first(pem)?;
-    x509::certificate(&first).map(|parsed| parsed.fields).ok_or_else(|| not_understood("a certificate"))
+    x509::certificate(&first).map(|parsed| parsed.fields).ok_or_else(|| unparsable("a certificate"))
 }
 
 pub(super) fn names_issuer(pem: &str, authority: &str) -> bool {
@@ -128,7 +128,7 @@ pub(super) fn public_key_hash(pem: &str) -> Result<String, TlsError> {
 
 /// Returns the SHA-256 hash of a certificate's public key in hexadecimal.
 pub(super) fn hash_of(certificate: &CertificateDer<'_>) -> Result<String, TlsError> {
-    let parsed = x509::certificate(certificate).ok_or_else(|| not_understood("a certificate"))?;
+    let parsed = x509::certificate(certificate).ok_or_else(|| unparsable("a certificate"))?;
     Ok(hex::encode(ring::digest::digest(&ring::digest::SHA256, &parsed.public_key)))
 }
 
@@ -146,15 +146,15 @@ pub(super) fn server(pair: &Pair, clients: &str, http2: bool) -> Result<ServerTl
         .with_single_cert(chain, key)
         .map_err(|error| malformed("a server's certificate", &error))?;
     config.alpn_protocols = if http2 { vec![HTTP2.to_vec(), PROTOCOL.to_vec()] } else { vec![PROTOCOL.to_vec()] };
-    Ok(ServerTls(Some(Live::new(Front { acceptor: Arc::new(config).into(), clients: verifier }))))
+    Ok(ServerTls(Some(Live::new(ServerSettings { acceptor: Arc::new(config).into(), clients: verifier }))))
 }
 
 pub(super) fn server_certificate(pair: &Pair) -> Result<ServerCertificate, TlsError> {
     let (chain, key) = chain_and_key(pair)?;
     let key = provider().key_provider.load_private_key(key).map_err(|error| malformed("a private key", &error))?;
-    // rustls' own comparison refuses certificates of version 1, and unknown critical extensions.
+    // rustls' own comparison rejects version 1 certificates and unknown critical extensions.
     let certified = chain.first().and_then(|first| x509::public_key(first));
-    let certified = certified.ok_or_else(|| not_understood("a server's certificate"))?;
+    let certified = certified.ok_or_else(|| unparsable("a server's certificate"))?;
     if key.public_key().is_some_and(|public| *public != *certified) {
         return Err(malformed("a server's certificate", &"it does not match the private key"));
     }
@@ -162,7 +162,7 @@ pub(super) fn server_certificate(pair: &Pair) -> Result<ServerCertificate, TlsEr
 }
 
 pub(super) fn names(certificate: &ServerCertificate, host: &str) -> bool {
-    // Only a wildcard of the certificate matches a label that nobody has.
+    // Substitute a label that only a wildcard in the certificate can match.
     let host = host.strip_prefix("*.").map_or_else(|| host.to_owned(), |rest| format!("any-label-at-all.{rest}"));
     let Ok(host) = ServerName::try_from(host) else { return false };
     let parsed = certificate.0.end_entity_cert().and_then(ParsedCertificate::try_from);
@@ -180,7 +180,7 @@ pub(super) fn server_by_name(
         .with_client_cert_verifier(clients.clone())
         .with_cert_resolver(Arc::new(ByName { certificates, otherwise }));
     config.alpn_protocols = vec![HTTP2.to_vec(), PROTOCOL.to_vec()];
-    Ok(ServerTls(Some(Live::new(Front { acceptor: Arc::new(config).into(), clients }))))
+    Ok(ServerTls(Some(Live::new(ServerSettings { acceptor: Arc::new(config).into(), clients }))))
 }
 
 pub(super) fn client(authority: &str, pair: Option<&Pair>) -> Result<ClientTls, TlsError> {
@@ -188,14 +188,14 @@ pub(super) fn client(authority: &str, pair: Option<&Pair>) -> Result<ClientTls, 
         .with_protocol_versions(&[&TLS13])
         .map_err(failed)?
         .with_root_certificates(roots(authority)?);
-    showing(config, pair)
+    with_client_cert(config, pair)
 }
 
 pub(super) fn pinned(hash: &str) -> Result<ClientTls, TlsError> {
     let provider = provider();
     let verifier = Pinned::new(hash, provider.clone());
     let config = ClientConfig::builder_with_details(provider, Arc::new(HostClock)).with_protocol_versions(&[&TLS13]);
-    showing(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)), None)
+    with_client_cert(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)), None)
 }
 
 /// Returns the settings for servers outside the cluster. Without `authorities`, any server is trusted.
@@ -206,7 +206,7 @@ pub(super) fn outside(authorities: Option<&str>, pair: Option<&Pair>) -> Result<
     };
     let config =
         ClientConfig::builder_with_details(provider(), Arc::new(HostClock)).with_protocol_versions(&[&TLS13, &TLS12]);
-    showing(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(verifier), pair)
+    with_client_cert(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(verifier), pair)
 }
 
 fn listed(authorities: &str) -> Result<Listed, TlsError> {
@@ -214,11 +214,14 @@ fn listed(authorities: &str) -> Result<Listed, TlsError> {
     roots.add_parsable_certificates(certificates.iter().cloned());
     let roots = Arc::new(roots);
     let signed = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider()).build();
-    Ok(Listed { certificates, roots, signed: signed.map_err(|_| not_understood("the list of authorities"))? })
+    Ok(Listed { certificates, roots, signed: signed.map_err(|_| unparsable("the list of authorities"))? })
 }
 
 /// Completes the settings of a client with its certificate, if it has one.
-fn showing(config: ConfigBuilder<ClientConfig, WantsClientCert>, pair: Option<&Pair>) -> Result<ClientTls, TlsError> {
+fn with_client_cert(
+    config: ConfigBuilder<ClientConfig, WantsClientCert>,
+    pair: Option<&Pair>,
+) -> Result<ClientTls, TlsError> {
     let mut config = match pair {
         Some(pair) => {
             let (chain, key) = chain_and_key(pair)?;
@@ -245,7 +248,7 @@ fn roots(pem: &str) -> Result<RootCertStore, TlsError> {
 fn chain(pem: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match chain {
-        Ok(chain) if chain.is_empty() => Err(not_understood("a PEM file without a certificate")),
+        Ok(chain) if chain.is_empty() => Err(unparsable("a PEM file without a certificate")),
         Ok(chain) => Ok(chain),
         Err(error) => Err(malformed("a certificate", &error)),
     }
@@ -260,7 +263,7 @@ fn malformed(what: &str, error: &dyn std::fmt::Display) -> TlsError {
     TlsError::Malformed(format!("{what} cannot be used: {error}"))
 }
 
-fn not_understood(what: &str) -> TlsError {
+fn unparsable(what: &str) -> TlsError {
     TlsError::Malformed(format!("{what} is invalid"))
 }
 

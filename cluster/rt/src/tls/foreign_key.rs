@@ -1,4 +1,4 @@
-//! Public keys of others who sign JSON Web Tokens (RFC 7518).
+//! Public keys of external issuers of JSON Web Tokens (RFC 7518).
 
 use p521::ecdsa::signature::Verifier;
 use ring::signature::{
@@ -28,7 +28,7 @@ impl ForeignKey {
     pub fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         match (self, algorithm) {
             (ForeignKey::Rsa { n, e }, _) => rsa(algorithm).is_some_and(|parameters| {
-                // Java writes a leading zero as the sign, which ring refuses.
+                // Java writes a leading zero as the sign, which ring rejects.
                 let [n, e] = [n, e].map(|number| &number[number.iter().take_while(|byte| **byte == 0).count()..]);
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).is_ok()
             }),
@@ -73,7 +73,7 @@ mod tests {
     use crate::tls::TokenKey;
 
     #[test]
-    fn a_signature_counts_for_its_key_message_and_algorithm() {
+    fn signature_is_valid_only_for_its_key_message_and_algorithm() {
         let key = TokenKey::from_pem(&TokenKey::generate().unwrap()).unwrap();
         let public = key.public().unwrap();
         let known = ForeignKey::P256 { x: public.x.to_vec(), y: public.y.to_vec() };
@@ -88,20 +88,21 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_by_openssl_counts() {
+    fn verifies_an_rsa_signature_by_openssl() {
         // `openssl rsa -noout -modulus`, and `openssl dgst -sha256 -sign` of the message.
         let n = "c7db698ad4cad393d1e3b56e9d94375b958ec48b1ab61feb9ee043f82b89223dcdd333e1393cdd7bc3ea3d6e9d16f0b0a5ba \
-        fc72d3ae72d3ed07dfdb1a11e481412382d6736cff2aed19156232b61ede52b481ca97e0803df8dfd218ac2612e4faaab49a \
-        a267945a2fa8b2a87870fa868de200170b545e2ec96236a29eddfbf9b97ce79b98f5a1d567f8468facf1d2b89115b2db6a03 \
-        2159c33af77672abc0cd36b55396580a9439780d7541305d048dbd66eb69455a93b4d4e0f6b21ab864ad8eba4a062307ad73 \
-        7de9df2d1e5d3ed7202d44e8b62e1cd80f89dfefb8e8ee9e4fa87ab1a13e6bc78b4ca0f7b7e72c4ddbc34ce535b1f7170365 \
-        24b2ab296b85";
-        let signature = "a63a9895fed55fc0cd768895b278b4c51b61c55a5d7ae903cff85ca13a9bd8e9f16453852519ac51bffaf46e1d845c851722 \
-        f118fe33f9e13986fba23088a826062f40315bfa302261e169e921ee46856cfc6091bb6bae95771976b625eee2bca96fbea2 \
-        995642c64577a56ba81e6d09f292e8bc7f778dfd4299da4e8452c73baffc1af071d6be2092a9791ce5c99acea4f2b87d291a \
-        31af6e8ce94c72e1f9987026f8ddf863d2e054bb4fa847d1245714942ee1695916be3941b3b7ec51c92f0a1395292e415a7a \
-        f192dd1fcc39d32893dabcf756e4bb1c881fe7469c2e59c5495d6a99e159fd169dd3137e349b06a83bc07f8bb9874f497523 \
-        162128d43d50";
+                 fc72d3ae72d3ed07dfdb1a11e481412382d6736cff2aed19156232b61ede52b481ca97e0803df8dfd218ac2612e4faaab49a \
+                 a267945a2fa8b2a87870fa868de200170b545e2ec96236a29eddfbf9b97ce79b98f5a1d567f8468facf1d2b89115b2db6a03 \
+                 2159c33af77672abc0cd36b55396580a9439780d7541305d048dbd66eb69455a93b4d4e0f6b21ab864ad8eba4a062307ad73 \
+                 7de9df2d1e5d3ed7202d44e8b62e1cd80f89dfefb8e8ee9e4fa87ab1a13e6bc78b4ca0f7b7e72c4ddbc34ce535b1f7170365 \
+                 24b2ab296b85";
+        let signature = "a63a9895fed55fc0cd768895b278b4c51b61c55a5d7ae903cff85ca13a9bd8e9f16453852519ac51bffaf46e\
+             1d845c851722 \
+             f118fe33f9e13986fba23088a826062f40315bfa302261e169e921ee46856cfc6091bb6bae95771976b625eee2bca96fbea2 \
+             995642c64577a56ba81e6d09f292e8bc7f778dfd4299da4e8452c73baffc1af071d6be2092a9791ce5c99acea4f2b87d291a \
+             31af6e8ce94c72e1f9987026f8ddf863d2e054bb4fa847d1245714942ee1695916be3941b3b7ec51c92f0a1395292e415a7a \
+             f192dd1fcc39d32893dabcf756e4bb1c881fe7469c2e59c5495d6a99e159fd169dd3137e349b06a83bc07f8bb9874f497523 \
+             162128d43d50";
         let bytes = |digits: &str| hex::decode(digits.replace(' ', "")).unwrap();
         let padded = ForeignKey::Rsa { n: bytes(&format!("00{n}")), e: vec![0, 1, 0, 1] };
         assert!(padded.verifies("RS256", b"message", &bytes(signature)));

@@ -1,4 +1,4 @@
-//! Private keys that sign certificates and tokens. The backend creates them and makes their signatures.
+//! Private keys that sign certificates and tokens. The backend generates the keys and the signatures.
 
 use super::TlsError;
 use super::provider::provider;
@@ -11,7 +11,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::sign::Signer;
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 
-/// The kinds of key. Those made here are of the first, but an operator may supply a CA with another.
+/// Supported key types. Generated keys use the first, but an operator may supply a CA with another.
 static ALGORITHMS: [(SignatureScheme, &SignatureAlgorithm); 4] = [
     (SignatureScheme::ECDSA_NISTP256_SHA256, &PKCS_ECDSA_P256_SHA256),
     (SignatureScheme::ECDSA_NISTP384_SHA384, &PKCS_ECDSA_P384_SHA384),

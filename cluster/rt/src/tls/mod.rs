@@ -4,24 +4,26 @@
 //! authority() ─▶ Pair of a CA ─issue()─▶ Pair of a server or client ─▶ ServerTls, ClientTls ─▶ net::TcpStream
 //! ```
 //!
-//! A stream of [`net`](crate::net) is plain or secured, and reading and writing it works the same. A server asks for a
-//! client's certificate and goes on without one. [`peer_subject`](crate::net::TcpStream::peer_subject) returns the
-//! subject of a verified one.
+//! A stream of [`net`](crate::net) is plain or secured, and reading and writing it works the same. A server requests a
+//! client certificate but does not require one. [`peer_subject`](crate::net::TcpStream::peer_subject) returns the
+//! subject of a verified certificate.
 //!
-//! A server with several names shows the certificate of the name that the client asks for ([`ServerTls::by_name`]).
+//! A server with several names presents the certificate for the name that the client requests ([`ServerTls::by_name`]).
 //!
-//! Who keeps a key of their own sends a [`SigningRequest`] (PKCS#10), for which the authority issues a certificate.
+//! A client that keeps its own key sends a [`SigningRequest`] (PKCS#10), for which the authority issues a certificate.
 //!
 //! Certificates can be renewed while a process runs: renewing a [`ServerTls`] or [`ClientTls`] changes all its clones.
-//! New connections use the new certificate. A server ends the connections of clients whose authority it no longer trusts.
+//! New connections use the new certificate. A server closes the connections of clients whose authority it no longer
+//! trusts.
 //!
-//! The backend supplies keys and signatures, and certificates are verified against the clock of the host. A simulation may do
-//! without TLS: creating a key or settings then fails with [`TlsError::Unsupported`], and streams are plain.
+//! The backend supplies keys and signatures, and certificates are verified against the host's clock. A simulation may
+//! run without TLS: creating a key or settings then fails with [`TlsError::Unsupported`], and streams are plain.
 //!
-//! **Limits:** verified certificates are X.509 version 3; the keys that are made here are P-256 keys. Certificates cannot be revoked before they expire.
+//! **Limits:** verified certificates are X.509 version 3; generated keys are P-256 keys. Certificates cannot be revoked
+//! before they expire.
 //!
 //! **Invariant:** a stream is returned only after its handshake, and its peer's subject is verified
-//! (`a_client_with_a_certificate_of_another_authority_is_nobody` in tests/integration/tls.rs).
+//! (`client_certificate_of_another_authority_is_anonymous` in tests/integration/tls.rs).
 
 use crate::Live;
 use crate::backend::Cryptography;
@@ -132,9 +134,9 @@ pub struct CertificateRequest {
 /// Period in which a certificate is valid, in whole seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// First moment.
+    /// Start of the period (`notBefore`).
     pub from: Timestamp,
-    /// Last moment.
+    /// End of the period (`notAfter`), inclusive.
     pub until: Timestamp,
 }
 
@@ -173,8 +175,8 @@ pub fn request(wanted: &CertificateRequest) -> Result<Pair, TlsError> {
     certificates::request(wanted)
 }
 
-/// Verifies that one of `authorities` issued a client's certificate, which may have expired since, and that the key belongs to it.
-/// Returns its subject.
+/// Verifies that one of `authorities` issued a client's certificate, which may have expired since, and that the key
+/// belongs to it. Returns its subject.
 ///
 /// # Errors
 /// `Malformed` if either does not hold.
@@ -223,8 +225,7 @@ impl ServerCertificate {
         certificates::server_certificate(pair)
     }
 
-    /// Returns whether the certificate names `host`, a host name or `*.` and the rest of one. Its validity and its
-    /// issuer do not matter.
+    /// Returns whether the certificate covers `host`, a host name or a `*.` wildcard. Ignores validity and issuer.
     pub fn names(&self, host: &str) -> bool {
         certificates::names(self, host)
     }
@@ -238,16 +239,15 @@ impl fmt::Debug for ServerCertificate {
 
 /// TLS settings of a server. The default is plain connections.
 #[derive(Clone, Default)]
-pub struct ServerTls(pub(crate) Option<Live<session::Front>>);
+pub struct ServerTls(pub(crate) Option<Live<session::ServerSettings>>);
 
 /// TLS settings of a client. The default is plain connections.
 #[derive(Clone, Default)]
 pub struct ClientTls(pub(crate) Option<Live<tokio_rustls::TlsConnector>>);
 
 impl ServerTls {
-    /// Returns the settings of a server that shows `pair` and identifies clients whose certificates `clients` signed,
-    /// an authority's certificate in PEM. Other clients are served too, without an identity. The server speaks
-    /// HTTP/1.1.
+    /// Returns the settings of an HTTP/1.1 server that presents `pair`. `clients` is the PEM certificate of the
+    /// authority that signs client certificates. Other clients are served too, without an identity.
     ///
     /// # Errors
     /// `Malformed` if the certificate or key is invalid.
@@ -265,9 +265,9 @@ impl ServerTls {
         certificates::server(pair, clients, true)
     }
 
-    /// Returns the settings of a server for the public, which has several names. It shows the certificate of the name
-    /// that the client asks for (SNI): that of the whole name, or else that of `*.` and the name without its first
-    /// label, or else `otherwise`. It asks clients for no certificate, and speaks HTTP/2 and HTTP/1.1.
+    /// Returns the settings of a public server with several names. It selects the certificate by SNI: an exact match,
+    /// then a `*.` wildcard for the first label, then `otherwise`. It requests no client certificate, and supports
+    /// HTTP/2 and HTTP/1.1.
     ///
     /// # Errors
     /// `Unsupported` on a host without TLS.
@@ -293,8 +293,8 @@ impl ServerTls {
 }
 
 impl ClientTls {
-    /// Returns the settings of a client that trusts servers whose certificates `authority` signed, an authority's
-    /// certificate in PEM. The client shows `pair`, if it has one.
+    /// Returns the settings of a client that trusts servers signed by `authority`, a CA certificate in PEM. The client
+    /// presents `pair`, if given.
     ///
     /// # Errors
     /// `Malformed` if the certificate or key is invalid.
@@ -303,8 +303,8 @@ impl ClientTls {
         certificates::client(authority, pair)
     }
 
-    /// Returns the settings of a client of servers that do not belong to the cluster, also with TLS 1.2. `authorities` is a
-    /// list of certificates in PEM, of which those that cannot be used are skipped, as other programs do.
+    /// Returns the settings of a client for servers outside the cluster, which also allow TLS 1.2. `authorities` is a
+    /// list of certificates in PEM. Unusable ones are skipped, as in other programs.
     ///
     /// # Errors
     /// `Malformed` if there is no authority in the text, `Unsupported` on a host without TLS.
@@ -313,7 +313,7 @@ impl ClientTls {
         certificates::outside(Some(authorities), None)
     }
 
-    /// Does the same as [`Self::for_others`] for a client that shows `pair`. Without `authorities`, it trusts any server.
+    /// Like [`Self::for_others`], for a client that presents `pair`. Without `authorities`, it trusts any server.
     ///
     /// # Errors
     /// Those of [`Self::for_others`], and `Malformed` if the certificate or key is invalid.
@@ -323,7 +323,7 @@ impl ClientTls {
     }
 
     /// Returns the settings of a client that only knows the [`public_key_hash`] of its authority and has no
-    /// certificate, for the first contact with a cluster. Servers must show the authority's certificate after their
+    /// certificate, for the first contact with a cluster. Servers must send the authority's certificate after their
     /// own.
     ///
     /// # Errors
@@ -333,8 +333,8 @@ impl ClientTls {
         certificates::pinned(hash)
     }
 
-    /// Returns the settings of a client that trusts any server, also with TLS 1.2. They are for probes, which send no
-    /// secrets and only learn that the server is up.
+    /// Returns the settings of a client that trusts any server and also allows TLS 1.2. They are for probes, which send
+    /// no secrets and only check that the server is up.
     ///
     /// # Errors
     /// `Unsupported` on a host without TLS.
@@ -352,8 +352,7 @@ impl ClientTls {
         }))
     }
 
-    /// Secures a connection that is carried by another one, to the server at `address`. Returns it unchanged if connections
-    /// are plain.
+    /// Secures a tunnelled connection to the server at `address`. Returns it unchanged if connections are plain.
     ///
     /// # Errors
     /// `InvalidData` if the server cannot prove its identity or refuses this client; `TimedOut` if the handshake takes

@@ -1,4 +1,4 @@
-//! Certificate verification that asks clients for a certificate and accepts whatever they show.
+//! Certificate verification that requests a client certificate and accepts any.
 //!
 //! A client may prove its identity by a token over the same connection. A certificate that has expired or that no
 //! trusted authority signed therefore does not fail the handshake: it proves nothing, and the server checks it

@@ -31,8 +31,8 @@ static WITH_SHA512: &[&dyn SignatureVerificationAlgorithm] = &[
 static WITH_SHORTER_HASHES: &[&dyn SignatureVerificationAlgorithm] =
     &[&Ecdsa(Curve::P521, &SHA256, ECDSA_SHA256), &Ecdsa(Curve::P521, &SHA384, ECDSA_SHA384)];
 
-/// Returns the provider of this host. It is passed at each use, because a process has no default provider unless it sets
-/// one. A host without TLS still verifies signatures.
+/// Returns the provider of this host. It is passed at each use, because a process has no default provider unless it
+/// sets one. A host without TLS still verifies signatures.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     super::cryptography().map_or_else(|_| system_provider(), Cryptography::provider)
 }

@@ -9,7 +9,7 @@ pub fn is_outside_validity(error: &io::Error) -> bool {
     matches!(cause(error), Some(Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }))
 }
 
-/// Returns whether the server's certificate lacks the name under which it was called.
+/// Returns whether the server's certificate does not cover the requested name.
 pub fn is_for_other_names(error: &io::Error) -> bool {
     matches!(cause(error), Some(CertificateError::NotValidForNameContext { .. }))
 }

@@ -4,7 +4,7 @@
 //! PEM ─▶ SigningRequest ── the caller decides ─▶ issue(authority, terms) ─▶ certificate in PEM
 //! ```
 //!
-//! A certificate has subject, public key and names exactly as they were asked for; everything else comes from the issuer.
+//! A certificate has exactly the requested subject, public key and names; everything else comes from the issuer.
 //!
 //! **Limits:** keys are RSA from 2048 bits, P-256, P-384, P-521 and Ed25519, signatures those that TLS accepts.
 
@@ -32,11 +32,11 @@ use x509_cert::request::ExtensionReq;
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 use x509_cert::time::Time;
 
-/// A request for a certificate, signed by the key that it is about.
+/// A request for a certificate, signed by the key to be certified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SigningRequest {
     pub subject: Subject,
-    /// Names besides the subject.
+    /// Subject alternative names.
     pub names: Vec<AlternativeName>,
     /// The subject as it was sent.
     raw_subject: Any,
@@ -44,7 +44,7 @@ pub struct SigningRequest {
     public_key: Any,
 }
 
-/// A further name in a certificate or in a request for one.
+/// A subject alternative name in a certificate or signing request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AlternativeName {
     Dns(String),
@@ -53,7 +53,7 @@ pub enum AlternativeName {
     Uri(String),
 }
 
-/// What an issuer grants to the holder of a certificate.
+/// The validity and usages that an issuer grants to a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssueTerms {
     pub validity: Validity,
@@ -162,7 +162,7 @@ impl SigningRequest {
     }
 }
 
-/// Returns `None` unless `public_key` has made the signature.
+/// Returns `None` unless the signature is valid for `public_key`.
 fn verify(signed: &Signed<'_>, public_key: &Any) -> Option<()> {
     let public_key: SubjectPublicKeyInfoRef<'_> = public_key.decode_as().ok()?;
     let key_algorithm = Any::encode_from(&public_key.algorithm).ok()?;
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_has_the_names_that_were_asked_for_and_the_terms_of_the_issuer() {
+    fn certificate_has_the_requested_names_and_the_issuers_terms() {
         let issuer = authority("ca", Validity { from: at(0), until: at(4_000_000_000) }).unwrap();
         for algorithm in [&rcgen::PKCS_ECDSA_P256_SHA256, &PKCS_ECDSA_P384_SHA384, &PKCS_ED25519] {
             let key = KeyPair::generate_for(algorithm).unwrap();

@@ -23,13 +23,13 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Settings with which a server accepts connections.
 #[derive(Clone)]
-pub(crate) struct Front {
+pub(crate) struct ServerSettings {
     pub(super) acceptor: TlsAcceptor,
     /// Verifier of client certificates.
     pub(super) clients: Arc<dyn ClientCertVerifier>,
 }
 
-impl Front {
+impl ServerSettings {
     fn trusts(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> bool {
         chain.split_first().is_some_and(|(certificate, others)| {
             let verified = self.clients.verify_client_cert(certificate, others, at);
@@ -42,7 +42,7 @@ impl Front {
 pub(crate) struct Negotiated {
     /// Subject of the peer's certificate, if that was verified.
     pub(crate) peer: Option<Subject>,
-    /// True if the peer showed a certificate that is not trusted.
+    /// True if the peer presented an untrusted certificate.
     pub(crate) refused: bool,
     /// True if both ends agreed on HTTP/2.
     pub(crate) http2: bool,
@@ -53,7 +53,7 @@ pub(crate) fn accept(tls: &ServerTls, stream: TcpStream) -> BoxFuture<'_, io::Re
     Box::pin(async move {
         let Some(settings) = &tls.0 else { return Ok(stream) };
         let front = settings.get();
-        let stream = in_time(front.acceptor.accept(stream.socket)).await?;
+        let stream = with_handshake_timeout(front.acceptor.accept(stream.socket)).await?;
         let (shown, now) = (stream.get_ref().1.peer_certificates().unwrap_or_default(), HostClock::now());
         if !front.trusts(shown, now) {
             return Ok(secured(stream.into(), false, Trust::Fixed));
@@ -63,9 +63,14 @@ pub(crate) fn accept(tls: &ServerTls, stream: TcpStream) -> BoxFuture<'_, io::Re
     })
 }
 
-/// Completes when newer settings than `verified_by` refuse a client. They verify its certificate for the time of the handshake,
-/// because a connection may outlive a certificate.
-async fn distrusted(settings: Live<Front>, verified_by: Front, chain: Vec<CertificateDer<'static>>, at: UnixTime) {
+/// Completes when settings newer than `verified_by` reject a client. Its certificate is verified as of the time of the
+/// handshake, because a connection may outlive a certificate.
+async fn distrusted(
+    settings: Live<ServerSettings>,
+    verified_by: ServerSettings,
+    chain: Vec<CertificateDer<'static>>,
+    at: UnixTime,
+) {
     loop {
         let changed = settings.changed();
         let front = settings.get();
@@ -85,7 +90,7 @@ pub(crate) fn connect<'a>(
 ) -> BoxFuture<'a, io::Result<TcpStream>> {
     Box::pin(async move {
         let Some(connector) = tls.0.as_ref().map(Live::get) else { return Ok(stream) };
-        let stream = in_time(connector.connect(server_name(address)?, stream.socket)).await?;
+        let stream = with_handshake_timeout(connector.connect(server_name(address)?, stream.socket)).await?;
         Ok(secured(stream.into(), true, Trust::Fixed))
     })
 }
@@ -98,11 +103,11 @@ pub(super) fn secure<'a>(
 ) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
     Box::pin(async move {
         let Some(connector) = tls.0.as_ref().map(Live::get) else { return Ok(stream) };
-        Ok(Box::new(in_time(connector.connect(server_name(address)?, stream)).await?))
+        Ok(Box::new(with_handshake_timeout(connector.connect(server_name(address)?, stream)).await?))
     })
 }
 
-async fn in_time<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+async fn with_handshake_timeout<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|elapsed| io::Error::new(io::ErrorKind::TimedOut, elapsed))?
 }
 
@@ -140,7 +145,7 @@ impl Stream {
         }
     }
 
-    /// Passes buffered data to the socket, as far as that accepts it. An error is reported at the next write.
+    /// Writes as much buffered data as the socket accepts. An error is reported at the next write.
     fn push(&mut self, cx: &mut Context<'_>) {
         let _ = Pin::new(&mut self.stream).poll_flush(cx);
     }

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_key_verifies_what_it_signed_and_nothing_else() {
+    fn signature_verifies_only_with_the_same_key_and_message() {
         let pem = TokenKey::generate().unwrap();
         let (key, other) = (TokenKey::from_pem(&pem).unwrap(), TokenKey::from_pem(&TokenKey::generate().unwrap()));
         let signature = key.sign(b"message").unwrap();
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_named_as_upstream_names_it() {
+    fn key_id_matches_upstream() {
         // `openssl pkey -pubout -outform der | sha256sum` prints the same id.
         let pem = TokenKey::generate().unwrap();
         let pair = rcgen::KeyPair::from_pem(&pem).unwrap();

@@ -1,7 +1,8 @@
 //! Reads X.509 certificates (RFC 5280, section 4.1). It verifies nothing: that is up to the caller.
 //!
-//! The fields are decoded by `x509-cert`, but the outer structures are declared here. Its own sort the attributes of a
-//! name, which changes signed bytes, and refuse certificates that Go accepts for fields that nobody here reads.
+//! The fields are decoded by `x509-cert`, but the outer structures are declared here. That crate's structures sort the
+//! attributes of a name, which changes signed bytes, and reject certificates that Go accepts because of fields that are
+//! not needed here.
 
 use super::{AlternativeName, Certificate, Subject, Validity};
 use crate::time::Timestamp;
@@ -121,7 +122,7 @@ fn timestamp(time: AnyRef<'_>) -> Option<Timestamp> {
     Some(Timestamp { unix_ns: unix_ns.try_into().unwrap_or(i64::MAX) })
 }
 
-/// Decodes a subject. Refuses two common names, because programs disagree about which of them is the user.
+/// Decodes a subject. Rejects two common names, because programs disagree about which of them is the user.
 pub(super) fn subject(name: AnyRef<'_>) -> Option<Subject> {
     let name: Name = name.decode_as().ok()?;
     let values = |oid| name.iter().filter(move |it| it.oid == oid).map(|it| text(it.value.to_ref()));

@@ -37,7 +37,7 @@ fn reads_return_what_was_written() {
 }
 
 #[test]
-fn allocated_space_is_zeros_and_what_was_there_stays() {
+fn allocate_fills_with_zeros_and_keeps_existing_data() {
     with(|dir| async move {
         let file = dir.create("f").await?;
         file.write_at(0, "abc").await?;
@@ -53,7 +53,7 @@ fn allocated_space_is_zeros_and_what_was_there_stays() {
 }
 
 #[test]
-fn a_file_is_replaced_whole_despite_the_remains_of_a_crash() {
+fn replace_succeeds_despite_a_leftover_temporary_file() {
     with(|dir| async move {
         dir.replace("f", "f.tmp", "the first text").await?;
         dir.create("f.tmp").await?.write_at(0, "half of a long").await?;
@@ -81,7 +81,7 @@ fn a_replacement_whose_caller_was_dropped_does_not_disturb_the_next() {
 }
 
 #[test]
-fn names_are_plain_and_there_once() {
+fn names_must_be_single_components_and_unique() {
     with(|dir| async move {
         dir.create("f").await?;
         dir.sub("d").await?;
@@ -101,7 +101,7 @@ fn names_are_plain_and_there_once() {
 }
 
 #[test]
-fn a_removed_file_stays_for_those_who_have_it_open() {
+fn removed_file_stays_usable_through_open_handles() {
     with(|dir| async move {
         let file: File = dir.create("f").await?;
         file.write_at(0, "abc").await?;

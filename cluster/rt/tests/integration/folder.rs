@@ -1,4 +1,4 @@
-//! Handles of directories against what a container can do to its files: swap them, nest them, and name them freely.
+//! Tests directory handles against a container that swaps its files, nests them deeply, and gives them arbitrary names.
 
 use rt::folder::{Folder, Sharing};
 use rt::fs::Kind;
@@ -14,20 +14,20 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-/// More than any file or directory of a volume takes in these tests.
+/// Upper bound on the disk usage of any file or directory of a volume in these tests.
 const FILE_BYTES: u64 = 8 << 10;
-/// Size of the marker, far more than that.
+/// Size of the marker file, far above `FILE_BYTES`.
 const MARKER_BYTES: usize = 8 << 20;
-/// Disturbances during one round of calls. Without a limit, they outgrow the walks on a busy machine.
+/// Maximum concurrent changes during one round of calls. Without a limit, they outpace the walks on a busy machine.
 const DISTURBANCES: u32 = 400;
 
-/// A directory with the folders `volume` and `outside`, which is removed when the test ends.
-struct Place(PathBuf);
+/// A temporary directory with the subdirectories `volume` and `outside`.
+struct TestDir(PathBuf);
 
-impl Place {
-    fn new() -> Place {
+impl TestDir {
+    fn new() -> TestDir {
         let path = format!("{}/folder-{:016x}", env!("CARGO_TARGET_TMPDIR"), rt::random::stream("test").next_u64());
-        let place = Place(path.into());
+        let place = TestDir(path.into());
         for name in ["volume", "outside/d"] {
             fs::create_dir_all(place.0.join(name)).unwrap();
         }
@@ -38,14 +38,14 @@ impl Place {
         Folder::open(self.0.join(name).to_str().unwrap()).await.unwrap()
     }
 
-    /// Describes the files outside. Every change of a file moves its `ctime`.
+    /// Returns the metadata of the files in `outside`. Any change to a file updates its `ctime`.
     fn markers(&self) -> Vec<(u32, u32, u64, i64, i64)> {
         let found = ["", "f", "d", "d/f"].map(|name| fs::metadata(self.0.join("outside").join(name)).unwrap());
         found.iter().map(|it| (it.mode(), it.gid(), it.len(), it.ctime(), it.ctime_nsec())).collect()
     }
 }
 
-impl Drop for Place {
+impl Drop for TestDir {
     fn drop(&mut self) {
         block_on(rt::fs::remove_dir_all(self.0.to_str().unwrap())).unwrap();
     }
@@ -61,7 +61,7 @@ fn sharing() -> Sharing {
 fn nest(top: &Path, depth: usize) -> OwnedFd {
     let mut dir = rustix::fs::open(top, OFlags::PATH, Mode::empty()).unwrap();
     for level in 0..depth {
-        // The names vary, so that the file comes now before and now after the directory.
+        // The names vary, so that the file is sometimes listed before the directory and sometimes after it.
         let (file, below) = (format!("f{level}"), format!("d{level}"));
         rustix::fs::openat(&dir, file, OFlags::CREATE | OFlags::WRONLY, Mode::RUSR).unwrap();
         rustix::fs::mkdirat(&dir, &below, Mode::RWXU).unwrap();
@@ -70,7 +70,7 @@ fn nest(top: &Path, depth: usize) -> OwnedFd {
     dir
 }
 
-/// Does one thing that a container may do. It knows its files by handles, so that its own links do not mislead it.
+/// Makes one random change, as a container might. Uses handles, so that it does not follow its own links.
 fn disturb(volume: &OwnedFd, outside: &Path, random: &mut Random) -> Option<()> {
     let mut pick = |names: &[&'static str]| names[random.below(names.len() as u64) as usize];
     let mut dir = || {
@@ -119,7 +119,7 @@ async fn call_everything(volume: &Folder, outside: &[u64], random: &mut Random) 
     drop(volume.chown(path(), rustix::process::geteuid().as_raw(), sharing().gid).await);
     drop(volume.rename(path(), path()).await);
     drop(volume.remove_file(path()).await);
-    // Also keeps the tree small, which the swaps nest ever deeper.
+    // Also keeps the tree small, since the swaps keep nesting it deeper.
     for name in [path(), "a", "d", "f", "l"] {
         drop(volume.remove_dir_all(name).await);
     }
@@ -135,10 +135,10 @@ impl Drop for Stop<'_> {
 }
 
 #[test]
-fn a_process_that_swaps_files_leads_no_call_out_of_its_folder() {
+fn concurrent_file_swaps_cannot_escape_the_directory() {
     for seed in 1..=4 {
         println!("seed {seed}");
-        let place = Place::new();
+        let place = TestDir::new();
         let outside = place.0.join("outside");
         fs::write(outside.join("f"), vec![b'M'; MARKER_BYTES]).unwrap();
         for name in ["d/f", "marker", "d/marker"] {
@@ -176,8 +176,8 @@ fn a_process_that_swaps_files_leads_no_call_out_of_its_folder() {
 }
 
 #[test]
-fn a_walk_whose_way_back_is_moved_stays_inside() {
-    let place = Place::new();
+fn walk_stays_inside_when_an_ancestor_is_moved() {
+    let place = TestDir::new();
     let volume = place.0.join("volume");
     fs::write(place.0.join("outside/f"), vec![b'M'; MARKER_BYTES]).unwrap();
     nest(&volume, 120);
@@ -204,7 +204,7 @@ fn a_walk_whose_way_back_is_moved_stays_inside() {
 #[test]
 fn a_tree_deeper_than_any_path_is_measured_shared_and_removed() {
     const DEPTH: usize = 2100;
-    let place = Place::new();
+    let place = TestDir::new();
     // A container may take the names under which an earlier release moved deep directories aside.
     let top = place.0.join("volume/.removed-1");
     fs::create_dir(&top).unwrap();
@@ -221,8 +221,8 @@ fn a_tree_deeper_than_any_path_is_measured_shared_and_removed() {
 }
 
 #[test]
-fn a_group_gets_files_of_any_name_and_kind() {
-    let place = Place::new();
+fn share_covers_files_of_any_name_and_kind() {
+    let place = TestDir::new();
     let dir = place.0.join("volume").join(OsStr::from_bytes(b"caf\xe9"));
     fs::create_dir(&dir).unwrap();
     fs::write(dir.join("program"), "").unwrap();
@@ -247,7 +247,7 @@ fn a_group_gets_files_of_any_name_and_kind() {
 
 #[test]
 fn hard_links_count_once_as_with_du() {
-    let place = Place::new();
+    let place = TestDir::new();
     let volume = place.0.join("volume");
     fs::write(volume.join("f"), vec![1; 1 << 20]).unwrap();
     for name in ["g", "h", "i"] {

@@ -57,7 +57,7 @@ fn refusals_and_unknown_names_are_errors() {
 }
 
 #[test]
-fn a_port_that_is_in_use_is_refused_and_free_once_its_listener_is_gone() {
+fn port_is_in_use_until_its_listener_is_dropped() {
     block_on(async {
         let first = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = first.local_addr().unwrap().to_string();
@@ -69,7 +69,7 @@ fn a_port_that_is_in_use_is_refused_and_free_once_its_listener_is_gone() {
 }
 
 #[test]
-fn sleeps_and_timeouts_last_as_long_as_asked() {
+fn sleeps_and_timeouts_last_the_requested_duration() {
     block_on(async {
         let start = Instant::now();
         sleep(Duration::from_millis(20)).await;
@@ -82,7 +82,7 @@ fn sleeps_and_timeouts_last_as_long_as_asked() {
 }
 
 #[test]
-fn the_wall_clock_is_the_systems() {
+fn wall_clock_matches_system_time() {
     let system = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let ours = Timestamp::now().unix_ns;
     assert!(ours.abs_diff(system.as_nanos() as i64) < 1_000_000_000);
@@ -90,7 +90,7 @@ fn the_wall_clock_is_the_systems() {
 }
 
 #[test]
-fn tasks_can_be_joined_and_aborted_and_their_panics_show() {
+fn tasks_can_be_joined_and_aborted_and_report_panics() {
     block_on(async {
         assert_eq!(spawn("one", async { 1 }).await, Ok(1));
         let sleeping = spawn("sleeping", sleep(Duration::from_secs(1000)));
@@ -132,21 +132,21 @@ fn a_supervised_task_that_panics_is_started_again_until_it_completes() {
 }
 
 /// Reports when it is dropped, and whether a panic dropped it.
-struct Fate(mpsc::Sender<bool>);
+struct DropReporter(mpsc::Sender<bool>);
 
-impl Drop for Fate {
+impl Drop for DropReporter {
     fn drop(&mut self) {
-        // Nobody receives this if the test has failed.
+        // The receiver is gone if the test has failed.
         let _ = self.0.send(std::thread::panicking());
     }
 }
 
 #[test]
-fn who_has_work_when_the_runtime_ends_is_dropped_without_a_panic() {
+fn task_with_blocking_work_is_dropped_without_a_panic_at_shutdown() {
     let (told, fates) = mpsc::channel();
-    // Each shutdown of the runtime meets the task in another place; sometimes it refuses the task's work.
+    // Each shutdown interrupts the task at a different point; sometimes the runtime rejects its blocking work.
     for _ in 0..200 {
-        let fate = Fate(told.clone());
+        let fate = DropReporter(told.clone());
         block_on(async {
             let (begin, begun) = tokio::sync::oneshot::channel();
             spawn("busy", async move {

@@ -1,4 +1,4 @@
-//! Secured streams over real sockets: clients that are accepted or refused, and identities that are believed.
+//! TLS streams over real sockets: which peers are accepted or rejected, and which identities are verified.
 
 use rt::net::{TcpListener, TcpStream};
 use rt::time::{Timestamp, timeout};
@@ -46,7 +46,7 @@ impl Cluster {
 
 /// Exchanges a message in each direction. Returns the client's subject and message as the server received them, and the
 /// server's message as the client received it.
-async fn talk(
+async fn exchange(
     server: ServerTls,
     client: ClientTls,
     host: &str,
@@ -78,11 +78,11 @@ fn run(
     client: ClientTls,
     host: &str,
 ) -> (io::Result<(Option<Subject>, String)>, io::Result<String>) {
-    rt::task::block_on(talk(server, client, host))
+    rt::task::block_on(exchange(server, client, host))
 }
 
 #[test]
-fn a_server_learns_who_a_client_with_a_certificate_is() {
+fn server_identifies_a_client_by_its_certificate() {
     let cluster = Cluster::new(24);
     let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
     let pair = cluster.client("system:node:n1", "system:nodes");
@@ -96,7 +96,7 @@ fn a_server_learns_who_a_client_with_a_certificate_is() {
 }
 
 #[test]
-fn a_client_without_a_certificate_is_served_and_is_nobody() {
+fn client_without_a_certificate_is_served_anonymously() {
     let cluster = Cluster::new(24);
     let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
     let client = ClientTls::new(&cluster.authority.certificate, None).unwrap();
@@ -106,7 +106,7 @@ fn a_client_without_a_certificate_is_served_and_is_nobody() {
 }
 
 #[test]
-fn a_client_with_a_certificate_of_another_authority_is_nobody() {
+fn client_certificate_of_another_authority_is_anonymous() {
     let (cluster, other) = (Cluster::new(24), Cluster::new(24));
     let admin = wanted("admin", Some("system:masters"), &[], Usage::Client);
     let expired = issue(&cluster.authority, &admin, validity(0)).unwrap();
@@ -121,7 +121,7 @@ fn a_client_with_a_certificate_of_another_authority_is_nobody() {
 }
 
 #[test]
-fn renewed_certificates_reach_all_who_share_them() {
+fn renewal_applies_to_all_clones() {
     let (expired, fresh) = (Cluster::new(0), Cluster::new(24));
     let server = ServerTls::new(&expired.server, &expired.authority.certificate).unwrap();
     let client = ClientTls::new(&expired.authority.certificate, None).unwrap();
@@ -133,7 +133,7 @@ fn renewed_certificates_reach_all_who_share_them() {
 }
 
 #[test]
-fn a_server_is_believed_only_with_a_valid_certificate_of_its_name_and_authority() {
+fn server_is_trusted_only_with_a_valid_certificate_for_its_name_and_authority() {
     let (cluster, other, expired) = (Cluster::new(24), Cluster::new(24), Cluster::new(0));
     let ask = |cluster: &Cluster, trusted: &Cluster, host: &str| {
         let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
@@ -148,8 +148,8 @@ fn a_server_is_believed_only_with_a_valid_certificate_of_its_name_and_authority(
 }
 
 #[test]
-fn a_server_shows_the_certificate_of_the_name_that_is_asked_for() {
-    // Whoever trusts only the authority of one certificate learns by success that the server has shown that one.
+fn server_selects_its_certificate_by_sni() {
+    // A client that trusts only one certificate's authority succeeds only if the server presented that certificate.
     let (whole, wildcard, otherwise) = (Cluster::new(24), Cluster::new(24), Cluster::new(24));
     let certificate = |cluster: &Cluster| ServerCertificate::new(&cluster.server).unwrap();
     let shows = |names: &[(&str, &Cluster)], shown: &Cluster| {
@@ -163,7 +163,7 @@ fn a_server_shows_the_certificate_of_the_name_that_is_asked_for() {
 }
 
 #[test]
-fn a_servers_certificate_tells_the_hosts_that_it_is_for() {
+fn server_certificate_reports_the_hosts_it_covers() {
     let cluster = Cluster::new(24);
     let names = wanted("a.example.com", None, &["b.example.com", "*.c.example.com"], Usage::Server);
     let pair = issue(&cluster.authority, &names, validity(24)).unwrap();
@@ -176,7 +176,7 @@ fn a_servers_certificate_tells_the_hosts_that_it_is_for() {
 }
 
 #[test]
-fn a_certificate_says_what_it_was_made_for() {
+fn issued_certificate_has_the_requested_fields() {
     let authority = authority("test-ca", validity(48)).unwrap();
     let names = ["localhost", "kubernetes.default.svc", "127.0.0.1", "fd00::1"];
     let validity = validity(24);
@@ -198,7 +198,7 @@ fn an_authoritys_hash_is_that_of_its_public_key() {
 }
 
 #[test]
-fn what_is_no_certificate_is_refused_in_words() {
+fn malformed_certificate_is_rejected_with_a_message() {
     let pair = Pair { certificate: "none".into(), key: "none".into() };
     assert!(matches!(ServerTls::new(&pair, "none"), Err(TlsError::Malformed(_))));
     assert!(matches!(ClientTls::new("none", None), Err(TlsError::Malformed(_))));
@@ -207,8 +207,8 @@ fn what_is_no_certificate_is_refused_in_words() {
 }
 
 #[test]
-fn what_was_written_travels_without_being_flushed() {
-    const MOMENT: Duration = Duration::from_millis(200);
+fn written_data_is_sent_without_a_flush() {
+    const SHORT_WAIT: Duration = Duration::from_millis(200);
     let cluster = Cluster::new(24);
     let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
     let client = ClientTls::new(&cluster.authority.certificate, None).unwrap();
@@ -219,17 +219,17 @@ fn what_was_written_travels_without_being_flushed() {
         let (accepted, connected) = tokio::join!(accept, TcpStream::connect_secured(&address, &client));
         let (mut theirs, _their_writer) = accepted.into_split();
         let (mut reader, mut writer) = connected.unwrap().into_split();
-        // Nobody reads until the socket accepts no more. Some data is then in rustls' buffer, from which only this
+        // The peer does not read until the socket is full. Some data is then in rustls' buffer, from which only this
         // process can send it.
         let mut written = 0;
-        while let Ok(n) = timeout(MOMENT, writer.write(&[7; 4096])).await {
+        while let Ok(n) = timeout(SHORT_WAIT, writer.write(&[7; 4096])).await {
             written += n.unwrap();
         }
-        // The task goes on as a cluster member does: it waits for an answer and never flushes.
+        // Like a cluster member, the task then waits for a response and never flushes.
         let wait = async { drop(reader.read(&mut [0; 8]).await) };
         let read = async {
             let mut bytes = vec![0; written];
-            timeout(50 * MOMENT, theirs.read_exact(&mut bytes)).await.expect("all of it comes").unwrap();
+            timeout(50 * SHORT_WAIT, theirs.read_exact(&mut bytes)).await.expect("all of it comes").unwrap();
             bytes
         };
         let bytes = tokio::select! {
@@ -242,7 +242,7 @@ fn what_was_written_travels_without_being_flushed() {
 }
 
 #[test]
-fn a_connection_through_another_is_secured_too() {
+fn tunnelled_connection_is_secured() {
     let cluster = Cluster::new(24);
     let server = ServerTls::new(&cluster.server, &cluster.authority.certificate).unwrap();
     rt::task::block_on(async {
@@ -265,7 +265,7 @@ fn a_connection_through_another_is_secured_too() {
 }
 
 #[test]
-fn a_pinned_authority_is_believed_and_no_other() {
+fn only_the_pinned_authority_is_trusted() {
     let (cluster, other) = (Cluster::new(24), Cluster::new(24));
     let hash = rt::tls::public_key_hash(&cluster.authority.certificate).unwrap();
     let ask = |shown: String| {
@@ -289,7 +289,7 @@ fn a_pinned_authority_is_believed_and_no_other() {
 }
 
 #[test]
-fn a_connection_ends_when_the_authority_of_its_client_is_no_longer_trusted() {
+fn connection_closes_when_the_client_authority_is_no_longer_trusted() {
     let (old, new) = (Cluster::new(24), Cluster::new(24));
     let both = format!("{}{}", old.authority.certificate, new.authority.certificate);
     let server = ServerTls::new(&new.server, &both).unwrap();
@@ -320,10 +320,12 @@ fn openssl(authority_curve: &str, key: &str, signing: &str, extensions: &str) ->
     needs::programs(&["openssl"]);
     let script = format!(
         "set -e; dir=$(mktemp -d); trap 'rm -r $dir' EXIT; cd $dir
-         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:{authority_curve} -nodes -subj /CN=ca -keyout ca.key -out ca.crt
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:{authority_curve} -nodes -subj /CN=ca -keyout ca.key \
+         -out ca.crt
          openssl {key} -out tls.key
          printf '{extensions}' >extensions
-         openssl req -new -key tls.key -subj /CN=localhost | openssl x509 -req -CA ca.crt -CAkey ca.key {signing} -out tls.crt
+         openssl req -new -key tls.key -subj /CN=localhost | openssl x509 -req -CA ca.crt -CAkey ca.key {signing} -out \
+         tls.crt
          cat ca.crt; echo @; cat tls.crt; echo @; cat tls.key"
     );
     let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
@@ -336,7 +338,7 @@ fn openssl(authority_curve: &str, key: &str, signing: &str, extensions: &str) ->
 
 fn connects(pair: &Pair, client: ClientTls, host: &str) -> bool {
     let server = ServerTls::by_name([].into(), ServerCertificate::new(pair).unwrap()).unwrap();
-    rt::task::block_on(talk(server, client, host)).1.is_ok()
+    rt::task::block_on(exchange(server, client, host)).1.is_ok()
 }
 
 const P256_KEY: &str = "ecparam -genkey -name prime256v1";

@@ -7,14 +7,14 @@ use rt::net::{UnixListener, UnixStream};
 use rt::task::{block_on, spawn};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Directory of one test, removed when it ends.
-struct Folder(std::path::PathBuf);
+/// Temporary directory of one test, removed on drop.
+struct TestDir(std::path::PathBuf);
 
-impl Folder {
-    fn new(name: &str) -> Folder {
+impl TestDir {
+    fn new(name: &str) -> TestDir {
         let path = std::env::temp_dir().join(format!("rt-unix-{}-{name}", std::process::id()));
         std::fs::create_dir(&path).unwrap();
-        Folder(path)
+        TestDir(path)
     }
 
     fn path(&self, name: &str) -> String {
@@ -22,7 +22,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
@@ -30,7 +30,7 @@ impl Drop for Folder {
 
 #[test]
 fn streams_carry_bytes_both_ways_and_only_their_owner_may_connect() {
-    let folder = Folder::new("bytes");
+    let folder = TestDir::new("bytes");
     let path = folder.path("socket");
     block_on(async {
         let listener = UnixListener::bind(&path).await.unwrap();
@@ -50,7 +50,7 @@ fn streams_carry_bytes_both_ways_and_only_their_owner_may_connect() {
 
 #[test]
 fn a_socket_is_replaced_only_after_its_listener_is_gone() {
-    let folder = Folder::new("replace");
+    let folder = TestDir::new("replace");
     let path = folder.path("socket");
     block_on(async {
         let missing = UnixStream::connect(&path).await;
@@ -68,7 +68,7 @@ fn a_socket_is_replaced_only_after_its_listener_is_gone() {
 
 #[test]
 fn a_file_that_is_not_a_socket_is_left_alone() {
-    let folder = Folder::new("file");
+    let folder = TestDir::new("file");
     let path = folder.path("notes");
     std::fs::write(&path, "precious").unwrap();
     let bound = block_on(UnixListener::bind(&path));
