@@ -93,9 +93,8 @@ impl Raft {
         }
     }
 
-    /// Handles a message of a newer term. Returns whether it still has to be processed, in the term that is then
-    /// current.
-    pub(crate) fn meet_newer_term(&mut self, from: NodeId, term: Term, body: &Body) -> bool {
+    /// Handles a message with a newer term. Returns whether the message still has to be processed afterwards.
+    pub(crate) fn handle_newer_term(&mut self, from: NodeId, term: Term, body: &Body) -> bool {
         let leader = match body {
             Body::PreVote { .. } if self.is_leased() => {
                 mark::sometimes!("pre-vote refused by lease");
@@ -105,7 +104,7 @@ impl Raft {
                 mark::sometimes!("vote refused by lease");
                 return false;
             }
-            // These messages carry a term that nobody is in yet.
+            // These messages carry a future term that no member has entered yet.
             Body::PreVote { .. } | Body::PreVoteReply { granted: true } => return true,
             Body::Append { .. }
             | Body::Heartbeat { .. }
@@ -132,9 +131,9 @@ impl Raft {
         self.leader != NONE && self.election_elapsed < self.config.election_ticks
     }
 
-    /// Handles a message of an older term. It has no effect, but some senders are told that there is a newer term: a
+    /// Handles a message with an older term. It has no effect, but some senders are notified of the newer term: a
     /// deposed leader, and a member that cannot be elected because its term is behind.
-    pub(crate) fn answer_older_term(&mut self, from: NodeId, body: &Body) {
+    pub(crate) fn handle_older_term(&mut self, from: NodeId, body: &Body) {
         match body {
             Body::Append { .. } | Body::Heartbeat { .. } | Body::Snapshot { .. } => {
                 self.send(from, Body::HeartbeatReply { round: 0 });
@@ -154,8 +153,8 @@ impl Raft {
         }
     }
 
-    /// Follows `from`, the leader of this term. Returns false if this member itself leads: two leaders in one term
-    /// would violate an invariant, which the tests check from outside, and this member then keeps its own log.
+    /// Follows `from`, the leader of this term. Returns false if this member is itself the leader: two leaders in one
+    /// term would violate an invariant, which the tests check from outside, and this member then keeps its own log.
     pub(crate) fn follow(&mut self, from: NodeId) -> bool {
         if self.role == Role::Leader {
             return false;
@@ -227,7 +226,7 @@ impl Raft {
         }
     }
 
-    /// Records the first answer of each voter.
+    /// Records the first response of each voter.
     fn record_vote(&mut self, of: NodeId, granted: bool) {
         if let Some(peer) = self.peer(of) {
             peer.vote.get_or_insert(granted);
@@ -264,8 +263,8 @@ impl Raft {
         self.count_own_log();
     }
 
-    /// Resets the state that belongs to one role in one term. Drops reads that wait for this leader's quorum: nobody
-    /// may answer them any more, and their callers ask again.
+    /// Resets the state that belongs to one role in one term. Drops reads that wait for this leader's quorum: they can
+    /// no longer be served, and their callers retry.
     fn reset(&mut self, leader: NodeId) {
         self.leader = leader;
         self.election_elapsed = 0;

@@ -32,10 +32,10 @@
 //! `quorum.rs` does all counting of votes and acknowledgements, and `membership.rs` changes the voters.
 //!
 //! Deliberate differences from etcd/raft: a candidate requests votes only once its own term and log are durable, so
-//! that an old vote can never support a shorter log after a crash; a probe carries no entries; a message without an
-//! answer carries the commit index; appends are created when a Ready is taken, so that one append carries everything
-//! proposed before; a member whose disk has unfinished writes does not campaign; a change of the voters takes effect
-//! when it is appended, not when it is applied.
+//! that an old vote can never support a shorter log after a crash; a probe carries no entries; a one-way message
+//! carries the commit index; appends are created when a Ready is taken, so that one append carries everything proposed
+//! before; a member whose disk has unfinished writes does not campaign; a change of the voters takes effect when it is
+//! appended, not when it is applied.
 
 mod election;
 mod log;

@@ -8,9 +8,9 @@
 //! ```
 //! `durable` and `commit` advance independently of each other. Delivered entries are both.
 //!
-//! **Invariant:** entries are contiguous and their terms never fall; entries at or below `commit` are never replaced;
-//! `commit` never falls and never passes the end. Assertions here check this; `tests/integration/adversary` exercises
-//! them.
+//! **Invariant:** entries are contiguous and their terms never decrease; entries at or below `commit` are never
+//! replaced; `commit` never decreases and never passes the end. Assertions here check this;
+//! `tests/integration/adversary` exercises them.
 
 use std::collections::VecDeque;
 
@@ -203,7 +203,7 @@ impl Log {
         let Some(within) = index.checked_sub(self.base_index) else {
             return (index, 0);
         };
-        // Terms never fall along the log, so those above `term` are at its end.
+        // Terms never decrease along the log, so entries above `term` are at its end.
         let count = self.entries.partition_point(|e| e.term <= term).min(within as usize);
         let found = self.base_index + count as u64;
         (found, self.term(found).unwrap_or(0))
@@ -256,8 +256,7 @@ impl Log {
         if index > self.commit {
             assert!(
                 index <= self.last_index(),
-                "asked to commit {index}, but the log ends at {}: entries that were \
-                acknowledged as durable are lost",
+                "asked to commit {index}, but the log ends at {}: entries that were acknowledged as durable are lost",
                 self.last_index()
             );
             self.commit = index;
@@ -317,7 +316,7 @@ impl Log {
         !self.writes.is_empty()
     }
 
-    pub(crate) fn has_unhanded(&self) -> bool {
+    pub(crate) fn has_unwritten(&self) -> bool {
         self.install || self.handed < self.last_index()
     }
 
@@ -331,7 +330,7 @@ impl Log {
     }
 
     /// Returns the entries to write, once.
-    pub(crate) fn take_unhanded(&mut self) -> Vec<Entry> {
+    pub(crate) fn take_unwritten(&mut self) -> Vec<Entry> {
         let entries = self.slice(self.handed + 1, self.last_index(), usize::MAX);
         self.handed = self.last_index();
         entries

@@ -1,10 +1,11 @@
 //! Changes of the voters, one at a time (§4.1 of the Raft dissertation), and learners.
 //!
-//! A member counts by the newest voters in its log, committed or not. Any two majorities that can be in use overlap,
-//! because consecutive sets differ by one voter, and a leader appends a change only when the previous one and an entry of
-//! its own term are committed. Learners receive the log and count for nothing, so they need not be in it.
+//! A member computes quorums from the newest voter set in its log, committed or not. Any two majorities that can be in
+//! use overlap, because consecutive sets differ by one voter, and a leader appends a change only when the previous one
+//! and an entry of its own term are committed. Learners receive the log but are not part of any quorum, so the log need
+//! not record them.
 //!
-//! A leader never removes itself: it hands over leadership first.
+//! A leader never removes itself: it transfers leadership first.
 
 use bytes::Bytes;
 
@@ -35,7 +36,7 @@ impl VoterHistory {
         }
     }
 
-    /// Takes back the changes from index `from` on.
+    /// Discards the changes at index `from` and later.
     pub(crate) fn truncate(&mut self, from: Index) {
         while self.changes.pop_if(|(since, _)| *since >= from).is_some() {
             mark::sometimes!("change of voters truncated");
@@ -58,7 +59,7 @@ impl Raft {
         self.role == Role::Leader && self.transferee == NONE && self.has_committed_in_term() && !is_pending
     }
 
-    /// Appends an entry in which [`Config::voters_in`] finds voters. They count from now on.
+    /// Appends an entry that changes the voters, as decoded by [`Config::voters_in`]. It takes effect immediately.
     ///
     /// # Panics
     /// Unless [`Raft::can_change_voters`], at most one voter is added or removed, and this member stays one.
@@ -82,7 +83,7 @@ impl Raft {
         self.log.voters.at(index).ids()
     }
 
-    /// Puts the newest voters of the log in force.
+    /// Activates the newest voter set in the log.
     pub(crate) fn update_members(&mut self) {
         let newest = self.log.voters.at(Index::MAX);
         if *newest != self.voters {

@@ -8,24 +8,24 @@ use crate::{Index, NodeId, ReplicationState};
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
-    /// Its answer in the current campaign.
+    /// Its vote in the current campaign.
     pub(crate) vote: Option<bool>,
     /// Index up to which its log agrees and is durable.
     pub(crate) match_index: Index,
     /// Index of the next entry to send.
     pub(crate) next_index: Index,
     pub(crate) state: ReplicationState,
-    /// True while a probe is unanswered: the next one is sent after an answer or a heartbeat reply.
+    /// True while a probe is outstanding: the next one is sent after its response or a heartbeat reply.
     pub(crate) paused: bool,
-    /// True if the follower has to be asked, while replicating, whether the last append arrived.
-    pub(crate) ask: bool,
+    /// True if, while replicating, the leader must check whether the last append arrived.
+    pub(crate) check_delivery: bool,
     /// True if the leader heard from it since the last quorum check.
     pub(crate) active: bool,
     /// Newest read round that it has confirmed.
     pub(crate) round: u64,
     /// Highest commit index sent to it since replication to it began.
-    told_commit: Index,
-    /// Last index of each unanswered append while replicating.
+    sent_commit: Index,
+    /// Last index of each unacknowledged append while replicating.
     inflight: VecDeque<Index>,
 }
 
@@ -38,10 +38,10 @@ impl Peer {
             next_index: 1,
             state: ReplicationState::Probe,
             paused: false,
-            ask: false,
+            check_delivery: false,
             active: false,
             round: 0,
-            told_commit: 0,
+            sent_commit: 0,
             inflight: VecDeque::new(),
         }
     }
@@ -54,13 +54,13 @@ impl Peer {
         self.probe(last_index + 1);
     }
 
-    /// Starts probing for the entry at which the logs agree, before `next`, which is above the known agreement.
+    /// Starts probing for the last matching entry before `next`, which is above the match index.
     pub(crate) fn probe(&mut self, next: Index) {
         self.state = ReplicationState::Probe;
         self.next_index = next.max(self.match_index + 1);
         self.paused = false;
-        self.ask = false;
-        self.told_commit = 0;
+        self.check_delivery = false;
+        self.sent_commit = 0;
         self.inflight.clear();
     }
 
@@ -79,25 +79,25 @@ impl Peer {
     pub(crate) fn sent(&mut self, last: Index, commit: Index) {
         self.next_index = last + 1;
         self.inflight.push_back(last);
-        // The answer to this append tells whether all earlier ones arrived.
-        self.ask = false;
-        self.told(commit.min(last));
+        // The response to this append shows whether all earlier ones arrived.
+        self.check_delivery = false;
+        self.mark_commit_sent(commit.min(last));
     }
 
-    /// Returns whether the limit of unanswered appends is reached.
+    /// Returns whether the limit of in-flight appends is reached.
     pub(crate) fn is_full(&self, max_inflight: usize) -> bool {
         self.inflight.len() >= max_inflight
     }
 
     /// Returns the commit index to send to the follower, given the leader's, or `None` if it already knows it.
-    pub(crate) fn untold_commit(&self, commit: Index) -> Option<Index> {
+    pub(crate) fn unsent_commit(&self, commit: Index) -> Option<Index> {
         let commit = commit.min(self.match_index);
-        (commit > self.told_commit).then_some(commit)
+        (commit > self.sent_commit).then_some(commit)
     }
 
     /// Records that the commit index `commit` was sent.
-    pub(crate) fn told(&mut self, commit: Index) {
-        self.told_commit = self.told_commit.max(commit);
+    pub(crate) fn mark_commit_sent(&mut self, commit: Index) {
+        self.sent_commit = self.sent_commit.max(commit);
     }
 
     /// Records that the follower has everything up to `index`. `base` is the index before the leader's first entry.

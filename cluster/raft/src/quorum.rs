@@ -3,7 +3,7 @@
 
 use crate::NodeId;
 
-/// Largest number of voters. Beyond seven, each voter makes commits slower and hardly any safer; 16 leaves room for two
+/// Maximum number of voters. Beyond seven, each voter makes commits slower and hardly any safer; 16 leaves room for two
 /// sets of seven.
 pub(crate) const MAX_VOTERS: usize = 16;
 
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_has_reached_the_median_or_the_lower_of_the_two_in_the_middle() {
+    fn quorum_index_is_the_lower_median() {
         let reached = |of_each: &[u64]| {
             let ids: Vec<NodeId> = (1..=of_each.len() as u64).collect();
             Voters::new(&ids).reached(|id| of_each[id as usize - 1])
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_is_open_until_a_majority_says_yes_or_can_no_longer() {
+    fn election_is_open_until_a_majority_is_reached_or_impossible() {
         let tally = |votes: &[Option<bool>]| {
             let ids: Vec<NodeId> = (1..=votes.len() as u64).collect();
             Voters::new(&ids).tally(|id| votes[id as usize - 1])

@@ -116,9 +116,9 @@ impl Raft {
         match body {
             Body::Propose { data } => self.step_propose(from, data),
             Body::ReadIndex { context } => self.step_read_index(from, context),
-            body if term < self.term => self.answer_older_term(from, &body),
+            body if term < self.term => self.handle_older_term(from, &body),
             body => {
-                if term == self.term || self.meet_newer_term(from, term, &body) {
+                if term == self.term || self.handle_newer_term(from, term, &body) {
                     self.step_in_term(from, term, body);
                 }
             }
@@ -174,9 +174,9 @@ impl Raft {
         }
     }
 
-    /// Appends `data`, which must not be empty, if this member leads, or forwards it to the known leader. `Ok` is no
-    /// promise: only [`Ready::committed`] shows that a proposal is committed. A forwarded proposal may be lost, and if
-    /// the caller repeats it, it may be committed twice.
+    /// Appends `data`, which must not be empty, if this member leads, or forwards it to the known leader. `Ok` is not a
+    /// guarantee: only [`Ready::committed`] shows that a proposal is committed. A forwarded proposal may be lost, and
+    /// if the caller retries it, it may be committed twice.
     ///
     /// # Errors
     /// See [`ProposeError`]. The proposal certainly has no effect.
@@ -207,21 +207,21 @@ impl Raft {
             && self.messages_after_persist.is_empty()
             && self.read_states.is_empty()
             && self.commit_advance.is_none()
-            && !self.log.has_unhanded()
+            && !self.log.has_unwritten()
             && !self.log.has_undelivered();
         if nothing {
             return None;
         }
-        let told = std::mem::replace(&mut self.told_hard_state, hard_state);
-        assert!(hard_state.commit >= told.commit, "commit never falls: {told:?} to {hard_state:?}");
-        assert!(hard_state.term >= told.term, "terms never fall: {told:?} to {hard_state:?}");
-        let must_persist = (told.term, told.vote) != (self.term, self.vote) || self.log.has_unhanded();
+        let previous = std::mem::replace(&mut self.told_hard_state, hard_state);
+        assert!(hard_state.commit >= previous.commit, "commit never falls: {previous:?} to {hard_state:?}");
+        assert!(hard_state.term >= previous.term, "terms never fall: {previous:?} to {hard_state:?}");
+        let must_persist = (previous.term, previous.vote) != (self.term, self.vote) || self.log.has_unwritten();
         self.number += 1;
         let mut ready = Ready {
             number: self.number,
-            hard_state: (hard_state != told).then_some(hard_state),
+            hard_state: (hard_state != previous).then_some(hard_state),
             snapshot: self.log.take_install(),
-            entries: self.log.take_unhanded(),
+            entries: self.log.take_unwritten(),
             messages: std::mem::take(&mut self.messages),
             messages_after_persist: std::mem::take(&mut self.messages_after_persist),
             committed: self.log.take_committed(self.config.max_committed_bytes),
@@ -245,7 +245,7 @@ impl Raft {
         assert!(number <= self.number, "Ready {number} was never handed out");
         if let Some((term, vote)) = self.log.persisted(number) {
             match self.role {
-                // A leader's own log counts like that of a follower: once it is durable.
+                // A leader's own log counts toward the quorum only once it is durable, like a follower's.
                 Role::Leader => self.count_own_log(),
                 Role::Candidate if (term, vote) == (self.term, self.config.id) => self.count_own_vote(),
                 Role::Candidate | Role::PreCandidate | Role::Follower => {}
@@ -327,7 +327,7 @@ impl Raft {
         self.log.last_index()
     }
 
-    /// Returns the reason why this member must not take part any more, if a message has shown one.
+    /// Returns the reason why this member must stop, if a message has revealed one.
     pub fn contradiction(&self) -> Option<Contradiction> {
         self.contradiction
     }

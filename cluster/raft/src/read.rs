@@ -1,7 +1,7 @@
 //! Linearizable reads without writing to the log (§6.4 of the Raft dissertation).
 //!
-//! The leader notes its commit index for each read that arrives. It answers only after a round of heartbeats has proved
-//! that it still led after that. Rounds are numbered, and all reads that arrive before a Ready is taken share one. A
+//! The leader records its commit index for each read that arrives. It responds only after a later round of heartbeats
+//! has confirmed its leadership. Rounds are numbered, and all reads that arrive before a Ready is taken share one. A
 //! majority that confirms round n confirms all earlier ones too.
 //!
 //! **Invariant:** a read's index covers every write acknowledged before the read was requested
@@ -11,8 +11,8 @@ use std::collections::VecDeque;
 
 use crate::{Body, Index, NONE, NodeId, Raft, ReadIndexError, ReadState, Role};
 
-/// Limit of reads that wait at one leader. Each takes 32 bytes. If a member's clients request more within an election
-/// timeout, rounds are not being confirmed.
+/// Maximum number of pending reads at a leader. Each takes 32 bytes. If a member's clients request more within an
+/// election timeout, rounds are not being confirmed.
 const MAX_WAITING: usize = 64 * 1024;
 
 /// Reads that wait at a leader.
@@ -51,10 +51,10 @@ impl Reads {
 }
 
 impl Raft {
-    /// Requests an index that covers everything committed anywhere so far. The answer arrives in
-    /// [`crate::Ready::read_states`] with the same `context`, or never if leadership or messages are lost: ask again
-    /// then. `context` must be unique among the reads of this member, *even over restarts*, because the answer to an
-    /// earlier read may still arrive.
+    /// Requests an index that covers everything committed anywhere so far. The response arrives in
+    /// [`crate::Ready::read_states`] with the same `context`. It never arrives if leadership or messages are lost, so
+    /// the caller must retry. `context` must be unique among the reads of this member, *even across restarts*, because
+    /// the response to an earlier read may still arrive.
     ///
     /// # Errors
     /// See [`ReadIndexError`]. No index was requested.
@@ -74,7 +74,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Handles a follower's request. Ignores it if this member does not lead, because the follower asks again.
+    /// Handles a follower's request. Ignores it if this member does not lead, because the follower retries.
     pub(crate) fn step_read_index(&mut self, from: NodeId, context: u64) {
         if self.role == Role::Leader && !self.reads.is_full() {
             self.add_read(from, context);
@@ -112,7 +112,7 @@ impl Raft {
         }
     }
 
-    /// Answers the reads whose round a majority has confirmed.
+    /// Completes the reads whose round a majority has confirmed.
     pub(crate) fn confirm_reads(&mut self) {
         let (id, own, peers) = (self.config.id, self.reads.round, &self.peers);
         let round_of = |of| {
@@ -120,11 +120,11 @@ impl Raft {
         };
         let confirmed = self.voters.reached(round_of);
         while let Some(read) = self.reads.waiting.pop_front_if(|read| read.round <= confirmed) {
-            self.answer_read(read);
+            self.complete_read(read);
         }
     }
 
-    fn answer_read(&mut self, read: Waiting) {
+    fn complete_read(&mut self, read: Waiting) {
         let Waiting { origin, context, index, .. } = read;
         if origin == self.config.id {
             self.read_states.push(ReadState { context, index });

@@ -25,8 +25,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Handles a proposal that another member forwarded. Drops it if it cannot be accepted: its proposer gets no answer
-    /// and times out.
+    /// Handles a proposal that another member forwarded. Drops it if it cannot be accepted, and its proposer times out.
     pub(crate) fn step_propose(&mut self, from: NodeId, data: Bytes) {
         if data.is_empty() {
             return;
@@ -113,16 +112,16 @@ impl Raft {
                 let max_bytes = config.max_append_bytes;
                 self.send_append(at, max_bytes)
             }
-            ReplicationState::Replicate if peer.ask => {
-                peer.ask = false;
+            ReplicationState::Replicate if peer.check_delivery => {
+                peer.check_delivery = false;
                 self.send_append(at, 0)
             }
             ReplicationState::Replicate => {
                 if peer.next_index <= last_index {
                     mark::sometimes!("appends throttled");
                 }
-                if let Some(commit) = peer.untold_commit(commit) {
-                    peer.told(commit);
+                if let Some(commit) = peer.unsent_commit(commit) {
+                    peer.mark_commit_sent(commit);
                     let to = peer.id;
                     self.send(to, Body::Commit { commit });
                 }
@@ -174,7 +173,7 @@ impl Raft {
         let Raft { peers, log, messages, config, term, reads, .. } = self;
         for peer in peers.iter_mut().filter(|p| p.id != config.id) {
             let commit = log.commit().min(peer.match_index);
-            peer.told(commit);
+            peer.mark_commit_sent(commit);
             let body = Body::Heartbeat { commit, round: reads.round() };
             messages.push(Message { from: config.id, to: peer.id, term: *term, body });
         }
@@ -188,7 +187,7 @@ impl Raft {
         if let Some(peer) = self.peer(from) {
             peer.active = true;
             peer.paused = false;
-            peer.ask = peer.match_index < last_index;
+            peer.check_delivery = peer.match_index < last_index;
             peer.round = peer.round.max(round);
         }
         self.confirm_reads();
@@ -241,7 +240,8 @@ impl Raft {
         let (base_index, last_index) = (self.log.base_index(), self.log.last_index());
         let Some(peer) = self.peer(from) else { return };
         if index > last_index {
-            // The follower has committed entries that this log lacks. A probe at an entry of this term shows it that.
+            // The follower has committed entries that this log lacks. A probe at an entry of this term lets it detect
+            // that.
             peer.probe(last_index + 1);
             peer.paused = true;
             return;

@@ -1,14 +1,14 @@
 //! The plain data types that go into the core and come out of it.
 //!
-//! [`Entry`], [`HardState`], [`SnapshotMeta`] and [`Message`] are sent over the network or stored on disk. They have no
-//! version of their own: the stream or file that contains them has.
+//! [`Entry`], [`HardState`], [`SnapshotMeta`] and [`Message`] are sent over the network or stored on disk. They are
+//! versioned by the stream or file that contains them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Id of a member, unique in its cluster for ever. [`NONE`] means no member.
+/// Id of a member, never reused within its cluster. [`NONE`] means no member.
 pub type NodeId = u64;
-/// A period with at most one leader. Terms never fall; 0 is before the first election.
+/// A period with at most one leader. Terms never decrease; 0 is before the first election.
 pub type Term = u64;
 /// Position in the log. The first entry has index 1; 0 is before it.
 pub type Index = u64;
@@ -66,14 +66,14 @@ pub struct Message {
 /// Type and contents of a [`Message`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// Asks whether the receiver would vote for the sender. The answer is not binding.
+    /// Asks whether the receiver would vote for the sender. The response is not binding.
     PreVote {
         /// Last index of the sender's log.
         last_index: Index,
         /// Term of that entry.
         last_term: Term,
     },
-    /// Answer to [`Body::PreVote`].
+    /// Response to [`Body::PreVote`].
     PreVoteReply {
         /// True if the receiver would give its vote.
         granted: bool,
@@ -87,7 +87,7 @@ pub enum Body {
         /// True if the leader itself requested this campaign, so that its lease does not prevent it.
         transfer: bool,
     },
-    /// Answer to [`Body::Vote`]. Sent only once term and vote are durable.
+    /// Response to [`Body::Vote`]. Sent only once term and vote are durable.
     VoteReply {
         /// True if the vote was given.
         granted: bool,
@@ -117,19 +117,19 @@ pub enum Body {
         /// Term of the rejecting log at `hint_index`.
         hint_term: Term,
     },
-    /// Tells that the sender leads, and asks for a [`Body::HeartbeatReply`].
+    /// Asserts the sender's leadership, and requests a [`Body::HeartbeatReply`].
     Heartbeat {
         /// Commit index, as far as the receiver is known to have the entries.
         commit: Index,
         /// Newest round of read-index confirmation; 0 if there was none yet.
         round: u64,
     },
-    /// Acknowledges the sender as leader. Tells a leader of an older term that there is a newer one.
+    /// Acknowledges the sender as leader. Notifies a leader of an older term of the newer one.
     HeartbeatReply {
-        /// The round of the heartbeat that this answers.
+        /// The round of the acknowledged heartbeat.
         round: u64,
     },
-    /// Carries a new commit index. Needs no answer, because the next heartbeat repeats it.
+    /// Carries a new commit index. Needs no response, because the next heartbeat repeats it.
     Commit {
         /// Commit index, as far as the receiver is known to have the entries.
         commit: Index,
@@ -147,10 +147,10 @@ pub enum Body {
     },
     /// Requests a read index for a follower.
     ReadIndex {
-        /// Id of the request, which the answer repeats.
+        /// Id of the request, echoed in the response.
         context: u64,
     },
-    /// Answer to [`Body::ReadIndex`].
+    /// Response to [`Body::ReadIndex`].
     ReadIndexReply {
         /// Id from the request.
         context: u64,
@@ -166,7 +166,7 @@ pub enum Body {
 pub struct Config {
     /// Id of this member; not [`NONE`].
     pub id: NodeId,
-    /// The initial voters of the cluster. Those of a snapshot or an entry take precedence. Empty for a member that joins.
+    /// The initial voters of the cluster, overridden by a snapshot or an entry. Empty for a member that joins.
     pub voters: Vec<NodeId>,
     /// Returns the voters that an entry's data sets, if it does. Called for every entry, so it must be cheap.
     pub voters_in: fn(&[u8]) -> Option<Vec<NodeId>>,
@@ -175,13 +175,13 @@ pub struct Config {
     pub election_ticks: u32,
     /// Number of ticks between a leader's heartbeats. Well below `election_ticks`.
     pub heartbeat_ticks: u32,
-    /// Limit of the total entry size in one append. A larger entry is sent alone.
+    /// Maximum total entry size in one append. A larger entry is sent alone.
     pub max_append_bytes: usize,
-    /// Limit of unanswered appends to one follower.
+    /// Maximum number of unacknowledged appends to one follower.
     pub max_inflight_appends: usize,
     /// Total size of uncommitted entries above which a leader refuses proposals.
     pub max_uncommitted_bytes: usize,
-    /// Limit of the total entry size in one [`Ready::committed`], so that applying entries does not delay heartbeats.
+    /// Maximum total entry size in one [`Ready::committed`], so that applying entries does not delay heartbeats.
     pub max_committed_bytes: usize,
 }
 
@@ -345,7 +345,7 @@ pub struct PeerStatus {
 /// Mode in which a leader sends entries to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationState {
-    /// Searches for the index at which the logs agree, with one unanswered probe at a time.
+    /// Searches for the index at which the logs agree, with one outstanding probe at a time.
     Probe,
     /// Streams entries.
     Replicate,

@@ -8,7 +8,7 @@
 //! | `2w` | the disk of 2 finishes all writes |
 //! | `2+x`, `2?7` | 2 proposes x, requests a read index with context 7 |
 //! | `2>3`, `2x3` | messages on their way from 2 to 3 arrive, are lost |
-//! | `2%3` | 2 is told that messages to 3 were lost |
+//! | `2%3` | 2 is notified that messages to 3 were lost |
 //! | `2|` | 2 is cut off, or connected again |
 //! | `2#`, `2-` | 2 crashes and restarts, compacts its log |
 //! | `2=3` | 2, which leads, transfers leadership to 3 |
@@ -78,12 +78,12 @@ impl Net {
             b'w' => self.write(id),
             b'+' => {
                 if let Err(error) = self.raft(id).propose(Bytes::copy_from_slice(rest.as_bytes())) {
-                    self.say(id, &error.to_string());
+                    self.record(id, &error.to_string());
                 }
             }
             b'?' => {
                 if let Err(error) = self.raft(id).read_index(number()) {
-                    self.say(id, &error.to_string());
+                    self.record(id, &error.to_string());
                 }
             }
             b'>' => self.deliver(id, number()),
@@ -101,7 +101,7 @@ impl Net {
         &mut self.members[id as usize - 1].raft
     }
 
-    fn say(&mut self, id: NodeId, what: &str) {
+    fn record(&mut self, id: NodeId, what: &str) {
         self.log.push_str(&format!("  {id}: {what}\n"));
     }
 
@@ -146,7 +146,7 @@ impl Net {
             messages.extend(ready.messages_after_persist);
         }
         for message in messages {
-            self.log.push_str(&format!("  {}\n", told(&message)));
+            self.log.push_str(&format!("  {}\n", describe(&message)));
             self.post(message);
         }
     }
@@ -183,25 +183,25 @@ impl Net {
     fn drain(&mut self, id: NodeId) {
         while let Some(ready) = self.raft(id).ready() {
             if let Some((role, term, leader)) = ready.lead_change {
-                self.say(id, &format!("{role:?} in term {term}, leader {leader}"));
+                self.record(id, &format!("{role:?} in term {term}, leader {leader}"));
             }
             if let Some(snapshot) = &ready.snapshot {
                 self.members[id as usize - 1].applied = snapshot.index;
-                self.say(id, &format!("installs {}@{}", snapshot.index, snapshot.term));
+                self.record(id, &format!("installs {}@{}", snapshot.index, snapshot.term));
             }
             if let Some(first) = ready.entries.first() {
                 let terms: Vec<_> = ready.entries.iter().map(|e| format!("{}{}", e.term, text(&e.data))).collect();
-                self.say(id, &format!("writes from {} {}", first.index, terms.join(" ")));
+                self.record(id, &format!("writes from {} {}", first.index, terms.join(" ")));
             }
             for entry in &ready.committed {
-                self.say(id, &format!("applies {}@{}{}", entry.index, entry.term, text(&entry.data)));
+                self.record(id, &format!("applies {}@{}{}", entry.index, entry.term, text(&entry.data)));
                 self.members[id as usize - 1].applied = entry.index;
             }
             for read in &ready.read_states {
-                self.say(id, &format!("read {} at {}", read.context, read.index));
+                self.record(id, &format!("read {} at {}", read.context, read.index));
             }
             for message in &ready.messages {
-                self.log.push_str(&format!("  {}\n", told(message)));
+                self.log.push_str(&format!("  {}\n", describe(message)));
             }
             ready.messages.iter().for_each(|message| self.post(message.clone()));
             let member = &mut self.members[id as usize - 1];
@@ -218,7 +218,7 @@ fn text(data: &Bytes) -> String {
     if data.is_empty() { String::new() } else { format!(":{}", String::from_utf8_lossy(data)) }
 }
 
-fn told(message: &Message) -> String {
+fn describe(message: &Message) -> String {
     let Message { from, to, term, body } = message;
     let said = match body {
         Body::PreVote { last_index, last_term } => format!("pre-vote? log {last_index}@{last_term}"),
@@ -248,7 +248,7 @@ fn told(message: &Message) -> String {
 }
 
 #[test]
-fn an_election_asks_first_and_votes_only_with_a_durable_log() {
+fn election_starts_with_a_pre_vote_and_votes_only_with_a_durable_log() {
     check(
         3,
         "1! 1>2 2>1 1w 1>2 2w 2>1 1w *",
@@ -321,7 +321,7 @@ fn one_member_alone_leads_once_its_vote_is_durable() {
 }
 
 #[test]
-fn a_member_cut_off_does_not_depose_a_leader_that_is_heard() {
+fn partitioned_member_does_not_depose_an_active_leader() {
     check(
         3,
         "1! * @ 3! 3>2 2>3",
@@ -454,7 +454,7 @@ fn a_follower_forwards_proposals_and_reads() {
 }
 
 #[test]
-fn a_later_round_answers_the_reads_of_a_lost_one_too() {
+fn later_round_confirms_the_reads_of_a_lost_round() {
     check(
         3,
         "1! * @ 1?7 1x2 1x3 1?8 1>2 2>1",
@@ -507,7 +507,7 @@ fn a_read_waits_until_the_leader_committed_in_its_own_term() {
 }
 
 #[test]
-fn reads_die_with_the_leadership() {
+fn pending_reads_are_dropped_when_leadership_is_lost() {
     check(
         3,
         "1! * 1| 1?7 @ 3! 3x2 2! * 1| 2:2 *",
@@ -559,7 +559,7 @@ fn reads_die_with_the_leadership() {
 }
 
 #[test]
-fn a_log_that_differs_is_found_out_in_one_question_per_term_and_replaced() {
+fn divergent_log_is_detected_with_one_probe_per_term_and_replaced() {
     check(
         3,
         "1! * 1| 1+a 1+b 1+c 1w 1# 3! 3x2 2! * 2+d 2+e * 2=3 * @ 1| 3:2 *",
@@ -589,7 +589,7 @@ fn a_log_that_differs_is_found_out_in_one_question_per_term_and_replaced() {
 }
 
 #[test]
-fn a_follower_that_lags_behind_the_log_gets_a_snapshot_and_goes_on() {
+fn lagging_follower_gets_a_snapshot_and_resumes_replication() {
     check(
         3,
         "1! * 3| 1+a 1+b * 1- 1+c * @ 3| 1:2 1>3 3>1 1>3 3>1 1>3 3w 3>1 *",
@@ -622,7 +622,7 @@ fn a_follower_that_lags_behind_the_log_gets_a_snapshot_and_goes_on() {
 }
 
 #[test]
-fn a_snapshot_of_what_the_log_has_already_only_tells_that_it_is_committed() {
+fn snapshot_covered_by_the_log_only_advances_the_commit_index() {
     check(
         3,
         "1! * 1+a 1>3 3w 3x1 1>2 2w 2>1 1w 1- 1x3 @ 1%3 1>3 3w 3>1 *",
@@ -642,7 +642,7 @@ fn a_snapshot_of_what_the_log_has_already_only_tells_that_it_is_committed() {
 }
 
 #[test]
-fn a_lost_append_is_asked_for_after_a_heartbeat() {
+fn lost_append_is_detected_after_a_heartbeat() {
     check(
         3,
         "1! * @ 1+a 1x3 * 1:2 *",
@@ -677,7 +677,7 @@ fn a_lost_append_is_asked_for_after_a_heartbeat() {
 }
 
 #[test]
-fn a_leader_hands_over_once_the_other_has_everything() {
+fn leadership_is_transferred_once_the_transferee_has_caught_up() {
     check(
         3,
         "1! * @ 1+a 1=2 1+b *",

@@ -17,7 +17,7 @@ fn config() -> Config {
 }
 
 #[test]
-fn a_log_goes_on_where_it_ended_and_what_was_applied_is_not_delivered_again() {
+fn restart_resumes_the_log_and_does_not_redeliver_applied_entries() {
     let hard_state = HardState { term: 4, vote: 2, commit: 6 };
     let log = entries(&[(3, 1), (4, 1), (5, 2), (6, 4), (7, 4)]);
     let mut restored = Restored { hard_state, snapshot: snapshot(4, 1), entries: log, applied: 5 };
@@ -33,7 +33,7 @@ fn a_log_goes_on_where_it_ended_and_what_was_applied_is_not_delivered_again() {
 }
 
 #[test]
-fn a_tail_is_told_by_its_size() {
+fn tail_length_is_computed_from_its_size() {
     let log = entries(&[(3, 1), (4, 1), (5, 2), (6, 4), (7, 4)]);
     let hard_state = HardState { term: 4, vote: 2, commit: 6 };
     let raft = Raft::new(config(), Restored { hard_state, snapshot: snapshot(4, 1), entries: log, applied: 5 });
@@ -65,7 +65,7 @@ fn a_snapshot_of_a_newer_term_raises_the_term_and_frees_the_vote() {
 
 #[test]
 #[should_panic(expected = "lost committed entries up to 3")]
-fn a_log_without_what_was_committed_is_refused() {
+fn log_missing_committed_entries_is_rejected() {
     let hard_state = HardState { term: 1, vote: 1, commit: 3 };
     let restored = Restored { hard_state, entries: entries(&[(1, 1), (2, 1)]), ..Restored::default() };
     Raft::new(config(), restored);

@@ -12,7 +12,7 @@ use super::world::{Disk, Node, voters_in};
 pub struct Witness {
     /// Entries applied by any member, from index 1 on.
     pub committed: Vec<Entry>,
-    /// Contexts of the reads that were answered.
+    /// Contexts of the completed reads.
     pub answered: BTreeSet<u64>,
     /// Term of the leader that committed up to each index.
     commits: BTreeMap<Index, Term>,
@@ -25,7 +25,7 @@ pub struct Witness {
     /// Index committed anywhere when each read was requested.
     reads: BTreeMap<u64, Index>,
     highest_commit: Index,
-    /// A change of the voters was in some log.
+    /// True if any log has contained a change of the voters.
     pub voters_changed: bool,
 }
 
@@ -60,7 +60,7 @@ impl Witness {
         self.committed[..index as usize].iter().rev().find_map(|entry| voters_in(&entry.data))
     }
 
-    pub fn sees_restart(&mut self, node: &Node) {
+    pub fn on_restart(&mut self, node: &Node) {
         let (snapshot, raft) = (&node.disk.snapshot, node.raft.as_ref().expect("it restarts"));
         let entries = node.disk.entries.iter().filter(|e| e.index > snapshot.index).cloned().collect();
         let mirror =
@@ -68,7 +68,7 @@ impl Witness {
         self.logs.insert(node.id, mirror);
     }
 
-    pub fn sees_ready(&mut self, id: NodeId, ready: &Ready, nodes: &[Node]) {
+    pub fn on_ready(&mut self, id: NodeId, ready: &Ready, nodes: &[Node]) {
         let node = &nodes[id as usize - 1];
         if let Some(snapshot) = &ready.snapshot {
             let term = self.committed.get(snapshot.index as usize - 1).map(|e| e.term);
@@ -78,10 +78,10 @@ impl Witness {
             mirror.entries.clear();
         }
         for entry in &ready.entries {
-            self.sees_entry(id, entry);
+            self.check_entry(id, entry);
         }
         if let Some((Role::Leader, term, _)) = ready.lead_change {
-            self.sees_leader(node, term);
+            self.check_leader(node, term);
         }
         if let Some(advance) = ready.commit_advance {
             assert_eq!(advance.entry_term, advance.term, "a leader commits by counting an entry of its own term");
@@ -97,7 +97,7 @@ impl Witness {
             applied += 1;
             assert_eq!(entry.index, applied, "each committed entry is delivered once and in order");
             assert!(node.disk.has(entry.index, entry.term), "what is delivered is durable here");
-            self.sees_applied(entry);
+            self.check_applied(entry);
         }
         for read in &ready.read_states {
             let needed = self.reads[&read.context];
@@ -107,7 +107,7 @@ impl Witness {
     }
 
     /// Checks log matching by induction: an index and a term identify one entry and its predecessor.
-    fn sees_entry(&mut self, id: NodeId, entry: &Entry) {
+    fn check_entry(&mut self, id: NodeId, entry: &Entry) {
         self.voters_changed |= voters_in(&entry.data).is_some();
         let mirror = self.logs.entry(id).or_default();
         if entry.index <= mirror.last() {
@@ -123,7 +123,7 @@ impl Witness {
     }
 
     /// Checks election safety and leader completeness.
-    fn sees_leader(&mut self, node: &Node, term: Term) {
+    fn check_leader(&mut self, node: &Node, term: Term) {
         let this = (node.id, node.incarnation);
         let leader = *self.leaders.entry(term).or_insert(this);
         assert_eq!(leader, this, "two leaders in term {term}");
@@ -139,7 +139,7 @@ impl Witness {
     }
 
     /// Checks state machine safety: all members apply the same entries.
-    fn sees_applied(&mut self, entry: &Entry) {
+    fn check_applied(&mut self, entry: &Entry) {
         let at = entry.index as usize - 1;
         assert!(
             at <= self.committed.len(),
@@ -153,7 +153,7 @@ impl Witness {
     }
 
     /// Checks a message that leaves a member: each vote is given once and durable, and appends respect the size limit.
-    pub fn sees_message(&mut self, message: &Message, disk: &Disk, max_append_bytes: usize) {
+    pub fn check_message(&mut self, message: &Message, disk: &Disk, max_append_bytes: usize) {
         match &message.body {
             Body::VoteReply { granted: true } => {
                 let given = *self.votes.entry((message.from, message.term)).or_insert(message.to);
@@ -174,14 +174,14 @@ impl Witness {
         }
     }
 
-    pub fn sees_read_asked(&mut self, context: u64, nodes: &[Node]) {
+    pub fn on_read_requested(&mut self, context: u64, nodes: &[Node]) {
         let commits = nodes.iter().filter_map(|n| n.raft.as_ref()).map(|r| r.commit());
         self.highest_commit = commits.max().unwrap_or(0).max(self.highest_commit).max(self.committed.len() as u64);
         self.reads.insert(context, self.highest_commit);
     }
 
     /// Checks a member after any event.
-    pub fn looks_at(&mut self, node: &Node) {
+    pub fn check_node(&mut self, node: &Node) {
         let Some(raft) = &node.raft else { return };
         let mirror = self.logs.entry(node.id).or_default();
         assert!(raft.commit() >= mirror.commit, "commit fell from {} to {}", mirror.commit, raft.commit());

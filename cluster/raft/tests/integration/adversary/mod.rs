@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use raft::NodeId;
-use world::{Aside, ELECTION_TICKS, World};
+use world::{ELECTION_TICKS, LastingFault, World};
 
 /// A move of the adversary. Members are numbered from 1. Picks are taken modulo the number of candidates.
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ fn moves(size: u64) -> impl Strategy<Value = Move> {
     ]
 }
 
-fn make(world: &mut World, one: &Move) {
+fn apply_move(world: &mut World, one: &Move) {
     match one.clone() {
         Move::Tick { id, times } => (0..times).for_each(|_| world.tick(id)),
         Move::Deliver { picks } => picks.iter().for_each(|pick| world.deliver_at(usize::from(*pick))),
@@ -109,22 +109,25 @@ fn make(world: &mut World, one: &Move) {
 }
 
 /// Generates a member that may stay faulty at the end.
-fn aside(size: u64) -> impl Strategy<Value = Option<(NodeId, Aside)>> {
-    prop::option::of((1..=size, prop::sample::select(&[Aside::Down, Aside::Deaf, Aside::Mute][..])))
+fn lasting_fault(size: u64) -> impl Strategy<Value = Option<(NodeId, LastingFault)>> {
+    prop::option::of((
+        1..=size,
+        prop::sample::select(&[LastingFault::Down, LastingFault::Deaf, LastingFault::Mute][..]),
+    ))
 }
 
-fn withstand(size: u64, seed: u64, moves: &[Move], aside: Option<(NodeId, Aside)>) {
+fn withstand(size: u64, seed: u64, moves: &[Move], lasting_fault: Option<(NodeId, LastingFault)>) {
     let mut world = World::new(size, seed);
     for one in moves {
-        make(&mut world, one);
+        apply_move(&mut world, one);
     }
-    world.must_recover(aside);
+    world.must_recover(lasting_fault);
 }
 
 fn config() -> ProptestConfig {
     let cases = std::env::var("RAFT_CASES").ok().and_then(|n| n.parse().ok());
     ProptestConfig {
-        // Fits into the few seconds that a test of every change may take.
+        // Keeps the test within a few seconds, since it runs on every change.
         cases: cases.unwrap_or(400),
         failure_persistence: None,
         max_shrink_iters: 20_000,
@@ -139,18 +142,18 @@ proptest! {
     fn three_members_withstand_the_adversary(
         seed in any::<u64>(),
         moves in prop::collection::vec(moves(3), 1..250),
-        aside in aside(3),
+        lasting_fault in lasting_fault(3),
     ) {
-        withstand(3, seed, &moves, aside);
+        withstand(3, seed, &moves, lasting_fault);
     }
 
     #[test]
     fn five_members_withstand_the_adversary(
         seed in any::<u64>(),
         moves in prop::collection::vec(moves(5), 1..250),
-        aside in aside(5),
+        lasting_fault in lasting_fault(5),
     ) {
-        withstand(5, seed, &moves, aside);
+        withstand(5, seed, &moves, lasting_fault);
     }
 }
 
@@ -163,7 +166,7 @@ fn one_member_alone_elects_itself_commits_and_reads() {
 }
 
 #[test]
-fn the_adversary_brings_up_every_rare_situation() {
+fn the_adversary_reaches_every_mark() {
     /// Ten times the number needed, so that the rarest marks do not depend on a single draw.
     const ATTEMPTS: u64 = 6_000;
 

@@ -54,7 +54,7 @@ pub struct Write {
 
 /// Fault that one member may keep while the others have to make progress.
 #[derive(Clone, Copy, Debug)]
-pub enum Aside {
+pub enum LastingFault {
     Down,
     /// Receives nothing, but its own messages arrive.
     Deaf,
@@ -144,15 +144,15 @@ impl World {
 
     fn drain(&mut self, id: NodeId) {
         while let Some(ready) = self.node(id).raft.as_mut().and_then(Raft::ready) {
-            self.carry_out(id, ready);
+            self.handle_ready(id, ready);
         }
         let World { nodes, witness, .. } = self;
-        witness.looks_at(&nodes[id as usize - 1]);
+        witness.check_node(&nodes[id as usize - 1]);
     }
 
-    fn carry_out(&mut self, id: NodeId, ready: Ready) {
+    fn handle_ready(&mut self, id: NodeId, ready: Ready) {
         let World { nodes, witness, .. } = self;
-        witness.sees_ready(id, &ready, nodes);
+        witness.on_ready(id, &ready, nodes);
         let node = &mut nodes[id as usize - 1];
         if let Some(snapshot) = &ready.snapshot {
             node.applied = snapshot.index;
@@ -179,7 +179,7 @@ impl World {
 
     fn post(&mut self, message: Message) {
         let World { nodes, witness, .. } = self;
-        witness.sees_message(&message, &nodes[message.from as usize - 1].disk, MAX_APPEND_BYTES);
+        witness.check_message(&message, &nodes[message.from as usize - 1].disk, MAX_APPEND_BYTES);
         if self.cut.contains(&(message.from, message.to)) {
             self.lose(message);
         } else {
@@ -225,8 +225,8 @@ impl World {
         }
     }
 
-    /// Lets `id` campaign: it and the members with a bit in `reach` hear no leader for long, while time stands still
-    /// for the others. Then delivers only the messages of this campaign among them.
+    /// Makes `id` campaign: the election timeout expires on it and on the members with a bit in `reach`, while the
+    /// other clocks do not advance. Then delivers only the messages of this campaign among them.
     pub fn elect(&mut self, id: NodeId, reach: u8) {
         let in_it = |other: &NodeId| *other == id || reach >> other & 1 == 1;
         for other in self.ids().filter(in_it) {
@@ -241,9 +241,9 @@ impl World {
         }
         let concerns = |m: &Message| {
             let from_or_to = (m.from == id && in_it(&m.to)) || (m.to == id && in_it(&m.from));
-            from_or_to && is_about_election(&m.body)
+            from_or_to && is_election_message(&m.body)
         };
-        // Pre-votes, their answers, votes, and their answers.
+        // Pre-votes, their replies, votes, and their replies.
         for _ in 0..4 {
             while let Some(at) = self.net.iter().position(concerns) {
                 self.deliver_at(at);
@@ -303,7 +303,7 @@ impl World {
         self.contexts += 1;
         let context = self.contexts;
         let World { nodes, witness, .. } = self;
-        witness.sees_read_asked(context, nodes);
+        witness.on_read_requested(context, nodes);
         let asked = self.with(id, |raft| raft.read_index(context).is_ok());
         asked.unwrap_or(false).then_some(context)
     }
@@ -314,7 +314,7 @@ impl World {
         }
     }
 
-    /// Asks every member that believes that it leads to add `member` to the voters, or to remove it.
+    /// Makes every self-declared leader add `member` to the voters, or remove it.
     pub fn toggle_voter(&mut self, member: NodeId) {
         for id in self.ids().filter(|id| *id != member) {
             self.with(id, |raft| {
@@ -414,7 +414,7 @@ impl World {
         assert!(raft.commit() >= hard_state.commit, "a durable commit index is kept over a restart");
         node.raft = Some(raft);
         let World { nodes, witness, .. } = self;
-        witness.sees_restart(&nodes[id as usize - 1]);
+        witness.on_restart(&nodes[id as usize - 1]);
         self.drain(id);
     }
 
@@ -448,7 +448,7 @@ impl World {
         self.cut.clear();
     }
 
-    /// Returns the member that leads in the newest term, among those that believe that they lead.
+    /// Returns the self-declared leader with the newest term.
     pub fn leader(&self) -> Option<NodeId> {
         let leads = |node: &&Node| node.raft.as_ref().is_some_and(|r| r.role() == Role::Leader);
         let term = |node: &&Node| node.raft.as_ref().map(|r| r.term());
@@ -467,7 +467,7 @@ impl World {
     }
 
     fn settle(&mut self, loss: u64) {
-        // Several rounds of an append, its answer, and the new commit index.
+        // Several rounds of an append, its response, and the new commit index.
         for _ in 0..12 {
             for id in self.ids() {
                 self.persist(id, usize::MAX);
@@ -482,9 +482,9 @@ impl World {
         }
     }
 
-    /// Ends all faults, except that one member may stay `aside`. Then checks that, within a bounded time, all other
-    /// members apply a proposal of any of them, and that their reads are answered.
-    pub fn must_recover(&mut self, aside: Option<(NodeId, Aside)>) {
+    /// Clears all faults except `lasting_fault` on one member. Then checks that, within a bounded time, all other
+    /// members apply a proposal of any of them, and that their reads complete.
+    pub fn must_recover(&mut self, lasting_fault: Option<(NodeId, LastingFault)>) {
         self.heal();
         for id in self.ids() {
             self.restart(id);
@@ -492,10 +492,11 @@ impl World {
         if self.witness.voters_changed {
             self.restore_voters();
         }
-        if let Some((id, how)) = aside {
-            self.set_aside(id, how);
+        if let Some((id, how)) = lasting_fault {
+            self.apply_lasting_fault(id, how);
         }
-        let healthy: Vec<NodeId> = self.ids().filter(|id| aside.is_none_or(|(aside, _)| aside != *id)).collect();
+        let healthy: Vec<NodeId> =
+            self.ids().filter(|id| lasting_fault.is_none_or(|(faulty, _)| faulty != *id)).collect();
         let goal = self.witness.committed.len() as u64 + 1;
         let mut reads = Vec::new();
         // Time for three split elections, a successful one, and for a member that is far behind to catch up.
@@ -512,15 +513,15 @@ impl World {
             }
         }
         let state: Vec<_> = self.nodes.iter().map(|n| n.raft.as_ref().map(Raft::status)).collect();
-        panic!("no recovery to {goal} within {bound} ticks with {aside:?}: {state:#?}");
+        panic!("no recovery to {goal} within {bound} ticks with {lasting_fault:?}: {state:#?}");
     }
 
-    fn set_aside(&mut self, id: NodeId, how: Aside) {
+    fn apply_lasting_fault(&mut self, id: NodeId, how: LastingFault) {
         for other in self.ids().filter(|other| *other != id) {
             match how {
-                Aside::Down => self.crash(id, false),
-                Aside::Deaf => self.cut_link(other, id),
-                Aside::Mute => self.cut_link(id, other),
+                LastingFault::Down => self.crash(id, false),
+                LastingFault::Deaf => self.cut_link(other, id),
+                LastingFault::Mute => self.cut_link(id, other),
             }
         }
     }
@@ -532,6 +533,6 @@ pub fn voters_in(data: &[u8]) -> Option<Vec<NodeId>> {
     Some((1..8).filter(|id| bits >> id & 1 == 1).collect())
 }
 
-fn is_about_election(body: &Body) -> bool {
+fn is_election_message(body: &Body) -> bool {
     matches!(body, Body::PreVote { .. } | Body::PreVoteReply { .. } | Body::Vote { .. } | Body::VoteReply { .. })
 }
