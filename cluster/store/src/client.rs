@@ -4,10 +4,10 @@
 //! Client ── one connection per member, opened on demand, shared by all requests and watches ──▶ members
 //! ```
 //!
-//! Every request ends within a bounded time, with an answer or with one of three errors ([`ClientError`]). The errors
-//! tell what is known about the effect: a refused or unavailable request certainly had none, an unknown one may have
-//! had one. A request that certainly had no effect is sent to the next member after a jittered backoff, until its time
-//! is up. One that may have had an effect is repeated only if that is harmless: reads and keep-alives.
+//! Every request completes within a bounded time, with a response or with one of three errors ([`ClientError`]). The
+//! error states what is known about the effect: a refused or unavailable request certainly had none, an unknown one may
+//! have had one. A request that certainly had no effect is sent to the next member after a jittered backoff, until it
+//! times out. One that may have had an effect is retried only if that is safe: reads and keep-alives.
 //!
 //! **Invariant:** a write is sent again only if no member can have accepted it before
 //! (`a_write_of_unknown_outcome_is_not_sent_again` in `tests/integration/client.rs`).
@@ -31,7 +31,7 @@ use std::time::Duration;
 pub struct ClientConfig {
     /// Seed of this client's random numbers, so that the clients of one process behave differently.
     pub name: String,
-    /// Time limit of a request, including retries. Longer than an election and the first answers after it.
+    /// Timeout of a request, including retries. Longer than an election and the first responses after it.
     pub request_timeout: Duration,
     /// Time after which a repeatable request is sent to the next member.
     pub attempt_timeout: Duration,
@@ -39,9 +39,9 @@ pub struct ClientConfig {
     pub dial_timeout: Duration,
     /// A watch that receives nothing for this long, not even a bookmark, is considered broken.
     pub watch_idle: Duration,
-    /// The first pause before a retry; each further one is twice as long. Half of every pause is random.
+    /// Initial backoff before a retry, which doubles with each attempt. Half of every backoff is jitter.
     pub backoff: Duration,
-    /// Upper limit of a pause between retries.
+    /// Maximum backoff between retries.
     pub backoff_max: Duration,
 }
 
@@ -69,7 +69,7 @@ pub struct Client {
 struct ClientState {
     config: ClientConfig,
     members: Vec<Member>,
-    /// Index of the member to ask next: the last one that answered, as far as is known.
+    /// Index of the member to try next: the last one known to have responded.
     preferred: AtomicUsize,
     random: Mutex<Random>,
 }
@@ -141,7 +141,7 @@ requests! {
     /// # Errors
     /// See [`ClientError`].
     lease_revoke(LeaseRevoke: LeaseRevokeRequest) -> LeaseRevokeResponse;
-    /// Renews a lease. After the answer, the lease lives for at least its time to live, counted from this call.
+    /// Renews a lease. On success, the lease lives for at least its time to live, counted from this call.
     ///
     /// # Errors
     /// See [`ClientError`]. Repeating the call is harmless.
@@ -168,7 +168,7 @@ impl Client {
         Self { shared: Arc::new(ClientState { config, members, preferred, random: Mutex::new(random) }) }
     }
 
-    /// Returns the status of the member at `endpoint`, which must be one of this client's. Asks that member, once.
+    /// Returns the status of the member at `endpoint`, which must be one of this client's. Does not retry.
     ///
     /// # Errors
     /// See [`ClientError`]; never [`ClientError::Unknown`].
@@ -198,7 +198,7 @@ impl Client {
         ResumingWatch::new(self.clone(), request)
     }
 
-    /// Sends a request, with retries, until it is answered or refused, its outcome is unknown, or its time is up.
+    /// Sends a request, with retries, until it succeeds, is refused, has an unknown outcome, or times out.
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, ClientError>> {
         Box::pin(async move {
             let config = &self.shared.config;
@@ -209,7 +209,7 @@ impl Client {
             loop {
                 let member = self.preferred();
                 let until = match repeat {
-                    Repeat::Read | Repeat::Harmless => deadline.min(Instant::now() + config.attempt_timeout),
+                    Repeat::Read | Repeat::Idempotent => deadline.min(Instant::now() + config.attempt_timeout),
                     Repeat::Never => deadline,
                 };
                 let (why, doubt) = match self.attempt(member, request.clone(), until).await {
@@ -235,7 +235,7 @@ impl Client {
         })
     }
 
-    /// Sends a request to one member, once, and waits for the answer until `until`.
+    /// Sends a request to one member, once, and waits for the response until `until`.
     async fn attempt(&self, member: usize, request: Request, until: Instant) -> Result<Response, ClientError> {
         let connection = match timeout(until - Instant::now(), self.connect(member)).await {
             Ok(connection) => connection?,
@@ -248,13 +248,13 @@ impl Client {
 
     /// Returns the connection to a member, and opens a new one if there is none or it broke.
     async fn connect(&self, member: usize) -> Result<Connection, ClientError> {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let Member { endpoint, slot } = &self.shared.members[member];
         let mut slot = slot.lock().await;
-        if let Some(connection) = slot.connection.as_ref().filter(|connection| connection.works()) {
+        if let Some(connection) = slot.connection.as_ref().filter(|connection| connection.is_usable()) {
             return Ok(connection.clone());
         }
-        if let Some((_, why)) = slot.failed.as_ref().filter(|(at, _)| *at >= asked) {
+        if let Some((_, why)) = slot.failed.as_ref().filter(|(at, _)| *at >= requested_at) {
             // Another caller tried and failed while this one waited for the lock.
             return Err(ClientError::Unavailable(why.clone()));
         }
@@ -291,13 +291,13 @@ impl Client {
     }
 }
 
-/// Says if a request may be repeated although its outcome is unknown.
+/// Whether a request may be retried although its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Repeat {
     /// The request has no effect.
     Read,
     /// The request is idempotent.
-    Harmless,
+    Idempotent,
     Never,
 }
 
@@ -305,7 +305,7 @@ impl Repeat {
     fn of(request: &Request) -> Self {
         match request {
             Request::Range(_) | Request::LeaseTimeToLive(_) | Request::Status(_) => Repeat::Read,
-            Request::LeaseKeepAlive(_) => Repeat::Harmless,
+            Request::LeaseKeepAlive(_) => Repeat::Idempotent,
             Request::Txn(txn) => {
                 let mut ops = txn.success.iter().chain(&txn.failure);
                 if ops.all(|op| matches!(op, RequestOp::Range(_))) { Repeat::Read } else { Repeat::Never }
@@ -319,7 +319,7 @@ impl Repeat {
     }
 }
 
-/// Growing pauses between attempts.
+/// Exponential backoff between attempts.
 #[derive(Debug)]
 struct Backoff {
     pause: Duration,

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 /// One change of the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// Raft id of the member that received the request from its client. Only this member answers it.
+    /// Raft id of the member that received the request from its client. Only this member responds.
     pub origin: u64,
     /// Number by which the origin finds the waiting client. Unique within a process of that member.
     pub request: u64,
@@ -41,7 +41,7 @@ pub enum Action {
     /// The leader of `term` found that a lease has expired.
     LeaseExpire {
         id: i64,
-        /// Raft index of the grant, which tells this lease from a later one with the same id.
+        /// Raft index of the grant, which distinguishes this lease from a later one with the same id.
         granted: u64,
     },
     /// The leader of `term` records the remaining time of some leases, so that the next leader does not restart them in
@@ -55,7 +55,7 @@ pub enum Action {
     },
     /// The leader replaces the roster.
     Roster(Roster),
-    /// The origin has had the log up to this index on its disk.
+    /// The origin has persisted the log up to this index.
     Reached(u64),
 }
 
@@ -72,7 +72,7 @@ pub struct Checkpoint {
 /// Reason why an entry's data cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
-    /// The format is newer than this build, which cannot know what it would miss.
+    /// The format is newer than this build supports.
     #[error(transparent)]
     Format(#[from] UnreadFormat),
     #[error("cannot decode it: {0}")]
@@ -83,10 +83,10 @@ const CHECKSUM_BYTES: usize = 4;
 /// Position of [`Action::Roster`] among the variants, by which postcard encodes it.
 const ROSTER_VARIANT: u32 = 9;
 /// Number of leading bytes by which [`Command::decode`] searches for a value in its entry.
-const BEGIN_BYTES: usize = 32;
-/// Number of places with the same leading bytes that are compared. A JSON object has one; the limit keeps other values
-/// from making members search for long.
-const MAX_PLACES: usize = 4;
+const PREFIX_BYTES: usize = 32;
+/// Maximum number of positions with matching leading bytes that are compared. A JSON object has one; the limit bounds
+/// the search time for other values.
+const MAX_CANDIDATES: usize = 4;
 
 impl Command {
     /// Encodes the command as an entry's data in the given format.
@@ -126,11 +126,11 @@ impl Command {
     /// # Errors
     /// The entry has an unknown format or is damaged. The member cannot continue.
     pub fn decode(data: &Bytes) -> Result<Command, CommandError> {
-        let mut command = Self::decode_apart(data)?;
+        let mut command = Self::decode_copied(data)?;
         for value in command.values().filter(|value| value.len() >= data.len() / 2) {
             // Searching for a whole long value would cost a preprocessing of all of it.
-            let begin = &value[..value.len().min(BEGIN_BYTES)];
-            let mut places = memchr::memmem::find_iter(data, begin).take(MAX_PLACES);
+            let begin = &value[..value.len().min(PREFIX_BYTES)];
+            let mut places = memchr::memmem::find_iter(data, begin).take(MAX_CANDIDATES);
             if let Some(at) = places.find(|at| data[*at..].starts_with(value)) {
                 *value = data.slice(at..at + value.len());
             }
@@ -138,7 +138,7 @@ impl Command {
         Ok(command)
     }
 
-    fn decode_apart(data: &[u8]) -> Result<Command, CommandError> {
+    fn decode_copied(data: &[u8]) -> Result<Command, CommandError> {
         let damaged = |what: &str| CommandError::Damaged(what.to_owned());
         let (&number, mut body) = data.split_first().ok_or_else(|| damaged("it is empty"))?;
         let format = Format::new(number)?;
@@ -173,19 +173,19 @@ impl Command {
 
     /// Estimates the encoded length, so that encoding a put allocates once.
     fn size_hint(&self) -> usize {
-        const NUMBERS: usize = 48;
+        const FIXED_BYTES: usize = 48;
         let of_put = |put: &PutRequest| put.key.len() + put.value.len();
         let of_operation = |operation: &RequestOp| match operation {
-            RequestOp::Put(put) => NUMBERS + of_put(put),
-            RequestOp::Range(range) => NUMBERS + range.key.len() + range.range_end.len(),
-            RequestOp::DeleteRange(delete) => NUMBERS + delete.key.len() + delete.range_end.len(),
+            RequestOp::Put(put) => FIXED_BYTES + of_put(put),
+            RequestOp::Range(range) => FIXED_BYTES + range.key.len() + range.range_end.len(),
+            RequestOp::DeleteRange(delete) => FIXED_BYTES + delete.key.len() + delete.range_end.len(),
         };
-        NUMBERS
+        FIXED_BYTES
             + match &self.action {
                 Action::Put(put) => of_put(put),
                 Action::DeleteRange(delete) => delete.key.len() + delete.range_end.len(),
                 Action::Txn(TxnRequest { compare, success, failure }) => {
-                    let compares = compare.iter().map(|it| NUMBERS + it.key.len() + it.range_end.len());
+                    let compares = compare.iter().map(|it| FIXED_BYTES + it.key.len() + it.range_end.len());
                     compares.chain(success.iter().chain(failure).map(of_operation)).sum()
                 }
                 Action::Compact(_) | Action::LeaseGrant(_) | Action::LeaseRevoke(_) | Action::LeaseExpire { .. } => 0,
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_shares_the_memory_of_its_entry_if_that_is_mostly_the_value() {
+    fn large_value_shares_the_memory_of_its_entry() {
         let shared = |action: Action| {
             let data = Command { action, ..put() }.encode(Format::LATEST);
             let within = data.as_ptr_range();
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_noticed() {
+    fn corruption_is_detected() {
         for format in [Format::FIRST, Format::CHECKED] {
             let data = put().encode(format);
             assert!(matches!(Command::decode(&data.slice(..data.len() - 1)), Err(CommandError::Damaged(_))));
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn each_flipped_bit_is_noticed_from_the_second_format_on() {
+    fn every_bit_flip_is_detected_from_format_2() {
         let data = put().encode(Format::CHECKED);
         for bit in 8..data.len() * 8 {
             let mut data = data.to_vec();

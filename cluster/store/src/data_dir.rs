@@ -9,7 +9,7 @@
 //! REMOVED, ...         see `Refusal::FINAL`
 //! ```
 //!
-//! **Invariant:** a directory that is refused stays unchanged (`what_is_refused_is_left_as_it_was` in
+//! **Invariant:** a directory that is refused stays unchanged (`refused_directory_is_left_unchanged` in
 //! tests/integration/data_dir.rs).
 
 use crate::refusal::{REMEDY, Refusal};
@@ -21,11 +21,11 @@ use std::io::{self, ErrorKind};
 const LOCK: &str = "LOCK";
 const JOINING: &str = "JOINING";
 const VERSION: &str = "VERSION";
-const UNFINISHED: &str = "VERSION.tmp";
+const VERSION_TMP: &str = "VERSION.tmp";
 const DAMAGED: &str = "damaged-";
 /// Names that a directory may contain and still count as new: leftovers of an interrupted start, and what file systems
 /// create at their root.
-const OF_A_NEW_DIRECTORY: [&str; 3] = [LOCK, UNFINISHED, "lost+found"];
+const OF_A_NEW_DIRECTORY: [&str; 3] = [LOCK, VERSION_TMP, "lost+found"];
 /// Size limit of a VERSION file, which has a few lines; a larger one is something else.
 const MAX_VERSION_BYTES: usize = 4096;
 
@@ -45,7 +45,7 @@ pub struct Owner {
     pub origin: Origin,
 }
 
-/// The way in which a member got its ID.
+/// How a member obtained its ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// Directory format 1: from the list of members, before [`crate::Format::ROSTER`]. The cluster's ID is the list's
@@ -120,7 +120,7 @@ impl DataDir {
         DataDirError::Io { path: self.dir.path().to_owned(), source }
     }
 
-    /// Returns the number of a directory without an owner. It is durable, so that a founder that restarts is recognised.
+    /// Returns the random number of a directory without an owner. It is durable, so a restarted founder is recognised.
     pub(crate) async fn disk(&self) -> io::Result<u64> {
         if self.dir.exists(JOINING).await?
             && let Ok(disk) = String::from_utf8_lossy(&read(&self.dir, JOINING).await?).parse()
@@ -132,7 +132,7 @@ impl DataDir {
         Ok(disk)
     }
 
-    /// Takes the directory from its owner. [`Self::clear`] then keeps the files, in place of any that were kept before.
+    /// Removes the directory's owner. [`Self::clear`] then preserves the files, replacing any preserved earlier.
     pub(crate) async fn disown(&self) -> io::Result<()> {
         for name in self.dir.list().await?.iter().filter(|name| name.starts_with(DAMAGED)) {
             self.dir.remove(name).await?;
@@ -147,7 +147,7 @@ impl DataDir {
         self.dir.exists(&format!("{DAMAGED}{VERSION}")).await
     }
 
-    /// Frees the names of log and snapshots in a directory without an owner.
+    /// Clears the log and snapshot files out of a directory without an owner.
     pub(crate) async fn clear(&self) -> io::Result<()> {
         let keeps = self.was_disowned().await?;
         let names = self.dir.list().await?;
@@ -162,13 +162,13 @@ impl DataDir {
         self.dir.sync().await
     }
 
-    /// Gives the directory to `owner`, whose log is durable in it.
+    /// Assigns the directory to `owner`, whose log is durable in it.
     pub(crate) async fn assign(&self, owner: &Owner) -> io::Result<()> {
         self.write(VERSION, version_text(owner)).await?;
         self.end_joining().await
     }
 
-    /// Forgets the directory's number before the member votes, so that nothing can claim its ID a second time.
+    /// Deletes the directory's number before the member votes, so that its ID cannot be claimed a second time.
     async fn end_joining(&self) -> io::Result<()> {
         self.dir.remove_if_exists(JOINING).await?;
         self.dir.sync().await
@@ -188,7 +188,7 @@ impl DataDir {
     }
 
     async fn write(&self, name: &str, text: String) -> io::Result<()> {
-        self.dir.replace(name, UNFINISHED, text).await
+        self.dir.replace(name, VERSION_TMP, text).await
     }
 }
 

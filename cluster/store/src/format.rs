@@ -1,11 +1,11 @@
 //! Versions of the encoding of entries and snapshots, and the agreement of a cluster on the one it writes.
 //!
-//! During a rolling upgrade, members of the old and the new program read the same log. So no member may write what
-//! another cannot read: each one announces in the log the newest format that it reads, and once all have announced a
-//! newer one, it is in force from that entry on.
+//! During a rolling upgrade, members of the old and the new release read the same log, so no member may write a format
+//! that another cannot read. Each member announces in the log the newest format that it reads. Once all have announced
+//! a newer format, it takes effect from that entry on.
 //!
 //! ```text
-//! member starts ─▶ Announce ─▶ log ─▶ Formats: agreed = the minimum that all members have announced; it never falls
+//! member starts ─▶ Announce ─▶ log ─▶ Formats: agreed = the minimum that all members have announced; never decreases
 //!                                        └─▶ the format of new commands and snapshots
 //! ```
 //!
@@ -14,7 +14,7 @@
 //! same way.
 //!
 //! **Invariant:** an entry or snapshot of a format is written only after every member has announced in the log that it
-//! reads this format (`nobody_writes_what_another_cannot_read`).
+//! reads this format (`format_is_agreed_only_when_every_member_reads_it`).
 
 use crate::mvcc::mix;
 use crate::roster::Roster;
@@ -33,8 +33,8 @@ impl Format {
     pub const FIRST: Format = Format(1);
     /// Commands carry a checksum, from the member that proposes them to those that apply them.
     pub const CHECKED: Format = Format(2);
-    /// Objects of the API can be stored with their managed fields. Entries and snapshots are as before, but each member's
-    /// API server must be able to read such values.
+    /// API objects can be stored with their managed fields. Entries and snapshots are unchanged, but each member's API
+    /// server must be able to read such values.
     pub const MANAGED: Format = Format(3);
     /// The state has a [`crate::roster::Roster`], members exchange reports, and values of the API can be encrypted.
     pub const ROSTER: Format = Format(4);
@@ -128,7 +128,7 @@ impl Formats {
         }
     }
 
-    /// Forgets the members that are not in `roster`. Those that are new read at least the agreed format.
+    /// Removes the members that are not in `roster`. New members read at least the agreed format.
     pub(crate) fn follow(&mut self, roster: &Roster) {
         self.agreed = self.agreed.max(Format::ROSTER);
         self.read = roster.members.keys().map(|id| (*id, self.read_by(*id).unwrap_or(self.agreed))).collect();
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_writes_what_another_cannot_read() {
+    fn format_is_agreed_only_when_every_member_reads_it() {
         let mut formats = Formats::default();
         let members = [1, 2, 3];
         let mut after = |member, format| {
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_format_that_is_not_known_is_told_by_number() {
+    fn unknown_format_is_reported_by_number() {
         let error = |number| Format::new(number).unwrap_err().to_string();
         assert_eq!(Format::new(Format::LATEST.number()), Ok(Format::LATEST));
         assert_eq!(error(0), "it has format 0, but this version reads only up to format 4");

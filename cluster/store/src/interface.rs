@@ -46,7 +46,7 @@ pub trait Store: Send + Sync + 'static {
     /// The store has stopped.
     fn newer(&self, seen: i64) -> BoxFuture<'_, Result<(), ClientError>>;
 
-    /// Returns whether this store receives others' writes. Without them, bookmarks would promise too much.
+    /// Returns whether this store receives other servers' writes. If it does not, bookmarks would be misleading.
     fn is_connected(&self) -> bool;
 
     /// Returns the reason why this store cannot serve reads and writes now.
@@ -60,7 +60,7 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
-    /// Returns the format that all members read. It never falls.
+    /// Returns the format that all members read. It never decreases.
     fn format(&self) -> Format;
 
     /// Grants a lease, even over the quota. Keys that are bound to it are removed when it expires.
@@ -105,8 +105,8 @@ impl Store for Local {
     }
 
     fn is_connected(&self) -> bool {
-        // A member whose disk is full or stalled hears from the leader, but falls behind. The only member misses
-        // nothing.
+        // A member whose disk is full or stalled still has a leader, but falls behind. A single member cannot fall
+        // behind.
         Local::unready(self).is_none() || (self.has_leader() && self.roster().members.len() == 1)
     }
 
@@ -125,9 +125,9 @@ impl Store for Local {
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {
         Box::pin(async move {
             let grant = Request::LeaseGrant(LeaseGrantRequest { id: 0, ttl_s: ttl_seconds });
-            match self.request_from_reserve(grant).await.map_err(|error| blame_disk(self, error))? {
+            match self.request_from_reserve(grant).await.map_err(|error| map_disk_full(self, error))? {
                 Response::LeaseGrant(response) => Ok(response.id),
-                other => Err(foreign(&other)),
+                other => Err(unexpected_response(&other)),
             }
         })
     }
@@ -135,7 +135,7 @@ impl Store for Local {
     fn compact(&self, revision: i64) -> BoxFuture<'_, Result<(), ClientError>> {
         Box::pin(async move {
             match self.request(Request::Compact(CompactRequest { revision })).await {
-                // Another server was faster.
+                // Another server has already compacted.
                 Err(ClientError::Refused(RefusedKind::Compacted(_))) => Ok(()),
                 other => other.map(drop),
             }
@@ -144,14 +144,14 @@ impl Store for Local {
 }
 
 fn txn_response(local: &Local, outcome: Result<Response, ClientError>) -> Result<TxnResponse, ClientError> {
-    match outcome.map_err(|error| blame_disk(local, error))? {
+    match outcome.map_err(|error| map_disk_full(local, error))? {
         Response::Txn(response) => Ok(response),
-        other => Err(foreign(&other)),
+        other => Err(unexpected_response(&other)),
     }
 }
 
-/// Tells a full disk from a full quota. The disk is this server's own, so the client should try another server.
-fn blame_disk(local: &Local, error: ClientError) -> ClientError {
+/// Distinguishes a full disk from an exceeded quota. The disk is local, so the client should try another server.
+fn map_disk_full(local: &Local, error: ClientError) -> ClientError {
     if error != ClientError::Refused(RefusedKind::NoSpace)
         || (local.unready().is_none() && local.latest().bytes() >= local.quota_bytes())
     {
@@ -161,6 +161,6 @@ fn blame_disk(local: &Local, error: ClientError) -> ClientError {
     ClientError::Unavailable(remedy.to_owned())
 }
 
-fn foreign(response: &impl fmt::Debug) -> ClientError {
+fn unexpected_response(response: &impl fmt::Debug) -> ClientError {
     ClientError::Unknown(format!("the store returned the response to another request: {response:?}"))
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! client ──protocol──▶ server ──command──▶ raft ──committed──▶ state ──┬─▶ mvcc ◀── watch
 //!                        ▲                                            └─▶ lease table ──▶ lessor (on the leader)
-//!                        └───────────── answer, from the origin ◀── Applied
+//!                        └─────────── response, from the origin ◀── Applied
 //! ```
 //!
 //! All decisions are synchronous and pure: [`state`] and its parts, [`watch`], [`lease::Lessor`]. Tasks, sockets, disks

@@ -2,8 +2,8 @@
 //!
 //! Both sides begin a connection with a preamble ([`PREAMBLE`]: magic and version), and neither waits for the other's
 //! before it sends more. Frames follow: the length of the rest as `u32` little-endian, and a [`ToMember`] or
-//! [`ToClient`] in postcard. The client numbers its requests; answers come in any order. A watch is a request with many
-//! answers. The last of them is [`WatchResponse::Canceled`], unless the client ends the watch.
+//! [`ToClient`] in postcard. The client numbers its requests; responses come in any order. A watch is a request with
+//! many responses. The last of them is [`WatchResponse::Canceled`], unless the client cancels the watch.
 //!
 //! ```text
 //! client ─ PREAMBLE · {1, Request(Put)} · {2, Watch} · {3, Request(Range)} ───────────────▶ member
@@ -44,9 +44,9 @@ pub struct ToMember {
 /// Content of a client's frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub enum ToMemberBody {
-    /// A request with one answer.
+    /// A request with one response.
     Request(Request),
-    /// A request to watch: answers follow until either side cancels.
+    /// A watch request: responses follow until either side cancels.
     Watch(WatchRequest),
     /// Cancels the watch with this frame's id. Messages already sent may still arrive.
     CancelWatch,
@@ -55,7 +55,7 @@ pub enum ToMemberBody {
 /// A frame from a member to a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub struct ToClient {
-    /// The id of the request or watch that is answered.
+    /// The id of the request or watch that this frame belongs to.
     pub id: u64,
     pub body: ToClientBody,
 }
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_cut_anywhere_come_out_whole_and_in_order() {
+    fn frames_split_anywhere_are_reassembled_in_order() {
         let mut wire = Vec::new();
         for message in messages() {
             put_frame(&mut wire, &message, MAX_REQUEST_FRAME).unwrap();
@@ -252,14 +252,14 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_does_not_fit_leaves_nothing_behind() {
+    fn oversized_message_leaves_the_buffer_unchanged() {
         let mut out = b"before".to_vec();
         assert!(put_frame(&mut out, &messages()[0], 3).is_err());
         assert_eq!(&out[..], b"before");
     }
 
     #[test]
-    fn a_foreign_preamble_and_another_version_are_told_apart() {
+    fn foreign_preamble_and_wrong_version_give_different_errors() {
         let error = |found: &[u8; 5]| check_preamble(found, &PREAMBLE).unwrap_err().to_string();
         assert!(check_preamble(&PREAMBLE, &PREAMBLE).is_ok());
         assert_eq!(error(b"HTTP/"), "the peer does not speak this protocol");
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_keeps_what_is_known_of_the_effect() {
+    fn error_kind_survives_encoding() {
         let body = ToClientBody::Error(ClientError::Refused(RefusedKind::Compacted(7)));
         let mut wire = Vec::new();
         put_frame(&mut wire, &ToClient { id: 3, body: body.clone() }, MAX_RESPONSE_FRAME).unwrap();

@@ -1,10 +1,12 @@
-//! A new cluster from the state of an old one: that of a backup, or of a single survivor. No member may be running on the
-//! directories.
+//! Creates a new cluster from the state of an old one: a backup, or a single surviving member. No member may be running
+//! on the directories.
 //!
-//! The new cluster has another ID, so that it exchanges no entries with old members, and a later generation, by which those
-//! without a majority know that they are superseded. Its revision is raised and all before it compacted, so that every watcher lists again.
+//! The new cluster has a different ID, so that it exchanges no entries with old members, and a later generation, by
+//! which old members without a majority detect that they are superseded. Its revision is raised and all earlier history
+//! is compacted, so that every watcher relists.
 //!
-//! **Invariant:** old members cannot change a recovered cluster (`old_members_stop_when_they_find_a_recovered_cluster`).
+//! **Invariant:** old members cannot change a recovered cluster
+//! (`old_members_stop_when_they_find_a_recovered_cluster`).
 
 use crate::data_dir::{DataDir, Origin, Owner};
 use crate::format::Format;
@@ -58,8 +60,8 @@ pub fn read(data_dir: &str) -> BoxFuture<'_, Result<Survivor, StartError>> {
     })
 }
 
-/// Creates the only member of a new cluster that succeeds `former`, with `state` at a revision that is `revision_margin`
-/// higher. If this is interrupted, the directory counts as empty.
+/// Creates the only member of a new cluster that succeeds `former`, with `state` at a revision that is
+/// `revision_margin` higher. If this is interrupted, the directory counts as empty.
 ///
 /// # Errors
 /// The directory is not empty or cannot be written, or the margin is out of range.

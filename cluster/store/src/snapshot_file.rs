@@ -8,9 +8,9 @@
 //! All numbers are little-endian. A block's checksum starts from the head's checksum and the block's number. So a block
 //! in the wrong place or file is detected like one with the wrong content. The foot contains the total length.
 //!
-//! A file gets its final name only when it is durable; files with temporary names are worthless.
+//! A file gets its final name only when it is durable; files with temporary names are discarded.
 //!
-//! **Invariant:** loading returns exactly what was saved, or an error (`each_flipped_bit_and_each_cut_is_noticed`).
+//! **Invariant:** loading returns exactly what was saved, or an error (`every_bit_flip_and_truncation_is_detected`).
 
 use crate::refusal::REMEDY;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -28,14 +28,14 @@ const FOOT_BYTES: usize = 24;
 /// Size of a block: small enough to locate damage, large enough for checksums to take almost no space.
 const BLOCK_BYTES: usize = 64 << 10;
 /// Number of blocks written or read at once: a megabyte keeps a disk busy and takes little memory.
-const BLOCKS_AT_ONCE: usize = 16;
+const BLOCKS_PER_IO: usize = 16;
 /// Number of bytes between syncs. It limits how long the log's own syncs can be delayed.
 const SYNC_BYTES: u64 = 4 << 20;
 /// Size limit of the metadata, in bytes. It consists of a few numbers, so a larger one is damaged.
 const MAX_META_BYTES: usize = 64 << 10;
 /// Prefix of the names of unfinished files. Each save uses a new name, so that one whose caller was dropped, and which
 /// may still be running, cannot collide with the next.
-const UNFINISHED: &str = "snap-next-";
+const TEMP_PREFIX: &str = "snap-next-";
 
 /// The snapshots in a member's directory.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ impl SnapshotDir {
     /// [`SnapshotError::Io`].
     pub async fn open(dir: Dir) -> Result<SnapshotDir, SnapshotError> {
         let cleaned = async {
-            for name in dir.list().await?.iter().filter(|name| name.starts_with(UNFINISHED)) {
+            for name in dir.list().await?.iter().filter(|name| name.starts_with(TEMP_PREFIX)) {
                 dir.remove_if_exists(name).await?;
             }
             dir.sync().await
@@ -89,7 +89,7 @@ impl SnapshotDir {
     }
 
     /// Saves `data` as the snapshot described by `meta`, and then removes older snapshots. `data` contains `data_bytes`
-    /// in pieces of any size; each piece is requested when it is written, and then dropped. On return, the snapshot is
+    /// in chunks of any size; each chunk is requested when it is written, and then dropped. On return, the snapshot is
     /// durable. Does nothing if there is a newer snapshot.
     ///
     /// # Errors
@@ -103,12 +103,12 @@ impl SnapshotDir {
         let mut count = self.saving.lock().await;
         *count += 1;
         let name = name(meta.index);
-        let unfinished = format!("{UNFINISHED}{count}.tmp");
+        let unfinished = format!("{TEMP_PREFIX}{count}.tmp");
         let there = self.indexes().await.map_err(io_error(&self.dir, &name))?;
         if there.last().is_some_and(|&newest| newest > meta.index) {
             return Ok(());
         }
-        let pieces = Pieces { first: Bytes::new(), rest: data.into_iter() };
+        let pieces = ChunkReader { first: Bytes::new(), rest: data.into_iter() };
         if let Err(error) = self.write(&unfinished, &name, meta, data_bytes, pieces).await {
             // Removing it may free the space that was missing. If that fails, the next start removes it.
             drop(self.dir.remove(&unfinished).await);
@@ -122,7 +122,7 @@ impl SnapshotDir {
         Ok(())
     }
 
-    /// Loads and verifies the newest snapshot. Returns its data in pieces of 64 KiB; the last may be shorter.
+    /// Loads and verifies the newest snapshot. Returns its data in chunks of 64 KiB; the last may be shorter.
     ///
     /// # Errors
     /// See [`SnapshotError`]. A damaged snapshot is not skipped in favour of an older one, which the log may not
@@ -152,7 +152,7 @@ impl SnapshotDir {
         name: &str,
         meta: &SnapshotMeta,
         data_bytes: usize,
-        mut pieces: Pieces<impl Iterator<Item = Bytes>>,
+        mut pieces: ChunkReader<impl Iterator<Item = Bytes>>,
     ) -> io::Result<()> {
         let file = self.dir.create(unfinished).await?;
         let (head, salt) = encode_head(meta, data_bytes);
@@ -160,7 +160,7 @@ impl SnapshotDir {
         file.write_at(0, head).await?;
         let (mut number, mut left, mut synced) = (0, data_bytes, 0);
         while left > 0 {
-            let whole = left.min(BLOCKS_AT_ONCE * BLOCK_BYTES);
+            let whole = left.min(BLOCKS_PER_IO * BLOCK_BYTES);
             left -= whole;
             let blocks = whole.div_ceil(BLOCK_BYTES);
             let mut out = BytesMut::with_capacity(whole + blocks * 4);
@@ -188,13 +188,13 @@ impl SnapshotDir {
     }
 }
 
-/// A byte sequence in pieces. Each piece is dropped once it is consumed.
-struct Pieces<I> {
+/// A reader over a sequence of chunks. Each chunk is dropped once it is consumed.
+struct ChunkReader<I> {
     first: Bytes,
     rest: I,
 }
 
-impl<I: Iterator<Item = Bytes>> Pieces<I> {
+impl<I: Iterator<Item = Bytes>> ChunkReader<I> {
     fn is_at_end(&mut self) -> bool {
         self.first.is_empty() && self.rest.all(|piece| piece.is_empty())
     }
@@ -321,7 +321,7 @@ async fn load(file: &File) -> Result<(SnapshotMeta, Vec<Bytes>), Damage> {
     let mut data = Vec::new();
     let mut left = head.data_bytes as usize;
     while left > 0 {
-        let whole = left.min(BLOCKS_AT_ONCE * BLOCK_BYTES);
+        let whole = left.min(BLOCKS_PER_IO * BLOCK_BYTES);
         let mut blocks = Bytes::from(read(file, offset, whole + whole.div_ceil(BLOCK_BYTES) * 4).await?);
         offset += blocks.len() as u64;
         while !blocks.is_empty() {

@@ -1,14 +1,14 @@
 //! The replicated state, which every member computes in the same way from the entries of the log.
 //!
 //! ```text
-//! entry (index, term, data) ─▶ StateMachine::apply ─▶ Applied: the request to answer, its result, changed leases
+//! entry (index, term, data) ─▶ StateMachine::apply ─▶ Applied: the waiting request, its result, changed leases
 //!                                    │ pin
 //!                                    ▼
 //!                               Pinned: reads, snapshots
 //! ```
 //!
 //! **Invariant:** equal logs give equal states, with or without a restored snapshot in between
-//! (`restored_member_goes_on_as_if_it_had_applied_everything`, C3).
+//! (`restored_state_equals_the_fully_applied_state`, C3).
 //! **Invariant:** restoring a snapshot changes no revision (same test, C4).
 //! **Invariant:** a leader's decision about leases takes effect only in an entry of its own term
 //! (`expiry_decided_in_another_term_has_no_effect`, C9).
@@ -46,7 +46,7 @@ pub type Pinned = StateMachine;
 /// Effects of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The member whose client waits for the answer; see [`Command::origin`].
+    /// The member whose client waits for the response; see [`Command::origin`].
     pub origin: u64,
     /// The origin's number for the request.
     pub request: u64,
@@ -62,7 +62,7 @@ pub struct Applied {
 /// Result of an entry's command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The answer. The member and term in its header are filled in later by [`Response::stamp`].
+    /// The response. The member and term in its header are filled in later by [`Response::stamp`].
     Response(Response),
     /// The command was refused and had no effect.
     Refused(RefusedKind),

@@ -62,7 +62,7 @@ pub(crate) fn delete_range(
 ) -> Result<DeleteRangeResponse, RefusedKind> {
     check_key(&request.key)?;
     let mut writer = tree.write();
-    let mut response = delete_some(&mut writer, leases, request);
+    let mut response = delete_keys(&mut writer, leases, request);
     response.header.revision = writer.finish();
     Ok(response)
 }
@@ -97,7 +97,7 @@ pub(crate) fn txn(tree: &mut Tree, leases: &mut LeaseTable, request: TxnRequest)
                 ResponseOp::Range(seen.range(&range)?)
             }
             RequestOp::Put(put) => ResponseOp::Put(put_one(&mut writer, leases, put)),
-            RequestOp::DeleteRange(delete) => ResponseOp::DeleteRange(delete_some(&mut writer, leases, delete)),
+            RequestOp::DeleteRange(delete) => ResponseOp::DeleteRange(delete_keys(&mut writer, leases, delete)),
         });
     }
     let header = Header { revision: writer.finish(), ..Header::default() };
@@ -117,7 +117,7 @@ fn put_one(writer: &mut Writer<'_>, leases: &mut LeaseTable, request: PutRequest
     PutResponse { header: Header::default(), prev_kv: before.filter(|_| request.prev_kv) }
 }
 
-fn delete_some(writer: &mut Writer<'_>, leases: &mut LeaseTable, request: DeleteRangeRequest) -> DeleteRangeResponse {
+fn delete_keys(writer: &mut Writer<'_>, leases: &mut LeaseTable, request: DeleteRangeRequest) -> DeleteRangeResponse {
     let removed = writer.delete(&Span::new(request.key, request.range_end));
     for kv in &removed {
         leases.rebind(&kv.key, kv.lease, 0);
@@ -137,7 +137,7 @@ fn holds(tree: &Tree, compare: &Compare) -> bool {
             return false;
         }
     }
-    // A missing value cannot be told from an empty one, so comparisons of values fail for missing keys.
+    // A missing value is indistinguishable from an empty one, so comparisons of values fail for missing keys.
     some || !matches!(compare.target, CompareTarget::Value(_)) && holds_for(&KeyValue::default(), compare)
 }
 
@@ -182,8 +182,8 @@ fn check_txn(request: &TxnRequest) -> Result<(), RefusedKind> {
     check_branch(&request.failure)
 }
 
-/// Refuses branches in which a key that is put is also put or deleted by another operation: their order would silently
-/// decide.
+/// Refuses branches in which a key that is put is also put or deleted by another operation, because the result would
+/// silently depend on their order.
 fn check_branch(ops: &[RequestOp]) -> Result<(), RefusedKind> {
     let mut removed = Vec::new();
     for op in ops {
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn revision_version_and_creation_follow_a_keys_lives() {
+    fn revisions_and_version_track_a_key_across_deletion() {
         check_lines(
             "put a=1
              put a=2 prev
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_end_before_their_end() {
+    fn range_end_is_exclusive() {
         check_lines(
             "if then put a=1; put b=2; put c=3; put d=4
              get b..d
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_see_what_those_before_them_did() {
+    fn operations_see_the_effects_of_earlier_ones() {
         check_lines(
             "put a=1
              if then get a; put a=2 prev; get a; get a @2; del b..; del c; get a..

@@ -1,7 +1,7 @@
 //! Requests and responses of the store: etcd v3's KV, Watch and Lease API as plain data.
 //!
-//! Revisions begin at 1 (an empty store) and rise by one with each transaction that changes something. Key ranges are
-//! `[key, range_end)`: an empty `range_end` means `key` alone, the single byte 0 means every key from `key` on.
+//! Revisions begin at 1 (an empty store) and increase by one with each transaction that changes something. Key ranges
+//! are `[key, range_end)`: an empty `range_end` means `key` alone, the single byte 0 means every key from `key` on.
 //!
 //! Differences from etcd: there are no nested transactions, no sort orders other than by key, no `ignore_value`, no
 //! `ignore_lease`, and no filters by revision.
@@ -9,21 +9,21 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Limit of operations per branch of a transaction, and of its comparisons: etcd's default `--max-txn-ops`.
+/// Maximum number of operations per branch of a transaction, and of comparisons: etcd's default `--max-txn-ops`.
 pub const MAX_TXN_OPS: usize = 128;
 /// Size limit of an encoded request, in bytes: etcd's default `--max-request-bytes`. A Kubernetes object may have 1
 /// MiB.
 pub const MAX_REQUEST_BYTES: usize = 1536 * 1024;
-/// Longest time to live of a lease in seconds, as in etcd: twice as much in nanoseconds still fits into 64 bits.
+/// Maximum time to live of a lease in seconds, as in etcd: twice as much in nanoseconds still fits into 64 bits.
 pub const MAX_LEASE_TTL_S: i64 = 4_500_000_000;
-/// Shortest time to live of a lease in seconds; shorter ones are raised to it. One and a half times the shortest
+/// Minimum time to live of a lease in seconds; shorter ones are raised to it. One and a half times the shortest
 /// election timeout, rounded up, as in etcd: a lease must be able to outlive a change of leaders.
 pub const MIN_LEASE_TTL_S: i64 = 2;
 
-/// The member that answered, and the revision and term at that time.
+/// The member that responded, and the revision and term at that time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// Raft id of the member that answered, from 1.
+    /// Raft id of the member that responded, from 1.
     pub member: u64,
     /// The store's revision when the request was served. For a write that changed something, the revision that it
     /// created.
@@ -37,7 +37,7 @@ pub struct KeyValue {
     pub key: Bytes,
     /// The value. Empty in the event of a delete and with `keys_only`.
     pub value: Bytes,
-    /// Revision at which the key was created. A put after a delete creates it anew.
+    /// Revision at which the key was created. A put after a delete recreates it.
     pub create_revision: i64,
     /// Revision of the last change.
     pub mod_revision: i64,
@@ -58,7 +58,7 @@ pub struct RangeRequest {
     pub limit: i64,
     /// Revision to read at; 0 for the latest.
     pub revision: i64,
-    /// Read the asked member's own state, which may be stale, instead of a linearizable read.
+    /// Read the member's local state, which may be stale, instead of performing a linearizable read.
     pub serializable: bool,
     /// Return keys without values.
     pub keys_only: bool,
@@ -72,7 +72,7 @@ pub struct RangeResponse {
     pub header: Header,
     /// The keys, in order.
     pub kvs: Vec<KeyValue>,
-    /// `limit` has cut off further keys.
+    /// True if `limit` truncated the result.
     pub more: bool,
     /// Number of keys in the range, including those cut off by `limit`.
     pub count: i64,
@@ -239,7 +239,7 @@ pub struct LeaseRevokeRequest {
 /// Response to a [`LeaseRevokeRequest`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRevokeResponse {
-    /// The revision rose by one if keys were attached to the lease.
+    /// The revision has increased by one if keys were attached to the lease.
     pub header: Header,
 }
 
@@ -266,7 +266,7 @@ pub struct LeaseTimeToLiveRequest {
     pub keys: bool,
 }
 
-/// Response to a [`LeaseTimeToLiveRequest`]. (etcd answers −1 if the lease does not exist; this store refuses the
+/// Response to a [`LeaseTimeToLiveRequest`]. (etcd returns −1 if the lease does not exist; this store refuses the
 /// request with [`RefusedKind::LeaseNotFound`].)
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseTimeToLiveResponse {
@@ -305,7 +305,7 @@ pub struct WatchRequest {
     pub key: Bytes,
     /// End of the range (exclusive); see the module documentation.
     pub range_end: Bytes,
-    /// First revision to send; 0 starts after the asked member's current revision.
+    /// First revision to send; 0 starts after the serving member's current revision.
     pub start_revision: i64,
     /// Send bookmarks when there is nothing else to send.
     pub progress_notify: bool,
@@ -354,7 +354,7 @@ pub struct Event {
     pub prev_kv: Option<KeyValue>,
 }
 
-/// Any request that has exactly one answer.
+/// Any request that has exactly one response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     Range(RangeRequest),
@@ -385,7 +385,7 @@ pub enum Response {
 }
 
 impl Response {
-    /// Sets the answering member and its term in the header, and keeps the revision that the state machine has set.
+    /// Sets the responding member and its term in the header, and keeps the revision that the state machine has set.
     pub fn stamp(&mut self, member: u64, term: u64) {
         let stamp = |header: &mut Header| {
             header.member = member;
@@ -438,7 +438,7 @@ pub enum RefusedKind {
     NoSpace,
 }
 
-/// Reason why a request failed. The variants tell what is known about its effect.
+/// Reason why a request failed. The variant states what is known about its effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ClientError {
     /// The request was refused and certainly had no effect. Repeating it unchanged is useless.
@@ -447,7 +447,7 @@ pub enum ClientError {
     /// No member could accept the request, so it certainly had no effect. Repeating it may help.
     #[error("unavailable: {0}")]
     Unavailable(String),
-    /// No answer was received: the request may have taken effect, may do so later, or never. Read before you repeat it.
+    /// No response was received: the request may have taken effect, may do so later, or never. Read before retrying.
     #[error("outcome unknown: {0}")]
     Unknown(String),
 }

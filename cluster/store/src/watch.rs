@@ -1,5 +1,5 @@
-//! The next messages of a watch. Nothing is buffered per watcher: each reads from the tree's history at its own
-//! position.
+//! Computes the next messages of a watch. Nothing is buffered per watcher: each reads from the tree's history at its
+//! own position.
 //!
 //! **Invariant:** a watcher receives every change of its keys from its first revision on, once and in order, with all
 //! changes of a revision together, or it is cancelled (`any_pulls_give_exactly_the_history` and
@@ -8,14 +8,14 @@
 use crate::mvcc::{FIRST_REVISION, Span, Tree};
 use crate::types::{Event, Header, WatchRequest, WatchResponse};
 
-/// Limit of events in a batch; etcd limits the revisions per message to the same number. A revision is never split, so
-/// one with more events exceeds the limit.
+/// Maximum number of events in a batch; etcd limits the revisions per message to the same number. A revision is never
+/// split, so one with more events exceeds the limit.
 pub const MAX_BATCH_EVENTS: usize = 1000;
-/// Limit of the size of keys and values in a batch, in bytes; a single revision may exceed it. It keeps a message well
-/// below the size limit of a frame, and its encoding to a millisecond or two.
+/// Maximum size of keys and values in a batch, in bytes; a single revision may exceed it. It keeps a message well below
+/// the size limit of a frame, and its encoding to a millisecond or two.
 pub const MAX_BATCH_BYTES: usize = 1024 * 1024;
-/// Limit of revisions scanned in one pull, so that a watcher that is far behind, with few changes to its keys, does not
-/// hold up others.
+/// Maximum number of revisions scanned in one pull, so that a watcher that is far behind, with few changes to its keys,
+/// does not delay others.
 pub const MAX_SCANNED: usize = 10_000;
 
 /// Position of a watcher in the history.
@@ -42,7 +42,7 @@ pub enum Batch {
         /// The tree's latest revision, up to which everything is sent.
         revision: i64,
     },
-    /// Revisions that the watcher still needed are compacted. The watch is over.
+    /// Revisions that the watcher still needed are compacted. The watch is cancelled.
     Overtaken {
         /// The oldest readable revision.
         compact_revision: i64,
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn from_now_means_after_what_is_there() {
+    fn watch_without_a_start_revision_skips_existing_changes() {
         check(
             &watch("a", "c", 0),
             "put a=1",
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_in_the_past_gives_what_was_missed_and_one_in_the_future_nothing_older() {
+    fn watch_delivers_events_from_a_past_or_future_start_revision() {
         check(
             &watch("a", "", 3),
             "put a=1\nput a=2\nput b=1\nput a=3",
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_compacted_revision_itself_is_still_told() {
+    fn compacted_revision_itself_is_still_delivered() {
         check(
             &watch("a", "\0", 4),
             "put a=1\nput b=1\nif then del a; put b=2\nput a=2\ncompact 4",
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_of_quiet_keys_lets_others_have_their_turn() {
+    fn watcher_of_unchanged_keys_yields_to_others() {
         let mut tree = Tree::new();
         for _ in 0..=MAX_SCANNED {
             let mut writer = tree.write();

@@ -1,4 +1,4 @@
-//! Watches: at one member, or resumed at any that is reachable.
+//! Watches that stay on one member, and watches that resume on any reachable member.
 
 use super::{Backoff, Client, Connection};
 use crate::types::{ClientError, RangeRequest, WatchRequest, WatchResponse};
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 pub struct Watcher {
     client: Client,
     request: WatchRequest,
-    /// The caller asked for bookmarks. The member always sends them, so that silence means a broken watch.
+    /// Whether the caller requested bookmarks. The member always sends them, so that silence means a broken watch.
     bookmarks: bool,
     state: State,
 }
@@ -45,13 +45,13 @@ impl Watcher {
                     continue;
                 }
             };
-            let heard = connection.heard();
+            let frames_received = connection.frames_received();
             let message = match timeout(self.client.shared.config.watch_idle, messages.recv()).await {
                 Ok(Some(message)) => message,
                 Ok(None) => Err(ClientError::Unavailable("lost the connection, or the reader was too slow".to_owned())),
                 Err(_) => {
                     mark::sometimes!("watch fell silent");
-                    connection.timed_out(heard);
+                    connection.timed_out(frames_received);
                     Err(ClientError::Unavailable("the watch received nothing for too long".to_owned()))
                 }
             };
@@ -102,8 +102,8 @@ impl Watcher {
 pub struct ResumingWatch {
     client: Client,
     request: WatchRequest,
-    /// The caller asked for bookmarks. The watch always uses them, so that compaction does not overtake keys that
-    /// rarely change.
+    /// Whether the caller requested bookmarks. The watch always uses them, so that compaction does not overtake keys
+    /// that rarely change.
     bookmarks: bool,
     watcher: Option<Watcher>,
     backoff: Backoff,
@@ -156,7 +156,7 @@ impl ResumingWatch {
         let message = watcher.next().await?;
         match &message {
             WatchResponse::Events { revision, .. } | WatchResponse::Progress { revision } => {
-                // A bookmark of a member that lags may be older than the first revision asked for.
+                // A bookmark from a lagging member may be older than the requested start revision.
                 self.request.start_revision = self.request.start_revision.max(revision + 1);
             }
             WatchResponse::Canceled { .. } => {}

@@ -2,7 +2,7 @@
 //!
 //! **Invariant:** no lease is due before its last renewal plus its time to live, nor within that time after a promotion
 //! unless a checkpoint says less (`renewed_lease_is_not_due_before_its_time`, C9).
-//! **Invariant:** a lease that nobody renews is due at the latest one time to live plus one election timeout after the
+//! **Invariant:** a lease that is not renewed is due at the latest one time to live plus one election timeout after the
 //! promotion (`unrenewed_lease_is_due_after_promotion`, C10).
 
 use super::{LeaseChange, LeaseTable};
@@ -15,11 +15,11 @@ use std::time::Duration;
 /// can prolong an abandoned lease (C10). etcd takes five minutes; a few seconds keep the total near the time to live,
 /// and a lease that is renewed more often than this costs nothing.
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
-/// Time that a new leader adds to every lease: one election timeout, during which no keep-alive could be answered.
+/// Time that a new leader adds to every lease: one election timeout, during which no keep-alive could be served.
 pub const PROMOTION_EXTENSION: Duration = Duration::from_secs(2);
 /// Delay before an expiry that could not be proposed is due again.
 pub const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Limit of the expiries, and of the checkpoints, that are due at once. With ten ticks per second that is 1000 per
+/// Maximum number of expiries, and of checkpoints, that are due at once. With ten ticks per second that is 1000 per
 /// second, as in etcd, so that a mass expiry leaves room in the log for other requests.
 pub const MAX_DUE: usize = 100;
 
@@ -27,19 +27,19 @@ pub const MAX_DUE: usize = 100;
 #[derive(Debug, Default)]
 pub struct Lessor {
     term: Option<u64>,
-    held: BTreeMap<i64, Held>,
-    /// Every held lease once, at its [`Held::next`], except those whose expiry is proposed.
+    held: BTreeMap<i64, TrackedLease>,
+    /// All leases, ordered by [`TrackedLease::next`], except those whose expiry is proposed.
     queue: BTreeSet<(Instant, i64)>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct TrackedLease {
     granted: u64,
     ttl: Duration,
     expiry: Instant,
     checkpoint_at: Instant,
     /// Number of checkpoints proposed and not yet applied. One of them may be older than a later renewal.
-    checkpoints_under_way: u32,
+    pending_checkpoints: u32,
     /// The expiry is proposed: the lease can no longer be renewed.
     expiring: bool,
 }
@@ -51,14 +51,14 @@ pub struct Renewal {
     pub ttl_s: i64,
     /// Raft index of the lease's grant.
     pub granted: u64,
-    /// A checkpoint to be cleared through the log before the keep-alive is answered.
+    /// A checkpoint to be cleared through the log before the keep-alive is acknowledged.
     pub clear: Option<Checkpoint>,
 }
 
 /// Reason why a lease was not renewed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RenewError {
-    /// This member does not lead, or has not yet applied everything that earlier leaders answered.
+    /// This member does not lead, or has not yet applied everything that earlier leaders acknowledged.
     NotLeader,
     NotFound,
     /// The expiry is proposed. The outcome is known only when that entry is applied.
@@ -76,10 +76,10 @@ impl Lessor {
         self.term
     }
 
-    /// Starts leading in `term`. To be called once the member has applied its own first entry of that term, so that
-    /// `table` contains everything that earlier leaders answered. (Before that, the table could still contain a
-    /// checkpoint that an answered keep-alive had cleared.) Every lease gets the time of its checkpoint, or else its
-    /// whole time to live, plus an election timeout.
+    /// Starts leading in `term`. Call it once the member has applied its own first entry of that term, so that `table`
+    /// contains everything that earlier leaders acknowledged. (Before that, the table could still contain a checkpoint
+    /// that an acknowledged keep-alive had cleared.) Every lease gets the time of its checkpoint, or else its whole
+    /// time to live, plus an election timeout.
     pub fn promote(&mut self, term: u64, table: &LeaseTable, now: Instant) {
         self.demote();
         self.term = Some(term);
@@ -90,13 +90,13 @@ impl Lessor {
         }
     }
 
-    /// Stops leading, and forgets all deadlines.
+    /// Stops leading, and discards all deadlines.
     pub fn demote(&mut self) {
         *self = Self::new();
     }
 
-    /// Follows a change that an entry made to a lease; `table` is the state after that entry. To be called for every
-    /// change while the member leads.
+    /// Tracks a change that an entry made to a lease; `table` is the state after that entry. Call it for every change
+    /// while the member leads.
     pub fn applied(&mut self, change: LeaseChange, table: &LeaseTable, now: Instant) {
         if self.term.is_none() {
             return;
@@ -116,7 +116,7 @@ impl Lessor {
             LeaseChange::Checkpointed { id } => {
                 let set = table.get(id).is_some_and(|lease| lease.remaining_ms.is_some());
                 if let Some(held) = self.held.get_mut(&id).filter(|_| set) {
-                    held.checkpoints_under_way = held.checkpoints_under_way.saturating_sub(1);
+                    held.pending_checkpoints = held.pending_checkpoints.saturating_sub(1);
                 }
             }
         }
@@ -137,7 +137,7 @@ impl Lessor {
         }
         let granted = held.granted;
         let noted = table.get(id).is_some_and(|lease| lease.remaining_ms.is_some());
-        let clear = (noted || held.checkpoints_under_way > 0).then_some(Checkpoint { id, granted, remaining_ms: None });
+        let clear = (noted || held.pending_checkpoints > 0).then_some(Checkpoint { id, granted, remaining_ms: None });
         let ttl_s = held.ttl.as_secs().cast_signed();
         self.reschedule(id, |held| {
             held.expiry = held.expiry.max(now + held.ttl);
@@ -178,7 +178,7 @@ impl Lessor {
                 let remaining_ms = Some(u64::try_from((held.expiry - now).as_millis()).unwrap_or(u64::MAX));
                 checkpoints.push(Checkpoint { id, granted, remaining_ms });
                 self.reschedule(id, |held| {
-                    held.checkpoints_under_way += 1;
+                    held.pending_checkpoints += 1;
                     held.checkpoint_at = now + CHECKPOINT_INTERVAL;
                 });
             }
@@ -189,7 +189,7 @@ impl Lessor {
         due
     }
 
-    /// Schedules an action of [`Self::due`] again that was certainly not proposed.
+    /// Reschedules an action of [`Self::due`] that was certainly not proposed.
     pub fn not_proposed(&mut self, action: &Action, now: Instant) {
         match action {
             Action::LeaseExpire { id, .. } => self.reschedule(*id, |held| {
@@ -199,7 +199,7 @@ impl Lessor {
             Action::LeaseCheckpoint(leases) => {
                 for checkpoint in leases {
                     if let Some(held) = self.held.get_mut(&checkpoint.id) {
-                        held.checkpoints_under_way = held.checkpoints_under_way.saturating_sub(1);
+                        held.pending_checkpoints = held.pending_checkpoints.saturating_sub(1);
                     }
                 }
             }
@@ -217,15 +217,15 @@ impl Lessor {
 
     fn hold(&mut self, id: i64, granted: u64, ttl: Duration, expiry: Instant, now: Instant) {
         let checkpoint_at = now + CHECKPOINT_INTERVAL;
-        let held = Held { granted, ttl, expiry, checkpoint_at, checkpoints_under_way: 0, expiring: false };
+        let held = TrackedLease { granted, ttl, expiry, checkpoint_at, pending_checkpoints: 0, expiring: false };
         self.queue.insert((held.next(), id));
         if let Some(earlier) = self.held.insert(id, held) {
             self.queue.remove(&(earlier.next(), id));
         }
     }
 
-    /// Changes a held lease and moves it in the queue. A lease whose expiry is proposed is not in the queue.
-    fn reschedule(&mut self, id: i64, change: impl FnOnce(&mut Held)) {
+    /// Changes a tracked lease and moves it in the queue. A lease whose expiry is proposed is not in the queue.
+    fn reschedule(&mut self, id: i64, change: impl FnOnce(&mut TrackedLease)) {
         let Some(held) = self.held.get_mut(&id) else { return };
         self.queue.remove(&(held.next(), id));
         change(held);
@@ -235,7 +235,7 @@ impl Lessor {
     }
 }
 
-impl Held {
+impl TrackedLease {
     /// Returns the time of the next action for this lease. A checkpoint at or after the expiry is skipped.
     fn next(&self) -> Instant {
         self.expiry.min(self.checkpoint_at)
@@ -253,7 +253,7 @@ mod tests {
     use expect_test::{Expect, expect};
     use proptest::prelude::*;
 
-    /// A lessor, its table, a clock, and the commands that it wants proposed and that are not applied yet.
+    /// A lessor with its table, a clock, and the commands that are proposed but not yet applied.
     struct World {
         script: Script,
         lessor: Lessor,
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_expires_once_when_its_time_is_over() {
+    fn lease_expires_once_after_its_ttl() {
         check(
             "promote 1; grant 7 3; grant 8 4; +2999; +1; renew 7; +999; +1; +9000; apply; renew 7; +9000",
             expect![[r#"
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_gives_the_whole_time_afresh() {
+    fn renewal_resets_the_full_ttl() {
         check(
             "promote 1; grant 7 3; +2000; renew 7; +2999; +1",
             expect![[r#"
@@ -386,9 +386,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_noted_and_a_renewal_clears_it() {
+    fn remaining_ttl_is_checkpointed_and_cleared_by_a_renewal() {
         check(
-            "promote 1; grant 7 12; +5000; renew 7; +1000; apply; renew 7; clear 7; renew 7; +5000; apply; +5000; apply; +2000",
+            "promote 1; grant 7 12; +5000; renew 7; +1000; apply; renew 7; clear 7; renew 7; +5000; apply; +5000; \
+             apply; +2000",
             expect![[r#"
                 0 promote 1:
                 0 grant 7 12:
@@ -409,9 +410,10 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_takes_up_what_was_noted_and_adds_an_election_timeout() {
+    fn new_leader_resumes_from_the_checkpoint_plus_an_election_timeout() {
         check(
-            "promote 1; grant 7 12; grant 8 12; +5000; apply; renew 8; clear 8; +4000; demote; +1000; promote 2; +8999; +1; +4999; +1",
+            "promote 1; grant 7 12; grant 8 12; +5000; apply; renew 8; clear 8; +4000; demote; +1000; promote 2; \
+             +8999; +1; +4999; +1",
             expect![[r#"
                 0 promote 1:
                 0 grant 7 12:
@@ -433,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_lead_decides_nothing() {
+    fn follower_makes_no_lease_decisions() {
         check(
             "grant 7 3; +9000; renew 7; promote 1; demote; +9000; renew 7",
             expect![[r#"
@@ -449,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_proposed_is_due_again() {
+    fn failed_proposal_is_due_again() {
         check(
             "promote 1; grant 7 3; +3000; fail; +499; renew 7; +2999; +1; fail; +500; apply; +9000",
             expect![[r#"
@@ -470,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mass_expiry_is_spread() {
+    fn mass_expiry_is_rate_limited() {
         let mut world = World::new();
         world.line("promote 1");
         for id in 1..=250 {
@@ -500,7 +502,7 @@ mod tests {
     }
 
     proptest! {
-        /// The holder counts from every renewal whose keep-alive could have been answered.
+        /// The holder measures its time to live from every renewal that could have been acknowledged.
         #[test]
         fn renewed_lease_is_not_due_before_its_time(steps in steps()) {
             let mut world = World::new();

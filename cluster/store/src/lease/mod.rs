@@ -10,13 +10,13 @@
 //! The table contains the existing leases, the time to live of each, the keys attached to it, and the remaining time
 //! that a leader last recorded. Only the leader's lessor knows absolute deadlines; they are lost when it stops leading.
 //!
-//! A keep-alive takes these steps, in this order, so that no lease ends before an answered keep-alive plus its time to
-//! live (C9):
+//! A keep-alive takes these steps, in this order, so that no lease expires within its time to live after an
+//! acknowledged keep-alive (C9):
 //! 1. [`Lessor::renew`]: from now on, this leader lets the lease live for its whole time to live.
 //! 2. If that returns a checkpoint to clear, the command that clears it is applied. So no later leader can use the old
 //!    one.
 //! 3. A read-index round that began after step 1 completes. It proves that no other leader existed at the renewal.
-//! 4. The table still contains the lease, with the same grant. Then the member answers.
+//! 4. The table still contains the lease, with the same grant. Then the member responds.
 
 mod lessor;
 mod table;

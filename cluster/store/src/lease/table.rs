@@ -5,12 +5,12 @@ use crate::types::{MAX_LEASE_TTL_S, MIN_LEASE_TTL_S, RefusedKind};
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
-/// A lease as all members know it.
+/// The replicated state of a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// Time to live in seconds, which a keep-alive renews.
     pub ttl_s: i64,
-    /// Raft index of the grant, which tells this lease from an earlier one with the same id.
+    /// Raft index of the grant, which distinguishes this lease from an earlier one with the same id.
     pub granted: u64,
     /// Remaining milliseconds that a leader recorded; `None` if the lease was renewed since, or none were recorded.
     pub remaining_ms: Option<u64>,
@@ -18,7 +18,7 @@ pub struct Lease {
     pub keys: OrdSet<Bytes>,
 }
 
-/// All leases. A clone is cheap and keeps showing the state at which it was made.
+/// All leases. A clone is a cheap, immutable snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseTable {
     leases: OrdMap<i64, Lease>,
@@ -52,7 +52,7 @@ impl LeaseTable {
         self.hash
     }
 
-    /// Grants a lease in the entry at index `granted`. Returns the time to live in force, in seconds.
+    /// Grants a lease in the entry at index `granted`. Returns the effective time to live, in seconds.
     ///
     /// # Errors
     /// [`RefusedKind::LeaseExists`]; [`RefusedKind::InvalidArgument`] if the id is 0 or the time is out of bounds.

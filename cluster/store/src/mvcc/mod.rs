@@ -14,7 +14,7 @@
 //! compaction at c, `log` holds the revisions from c on, and `keys` no longer contains keys that were removed by then.
 //! Older versions that a change after c replaced are kept by that change.
 //!
-//! **Invariant:** the revision rises by exactly one with each transaction that changes something
+//! **Invariant:** the revision increases by exactly one with each transaction that changes something
 //! (`revisions_rise_by_one_per_effective_transaction` in `tests`, C4).
 //! **Invariant:** every read and every watch from the compacted revision on returns the same before and after
 //! compaction (`agrees_with_a_list_of_all_versions`).
@@ -39,7 +39,7 @@ use std::sync::Arc;
 /// Revision of an empty store, as in etcd.
 pub const FIRST_REVISION: i64 = 1;
 
-/// All keys at all revisions that are not compacted. A clone is cheap and keeps showing the state at which it was made.
+/// All keys at all revisions that are not compacted. A clone is a cheap, immutable snapshot.
 #[derive(Clone, Debug)]
 pub struct Tree {
     keys: OrdMap<Bytes, Arc<Version>>,
@@ -134,7 +134,7 @@ impl Tree {
         Ok(versions.filter(|version| !version.removed).map(|version| &version.kv))
     }
 
-    /// Answers a read. The header contains the latest revision, whichever revision was read.
+    /// Serves a read. The header contains the latest revision, whichever revision was read.
     ///
     /// # Errors
     /// [`RefusedKind::Compacted`] and [`RefusedKind::FutureRevision`].
@@ -161,7 +161,7 @@ impl Tree {
         Ok(response)
     }
 
-    /// Checks that a read at `revision` can be answered; 0 means the latest.
+    /// Checks that a read at `revision` can be served; 0 means the latest.
     ///
     /// # Errors
     /// [`RefusedKind::Compacted`] and [`RefusedKind::FutureRevision`].
@@ -292,8 +292,8 @@ impl Tree {
         self.set_latest(&version);
     }
 
-    /// Loads the changes of the next revision, each with a flag that says if it removed its key. The compacted
-    /// revision's come first.
+    /// Loads the changes of the next revision, each with a flag that is true for a removal. The changes of the
+    /// compacted revision come first.
     ///
     /// # Errors
     /// A description of the problem: `revision` is not the next one.

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_contains_what_its_bounds_select() {
+    fn contains_agrees_with_bounds() {
         let keys = ["", "a", "aa", "b", "c", "\u{0}"];
         for key in keys {
             for end in keys {

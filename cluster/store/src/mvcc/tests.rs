@@ -5,7 +5,7 @@ use crate::types::{Event, EventKind};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-/// A plain list of everything that was done.
+/// Reference model: a plain list of all changes.
 #[derive(Clone, Debug)]
 struct Model {
     history: Vec<(i64, Vec<Event>)>,
@@ -133,7 +133,7 @@ fn transact(tree: &mut Tree, writes: &[Write]) -> i64 {
 }
 
 /// Compares everything that can be read from `tree` with the model.
-fn agree(tree: &Tree, model: &Model) {
+fn assert_matches_model(tree: &Tree, model: &Model) {
     assert_eq!((tree.revision(), tree.compacted()), (model.revision, model.compacted));
     for revision in 1..=model.revision + 1 {
         let all = RangeRequest { key: "a".into(), range_end: "\0".into(), revision, ..RangeRequest::default() };
@@ -161,11 +161,11 @@ fn agree(tree: &Tree, model: &Model) {
         events.iter_mut().for_each(|event| event.prev_kv = None);
     }
     assert_eq!(told, expected);
-    counted(tree);
+    assert_counts(tree);
 }
 
 /// Compares the running counts with full ones.
-fn counted(tree: &Tree) {
+fn assert_counts(tree: &Tree) {
     let latest: Vec<&Arc<Version>> = tree.keys.values().collect();
     assert_eq!(tree.len(), latest.iter().filter(|version| !version.removed).count() as u64);
     assert_eq!(tree.hash(), latest.iter().fold(0_u64, |sum, version| sum.wrapping_add(version.hash)));
@@ -202,19 +202,20 @@ proptest! {
                 Step::Compact(share) => {
                     let left = model.revision - model.compacted;
                     let revision = model.compacted + left * i64::from(*share) / 255;
-                    let expected = if revision <= model.compacted { Err(RefusedKind::Compacted(model.compacted)) } else { Ok(()) };
+                    let expected =
+                        if revision <= model.compacted { Err(RefusedKind::Compacted(model.compacted)) } else { Ok(()) };
                     prop_assert_eq!(tree.compact(revision), expected);
                     model.compacted = revision;
                 }
                 Step::Pin => pinned.push((tree.clone(), model.clone())),
             }
         }
-        agree(&tree, &model);
+        assert_matches_model(&tree, &model);
         let again = reloaded(&tree);
-        agree(&again, &model);
+        assert_matches_model(&again, &model);
         prop_assert_eq!((again.hash(), again.len(), again.bytes()), (tree.hash(), tree.len(), tree.bytes()));
         for (tree, model) in &pinned {
-            agree(tree, model);
+            assert_matches_model(tree, model);
         }
     }
 
@@ -234,7 +235,7 @@ proptest! {
     }
 
     #[test]
-    fn a_limit_cuts_and_still_counts_all(steps in steps(), limit in 1..4_i64) {
+    fn limit_truncates_the_result_but_not_the_count(steps in steps(), limit in 1..4_i64) {
         let mut tree = Tree::new();
         for step in &steps {
             if let Step::Transact(writes) = step {
@@ -247,8 +248,8 @@ proptest! {
         let kept = usize::try_from(limit).unwrap().min(whole.kvs.len());
         prop_assert_eq!(&cut.kvs[..], &whole.kvs[..kept]);
         prop_assert_eq!((cut.count, cut.more), (whole.kvs.len() as i64, whole.kvs.len() > kept));
-        let counted = tree.range(&RangeRequest { count_only: true, ..all.clone() }).unwrap();
-        prop_assert_eq!((counted.count, counted.kvs.len(), counted.more), (whole.count, 0, false));
+        let assert_counts = tree.range(&RangeRequest { count_only: true, ..all.clone() }).unwrap();
+        prop_assert_eq!((assert_counts.count, assert_counts.kvs.len(), assert_counts.more), (whole.count, 0, false));
         let keys = tree.range(&RangeRequest { keys_only: true, ..all }).unwrap();
         prop_assert!(keys.kvs.iter().all(|kv| kv.value.is_empty()));
         prop_assert_eq!(keys.kvs.len(), whole.kvs.len());
@@ -256,7 +257,7 @@ proptest! {
 }
 
 #[test]
-fn compaction_refuses_what_is_done_or_to_come() {
+fn compaction_rejects_compacted_and_future_revisions() {
     let mut tree = Tree::new();
     transact(&mut tree, &[Write::Put(0, 1)]);
     assert_eq!(tree.compact(3), Err(RefusedKind::FutureRevision));

@@ -1,7 +1,7 @@
 //! The identity and the members of a cluster. Part of the replicated state from [`crate::Format::ROSTER`] on.
 //!
-//! A member's ID belongs to its disk and is never used again. A machine that has lost its disk has also lost its votes and
-//! its acknowledged entries, so it can only return as another member.
+//! A member's ID belongs to its disk and is never reused. A machine that has lost its disk has also lost its votes and
+//! its acknowledged entries, so it can only rejoin as a new member.
 //!
 //! ```text
 //! empty disk ─ admitted ─▶ learner ─ caught up ─▶ (the silent voter of its name is removed) ─▶ voter ─▶ removed
@@ -15,10 +15,10 @@ use raft::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Largest number of members. A leader sends every entry to every member; etcd advises at most seven too.
+/// Maximum number of members. A leader sends every entry to every member; etcd also advises at most seven.
 pub const MAX_MEMBERS: usize = 7;
 
-/// The peer address of an only member that does not listen. Nobody connects to it.
+/// Placeholder peer address of a single member that does not listen. It is never dialled.
 pub const NO_PEER: &str = "embedded:1";
 
 /// The identity and the members of a cluster.
@@ -30,7 +30,7 @@ pub struct Roster {
     pub family: u64,
     /// Orders the clusters of a family: 0, or the time of the restore in Unix seconds.
     pub generation: u64,
-    /// Rises with each change. 0 marks a roster that is not in the log, but only taken from the configuration.
+    /// Incremented by each change. 0 marks a roster that comes from the configuration and is not in the log.
     pub version: u64,
     /// The members by ID. During a replacement, a voter and a learner have the same name.
     pub members: BTreeMap<NodeId, RosterEntry>,
@@ -46,14 +46,14 @@ pub struct RosterEntry {
     pub voter: bool,
     /// Random number of the empty directory for which the ID was reserved, or 0.
     pub disk: u64,
-    /// An index that the member has had on its disk. A directory that ends before it is an old copy.
+    /// An index that the member has persisted. A directory whose log ends before it is an old copy.
     pub reached: Index,
 }
 
 /// Name and addresses of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberAddress {
-    /// Name of the machine's place in the cluster, which its replacement takes over.
+    /// Name of the member, which a replacement machine inherits.
     pub name: String,
     /// Address for other members: `host:port`.
     pub peer: String,
@@ -93,7 +93,7 @@ impl Roster {
         self.generation > 0 && self.version == 1
     }
 
-    /// Returns the generation of a cluster that succeeds this one. The time also orders two restores of the same backup.
+    /// Returns the generation of a successor to this cluster. The time also orders two restores of the same backup.
     pub fn next_generation(&self, now: rt::time::Timestamp) -> u64 {
         u64::try_from(now.unix_ns / 1_000_000_000).unwrap_or(0).max(self.generation + 1)
     }
@@ -108,7 +108,7 @@ impl Roster {
         self.members.iter().filter(|(_, entry)| !entry.voter).map(|(id, _)| *id).collect()
     }
 
-    /// Returns whether `id` is no member and never will be. An older roster can be trusted in this.
+    /// Returns whether `id` is not a member and never will be. A true result is reliable even from an old roster.
     pub fn has_removed(&self, id: NodeId) -> bool {
         self.is_agreed() && id < self.next_id && !self.members.contains_key(&id)
     }

@@ -1,7 +1,7 @@
 //! The leader's decisions about the roster. Pure.
 //!
-//! **Invariant:** a member that answers is never replaced (`a_member_that_answers_is_never_replaced`).
-//! **Invariant:** after a change, the voters that answer are a majority (`no_change_loses_the_majority`).
+//! **Invariant:** a responsive member is never replaced (`responsive_member_is_never_replaced`).
+//! **Invariant:** after a change, the responsive voters are a majority (`no_change_loses_the_majority`).
 
 use super::{MAX_MEMBERS, MemberAddress, Roster, RosterEntry};
 use raft::NodeId;
@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Silence up to which a member counts as running: five heartbeats.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+/// Maximum time without a message for which a member counts as running: five heartbeats.
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Silence after which a member is taken to be gone: longer than a broken connection takes to be dialled again.
-pub const GONE_AFTER: Duration = Duration::from_secs(3);
+/// Time without a message after which a member is considered down. Longer than it takes to redial a connection.
+pub const DOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The leader's knowledge of a member, or of itself.
+/// The state of a member, or of the leader itself, as the leader observes it.
 #[derive(Clone, Debug)]
 pub struct Observed {
     /// Time since the member's last message.
@@ -27,7 +27,7 @@ pub struct Observed {
     pub address: Option<MemberAddress>,
 }
 
-/// The leader's knowledge of each member.
+/// The observed state of each member.
 pub type Observations = BTreeMap<NodeId, Observed>;
 
 /// Reason why a change of the members was not made.
@@ -54,17 +54,17 @@ pub fn next(roster: &Roster, seen: &Observations) -> Option<Roster> {
 fn advance(roster: &Roster, learner: NodeId, seen: &Observations) -> Option<Roster> {
     let entry = &roster.members[&learner];
     let next = match roster.named(&entry.address.name).find(|(_, other)| other.voter) {
-        // A learner that runs stays, because the message may be a delayed one of a process that has ended.
-        Some((former, _)) if answered(seen, former, ANSWERS_WITHIN) => {
-            return (!answered(seen, learner, GONE_AFTER)).then(|| without(roster, learner));
+        // Keep a running learner, because the message may be a delayed one from a process that has exited.
+        Some((former, _)) if responded(seen, former, LIVENESS_TIMEOUT) => {
+            return (!responded(seen, learner, DOWN_TIMEOUT)).then(|| without(roster, learner));
         }
-        Some((former, _)) if answered(seen, former, GONE_AFTER) => return None,
+        Some((former, _)) if responded(seen, former, DOWN_TIMEOUT) => return None,
         // Removing comes first: a fourth voter beside a dead one would need all three others for a majority.
         Some((former, _)) => without(roster, former),
         None => with(roster, learner, RosterEntry { voter: true, ..entry.clone() }),
     };
-    let is_ready = answered(seen, learner, ANSWERS_WITHIN) && seen[&learner].caught_up;
-    (is_ready && has_majority(&next, seen, ANSWERS_WITHIN)).then_some(next)
+    let is_ready = responded(seen, learner, LIVENESS_TIMEOUT) && seen[&learner].caught_up;
+    (is_ready && has_majority(&next, seen, LIVENESS_TIMEOUT)).then_some(next)
 }
 
 /// Returns the roster with a new learner for the empty directory `disk`.
@@ -85,9 +85,10 @@ pub fn admit(
     if others().map(|other| &other.name).collect::<BTreeSet<_>>().len() >= MAX_MEMBERS {
         return Err(MembershipError::Refused(format!("the cluster has {MAX_MEMBERS} members; remove one first")));
     }
-    if roster.named(&name).any(|(id, _)| answered(seen, id, GONE_AFTER)) {
+    if roster.named(&name).any(|(id, _)| responded(seen, id, DOWN_TIMEOUT)) {
         return Err(MembershipError::Unavailable(format!(
-            "a member named {name} has answered within the last {GONE_AFTER:?}, and is only replaced once it is silent"
+            "a member named {name} has answered within the last {DOWN_TIMEOUT:?}, and is only replaced once it is \
+             silent"
         )));
     }
     let mut next = with(roster, roster.next_id, RosterEntry { address, voter: false, disk, reached: 0 });
@@ -96,8 +97,8 @@ pub fn admit(
     Ok(next)
 }
 
-/// Returns the roster without member `id`. The request was made `waited` ago, and only members that have answered since
-/// count as running.
+/// Returns the roster without member `id`. The request was made `waited` ago, and only members that have responded
+/// since count as running.
 pub fn remove(roster: &Roster, id: NodeId, waited: Duration, seen: &Observations) -> Result<Roster, MembershipError> {
     let Some(name) = roster.members.get(&id).map(|entry| &entry.address.name) else {
         return Err(MembershipError::Refused(format!("no member has the ID {id}")));
@@ -106,26 +107,26 @@ pub fn remove(roster: &Roster, id: NodeId, waited: Duration, seen: &Observations
     if next.voters().is_empty() {
         return Err(MembershipError::Refused(format!("{name} is the only voter; add another member first")));
     }
-    let within = waited.min(ANSWERS_WITHIN);
+    let within = waited.min(LIVENESS_TIMEOUT);
     if has_majority(&next, seen, within) {
         return Ok(next);
     }
-    let silent = next.members.iter().filter(|(id, entry)| entry.voter && !answered(seen, **id, within));
+    let silent = next.members.iter().filter(|(id, entry)| entry.voter && !responded(seen, **id, within));
     let why = format!(
         "without {name} the cluster would have no majority, because there is no answer from {}; {}",
         silent.map(|(_, entry)| entry.address.name.as_str()).collect::<Vec<_>>().join(", "),
         Remedy::StartAllServers
     );
-    Err(if waited < 2 * ANSWERS_WITHIN { MembershipError::Unavailable(why) } else { MembershipError::Refused(why) })
+    Err(if waited < 2 * LIVENESS_TIMEOUT { MembershipError::Unavailable(why) } else { MembershipError::Refused(why) })
 }
 
-fn answered(seen: &Observations, id: NodeId, within: Duration) -> bool {
+fn responded(seen: &Observations, id: NodeId, within: Duration) -> bool {
     seen.get(&id).is_some_and(|member| member.silence <= within)
 }
 
 fn has_majority(roster: &Roster, seen: &Observations, within: Duration) -> bool {
     let voters = roster.voters();
-    2 * voters.iter().filter(|id| answered(seen, **id, within)).count() > voters.len()
+    2 * voters.iter().filter(|id| responded(seen, **id, within)).count() > voters.len()
 }
 
 fn with(roster: &Roster, id: NodeId, entry: RosterEntry) -> Roster {
@@ -161,7 +162,7 @@ mod tests {
         (roster, seen)
     }
 
-    fn shown(result: Result<Roster, MembershipError>) -> String {
+    fn show(result: Result<Roster, MembershipError>) -> String {
         let word = |(id, RosterEntry { address, voter, .. })| {
             format!("{}{id}", if voter { address.name.to_uppercase() } else { address.name })
         };
@@ -174,12 +175,12 @@ mod tests {
 
     fn steps(text: &str) -> Vec<String> {
         let (roster, seen) = cluster(text);
-        std::iter::successors(next(&roster, &seen), |roster| next(roster, &seen)).map(Ok).map(shown).collect()
+        std::iter::successors(next(&roster, &seen), |roster| next(roster, &seen)).map(Ok).map(show).collect()
     }
 
     fn admitted(text: &str, address: MemberAddress) -> String {
         let (roster, seen) = cluster(text);
-        shown(admit(&roster, address, 7, &seen))
+        show(admit(&roster, address, 7, &seen))
     }
 
     #[test]
@@ -191,14 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_answers_is_never_replaced() {
+    fn responsive_member_is_never_replaced() {
         assert_eq!(admitted("A B C", address("c")), "wait");
         assert!(steps("A B C c").is_empty());
         assert_eq!(steps("A B C c-"), ["A1 B2 C3"]);
     }
 
     #[test]
-    fn a_new_name_needs_room_and_an_address_of_its_own() {
+    fn new_member_needs_a_free_slot_and_a_unique_address() {
         assert_eq!(admitted("A B C D E F G-", address("h")), "refused");
         assert_eq!(admitted("A B C D E F G-", address("g")), "A1 B2 C3 D4 E5 F6 G7 g8");
         assert_eq!(admitted("A B C-", MemberAddress::new("d", "c:1", "c:2")), "refused");
@@ -208,7 +209,7 @@ mod tests {
     fn no_change_loses_the_majority() {
         let removed = |text, id, waited_ms| {
             let (roster, seen) = cluster(text);
-            shown(remove(&roster, id, Duration::from_millis(waited_ms), &seen))
+            show(remove(&roster, id, Duration::from_millis(waited_ms), &seen))
         };
         assert_eq!(removed("A B C-", 3, 500), "A1 B2");
         assert_eq!(removed("A B C-", 2, 5_000), "refused");

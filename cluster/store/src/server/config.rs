@@ -8,7 +8,7 @@ use rt::tls::{ClientTls, ServerTls, Subject};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Upper limit of the interval between bookmarks. Clients abandon a watch after missing a few of them.
+/// Maximum interval between bookmarks. Clients abandon a watch after missing a few of them.
 const MAX_PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Smallest size of the log's segments; the store's own entries fit into it.
@@ -19,8 +19,8 @@ const MIN_SEGMENT_BYTES: u32 = 16 * 1024;
 pub struct MemberConfig {
     /// This member's key in `members`. It becomes the member's ID only if it founds a cluster.
     pub id: u64,
-    /// The founders of a new cluster by ID (from 1), including this member. In an existing cluster the roster decides, and
-    /// these are only addresses at which to look for its members.
+    /// The founders of a new cluster by ID (from 1), including this member. In an existing cluster the roster takes
+    /// precedence, and these are only seed addresses for finding its members.
     pub members: BTreeMap<u64, MemberAddress>,
     /// If false, an empty directory only joins an existing cluster.
     pub may_found: bool,
@@ -33,7 +33,7 @@ pub struct MemberConfig {
     pub peer_tls: PeerTls,
     /// Directory with the log and snapshots of this member, and of no other. Created if it does not exist.
     pub data_dir: String,
-    /// Number of entries applied after a snapshot before the next one is written. Large entries bring it forward;
+    /// Number of entries applied after a snapshot before the next one is written. Large entries trigger it earlier;
     /// entries that are small compared with the state delay it.
     pub snapshot_entries: u64,
     /// Number of entries before a snapshot that stay in the log, so that a follower that lags slightly needs no
@@ -41,8 +41,8 @@ pub struct MemberConfig {
     pub catch_up_entries: u64,
     /// Size of the log's segments, in bytes: a multiple of 8. Every request must fit into one segment.
     pub segment_bytes: u32,
-    /// Limit of the total size of keys and values, including history, in bytes. Above it, only requests that free space
-    /// are accepted.
+    /// Maximum total size of keys and values, including history, in bytes. Above it, only requests that free space are
+    /// accepted.
     pub quota_bytes: u64,
     /// Time without events after which a watch that asked for bookmarks receives one.
     pub progress_interval: Duration,
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
     use expect_test::{Expect, expect};
 
-    fn three() -> MemberConfig {
+    fn three_members() -> MemberConfig {
         let member = |n: u64| {
             (n, MemberAddress { name: format!("s{n}"), peer: format!("s{n}:2380"), client: format!("s{n}:2379") })
         };
@@ -200,7 +200,7 @@ mod tests {
     }
 
     fn check(change: impl FnOnce(&mut MemberConfig), expected: Expect) {
-        let mut config = three();
+        let mut config = three_members();
         change(&mut config);
         expected.assert_eq(&config.validate().map_or_else(|error| error.to_string(), |()| "fine".to_owned()));
     }
@@ -224,17 +224,17 @@ mod tests {
     }
 
     #[test]
-    fn clusters_of_other_members_have_other_ids() {
-        let mut other = three();
+    fn different_member_lists_give_different_cluster_ids() {
+        let mut other = three_members();
         other.members.get_mut(&3).unwrap().peer = "s4:2380".to_owned();
-        assert_ne!(three().list_hash(), other.list_hash());
-        other = three();
+        assert_ne!(three_members().list_hash(), other.list_hash());
+        other = three_members();
         other.id = 2;
-        assert_eq!(three().list_hash(), other.list_hash(), "all members of one cluster agree on its id");
+        assert_eq!(three_members().list_hash(), other.list_hash(), "all members of one cluster agree on its id");
     }
 
     #[test]
     fn the_cluster_id_never_changes() {
-        assert_eq!(three().list_hash(), 0xf606_d424_dd73_1270);
+        assert_eq!(three_members().list_hash(), 0xf606_d424_dd73_1270);
     }
 }

@@ -1,12 +1,12 @@
-//! Client connections. Each has one task, which reads requests, writes answers and feeds the connection's watches.
+//! Client connections. Each has one task, which reads requests, writes responses and feeds the connection's watches.
 //!
 //! ```text
-//! frames ─▶ read ─┬─ request + a slot in the queue ─▶ loop ─ answer into that slot ─┐
+//! frames ─▶ read ─┬─ request + a slot in the queue ─▶ loop ─ response in that slot ─┐
 //!                 └─ watch ─▶ feed (pulls from the tree) ───────────────────────────┴─▶ queue ─▶ write ─▶ frames
 //! ```
 //!
-//! A slot for the answer is reserved in the queue before the request goes to the loop. So the loop never waits for a
-//! client, and the member stops reading from a client that does not read its answers.
+//! A slot for the response is reserved in the queue before the request goes to the loop. The loop therefore never waits
+//! for a client, and the member stops reading from a client that does not read its responses.
 
 use super::input::{Input, ReplyTo};
 use super::shared::MemberState;
@@ -25,27 +25,26 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 
-/// Limit of simultaneous client connections. An API server needs a handful; more than this means that a client leaks
-/// them.
+/// Maximum number of client connections. An API server needs a handful; more than this means that a client leaks them.
 const MAX_CONNECTIONS: usize = 4_096;
 
-/// Limit, per connection, of requests in progress plus messages waiting to be written.
-const QUEUE: usize = 256;
+/// Maximum number of requests in progress plus messages waiting to be written, per connection.
+const QUEUE_CAPACITY: usize = 256;
 
-/// Limit of watches opened or cancelled whose command is not yet processed. Few wait: processing takes no longer than a
-/// pull.
-const WATCH_COMMANDS: usize = 16;
+/// Maximum number of queued commands to open or cancel a watch. The queue stays short, because processing one takes no
+/// longer than a pull.
+const MAX_WATCH_COMMANDS: usize = 16;
 
-/// Size in bytes up to which answers are collected before they are written.
-const MAX_WRITE: usize = 256 << 10;
+/// Maximum number of response bytes that are batched into one write.
+const MAX_WRITE_BYTES: usize = 256 << 10;
 
 /// Time limit for the preamble; after it, the connection is closed.
 const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause after a failure to accept a connection, such as too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Backoff after a failure to accept a connection, such as too many open files.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Everything that a client connection needs.
+/// The listener for clients, with the state that their connections share.
 #[derive(Clone)]
 pub struct ClientListener {
     pub inbox: mpsc::Sender<Input>,
@@ -67,25 +66,28 @@ impl ClientListener {
                         let serve = self.clone().serve(stream);
                         connections.push(rt::task::spawn("client-connection", serve).abort_on_drop());
                     } else {
-                        tracing::warn!(%address, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
+                        tracing::warn!(
+                            %address,
+                            "refused a client: the limit of {MAX_CONNECTIONS} connections is reached"
+                        );
                     }
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept client connections");
-                    sleep(ACCEPT_PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
     }
 
-    /// Serves one connection until it ends. An error is only logged.
+    /// Serves one connection until it closes. An error is only logged.
     async fn serve(self, stream: TcpStream) {
         if stream.set_nodelay(true).is_err() {
             return;
         }
         let (reader, writer) = stream.into_split();
-        let (answers, queue) = mpsc::channel(QUEUE);
-        let (commands, orders) = mpsc::channel(WATCH_COMMANDS);
+        let (answers, queue) = mpsc::channel(QUEUE_CAPACITY);
+        let (commands, orders) = mpsc::channel(MAX_WATCH_COMMANDS);
         let read = read(reader, &self.inbox, answers.clone(), commands);
         let ended = tokio::select! {
             biased;
@@ -99,7 +101,7 @@ impl ClientListener {
     }
 }
 
-/// Reads requests from the connection until it ends.
+/// Reads requests from the connection until it closes.
 async fn read(
     reader: OwnedReadHalf,
     inbox: &mpsc::Sender<Input>,
@@ -129,28 +131,28 @@ async fn read(
     Ok(())
 }
 
-/// Writes answers until the connection breaks, and combines those that are ready.
+/// Writes responses until the connection breaks, batching those that are ready.
 async fn write(mut writer: OwnedWriteHalf, mut queue: mpsc::Receiver<ToClient>) -> io::Result<()> {
     let mut out = PREAMBLE.to_vec();
     while let Some(first) = queue.recv().await {
         put(&mut out, first);
-        while out.len() < MAX_WRITE
+        while out.len() < MAX_WRITE_BYTES
             && let Ok(next) = queue.try_recv()
         {
             put(&mut out, next);
         }
         writer.write_all(&out).await?;
         out.clear();
-        // Frees the memory that one huge answer needed.
-        out.shrink_to(MAX_WRITE);
+        // Frees the memory that one huge response needed.
+        out.shrink_to(MAX_WRITE_BYTES);
     }
     Ok(())
 }
 
-/// Appends an answer, or an error if the answer is longer than a frame may be.
+/// Appends a response, or an error if the response exceeds the frame limit.
 fn put(out: &mut Vec<u8>, message: ToClient) {
     if let Err(error) = put_frame(out, &message, MAX_RESPONSE_FRAME) {
-        // The request may have had an effect: the answer alone does not tell.
+        // The request may have had an effect: the response alone does not show that.
         let why = format!("{error}; request less data at once");
         let body = ToClientBody::Error(ClientError::Unknown(why));
         put_frame(out, &ToClient { id: message.id, body }, MAX_RESPONSE_FRAME).expect("an error is short");

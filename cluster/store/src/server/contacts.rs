@@ -1,4 +1,4 @@
-//! The loop's contact with the other members outside of Raft: reports, addresses and surveys.
+//! Communication with the other members outside of Raft: reports, addresses and surveys.
 //!
 //! ```text
 //! each second, and first on each connection ─▶ Report ─▶ the sender's address, its health, comparison of hashes,
@@ -6,15 +6,15 @@
 //! while a member is silent or none leads ────▶ survey ─▶ new addresses, or a reason to stop
 //! ```
 //!
-//! Time is counted in ticks, so that a member that was suspended does not take the others for gone.
+//! Time is counted in ticks, so that a member that was suspended does not consider the others down.
 
 use super::input::Input;
 use super::member_loop::{MemberLoop, TICK};
-use super::peer::inquiry::{Inquiry, Replies, ask_all, descriptions};
+use super::peer::inquiry::{Inquiry, Replies, descriptions, query_all};
 use super::peer::{Hello, Purpose, Report, Route};
 use super::{Refusal, survey};
 use crate::divergence::{self, RecentHashes};
-use crate::roster::plan::GONE_AFTER;
+use crate::roster::plan::DOWN_TIMEOUT;
 use raft::{NONE, NodeId};
 use rt::task::AbortOnDrop;
 use std::collections::BTreeMap;
@@ -26,13 +26,13 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between surveys, each of which opens a connection to every member.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Time without a message after which the leader calls a member silent: ten heartbeats.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// Time without a message after which the leader reports a member as silent: ten heartbeats.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time for which a new leader waits for the answers to its first heartbeats before it calls a member silent.
-const FIRST_ANSWERS: Duration = Duration::from_millis(500);
+/// Time that a new leader waits for responses to its first heartbeats before it reports a member as silent.
+const NEW_LEADER_GRACE_PERIOD: Duration = Duration::from_millis(500);
 
-/// The loop's knowledge of the other members.
+/// The last known state of the other members.
 #[derive(Default)]
 pub struct Contacts {
     pub members: BTreeMap<NodeId, Contact>,
@@ -46,21 +46,21 @@ pub struct Contacts {
     succession: survey::Succession,
 }
 
-/// The loop's knowledge of one member.
+/// The last known state of one member.
 #[derive(Default)]
 pub struct Contact {
     /// Time since its last message, or since it became known.
     pub silence: Duration,
     pub was_heard: bool,
     pub report: Option<Report>,
-    /// The address at which it was last found. The roster can only follow once a majority is connected.
+    /// The address at which it was last found. The roster can only be updated once a majority is connected.
     address: Option<String>,
     differs: bool,
 }
 
 impl Contacts {
     /// Records that a message came from member `id`.
-    pub fn heard(&mut self, id: NodeId) {
+    pub fn record_message(&mut self, id: NodeId) {
         if let Some(contact) = self.members.get_mut(&id) {
             (contact.silence, contact.was_heard) = (Duration::ZERO, true);
         }
@@ -84,8 +84,10 @@ impl MemberLoop {
         contacts.report_in = contacts.report_in.saturating_sub(TICK);
         contacts.survey_in = contacts.survey_in.saturating_sub(TICK);
         contacts.led = if self.raft.leader() == self.id { contacts.led + TICK } else { Duration::ZERO };
-        let silent =
-            contacts.members.iter().filter(|(_, it)| contacts.led >= FIRST_ANSWERS && it.silence >= SILENT_AFTER);
+        let silent = contacts
+            .members
+            .iter()
+            .filter(|(_, it)| contacts.led >= NEW_LEADER_GRACE_PERIOD && it.silence >= SILENCE_TIMEOUT);
         self.shared.health().silent = silent.map(|(id, _)| *id).collect();
         if self.raft.leader() != NONE {
             contacts.succession.led();
@@ -95,42 +97,42 @@ impl MemberLoop {
         }
         contacts.survey_in = SURVEY_INTERVAL;
         let roster = self.shared.roster();
-        let misses_one = contacts.members.values().any(|contact| contact.silence > GONE_AFTER);
+        let misses_one = contacts.members.values().any(|contact| contact.silence > DOWN_TIMEOUT);
         let awaits_others = contacts.members.is_empty() && self.config.members.len() > 1;
         if self.raft.leader() == NONE || (roster.is_agreed() && (misses_one || awaits_others)) {
             let mut addresses = self.config.addresses(&[&roster]);
             addresses.extend(self.shared.hints().iter().cloned());
             let (tls, inbox) = (self.config.peer_tls.clone(), self.inbox.clone());
             let survey = async move {
-                drop(inbox.send(Input::Surveyed(ask_all(addresses, &tls, &Inquiry::Describe).await)).await);
+                drop(inbox.send(Input::Surveyed(query_all(addresses, &tls, &Inquiry::Describe).await)).await);
             };
             contacts.survey = Some(rt::task::spawn("peer-survey", survey).abort_on_drop());
         }
     }
 
-    pub(super) fn surveyed(&mut self, replies: &Replies) {
+    pub(super) fn on_survey_replies(&mut self, replies: &Replies) {
         self.contacts.survey = None;
         let (own, roster) = (self.shared.identity(), self.shared.roster());
         if let Some(refusal) = survey::judge(own, &roster, &self.config, replies) {
             return self.stop(refusal.into());
         }
-        if self.contacts.succession.surveyed(own, &roster, self.raft.leader() != NONE, replies) {
+        if self.contacts.succession.on_survey_replies(own, &roster, self.raft.leader() != NONE, replies) {
             return self.stop(Refusal::Superseded.into());
         }
         for (address, other) in descriptions(replies) {
             let id = other.identity.member;
-            let is_heard = self.contacts.members.get(&id).is_some_and(|it| it.was_heard && it.silence < GONE_AFTER);
+            let is_heard = self.contacts.members.get(&id).is_some_and(|it| it.was_heard && it.silence < DOWN_TIMEOUT);
             if survey::is_same_cluster(own, &roster, other) && !is_heard {
                 self.contacts.found(id, address);
             }
         }
     }
 
-    /// Brings the links in line with the roster, and sends each member a report.
+    /// Updates the links to match the roster, and sends each member a report.
     pub(super) fn report(&mut self) {
         let roster = self.shared.roster();
         // Earlier releases close a connection on which they receive a report. But a member that has moved must report
-        // before it knows its roster to be committed: the leader can tell it so only at the new address.
+        // before it knows that its roster is committed, because the leader can only notify it at the new address.
         let may_report = roster.is_agreed() || !self.may_have_old_peers;
         if roster.is_agreed() || self.is_listed {
             for id in roster.members.keys() {
@@ -177,7 +179,7 @@ impl MemberLoop {
             tracing::error!(peer = report.address.name, "alarm: the data of this member and of a peer have diverged");
         }
         (contact.differs, contact.report) = (differs, Some(report));
-        self.contacts.heard(from);
+        self.contacts.record_message(from);
         self.publish_health();
         let hashes = |id| Some(&self.contacts.members.get(&id)?.report.as_ref()?.hashes);
         if differs && let Some(index) = divergence::outvoted(&own, self.raft.voters(), hashes) {
@@ -188,7 +190,7 @@ impl MemberLoop {
 
     fn publish_health(&self) {
         let all = || self.contacts.members.iter();
-        let recent = all().filter(|(_, contact)| contact.silence < GONE_AFTER);
+        let recent = all().filter(|(_, contact)| contact.silence < DOWN_TIMEOUT);
         let reports = recent.filter_map(|(id, contact)| Some((*id, contact.report.as_ref()?)));
         let mut health = self.shared.health();
         health.members = reports.clone().map(|(id, report)| (id, report.health)).collect();

@@ -6,15 +6,15 @@ use raft::{NONE, NodeId};
 /// The path of a request through the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// Answered from this member's current state, which may be stale.
+    /// Served from this member's current state, which may be stale.
     Local,
-    /// Answered from this member's state once a read-index round has confirmed how far it must have applied.
+    /// Served from this member's state once it has applied the index that a read-index round has confirmed.
     Read,
     /// Proposed as an entry of the log.
     Propose,
-    /// Answered by this member, because it leads and so keeps the time of leases.
+    /// Served by this member, because it leads and therefore tracks lease deadlines.
     Lessor,
-    /// Forwarded to the leader, which keeps the time of leases.
+    /// Forwarded to the leader, which tracks lease deadlines.
     AskLeader(NodeId),
 }
 
@@ -39,31 +39,31 @@ pub struct RoutingState {
 ///
 /// # Errors
 /// The error for the client; the request certainly has no effect.
-pub fn route(request: &Request, standing: RoutingState) -> Result<Route, ClientError> {
-    let way = way_of(request);
+pub fn route(request: &Request, state: RoutingState) -> Result<Route, ClientError> {
+    let way = classify(request);
     if way == RequestClass::Local {
         return Ok(Route::Local);
     }
-    if standing.closing {
+    if state.closing {
         return Err(unavailable("this member is shutting down"));
     }
-    if standing.leader == NONE {
+    if state.leader == NONE {
         return Err(unavailable("no leader is known"));
     }
     match way {
         RequestClass::Local => Ok(Route::Local),
-        RequestClass::Read if !standing.reads_have_room => Err(unavailable("too many concurrent reads")),
+        RequestClass::Read if !state.reads_have_room => Err(unavailable("too many concurrent reads")),
         RequestClass::Read => Ok(Route::Read),
-        RequestClass::Write { grows } if grows && standing.out_of_space => Err(RefusedKind::NoSpace.into()),
-        RequestClass::Write { .. } if !standing.proposals_have_room => Err(unavailable("too many concurrent writes")),
+        RequestClass::Write { grows } if grows && state.out_of_space => Err(RefusedKind::NoSpace.into()),
+        RequestClass::Write { .. } if !state.proposals_have_room => Err(unavailable("too many concurrent writes")),
         RequestClass::Write { .. } => Ok(Route::Propose),
-        RequestClass::Lessor if !standing.reads_have_room => Err(unavailable("too many concurrent requests")),
-        RequestClass::Lessor if standing.leader == standing.id => Ok(Route::Lessor),
-        RequestClass::Lessor => Ok(Route::AskLeader(standing.leader)),
+        RequestClass::Lessor if !state.reads_have_room => Err(unavailable("too many concurrent requests")),
+        RequestClass::Lessor if state.leader == state.id => Ok(Route::Lessor),
+        RequestClass::Lessor => Ok(Route::AskLeader(state.leader)),
     }
 }
 
-/// The needs of a request, whichever member receives it.
+/// The class of a request, which does not depend on the member that receives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RequestClass {
     Local,
@@ -75,10 +75,10 @@ enum RequestClass {
     Lessor,
 }
 
-fn way_of(request: &Request) -> RequestClass {
+fn classify(request: &Request) -> RequestClass {
     match request {
-        Request::Range(range) => way_of_range(range),
-        Request::Txn(txn) => way_of_txn(txn),
+        Request::Range(range) => classify_range(range),
+        Request::Txn(txn) => classify_txn(txn),
         Request::Put(_) | Request::LeaseGrant(_) => RequestClass::Write { grows: true },
         Request::DeleteRange(_) | Request::Compact(_) | Request::LeaseRevoke(_) => RequestClass::Write { grows: false },
         Request::LeaseKeepAlive(_) | Request::LeaseTimeToLive(_) => RequestClass::Lessor,
@@ -86,12 +86,12 @@ fn way_of(request: &Request) -> RequestClass {
     }
 }
 
-fn way_of_range(range: &RangeRequest) -> RequestClass {
+fn classify_range(range: &RangeRequest) -> RequestClass {
     if range.serializable { RequestClass::Local } else { RequestClass::Read }
 }
 
 /// Classifies a transaction. One without writes is a read.
-fn way_of_txn(txn: &TxnRequest) -> RequestClass {
+fn classify_txn(txn: &TxnRequest) -> RequestClass {
     let ops = || txn.success.iter().chain(&txn.failure);
     if ops().any(|op| matches!(op, RequestOp::Put(_))) {
         RequestClass::Write { grows: true }
@@ -115,10 +115,10 @@ mod tests {
     };
     use expect_test::{Expect, expect};
 
-    /// Shows the route of one request of each kind. `standing` lists the problems of the member, one word each.
-    fn check(standing: &str, expected: Expect) {
-        let has = |word: &str| standing.split(' ').any(|w| w == word);
-        let standing = RoutingState {
+    /// Shows the route of one request of each kind. `state` lists the problems of the member, one word each.
+    fn check(state: &str, expected: Expect) {
+        let has = |word: &str| state.split(' ').any(|w| w == word);
+        let state = RoutingState {
             id: 1,
             leader: if has("leaderless") { NONE } else { 1 + u64::from(has("follower")) },
             out_of_space: has("full"),
@@ -141,7 +141,7 @@ mod tests {
             ("compact", Request::Compact(CompactRequest::default())),
             ("keep-alive", Request::LeaseKeepAlive(LeaseKeepAliveRequest::default())),
         ];
-        let lines = requests.map(|(name, request)| match route(&request, standing) {
+        let lines = requests.map(|(name, request)| match route(&request, state) {
             Ok(route) => format!("{name}: {route:?}\n"),
             Err(error) => format!("{name}: {error}\n"),
         });
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn each_request_goes_its_way() {
+    fn each_request_kind_is_routed() {
         check(
             "",
             expect![[r#"
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_leader_only_local_reads_are_answered() {
+    fn without_a_leader_only_local_reads_are_served() {
         check(
             "leaderless",
             expect![[r#"

@@ -1,4 +1,4 @@
-//! Figures about a member and its cluster, for operators.
+//! Health and metrics of a member and its cluster, for operators.
 
 use crate::roster::MemberAddress;
 use raft::{Index, NodeId};
@@ -11,11 +11,11 @@ use std::time::Duration;
 pub struct Health {
     /// This member, and those that have reported in the last seconds. None reports before [`crate::Format::ROSTER`].
     pub members: BTreeMap<NodeId, MemberHealth>,
-    /// The addresses in those reports. The roster follows them only while there is a leader.
+    /// The addresses in those reports. The roster is updated from them only while there is a leader.
     pub addresses: BTreeMap<NodeId, MemberAddress>,
-    /// The members whose state had another hash than this member's at the same index.
+    /// The members whose state hash differed from this member's at the same index.
     pub diverged: Vec<NodeId>,
-    /// The members that have not answered this one for seconds. Empty unless it is the leader.
+    /// The members that have not responded to this one for seconds. Empty unless it is the leader.
     pub silent: Vec<NodeId>,
     /// Number of times that this process has found a leader.
     pub leader_changes: u64,

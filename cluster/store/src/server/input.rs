@@ -1,4 +1,4 @@
-//! The inputs of a member's loop, and the recipients of its answers.
+//! The inputs of a member's loop, and the recipients of its responses.
 
 use super::StopReason;
 use super::peer::inquiry::{Inquiry, Replies, Reply};
@@ -9,22 +9,22 @@ use crate::types::{ClientError, Request, Response};
 use raft::{NodeId, SnapshotMeta};
 use tokio::sync::{mpsc, oneshot};
 
-/// Limit of inputs that wait for the loop. If it is reached, connections are not read until there is room.
-pub const INBOX: usize = 1_024;
+/// Maximum number of queued inputs of the loop. While the queue is full, connections are not read.
+pub const INBOX_CAPACITY: usize = 1_024;
 
 /// An input of the loop. Ticks come from the loop's own timer.
 pub enum Input {
     /// A Raft message from another member.
     Message(raft::Message),
-    /// A request that another member forwarded because it takes this one for the leader.
-    Asked {
+    /// A request that another member forwarded because it considers this one the leader.
+    Forwarded {
         from: NodeId,
         /// The other member's number for the request.
         id: u64,
         request: Request,
     },
-    /// The answer to a request that this member forwarded.
-    Answered {
+    /// The response to a request that this member forwarded.
+    ForwardedResponse {
         /// This member's number for the request.
         id: u64,
         outcome: Result<Response, ClientError>,
@@ -32,7 +32,7 @@ pub enum Input {
     /// A request of a client.
     Request {
         request: Request,
-        /// The recipient of the answer.
+        /// The recipient of the response.
         to: ReplyTo,
         /// The request may use the reserve above the quota.
         from_reserve: bool,
@@ -57,7 +57,7 @@ pub enum Input {
     Purge(super::purge::Step),
     /// A leader's snapshot was received completely and is durable.
     Received(Box<Received>),
-    /// An attempt to send a snapshot has ended.
+    /// An attempt to send a snapshot has finished.
     Shipped {
         to: NodeId,
         /// The recipient has accepted it.
@@ -69,13 +69,13 @@ pub enum Input {
     Shutdown,
 }
 
-/// The recipient of an answer.
+/// The recipient of a response.
 pub enum ReplyTo {
     /// A client of this member.
     Client {
         /// The client's number for the request.
         id: u64,
-        /// The slot reserved for the answer.
+        /// The slot reserved for the response.
         place: mpsc::OwnedPermit<ToClient>,
     },
     /// Another member, which forwarded the request.
@@ -89,7 +89,7 @@ pub enum ReplyTo {
 }
 
 impl ReplyTo {
-    /// Sends the answer. It is lost if the recipient has given up or is not connected.
+    /// Sends the response. It is dropped if the recipient is gone or not connected.
     pub fn send(self, outcome: Result<Response, ClientError>, links: &Links) {
         match self {
             ReplyTo::Client { id, place } => drop(place.send(ToClient { id, body: body(outcome) })),

@@ -1,4 +1,4 @@
-//! The way of an empty or damaged directory to an ID: founding a cluster, or joining one.
+//! How a member with an empty or damaged directory obtains an ID: by founding a cluster, or by joining one.
 //!
 //! ```text
 //! ask the listed members ─┬─ a roster has this directory's number ─▶ take that ID
@@ -7,11 +7,12 @@
 //!                         └─ otherwise ────────────────────────────▶ wait, and say why
 //! ```
 //!
-//! **Invariant:** a member without its past does not vote (`an_empty_disk_does_not_help_to_lose_acknowledged_writes`).
+//! **Invariant:** a member that has lost its data does not vote
+//! (`empty_disk_cannot_lose_acknowledged_writes`).
 //! **Invariant:** damaged files are set aside only after a majority has committed the successor's admission
 //! (`damaged_files_are_set_aside_only_while_the_others_form_a_majority`).
 
-use super::peer::inquiry::{Description, Inquiry, Replies, Reply, ask_all, descriptions};
+use super::peer::inquiry::{Description, Inquiry, Replies, Reply, descriptions, query_all};
 use super::shared::MemberState;
 use super::storage::{self, Opened};
 use super::{MemberConfig, MembershipError, Refusal, StartError};
@@ -24,11 +25,11 @@ use remedy::Remedy;
 use rt::time::{Instant, sleep};
 use std::time::Duration;
 
-/// Shortest and longest pause between two rounds of inquiries. Members that start together find each other at once.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(300));
+/// Minimum and maximum backoff between rounds of inquiries. Members that start together find each other at once.
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(300));
 
 /// Interval at which an unchanged reason for waiting is logged again.
-const REMINDER: Duration = Duration::from_secs(30);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A directory that needs an ID.
 pub struct Newcomer {
@@ -65,22 +66,22 @@ impl Newcomer {
     pub async fn join(&self, data: &DataDir, shared: &MemberState) -> Result<Opened, StartError> {
         let config = &shared.config;
         let mut addresses = config.addresses(&[]);
-        let (mut pause, mut logged) = (PAUSE.0, Instant::now());
+        let (mut pause, mut logged) = (BACKOFF_RANGE.0, Instant::now());
         loop {
-            let replies = ask_all(addresses, &config.peer_tls, &Inquiry::Describe).await;
+            let replies = query_all(addresses, &config.peer_tls, &Inquiry::Describe).await;
             let why = match self.next_step(config, &replies, random_id())? {
                 Step::Become(identity, roster) => return self.initialize(data, config, identity, roster).await,
                 Step::Apply { leader, cluster } => self.apply(config, leader, cluster).await?,
                 Step::Wait(why) => why,
             };
-            if shared.joining().as_ref() != Some(&why) || logged.elapsed() >= REMINDER {
+            if shared.joining().as_ref() != Some(&why) || logged.elapsed() >= LOG_INTERVAL {
                 tracing::warn!("this member is waiting to join: {why}");
                 logged = Instant::now();
                 shared.set_joining(Some(why));
             }
             addresses = config.addresses(&descriptions(&replies).map(|(_, member)| &member.roster).collect::<Vec<_>>());
             sleep(pause).await;
-            pause = (2 * pause).min(PAUSE.1);
+            pause = (2 * pause).min(BACKOFF_RANGE.1);
         }
     }
 
@@ -128,8 +129,8 @@ impl Newcomer {
     fn found(&self, config: &MemberConfig, replies: &Replies, new_cluster: u64) -> Step {
         if !self.may_found {
             return Step::Wait(format!(
-                "no member of its cluster with store format {} answers, and only a majority can admit it. Start them, or \
-                 if they are lost, {}",
+                "no member of its cluster with store format {} answers, and only a majority can admit it. Start them, \
+                 or if they are lost, {}",
                 Format::ROSTER,
                 Remedy::RestoreSnapshot
             ));
@@ -168,7 +169,7 @@ impl Newcomer {
     /// Asks the leader for admission, and returns the reason to wait.
     async fn apply(&self, config: &MemberConfig, leader: String, cluster: u64) -> Result<String, StartError> {
         let join = Inquiry::Join { cluster, address: config.own().clone(), disk: self.disk, reads: config.format };
-        let replies = ask_all([leader].into(), &config.peer_tls, &join).await;
+        let replies = query_all([leader].into(), &config.peer_tls, &join).await;
         match descriptions(&replies).find_map(|(_, leader)| leader.objection.clone()) {
             Some(MembershipError::Refused(why)) => Err(StartError::Config(why)),
             Some(MembershipError::Unavailable(why)) => Ok(why),

@@ -1,14 +1,14 @@
 //! A handle on a member for code in the same process: requests without a connection, and direct reads of the tree.
 //!
 //! ```text
-//! request ─▶ inbox ─▶ loop ─▶ oneshot ─▶ answer          tree: a read-index round, then a clone
+//! request ─▶ inbox ─▶ loop ─▶ oneshot ─▶ response        tree: a read-index round, then a clone
 //!                      └─▶ MemberState ─▶ latest, following    latest: a clone, at once
 //! ```
 //!
 //! **Invariant:** errors mean the same as for a client: refused and unavailable requests had no effect, unknown ones
-//! may have had one (`tests/integration/local.rs`: `a_member_that_stops_answers_nobody_and_says_so`).
+//! may have had one (`tests/integration/local.rs`: `stopped_member_reports_unavailable`).
 //! **Invariant:** a tree returned by [`Local::tree`] contains every write that any member acknowledged before the call
-//! (`tests/integration/member.rs`: `a_tree_has_whatever_was_acknowledged_before`).
+//! (`tests/integration/member.rs`: `tree_contains_all_acknowledged_writes`).
 
 use super::flow::unavailable;
 use super::input::{Input, ReplyTo};
@@ -51,13 +51,14 @@ impl Local {
     /// Sends a request, as a client would.
     ///
     /// # Errors
-    /// See [`ClientError`]. A member that has stopped is unavailable; one that stops before it answers leaves the
+    /// See [`ClientError`]. A member that has stopped is unavailable; one that stops before it responds leaves the
     /// outcome unknown.
     pub fn request(&self, request: Request) -> BoxFuture<'_, Result<Response, ClientError>> {
         self.send(request, false)
     }
 
-    /// Sends a request that is accepted above the quota, for the writes that deletions need. The caller has to bound them.
+    /// Sends a request that is accepted above the quota, for the writes that deletions need. The caller must bound
+    /// them.
     ///
     /// # Errors
     /// As for [`Self::request`].
@@ -67,10 +68,10 @@ impl Local {
 
     fn send(&self, request: Request, from_reserve: bool) -> BoxFuture<'_, Result<Response, ClientError>> {
         Box::pin(async move {
-            let (to, answer) = oneshot::channel();
+            let (to, response) = oneshot::channel();
             let input = Input::Request { request, to: ReplyTo::Local(to), from_reserve };
             self.inbox.send(input).await.map_err(|_| stopped())?;
-            answer.await.unwrap_or_else(|_| {
+            response.await.unwrap_or_else(|_| {
                 mark::sometimes!("local request lost with its member");
                 Err(ClientError::Unknown("the member stopped before it answered".to_owned()))
             })
@@ -82,7 +83,7 @@ impl Local {
     /// # Errors
     /// [`ClientError::Unavailable`] if that cannot be confirmed.
     pub async fn tree(&self) -> Result<Tree, ClientError> {
-        // The read is only there for its round, after which everything that the round requires is applied.
+        // The read only triggers a read-index round, after which all acknowledged writes are applied.
         let round = RangeRequest { key: vec![0].into(), count_only: true, ..RangeRequest::default() };
         match self.request(Request::Range(round)).await {
             Ok(_) => Ok(self.latest()),
@@ -106,13 +107,13 @@ impl Local {
         self.shared.roster()
     }
 
-    /// Looks for silent members at these peer addresses too, in place of those of the last call.
+    /// Sets additional peer addresses at which to search for silent members, replacing those of the last call.
     pub fn look_for_members(&self, mut addresses: BTreeSet<String>) {
         addresses.remove(&self.shared.config.own().peer);
         *self.shared.hints() = addresses;
     }
 
-    /// Returns the reason why this member is no voter yet. Until then [`Self::latest`] must not be served.
+    /// Returns the reason why this member is not a voter yet. Until then [`Self::latest`] must not be served.
     pub fn joining(&self) -> Option<String> {
         self.shared.joining()
     }
@@ -161,7 +162,7 @@ impl Local {
         watch::changes(&self.latest(), from, max)
     }
 
-    /// Returns the format that all members read. It never falls.
+    /// Returns the format that all members read. It never decreases.
     pub fn format(&self) -> Format {
         self.shared.state().formats().agreed()
     }
@@ -202,7 +203,7 @@ impl Following {
         let Local { inbox, shared } = &self.local;
         loop {
             // Created before the check, so that no notification between the two is missed.
-            let news = shared.news();
+            let notified = shared.notified();
             let revision = shared.revision();
             if revision > self.seen {
                 self.seen = revision;
@@ -210,7 +211,7 @@ impl Following {
             }
             tokio::select! {
                 biased;
-                () = news => {}
+                () = notified => {}
                 () = inbox.closed() => return Err(stopped()),
             }
         }

@@ -1,4 +1,4 @@
-//! The log task: makes durable what the member's loop queues, and combines all waiting jobs in one sync.
+//! The log task: persists the jobs that the member's loop queues, and batches all waiting jobs into one sync.
 //!
 //! ```text
 //! loop ─ Job, Job, Mark ─▶ queue ─▶ append all ─▶ one sync ─▶ messages that had to wait for it ─▶ links
@@ -6,7 +6,7 @@
 //! ```
 //!
 //! **Invariant:** a message that promises durability is sent only after its job is durable
-//! (`tests/integration/member.rs`: `what_was_acknowledged_survives_power_loss_of_all`).
+//! (`tests/integration/member.rs`: `acknowledged_writes_survive_total_power_loss`).
 
 use super::StopReason;
 use super::input::Input;
@@ -21,15 +21,15 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
-/// Limit of jobs that wait for the disk. The task takes all of them at once, so the limit is only reached if the disk
-/// stalls. Then the member should fall behind instead of accumulating work.
-const QUEUE: usize = 128;
+/// Maximum number of jobs waiting for the disk. The task takes all of them at once, so the limit is only reached if the
+/// disk stalls. Then the member should fall behind instead of accumulating work.
+const QUEUE_CAPACITY: usize = 128;
 
 /// Slots reserved for marks, of which one is in progress at a time.
-const RESERVE: usize = 2;
+const RESERVED_SLOTS: usize = 2;
 
-/// Limit of jobs per sync: all that can wait.
-const BATCH: usize = QUEUE;
+/// Maximum number of jobs per sync: the whole queue.
+const MAX_BATCH: usize = QUEUE_CAPACITY;
 
 /// The parts of one Ready that have to become durable.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub struct Job {
 pub enum Work {
     /// Make a job durable.
     Job(Job),
-    /// Take a step of a purge, after the rest of its batch.
+    /// Perform a step of a purge, after the rest of its batch.
     Purge(LogStep),
     /// Record that a snapshot of this member's own state is durable, and release entries older than the `keep` before
     /// it.
@@ -78,13 +78,13 @@ pub struct LogQueue {
 impl LogQueue {
     /// Creates a queue. Returns its other end for [`run`].
     pub fn new() -> (Self, mpsc::Receiver<Work>) {
-        let (work, receiver) = mpsc::channel(QUEUE);
+        let (work, receiver) = mpsc::channel(QUEUE_CAPACITY);
         (Self { work, queued: VecDeque::new(), lazy: None, has_space: true, newest: None, idle_ticks: None }, receiver)
     }
 
     /// Returns whether another Ready may be taken from Raft.
     pub fn has_room(&self) -> bool {
-        self.work.capacity() > RESERVE
+        self.work.capacity() > RESERVED_SLOTS
     }
 
     /// Queues the job of a Ready. To be called for each Ready, in order, and only if [`Self::has_room`].
@@ -97,7 +97,7 @@ impl LogQueue {
         self.idle_ticks = Some(0);
         self.queued.push_back((job.number, now));
         let job = Job { hard_state: self.lazy.take(), ..job };
-        // If the queue is closed, the disk has failed, and the loop is about to be told.
+        // If the queue is closed, the disk has failed, and the loop is about to be notified.
         if let Err(TrySendError::Full(_)) = self.work.try_send(Work::Job(job)) {
             unreachable!("the loop takes nothing from Raft without room for it here");
         }
@@ -111,8 +111,8 @@ impl LogQueue {
         }
     }
 
-    /// Writes the hard state again. Without a later record, damage to the last entries would look like a torn write, and
-    /// they would be dropped although they were acknowledged.
+    /// Writes the hard state again. Without a later record, damage to the last entries would look like a torn write,
+    /// and they would be dropped although they were acknowledged.
     pub fn seal(&mut self) {
         if self.has_space
             && self.has_room()
@@ -162,7 +162,7 @@ impl LogQueue {
     }
 }
 
-/// Writes queued work until the loop ends or the disk fails. When the loop has ended, everything queued is durable on
+/// Writes queued work until the loop exits or the disk fails. If the loop has exited, everything queued is durable on
 /// return.
 pub async fn run(
     mut wal: Wal,
@@ -172,7 +172,7 @@ pub async fn run(
     shared: Arc<MemberState>,
 ) {
     let mut starved = false;
-    // A deadline, not a pause: requests that free space may keep coming more often than this.
+    // A deadline, not a delay: requests that free space may arrive more often than this.
     let mut retry_at = Instant::now();
     loop {
         let first = tokio::select! {
@@ -188,7 +188,7 @@ pub async fn run(
             },
         };
         let mut batch: Vec<Work> = first.into_iter().collect();
-        while batch.len() < BATCH
+        while batch.len() < MAX_BATCH
             && !batch.is_empty()
             && let Ok(work) = queue.try_recv()
         {
@@ -224,7 +224,7 @@ pub async fn run(
         if now_starved && !starved {
             retry_at = Instant::now() + SPACE_RETRY;
         }
-        note_space(&mut starved, now_starved, &inbox).await;
+        report_space(&mut starved, now_starved, &inbox).await;
     }
 }
 
@@ -236,7 +236,7 @@ impl Work {
         }
     }
 
-    /// Returns the first index that a mark wants to keep.
+    /// Returns the first index that a mark retains.
     fn as_mark(&self) -> Option<Index> {
         match self {
             Work::Mark { meta, keep } => Some((meta.index + 1).saturating_sub(*keep)),
@@ -252,7 +252,7 @@ async fn write(wal: &mut Wal, batch: &[Work], starved: &mut bool, inbox: &mpsc::
             let WalError::NoSpace = error else { return Err(error) };
             // The part already appended may become durable early: nothing has been promised about it yet.
             mark::sometimes!("log waits for space");
-            note_space(starved, true, inbox).await;
+            report_space(starved, true, inbox).await;
             sleep(SPACE_RETRY).await;
             wal.prepare_next();
         }
@@ -273,8 +273,8 @@ async fn append(wal: &mut Wal, work: &Work) -> Result<(), WalError> {
     }
 }
 
-/// Tells the loop and the operator when the disk becomes full, and when it has space again.
-async fn note_space(starved: &mut bool, now: bool, inbox: &mpsc::Sender<Input>) {
+/// Notifies the loop and logs when the disk becomes full, and when it has space again.
+async fn report_space(starved: &mut bool, now: bool, inbox: &mpsc::Sender<Input>) {
     if *starved == now {
         return;
     }

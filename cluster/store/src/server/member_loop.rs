@@ -4,18 +4,18 @@
 //!          inbox, ticks
 //!               ▼
 //!  step, propose, read_index ─▶ Raft ─▶ Ready ─┬─ messages ────────────────▶ links
-//!                                              ├─ entries, hard state ─────▶ log task ─▶ messages after persist, Persisted
-//!                                              ├─ committed ─▶ state ──────▶ answers, watches, lessor, snapshots
-//!                                              └─ read states ─▶ reads ────▶ answers
+//!                                              ├─ entries, hard state ─────▶ log task ─▶ deferred messages, Persisted
+//!                                              ├─ committed ─▶ state ──────▶ responses, watches, lessor, snapshots
+//!                                              └─ read states ─▶ reads ────▶ responses
 //! ```
 //!
-//! The loop waits only for its inbox and its clock. Slow work is done by other tasks, and answers go to slots that were
-//! reserved before.
+//! The loop waits only for its inbox and its clock. Slow work is done by other tasks, and responses go to slots that
+//! were reserved in advance.
 //!
-//! **Invariant:** a request that was handed to Raft is answered only by its entry, or as unknown at its deadline
+//! **Invariant:** a request that was handed to Raft is completed only by its entry, or as unknown at its deadline
 //! ([`super::pending`]).
 //! **Invariant:** a vote or an acknowledgement of entries is sent only after it is durable
-//! (`tests/integration/member.rs`: `what_was_acknowledged_survives_power_loss_of_all`).
+//! (`tests/integration/member.rs`: `acknowledged_writes_survive_total_power_loss`).
 
 use super::contacts::Contacts;
 use super::input::{Input, ReplyTo};
@@ -23,7 +23,7 @@ use super::log_task::{Job, LogQueue};
 use super::peer::{Frame, Links};
 use super::pending::Pending;
 use super::read_queue::ReadQueue;
-use super::requests::{Proposal, Read, UNANSWERED};
+use super::requests::{INTERNAL_REQUEST_ID, Proposal, Read};
 use super::shared::{DiskState, MemberState, RaftStatus};
 use super::snapshots::Snapshots;
 use super::{MemberConfig, Refusal, StopReason, flow};
@@ -46,40 +46,40 @@ use tokio::sync::mpsc;
 /// member rarely wakes up.
 pub const TICK: Duration = Duration::from_millis(100);
 
-/// Time after which a request is given up, equal to the default timeout of clients.
+/// Timeout of a request, equal to the default timeout of clients.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lower and upper limit of the size of entries kept before a snapshot for followers that lag slightly, in bytes.
 /// Between the limits it is a quarter of the state's size, because such followers would otherwise need the whole state.
 const CATCH_UP_BYTES: (u64, u64) = (4 << 20, 32 << 20);
 
-/// Longest time after an election until the requests in progress are given up. By then, the requests that reached the new
-/// leader's log are committed; the others were lost with the old leader or with the connection to it.
-const AFTER_ELECTION: Duration = Duration::from_secs(1);
+/// Maximum time that requests in progress wait after an election. By then, the requests that reached the new leader's
+/// log are committed; the others were lost with the old leader or with the connection to it.
+const POST_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Limit of inputs processed before their effects are carried out: enough to share a log write and a round of messages,
-/// few enough that none of them waits long.
-const BATCH: usize = 128;
+/// Maximum number of inputs processed before their effects are carried out: enough to share a log write and a round of
+/// messages, few enough that none of them waits long.
+const MAX_BATCH: usize = 128;
 
 /// Time that a graceful stop waits for requests in progress and for another leader.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Time without a durable write after which a leader hands over leadership. Its followers still let it commit, but it
-/// can neither apply nor answer. One election timeout.
-const STALLED_AFTER: Duration = Duration::from_secs(1);
+/// Time without a durable write after which a leader transfers leadership. Its followers still let it commit, but it
+/// can neither apply nor respond. One election timeout.
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time without a durable write after which a member is not ready. A busy disk takes less.
-const UNREADY_AFTER: Duration = Duration::from_secs(3);
+const UNREADY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Number of entries after which a member records again how far its log reaches. It costs one entry.
-const REACHED_EVERY: Index = 256;
+const REACHED_INTERVAL: Index = 256;
 
 /// The state of a member's loop.
 pub struct MemberLoop {
     pub(super) id: NodeId,
     /// The member was founded before rosters, so the configured list applies until its log has one.
     pub(super) is_listed: bool,
-    /// At its start, nothing showed that all members run a release with rosters.
+    /// True unless it was known at startup that all members run a release with rosters.
     pub(super) may_have_old_peers: bool,
     pub(super) inbox: mpsc::Sender<Input>,
     pub(super) contacts: Contacts,
@@ -99,7 +99,7 @@ pub struct MemberLoop {
     /// Reads in progress, and other requests that wait for leadership to be confirmed.
     pub(super) reads: ReadQueue<Read>,
     /// Requests forwarded to the leader.
-    pub(super) asked: Pending<ReplyTo>,
+    pub(super) forwarded: Pending<ReplyTo>,
     pub(super) random: Random,
     /// Time of the next announcement, if one is needed.
     announces_at: Instant,
@@ -150,7 +150,7 @@ impl MemberLoop {
             snapshots,
             pending: Pending::new(random.next_u64()),
             reads: ReadQueue::new(random.next_u64()),
-            asked: Pending::new(random.next_u64()),
+            forwarded: Pending::new(random.next_u64()),
             random,
             announces_at: Instant::now(),
             leading: None,
@@ -171,36 +171,36 @@ impl MemberLoop {
     pub async fn run(mut self, mut inbox: mpsc::Receiver<Input>) -> StopReason {
         let mut alarm = sleep_until(Instant::now() + TICK);
         if self.raft.voters() == [self.id] {
-            // There are no other members whose messages are worth waiting for.
+            // There are no other members to wait for.
             while self.raft.role() == Role::Follower {
                 self.raft.tick(0);
             }
         }
-        self.settle(Instant::now());
+        self.process_ready(Instant::now());
         loop {
             tokio::select! {
                 biased;
                 () = &mut alarm => {
                     let now = Instant::now();
                     self.tick(now);
-                    // Ticks missed while the process was suspended are skipped: it could not hear from the leader
-                    // meanwhile.
+                    // Ticks missed while the process was suspended are skipped: it could not receive messages from the
+                    // leader meanwhile.
                     alarm = sleep_until((alarm.deadline() + TICK).max(now));
                 }
                 input = inbox.recv() => {
                     let Some(input) = input else { return StopReason::Shutdown };
                     let now = Instant::now();
                     self.take(input, now);
-                    for _ in 1..rt::knob("inputs per batch", BATCH, 2) {
+                    for _ in 1..rt::knob("inputs per batch", MAX_BATCH, 2) {
                         let Ok(input) = inbox.try_recv() else { break };
                         self.take(input, now);
                     }
                 }
             }
-            self.settle(Instant::now());
+            self.process_ready(Instant::now());
             if let Some(reason) = self.stopped.take() {
                 self.log.seal();
-                self.withdraw();
+                self.report_step_down();
                 return reason;
             }
         }
@@ -210,7 +210,7 @@ impl MemberLoop {
     fn take(&mut self, input: Input, now: Instant) {
         match input {
             Input::Message(message) => {
-                self.contacts.heard(message.from);
+                self.contacts.record_message(message.from);
                 self.raft.step(message);
                 match self.raft.contradiction() {
                     Some(Contradiction::LostEntries) => self.stop(Refusal::Outdated.into()),
@@ -220,12 +220,12 @@ impl MemberLoop {
             }
             Input::Request { request, to, from_reserve } => self.request(request, to, from_reserve, now),
             Input::Report(from, report) => self.reported(from, *report),
-            Input::Inquiry(inquiry, to) => drop(to.send(self.inquired(inquiry))),
-            Input::Surveyed(replies) => self.surveyed(&replies),
-            Input::Asked { from, id, request } => self.asked_by(from, id, request, now),
-            Input::Answered { id, outcome } => {
-                if let Some(to) = self.asked.take(id) {
-                    self.answer(to, outcome);
+            Input::Inquiry(inquiry, to) => drop(to.send(self.on_inquiry(inquiry))),
+            Input::Surveyed(replies) => self.on_survey_replies(&replies),
+            Input::Forwarded { from, id, request } => self.on_forwarded_request(from, id, request, now),
+            Input::ForwardedResponse { id, outcome } => {
+                if let Some(to) = self.forwarded.take(id) {
+                    self.respond(to, outcome);
                 }
             }
             Input::Persisted(number) => {
@@ -258,13 +258,13 @@ impl MemberLoop {
     fn tick(&mut self, now: Instant) {
         self.raft.tick(self.random.next_u64());
         for proposal in self.pending.expire(now) {
-            self.give_up_proposal(proposal, "it was not committed in time");
+            self.abandon_proposal(proposal, "it was not committed in time");
         }
-        for to in self.asked.expire(now) {
-            self.answer(to, Err(ClientError::Unknown("the leader did not answer in time".to_owned())));
+        for to in self.forwarded.expire(now) {
+            self.respond(to, Err(ClientError::Unknown("the leader did not answer in time".to_owned())));
         }
         for read in self.reads.expire(now) {
-            self.give_up_read(read, "leadership was not confirmed in time");
+            self.fail_read(read, "leadership was not confirmed in time");
         }
         self.reads.retry(now, false);
         self.propose_due(now);
@@ -273,12 +273,12 @@ impl MemberLoop {
         self.tick_roster();
         self.log.tick();
         let waiting = self.log.waiting_since().map(|since| now - since).unwrap_or_default();
-        self.shared.set_disk(match (self.log.has_space(), waiting > UNREADY_AFTER) {
+        self.shared.set_disk(match (self.log.has_space(), waiting > UNREADY_TIMEOUT) {
             (false, _) => DiskState::Full,
             (true, true) => DiskState::Stalled,
             (true, false) => DiskState::Working,
         });
-        if self.raft.role() == Role::Leader && waiting > STALLED_AFTER {
+        if self.raft.role() == Role::Leader && waiting > STALL_TIMEOUT {
             mark::sometimes!("leader with a stalled disk hands over");
             self.raft.transfer_leadership(NONE);
         }
@@ -287,16 +287,16 @@ impl MemberLoop {
         }
     }
 
-    /// Carries out everything that Raft wants done, and serves reads that are ready.
-    fn settle(&mut self, now: Instant) {
+    /// Processes all pending Raft output, and serves reads that are ready.
+    fn process_ready(&mut self, now: Instant) {
         loop {
             self.begin_read_round(now);
-            // Work that cannot be queued for the log stays in Raft, which then accepts no more either.
+            // Work that cannot be queued for the log stays in Raft, which then applies backpressure.
             if self.stopped.is_some() || !self.log.has_room() {
                 break;
             }
             let Some(ready) = self.raft.ready() else { break };
-            self.carry_out(ready, now);
+            self.handle_ready(ready, now);
         }
         if self.contacts.report_in.is_zero() {
             self.report();
@@ -310,7 +310,7 @@ impl MemberLoop {
         }
     }
 
-    fn carry_out(&mut self, ready: Ready, now: Instant) {
+    fn handle_ready(&mut self, ready: Ready, now: Instant) {
         if let Some((role, term, leader)) = ready.lead_change {
             self.lead_changed(role, term, leader, now);
         }
@@ -374,19 +374,19 @@ impl MemberLoop {
             tracing::warn!(member = self.id, term, "no leader");
         }
         if leader == NONE {
-            // A round started at the old leader may never be answered, and there is no other leader to ask.
-            for read in self.reads.give_up() {
-                self.give_up_read(read, "the leader was lost");
+            // A round started at the old leader may never complete, and there is no other leader to query.
+            for read in self.reads.take_unconfirmed() {
+                self.fail_read(read, "the leader was lost");
             }
         } else {
             self.shared.health().leader_changes += 1;
             self.reads.retry(now, true);
-            self.pending.leader_changed(now + AFTER_ELECTION);
-            self.asked.leader_changed(now + AFTER_ELECTION);
+            self.pending.leader_changed(now + POST_ELECTION_TIMEOUT);
+            self.forwarded.leader_changed(now + POST_ELECTION_TIMEOUT);
         }
     }
 
-    /// Applies committed entries and answers the requests that wait for them.
+    /// Applies committed entries and completes the requests that wait for them.
     fn apply(&mut self, committed: Vec<Entry>, now: Instant) {
         let shared = Arc::clone(&self.shared);
         let bytes = committed.iter().map(|entry| entry.data.len() as u64).sum();
@@ -404,13 +404,13 @@ impl MemberLoop {
                     }
                 }
                 Ok(None) => {
-                    // The leader's own first entry comes after everything that earlier leaders answered.
+                    // The leader's own first entry comes after everything that earlier leaders acknowledged.
                     if self.leading == Some(entry.term) {
                         self.lessor.promote(entry.term, state.leases(), now);
                     }
                     // So older proposals are lost, unless a leader that has handed over is still forwarding them.
                     if entry.term == self.raft.term() {
-                        self.pending.hasten(now + TICK);
+                        self.pending.shorten_deadlines(now + TICK);
                     }
                 }
                 Err(reason) => {
@@ -421,7 +421,7 @@ impl MemberLoop {
             self.contacts.hashes.record(entry.index, state.hash());
         }
         if state.tree().compacted() > compacted {
-            // Reported before anybody can be told.
+            // Reported before any client can observe it.
             mark::compacted(state.tree().compacted());
         }
         let (index, revision) = (state.index(), state.revision());
@@ -435,22 +435,22 @@ impl MemberLoop {
         }
     }
 
-    /// Answers the request that led to this entry, if this process proposed it.
+    /// Responds to the request that led to this entry, if this process proposed it.
     fn applied(&mut self, applied: Applied, now: Instant) {
         let Some(proposal) = self.pending.take(applied.request) else { return };
         match proposal {
             Proposal::Request(to) => match applied.outcome {
-                Outcome::Response(response) => self.answer(to, Ok(response)),
-                Outcome::Refused(kind) => self.answer(to, Err(ClientError::Refused(kind))),
+                Outcome::Response(response) => self.respond(to, Ok(response)),
+                Outcome::Refused(kind) => self.respond(to, Err(ClientError::Refused(kind))),
                 Outcome::Noted | Outcome::Stale => {
-                    self.answer(to, Err(ClientError::Unknown("the response belongs to another request".to_owned())));
+                    self.respond(to, Err(ClientError::Unknown("the response belongs to another request".to_owned())));
                 }
             },
             Proposal::Cleared(keep_alive) => self.checkpoint_cleared(keep_alive, &applied.outcome, now),
         }
     }
 
-    /// Proposes `action`. `proposal` is answered when the entry is applied, or given up at its deadline.
+    /// Proposes `action`. `proposal` completes when the entry is applied, or times out at its deadline.
     pub(super) fn propose(&mut self, action: Action, proposal: Proposal, now: Instant) {
         let id =
             self.pending.admit(now + rt::knob("proposal timeout", REQUEST_TIMEOUT, Duration::from_secs(1)), proposal);
@@ -465,8 +465,8 @@ impl MemberLoop {
         command.encode(self.shared.state().formats().agreed())
     }
 
-    /// Announces the newest format that this member reads and how far its log reaches, unless the log already says so. No
-    /// request waits for the entry; the announcement is repeated until it is in the log.
+    /// Announces the newest format that this member reads and how far its log reaches, unless the log already records
+    /// that. No request waits for the entry; the announcement is repeated until it is in the log.
     fn announce(&mut self, now: Instant) {
         let (id, format, applied) = (self.id, self.config.format, self.shared.applied());
         // Before the member has caught up, it does not know its own earlier announcements.
@@ -477,39 +477,39 @@ impl MemberLoop {
         let roster = self.shared.roster();
         // Copies are mostly made while a member is stopped, so the first entry after a start exposes them.
         let is_stale = |own: &RosterEntry| {
-            (own.reached..applied).contains(&self.started_at) || applied >= own.reached + REACHED_EVERY
+            (own.reached..applied).contains(&self.started_at) || applied >= own.reached + REACHED_INTERVAL
         };
         let action = if self.shared.state().formats().read_by(id) != Some(format) {
             self.announces_at = now + REQUEST_TIMEOUT;
             Action::Announce { format, members: roster.members.keys().copied().collect() }
         } else if roster.is_agreed() && roster.members.len() > 1 && roster.members.get(&id).is_some_and(is_stale) {
-            self.announces_at = now + AFTER_ELECTION;
+            self.announces_at = now + POST_ELECTION_TIMEOUT;
             Action::Reached(applied)
         } else {
             return;
         };
-        let command = Command { origin: id, request: UNANSWERED, term: self.raft.term(), action };
+        let command = Command { origin: id, request: INTERNAL_REQUEST_ID, term: self.raft.term(), action };
         if let Err(error) = self.raft.propose(self.encoded(&command)) {
             tracing::debug!(member = id, %error, "cannot make an announcement yet");
         }
     }
 
-    /// Answers a proposal that certainly never reached a log.
+    /// Fails a proposal that certainly never reached a log.
     fn not_proposed(&mut self, id: u64, why: &str) {
         match self.pending.take(id) {
-            Some(Proposal::Request(to)) => self.answer(to, Err(flow::unavailable(why))),
-            // The lease has already been renewed; only the answer is missing.
-            Some(proposal @ Proposal::Cleared(_)) => self.give_up_proposal(proposal, why),
+            Some(Proposal::Request(to)) => self.respond(to, Err(flow::unavailable(why))),
+            // The lease has already been renewed; only the response is missing.
+            Some(proposal @ Proposal::Cleared(_)) => self.abandon_proposal(proposal, why),
             None => {}
         }
     }
 
-    fn give_up_proposal(&mut self, proposal: Proposal, why: &str) {
+    fn abandon_proposal(&mut self, proposal: Proposal, why: &str) {
         let to = match proposal {
             Proposal::Request(to) => to,
             Proposal::Cleared(keep_alive) => keep_alive.to,
         };
-        self.answer(to, Err(ClientError::Unknown(why.to_owned())));
+        self.respond(to, Err(ClientError::Unknown(why.to_owned())));
     }
 
     /// Returns the deadline of a request that starts now.
@@ -517,8 +517,8 @@ impl MemberLoop {
         now + REQUEST_TIMEOUT
     }
 
-    /// Answers a request, to the client or to the member that forwarded it.
-    pub(super) fn answer(&mut self, to: ReplyTo, mut outcome: Result<Response, ClientError>) {
+    /// Responds to the client, or to the member that forwarded the request.
+    pub(super) fn respond(&mut self, to: ReplyTo, mut outcome: Result<Response, ClientError>) {
         if let Ok(response) = &mut outcome {
             response.stamp(self.id, self.raft.term());
         }
@@ -547,8 +547,8 @@ impl MemberLoop {
             }
             Body::ReadIndex { .. } => {
                 if !self.links.send(to, Frame::Raft(message)) {
-                    for read in self.reads.give_up() {
-                        self.give_up_read(read, "there is no connection to the leader");
+                    for read in self.reads.take_unconfirmed() {
+                        self.fail_read(read, "there is no connection to the leader");
                     }
                 }
             }
@@ -585,21 +585,21 @@ impl MemberLoop {
         self.closing.is_some()
     }
 
-    /// Hands over leadership, and stops when no requests are in progress or after [`CLOSING_TIMEOUT`].
+    /// Transfers leadership, and stops when no requests are in progress or after [`CLOSING_TIMEOUT`].
     fn close(&mut self, since: Instant, now: Instant) {
         let alone = self.raft.voters() == [self.id];
         if self.raft.role() == Role::Leader && !alone {
             self.raft.transfer_leadership(NONE);
         }
         let leads = self.raft.role() == Role::Leader && !alone;
-        let quiet = self.pending.is_empty() && self.reads.is_empty() && self.asked.is_empty();
+        let quiet = self.pending.is_empty() && self.reads.is_empty() && self.forwarded.is_empty();
         if (quiet && !leads) || now - since >= CLOSING_TIMEOUT {
             self.stop(StopReason::Shutdown);
         }
     }
 
     /// Reports the end of this member's leadership, which no Ready will report any more.
-    fn withdraw(&mut self) {
+    fn report_step_down(&mut self) {
         if let Some(term) = self.leading.take() {
             mark::steps_down(self.id, term);
         }

@@ -1,12 +1,12 @@
-//! Changes of the roster: the loop proposes the decisions of [`plan`] while it leads, and follows those that are applied.
+//! Roster changes: the loop proposes the decisions of [`plan`] while it leads, and adopts those that are applied.
 
 use super::member_loop::{MemberLoop, TICK};
-use super::peer::inquiry::{Description, Inquiry, Reply, ask_all, ask_own};
-use super::requests::UNANSWERED;
+use super::peer::inquiry::{Description, Inquiry, Reply, query_all, query_local};
+use super::requests::INTERNAL_REQUEST_ID;
 use super::{Local, MembershipError, Refusal};
 use crate::command::{Action, Command};
 use crate::format::Format;
-use crate::roster::plan::{self, GONE_AFTER, Observations, Observed};
+use crate::roster::plan::{self, DOWN_TIMEOUT, Observations, Observed};
 use crate::roster::{Roster, random_id};
 use raft::{NONE, NodeId, Role};
 use remedy::Remedy;
@@ -38,7 +38,7 @@ impl MemberLoop {
     }
 
     /// Replies to an inquiry, and proposes the requested change if this member leads.
-    pub(super) fn inquired(&mut self, inquiry: Inquiry) -> Reply {
+    pub(super) fn on_inquiry(&mut self, inquiry: Inquiry) -> Reply {
         let roster = self.shared.roster();
         if !roster.is_agreed() && !self.is_listed {
             return Reply::Joining;
@@ -80,11 +80,11 @@ impl MemberLoop {
     fn observations(&self) -> Observations {
         let peers = self.raft.status().peers;
         let others = self.contacts.members.iter().map(|(id, contact)| {
-            // A member that has only just become known is neither running nor gone.
-            let silence = if contact.was_heard { contact.silence + TICK } else { contact.silence.max(GONE_AFTER) };
+            // A newly discovered member counts as neither running nor down.
+            let silence = if contact.was_heard { contact.silence + TICK } else { contact.silence.max(DOWN_TIMEOUT) };
             let caught_up =
                 peers.iter().any(|peer| peer.id == *id && peer.match_index >= self.recent_commits[0].max(1));
-            let report = contact.report.as_ref().filter(|_| silence < GONE_AFTER);
+            let report = contact.report.as_ref().filter(|_| silence < DOWN_TIMEOUT);
             (*id, Observed { silence, caught_up, address: report.map(|report| report.address.clone()) })
         });
         let own = Observed { silence: Duration::ZERO, caught_up: true, address: Some(self.config.own().clone()) };
@@ -98,7 +98,7 @@ impl MemberLoop {
         }
         mark::sometimes!("roster change proposed");
         let action = Action::Roster(next);
-        let command = Command { origin: self.id, request: UNANSWERED, term: self.raft.term(), action };
+        let command = Command { origin: self.id, request: INTERNAL_REQUEST_ID, term: self.raft.term(), action };
         self.raft.change_voters(self.encoded(&command));
     }
 
@@ -148,8 +148,8 @@ impl Local {
                     return Ok(());
                 }
                 let inquiry = Inquiry::Remove { cluster: roster.cluster, id, waited: began.elapsed() };
-                let own = ask_own(&self.inbox, inquiry.clone()).await;
-                let others = ask_all(config.addresses(&[&roster]), &config.peer_tls, &inquiry).await;
+                let own = query_local(&self.inbox, inquiry.clone()).await;
+                let others = query_all(config.addresses(&[&roster]), &config.peer_tls, &inquiry).await;
                 for reply in own.into_iter().chain(others.into_values()) {
                     let Reply::Member(member) = reply else { continue };
                     // A member does not receive the entry that removes it.
@@ -173,8 +173,8 @@ impl Local {
 /// Explains why a cluster of an old format neither admits nor removes a member.
 pub(super) fn frozen_members() -> String {
     format!(
-        "the cluster has not agreed on store format {}, without which its members cannot change; {}. If a member's data is \
-         lost, {}",
+        "the cluster has not agreed on store format {}, without which its members cannot change; {}. If a member's \
+         data is lost, {}",
         Format::ROSTER,
         Remedy::FinishUpgrade,
         Remedy::RecoverOnLeader

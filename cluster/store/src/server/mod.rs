@@ -15,7 +15,7 @@
 //! Before the loop starts, an empty directory gets its ID in [`joining`].
 //!
 //! **Invariant:** a member that fails to write stops and never writes again (`tests/integration/member.rs`:
-//! `a_member_whose_disk_fails_stops_and_says_so`).
+//! `member_stops_and_reports_a_disk_failure`).
 
 mod config;
 mod connection;
@@ -61,13 +61,13 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};
 
-/// A running member. Dropping it ends it at once, like a kill.
+/// A running member. Dropping it stops it immediately, like a kill.
 pub struct Member {
     shared: Arc<MemberState>,
     inbox: mpsc::Sender<Input>,
     end: Arc<End>,
     client_address: Option<SocketAddr>,
-    /// Waits for the loop and then for the log, and ends all other tasks.
+    /// Waits for the loop and then for the log, and aborts all other tasks.
     _supervisor: AbortOnDrop<()>,
 }
 
@@ -89,7 +89,7 @@ pub enum StopReason {
     /// Founding or joining a cluster failed.
     #[error("{0}")]
     Start(String),
-    /// A bug: an invariant is broken, or a part of the member ended that should run forever.
+    /// A bug: an invariant is broken, or a task that should run forever has exited.
     #[error("{0}; this is a bug, please report it")]
     Bug(String),
 }
@@ -157,16 +157,16 @@ impl Member {
     pub async fn stopped(&self) -> StopReason {
         loop {
             // Created before the check, so that no notification between the two is missed.
-            let news = self.end.news.notified();
+            let stopped = self.end.stopped.notified();
             if let Some(reason) = self.end.reason().clone() {
                 return reason;
             }
-            news.await;
+            stopped.await;
         }
     }
 
-    /// Stops gracefully: hands over leadership, refuses new requests, and answers those in progress for a few seconds
-    /// at most. On return, everything is durable, the directory is unlocked and the ports are free.
+    /// Stops gracefully: transfers leadership, refuses new requests, and waits a few seconds at most for those in
+    /// progress. On return, everything is durable, the directory is unlocked and the ports are free.
     pub async fn shutdown(&self) -> StopReason {
         // If sending fails, the loop has already stopped.
         drop(self.inbox.send(Input::Shutdown).await);
@@ -184,7 +184,7 @@ impl fmt::Debug for Member {
 #[derive(Default)]
 struct End {
     reason: Mutex<Option<StopReason>>,
-    news: Notify,
+    stopped: Notify,
 }
 
 impl End {

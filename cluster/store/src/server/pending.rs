@@ -1,21 +1,21 @@
 //! Proposals that wait until their own entry is applied on this member.
 //!
 //! ```text
-//! request -> admit -> id -> command with (origin, id) -> Raft -> applied -> take(id) -> answer
+//! request -> admit -> id -> command with (origin, id) -> Raft -> applied -> take(id) -> response
 //!                                                     -> never -> expire -> "unknown"
 //! ```
 //!
-//! **Invariant:** a proposal that was handed to Raft is answered only by its own entry or at its deadline. After a
-//! change of leader it may still commit (test `a_proposal_leaves_by_its_entry_or_its_deadline_alone`).
+//! **Invariant:** a proposal that was handed to Raft is completed only by its own entry or at its deadline. After a
+//! change of leader it may still commit (test `proposal_is_removed_only_by_its_entry_or_its_deadline`).
 
 use rt::time::Instant;
 use std::collections::BTreeMap;
 
-/// Limit of this member's proposals in progress. Above it, a request is refused before it has any effect. If a leader's
-/// disk writes 1,000 batches a second, this many are answered well within a client's timeout; more would not be.
+/// Maximum number of proposals in progress on this member. Above it, a request is refused before it has any effect. If
+/// a leader's disk writes 1,000 batches a second, this many complete well within a client's timeout; more would not.
 pub const MAX_PENDING: usize = 8_192;
 
-/// Table of requests in progress. `T` identifies the recipient of the answer.
+/// Table of requests in progress. `T` identifies the recipient of the response.
 pub struct Pending<T> {
     /// By id, and so in order of admission and deadline.
     waiting: BTreeMap<u64, (Instant, T)>,
@@ -26,7 +26,7 @@ pub struct Pending<T> {
 
 impl<T> Pending<T> {
     /// Creates an empty table whose ids start at `first_id`. Entries proposed by an earlier process of this member may
-    /// still commit, so `first_id` must be random in a space large enough that the ids of two processes never meet.
+    /// still commit, so `first_id` must be random in a space large enough that the ids of two processes never collide.
     pub fn new(first_id: u64) -> Self {
         // Half of the number space stays free, so that ids never overflow.
         Self { waiting: BTreeMap::new(), next_id: first_id >> 1, inherited_below: 0 }
@@ -46,8 +46,8 @@ impl<T> Pending<T> {
         id
     }
 
-    /// Removes and returns the recipient for the entry with this id; `None` if another process proposed it or it was
-    /// given up.
+    /// Removes and returns the recipient for the entry with this id; `None` if another process proposed it or it has
+    /// timed out.
     pub fn take(&mut self, id: u64) -> Option<T> {
         self.waiting.remove(&id).map(|(_, waiter)| waiter)
     }
@@ -63,14 +63,15 @@ impl<T> Pending<T> {
         expired
     }
 
-    /// Marks all current proposals as sent to an earlier leader, and [hastens](Self::hasten) them.
+    /// Marks all current proposals as sent to an earlier leader, and [shortens](Self::shorten_deadlines) their
+    /// deadlines.
     pub fn leader_changed(&mut self, deadline: Instant) {
         self.inherited_below = self.next_id;
-        self.hasten(deadline);
+        self.shorten_deadlines(deadline);
     }
 
     /// Shortens the deadline of the proposals that were sent to an earlier leader.
-    pub fn hasten(&mut self, deadline: Instant) {
+    pub fn shorten_deadlines(&mut self, deadline: Instant) {
         for (_, (until, _)) in self.waiting.range_mut(..self.inherited_below) {
             *until = deadline.min(*until);
         }
@@ -88,7 +89,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_proposal_leaves_by_its_entry_or_its_deadline_alone() {
+    fn proposal_is_removed_only_by_its_entry_or_its_deadline() {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut pending = Pending::new(u64::MAX);
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn hastening_shortens_and_never_lengthens() {
+    fn shortening_never_extends_a_deadline() {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut pending = Pending::new(0);
@@ -114,7 +115,7 @@ mod tests {
         pending.admit(after(5), 'b');
         pending.leader_changed(after(3));
         pending.admit(after(6), 'c');
-        pending.hasten(after(2));
+        pending.shorten_deadlines(after(2));
         assert_eq!(pending.expire(after(1)), ['a']);
         assert_eq!(pending.expire(after(2)), ['b']);
         assert_eq!(pending.expire(after(5)), []);

@@ -4,10 +4,10 @@
 //! cut the log ─▶ apply all entries before the cut ─▶ save a snapshot ─▶ remove the segments before the cut
 //! ```
 //!
-//! A step that cannot be taken drops its reply. No progress is stored: a purge that has failed starts again.
+//! A step that cannot be performed drops its reply. No progress is stored: a purge that has failed starts again.
 //!
-//! **Invariant:** after a purge no log or snapshot file contains a value that was compacted before it, and a crash at any
-//! point loses nothing (`a_purge_leaves_no_compacted_value_and_survives_power_loss`).
+//! **Invariant:** after a purge no log or snapshot file contains a value that was compacted before it, and a crash at
+//! any point loses nothing (`a_purge_leaves_no_compacted_value_and_survives_power_loss`).
 
 use super::Local;
 use super::flow::unavailable;
@@ -31,7 +31,7 @@ pub enum Step {
     Snapshot(Sender<()>),
 }
 
-/// A step that the log task takes.
+/// A step that the log task performs.
 #[derive(Debug)]
 pub enum LogStep {
     Cut(Sender<Index>),
@@ -78,7 +78,7 @@ impl MemberLoop {
     }
 }
 
-/// Takes steps on the log. An error is final.
+/// Performs steps on the log. An error is fatal.
 pub async fn take(steps: Vec<LogStep>, wal: &mut Wal) -> Result<(), WalError> {
     for step in steps {
         match step {

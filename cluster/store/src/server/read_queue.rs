@@ -1,16 +1,16 @@
-//! Linearizable reads that wait until they can be answered.
+//! Linearizable reads that wait until they can be served.
 //!
 //! ```text
-//! push -> waiting -> begin_round -> asked (Raft confirms leadership once for all of them)
+//! push -> waiting -> begin_round -> in flight (Raft confirms leadership once for all of them)
 //!                                     -> confirmed(index) -> until applied(index) -> serve
-//!                                     -> no answer: retry -> waiting again
-//!                                     -> leader lost: give_up
+//!                                     -> no response: retry -> waiting again
+//!                                     -> leader lost: take_unconfirmed
 //! ```
 //!
 //! Only one round is in progress at a time. All reads that arrive meanwhile share the next one, so the cost of a round
 //! does not grow with the number of reads.
 //!
-//! Every round asks a majority (read-index). Reads under a leader's lease would save that, but depend on correct
+//! Every round contacts a majority (read-index). Reads under a leader's lease would avoid that, but depend on correct
 //! clocks.
 //!
 //! **Invariant:** a read is served only after a round that began after the read arrived, and only from a state that
@@ -21,15 +21,15 @@ use rt::time::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Limit of reads in progress; above it, reads are refused. A round takes a few milliseconds, so this many accumulate
-/// only if the member cannot serve them anyway.
+/// Maximum number of reads in progress; above it, reads are refused. A round takes a few milliseconds, so this many
+/// accumulate only if the member cannot serve them anyway.
 pub const MAX_READS: usize = 8_192;
 
-/// Time after which an unanswered round is replaced by a new one. It limits the cost of a lost message; a healthy round
-/// ends long before.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// Time after which an unconfirmed round is replaced by a new one. It limits the cost of a lost message; a healthy
+/// round completes much sooner.
+const ROUND_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Queue of reads. `T` is a read together with the recipient of its answer.
+/// Queue of reads. `T` is a read together with the recipient of its response.
 pub struct ReadQueue<T> {
     waiting: Vec<(Instant, T)>,
     round: Option<Round<T>>,
@@ -63,7 +63,7 @@ impl<T> ReadQueue<T> {
         self.count < MAX_READS
     }
 
-    /// Adds a read, which is given up at `deadline`.
+    /// Adds a read, which times out at `deadline`.
     pub fn push(&mut self, deadline: Instant, read: T) {
         self.count += 1;
         self.waiting.push((deadline, read));
@@ -81,7 +81,7 @@ impl<T> ReadQueue<T> {
         Some(context)
     }
 
-    /// Handles Raft's confirmation of the round `context` at `index`. Ignores rounds that were given up.
+    /// Handles Raft's confirmation of the round `context` at `index`. Ignores abandoned rounds.
     pub fn confirm(&mut self, context: u64, index: Index) {
         if let Some(round) = self.round.take_if(|round| round.context == context) {
             self.confirmed.entry(index).or_default().extend(round.reads);
@@ -101,19 +101,18 @@ impl<T> ReadQueue<T> {
         reads
     }
 
-    /// Ends a round that has been unanswered for too long, or any round if `at_once` is set, so that a new one can
-    /// begin.
+    /// Abandons a round that has timed out, or any round if `at_once` is set, so that a new one can begin.
     pub fn retry(&mut self, now: Instant, at_once: bool) {
-        if let Some(round) = self.round.take_if(|round| at_once || now - round.began >= RETRY_AFTER) {
+        if let Some(round) = self.round.take_if(|round| at_once || now - round.began >= ROUND_TIMEOUT) {
             let later = std::mem::replace(&mut self.waiting, round.reads);
             self.waiting.extend(later);
         }
     }
 
     /// Removes and returns all reads that are not confirmed yet. Without a leader, they never will be.
-    pub fn give_up(&mut self) -> Vec<T> {
-        let asked = self.round.take().map(|round| round.reads).unwrap_or_default();
-        let all: Vec<T> = asked.into_iter().chain(self.waiting.drain(..)).map(|(_, read)| read).collect();
+    pub fn take_unconfirmed(&mut self) -> Vec<T> {
+        let in_flight = self.round.take().map(|round| round.reads).unwrap_or_default();
+        let all: Vec<T> = in_flight.into_iter().chain(self.waiting.drain(..)).map(|(_, read)| read).collect();
         self.count -= all.len();
         all
     }
@@ -123,8 +122,8 @@ impl<T> ReadQueue<T> {
         if self.count == 0 {
             return Vec::new();
         }
-        let asked = self.round.iter_mut().map(|round| &mut round.reads);
-        let lists = asked.chain([&mut self.waiting]).chain(self.confirmed.values_mut());
+        let in_flight = self.round.iter_mut().map(|round| &mut round.reads);
+        let lists = in_flight.chain([&mut self.waiting]).chain(self.confirmed.values_mut());
         let expired: Vec<T> = lists
             .flat_map(|list| list.extract_if(.., |(deadline, _)| *deadline <= now))
             .map(|(_, read)| read)
@@ -169,15 +168,15 @@ mod tests {
     }
 
     #[test]
-    fn an_unanswered_round_is_begun_anew_with_a_new_context() {
+    fn timed_out_round_is_retried_with_a_new_context() {
         let (now, mut queue) = queue();
         queue.push(now + LONG, 'a');
         let first = queue.begin_round(now).unwrap();
         queue.push(now + LONG, 'b');
-        queue.retry(now + RETRY_AFTER / 2, false);
+        queue.retry(now + ROUND_TIMEOUT / 2, false);
         assert_eq!(queue.begin_round(now), None);
-        queue.retry(now + RETRY_AFTER, false);
-        let second = queue.begin_round(now + RETRY_AFTER).unwrap();
+        queue.retry(now + ROUND_TIMEOUT, false);
+        let second = queue.begin_round(now + ROUND_TIMEOUT).unwrap();
         queue.confirm(first, 3);
         assert_eq!(queue.served_by(3), [], "a late answer to the old round is ignored");
         queue.confirm(second, 4);
@@ -193,13 +192,13 @@ mod tests {
         queue.push(now + LONG, 'b');
         queue.begin_round(now).unwrap();
         queue.push(now + LONG, 'c');
-        assert_eq!(queue.give_up(), ['b', 'c']);
+        assert_eq!(queue.take_unconfirmed(), ['b', 'c']);
         assert_eq!(queue.served_by(9), ['a']);
         assert!(queue.is_empty());
     }
 
     #[test]
-    fn a_read_is_given_up_at_its_deadline_wherever_it_waits() {
+    fn read_expires_at_its_deadline_in_every_stage() {
         let (now, mut queue) = queue();
         queue.push(now + Duration::from_secs(1), 'a');
         let context = queue.begin_round(now).unwrap();

@@ -1,10 +1,10 @@
-//! Handling of client requests: routing them, and answering reads and keep-alives once that is safe.
+//! Handling of client requests: routing them, and serving reads and keep-alives once that is safe.
 //!
 //! A keep-alive takes the four steps of [`crate::lease`]:
 //! ```text
-//! renew ─▶ (checkpoint recorded? clear it through the log) ─▶ read-index round ─▶ same lease still there? ─▶ answer
+//! renew ─▶ (checkpoint recorded? clear it through the log) ─▶ read-index round ─▶ same lease still there? ─▶ response
 //! ```
-//! A keep-alive that fails after the renewal is answered as unknown, because the lease may live longer. It is refused
+//! A keep-alive that fails after the renewal is reported as unknown, because the lease may live longer. It is refused
 //! only if the lease turns out to be gone.
 
 use super::flow::{self, Route, RoutingState};
@@ -23,18 +23,18 @@ use crate::types::{
 use raft::{NodeId, Role, Term};
 use rt::time::Instant;
 
-/// Number of keys in the store up to which the loop itself answers reads of more than one key. In a larger store, a
-/// separate task answers them from a pinned state. At about 50 ns per key, this takes well below a millisecond.
-const INLINE_KEYS: u64 = 4_096;
+/// Maximum number of keys in the store for which the loop itself serves reads of more than one key. In a larger store,
+/// a separate task serves them from a pinned state. At about 50 ns per key, this takes well below a millisecond.
+const MAX_INLINE_KEYS: u64 = 4_096;
 
 /// Request number for a member's own commands, for which no client waits. No client request has this number.
-pub(super) const UNANSWERED: u64 = 0;
+pub(super) const INTERNAL_REQUEST_ID: u64 = 0;
 
 /// A request that waits for its own entry to be applied.
 pub enum Proposal {
     /// A write by a client.
     Request(ReplyTo),
-    /// Clearing a checkpoint, which must be done before the keep-alive is answered.
+    /// Clearing a checkpoint, which must be done before the keep-alive is acknowledged.
     Cleared(KeepAlive),
 }
 
@@ -42,9 +42,9 @@ pub enum Proposal {
 pub enum Read {
     /// A read by a client.
     Request(Request, ReplyTo),
-    /// The final answer to a keep-alive.
+    /// The final response to a keep-alive.
     KeepAlive(KeepAlive),
-    /// The answer that a lease does not exist.
+    /// The response that a lease does not exist.
     NoLease(i64, ReplyTo),
     /// A query for the remaining time of a lease, with the term in which it was received.
     TimeToLive(LeaseTimeToLiveRequest, Term, ReplyTo),
@@ -57,7 +57,7 @@ pub struct KeepAlive {
     pub renewal: Renewal,
     /// The term in which the lease was renewed.
     pub term: Term,
-    /// The recipient of the answer.
+    /// The recipient of the response.
     pub to: ReplyTo,
 }
 
@@ -65,44 +65,44 @@ impl MemberLoop {
     /// Handles a request from a client of this member.
     pub(super) fn request(&mut self, request: Request, to: ReplyTo, from_reserve: bool, now: Instant) {
         if let Some(error) = self.shared.joining_error() {
-            return self.answer(to, Err(error));
+            return self.respond(to, Err(error));
         }
         let way = txn::check(&request).map_err(ClientError::Refused);
-        let way = way.and_then(|()| flow::route(&request, self.standing(from_reserve)));
+        let way = way.and_then(|()| flow::route(&request, self.routing_state(from_reserve)));
         match way {
-            Ok(Route::Local) => self.answer_read(request, to),
+            Ok(Route::Local) => self.serve_read(request, to),
             Ok(Route::Read) => self.reads.push(Self::deadline(now), Read::Request(request, to)),
             Ok(Route::Propose) => match self.action(request) {
                 Ok(action) => self.propose(action, Proposal::Request(to), now),
-                Err(error) => self.answer(to, Err(error)),
+                Err(error) => self.respond(to, Err(error)),
             },
-            Ok(Route::Lessor) => self.ask_lessor(request, to, now),
+            Ok(Route::Lessor) => self.handle_lease_request(request, to, now),
             Ok(Route::AskLeader(leader)) => {
-                let id = self.asked.admit(Self::deadline(now), to);
+                let id = self.forwarded.admit(Self::deadline(now), to);
                 if !self.links.send(leader, Frame::Ask { id, request })
-                    && let Some(to) = self.asked.take(id)
+                    && let Some(to) = self.forwarded.take(id)
                 {
-                    self.answer(to, Err(flow::unavailable("there is no connection to the leader")));
+                    self.respond(to, Err(flow::unavailable("there is no connection to the leader")));
                 }
             }
-            Err(error) => self.answer(to, Err(error)),
+            Err(error) => self.respond(to, Err(error)),
         }
     }
 
-    /// Handles a request that another member forwarded because it takes this one for the leader.
-    pub(super) fn asked_by(&mut self, member: NodeId, id: u64, request: Request, now: Instant) {
+    /// Handles a request that another member forwarded because it considers this one the leader.
+    pub(super) fn on_forwarded_request(&mut self, member: NodeId, id: u64, request: Request, now: Instant) {
         let to = ReplyTo::Member { member, id };
-        match flow::route(&request, self.standing(false)) {
-            Ok(Route::Lessor) => self.ask_lessor(request, to, now),
+        match flow::route(&request, self.routing_state(false)) {
+            Ok(Route::Lessor) => self.handle_lease_request(request, to, now),
             // Forwarding it again could loop while members disagree about the leader.
             Ok(Route::Local | Route::Read | Route::Propose | Route::AskLeader(_)) => {
-                self.answer(to, Err(flow::unavailable("the member is not the leader")))
+                self.respond(to, Err(flow::unavailable("the member is not the leader")))
             }
-            Err(error) => self.answer(to, Err(error)),
+            Err(error) => self.respond(to, Err(error)),
         }
     }
 
-    fn standing(&self, from_reserve: bool) -> RoutingState {
+    fn routing_state(&self, from_reserve: bool) -> RoutingState {
         let over_quota = || !from_reserve && self.shared.state().tree().bytes() >= self.config.quota_bytes;
         RoutingState {
             id: self.id,
@@ -110,7 +110,7 @@ impl MemberLoop {
             out_of_space: !self.log.has_space() || over_quota(),
             closing: self.is_closing(),
             proposals_have_room: self.pending.has_room(),
-            reads_have_room: self.reads.has_room() && self.asked.has_room(),
+            reads_have_room: self.reads.has_room() && self.forwarded.has_room(),
         }
     }
 
@@ -125,7 +125,7 @@ impl MemberLoop {
             Request::Txn(txn) => Ok(Action::Txn(txn)),
             Request::Compact(compact) => Ok(Action::Compact(compact)),
             Request::LeaseGrant(grant) => {
-                // A random positive id. If it is taken, the grant is refused, and the client asks again.
+                // A random positive id. If it is taken, the grant is refused, and the client retries.
                 let id = if grant.id == 0 { 1 + (self.random.next_u64() >> 2).cast_signed() } else { grant.id };
                 Ok(Action::LeaseGrant(LeaseGrantRequest { id, ..grant }))
             }
@@ -141,56 +141,56 @@ impl MemberLoop {
         if let Some(context) = self.reads.begin_round(now)
             && let Err(error) = self.raft.read_index(context)
         {
-            for read in self.reads.give_up() {
-                self.give_up_read(read, &error.to_string());
+            for read in self.reads.take_unconfirmed() {
+                self.fail_read(read, &error.to_string());
             }
         }
     }
 
-    /// Answers a confirmed read. The state has applied everything that the read must see.
+    /// Serves a confirmed read. The state has applied everything that the read must see.
     pub(super) fn serve(&mut self, read: Read, now: Instant) {
         match read {
-            Read::Request(request, to) => self.answer_read(request, to),
-            Read::KeepAlive(keep_alive) => self.answer_keep_alive(keep_alive),
+            Read::Request(request, to) => self.serve_read(request, to),
+            Read::KeepAlive(keep_alive) => self.finish_keep_alive(keep_alive),
             Read::NoLease(id, to) => {
                 let exists = self.shared.state().leases().get(id).is_some();
                 let error = if exists { flow::unavailable("the leader is not yet managing the lease") } else { gone() };
-                self.answer(to, Err(error));
+                self.respond(to, Err(error));
             }
             Read::TimeToLive(request, term, to) => {
                 let outcome = self.time_to_live(request, term, now);
-                self.answer(to, outcome);
+                self.respond(to, outcome);
             }
         }
     }
 
-    /// Answers a read whose round failed or timed out.
-    pub(super) fn give_up_read(&mut self, read: Read, why: &str) {
+    /// Fails a read whose round failed or timed out.
+    pub(super) fn fail_read(&mut self, read: Read, why: &str) {
         match read {
             Read::Request(_, to) | Read::NoLease(_, to) | Read::TimeToLive(_, _, to) => {
-                self.answer(to, Err(flow::unavailable(why)));
+                self.respond(to, Err(flow::unavailable(why)));
             }
-            Read::KeepAlive(keep_alive) => self.answer(keep_alive.to, Err(ClientError::Unknown(why.to_owned()))),
+            Read::KeepAlive(keep_alive) => self.respond(keep_alive.to, Err(ClientError::Unknown(why.to_owned()))),
         }
     }
 
-    /// Answers a read from the current state.
-    fn answer_read(&mut self, request: Request, to: ReplyTo) {
+    /// Serves a read from the current state.
+    fn serve_read(&mut self, request: Request, to: ReplyTo) {
         let state = self.shared.state();
-        if state.tree().len() > rt::knob("inline read limit", INLINE_KEYS, 0) && reads_many(&request) {
+        if state.tree().len() > rt::knob("inline read limit", MAX_INLINE_KEYS, 0) && reads_many(&request) {
             let pinned = state.pin();
             drop(state);
-            return self.answer_aside(request, to, pinned);
+            return self.serve_in_task(request, to, pinned);
         }
         let outcome = read(&request, &state, self.raft.leader());
         drop(state);
-        self.answer(to, outcome);
+        self.respond(to, outcome);
     }
 
-    /// Answers a large read in a task of its own, so that it does not block the loop.
-    fn answer_aside(&mut self, request: Request, to: ReplyTo, pinned: Pinned) {
+    /// Serves a large read in a separate task, so that it does not block the loop.
+    fn serve_in_task(&mut self, request: Request, to: ReplyTo, pinned: Pinned) {
         let (member, term, leader) = (self.id, self.raft.term(), self.raft.leader());
-        let answer = async move {
+        let response = async move {
             let mut outcome = rt::task::unblock("large read", move || read(&request, &pinned, leader)).await;
             if let Ok(response) = &mut outcome {
                 response.stamp(member, term);
@@ -199,20 +199,20 @@ impl MemberLoop {
         };
         match to {
             ReplyTo::Client { id, place } => drop(rt::task::spawn("large-read", async move {
-                let body = body(answer.await);
+                let body = body(response.await);
                 place.send(ToClient { id, body });
             })),
             ReplyTo::Local(waiter) => drop(rt::task::spawn("large-read", async move {
                 // The caller may have given up.
-                drop(waiter.send(answer.await));
+                drop(waiter.send(response.await));
             })),
             // Members forward only requests that depend on the leader's clock.
             ReplyTo::Member { .. } => {}
         }
     }
 
-    /// Handles a request that only the leader can answer, because it keeps the time of leases.
-    fn ask_lessor(&mut self, request: Request, to: ReplyTo, now: Instant) {
+    /// Handles a request that only the leader can serve, because it tracks lease deadlines.
+    fn handle_lease_request(&mut self, request: Request, to: ReplyTo, now: Instant) {
         match request {
             Request::LeaseKeepAlive(keep) => self.keep_alive(keep.id, to, now),
             Request::LeaseTimeToLive(ask) => {
@@ -226,7 +226,7 @@ impl MemberLoop {
             | Request::LeaseGrant(_)
             | Request::LeaseRevoke(_)
             | Request::Status(_) => {
-                self.answer(to, Err(flow::unavailable("only lease requests can be forwarded to the leader")))
+                self.respond(to, Err(flow::unavailable("only lease requests can be forwarded to the leader")))
             }
         }
     }
@@ -247,10 +247,10 @@ impl MemberLoop {
                 }
             }
             Err(RenewError::NotFound) => self.reads.push(Self::deadline(now), Read::NoLease(id, to)),
-            Err(RenewError::NotLeader) => self.answer(to, Err(flow::unavailable("the leader is not ready yet"))),
+            Err(RenewError::NotLeader) => self.respond(to, Err(flow::unavailable("the leader is not ready yet"))),
             Err(RenewError::Expiring) => {
                 mark::sometimes!("keep-alive came too late");
-                self.answer(to, Err(flow::unavailable("the lease is expiring")));
+                self.respond(to, Err(flow::unavailable("the lease is expiring")));
             }
         }
     }
@@ -260,13 +260,13 @@ impl MemberLoop {
         match outcome {
             Outcome::Noted => self.reads.push(Self::deadline(now), Read::KeepAlive(keep_alive)),
             Outcome::Stale | Outcome::Refused(_) | Outcome::Response(_) => {
-                self.answer(keep_alive.to, Err(ClientError::Unknown("leadership changed".to_owned())));
+                self.respond(keep_alive.to, Err(ClientError::Unknown("leadership changed".to_owned())));
             }
         }
     }
 
     /// Runs step 4 of a keep-alive.
-    fn answer_keep_alive(&mut self, keep_alive: KeepAlive) {
+    fn finish_keep_alive(&mut self, keep_alive: KeepAlive) {
         let KeepAlive { id, renewal, term, to } = keep_alive;
         let granted = self.shared.state().leases().get(id).map(|lease| lease.granted);
         let outcome = if granted != Some(renewal.granted) {
@@ -278,7 +278,7 @@ impl MemberLoop {
             let header = self.shared.header();
             Ok(Response::LeaseKeepAlive(LeaseKeepAliveResponse { header, id, ttl_s: renewal.ttl_s }))
         };
-        self.answer(to, outcome);
+        self.respond(to, outcome);
     }
 
     fn time_to_live(&self, request: LeaseTimeToLiveRequest, term: Term, now: Instant) -> Result<Response, ClientError> {
@@ -298,7 +298,7 @@ impl MemberLoop {
         }))
     }
 
-    /// Proposes due expiries and checkpoints of leases, if this member leads and keeps their time.
+    /// Proposes due expiries and checkpoints of leases, if this member leads and tracks their deadlines.
     pub(super) fn propose_due(&mut self, now: Instant) {
         let Some(term) = self.lessor.term() else { return };
         if self.raft.role() != Role::Leader
@@ -308,7 +308,7 @@ impl MemberLoop {
             return;
         }
         for action in self.lessor.due(now) {
-            let command = Command { origin: self.id, request: UNANSWERED, term, action };
+            let command = Command { origin: self.id, request: INTERNAL_REQUEST_ID, term, action };
             if self.raft.propose(self.encoded(&command)).is_err() {
                 self.lessor.not_proposed(&command.action, now);
             }
@@ -332,7 +332,7 @@ fn reads_many(request: &Request) -> bool {
     }
 }
 
-/// Answers a request without writes from `state`.
+/// Serves a request without writes from `state`.
 fn read(request: &Request, state: &Pinned, leader: NodeId) -> Result<Response, ClientError> {
     match request {
         Request::Range(range) => Ok(Response::Range(state.tree().range(range)?)),

@@ -26,13 +26,13 @@ pub struct MemberState {
     hints: Mutex<BTreeSet<String>>,
     disk: Mutex<DiskState>,
     state: RwLock<StateMachine>,
-    standing: Mutex<RaftStatus>,
+    raft_status: Mutex<RaftStatus>,
     had_leader: AtomicBool,
     first_leader: Notify,
     revision: AtomicI64,
     /// Wakes waiting tasks in the order in which they began to wait. (tokio's `watch` uses a random order of its own,
     /// which a seed does not reproduce.)
-    news: Notify,
+    notified: Notify,
 }
 
 /// Condition of a member's disk.
@@ -75,10 +75,10 @@ impl MemberState {
             disk: Mutex::new(DiskState::Working),
             revision: AtomicI64::new(state.revision()),
             state: RwLock::new(state),
-            standing: Mutex::new(RaftStatus { term: 0, role: Role::Follower, leader: NONE, commit: 0 }),
+            raft_status: Mutex::new(RaftStatus { term: 0, role: Role::Follower, leader: NONE, commit: 0 }),
             had_leader: AtomicBool::new(false),
             first_leader: Notify::new(),
-            news: Notify::new(),
+            notified: Notify::new(),
             config,
         }
     }
@@ -86,7 +86,7 @@ impl MemberState {
     /// Sets the member's identity, and the state that was restored from its directory.
     pub fn restore(&self, identity: Identity, state: StateMachine) {
         let revision = state.revision();
-        self.standing().commit = state.index();
+        self.raft_status().commit = state.index();
         *self.state_mut() = state;
         self.identity.set(identity).expect("a process has one identity");
         self.announce(revision);
@@ -107,17 +107,17 @@ impl MemberState {
         *rt::lock(&self.roster) = roster;
     }
 
-    /// Returns the reason why the member is no voter yet.
+    /// Returns the reason why the member is not a voter yet.
     pub fn joining(&self) -> Option<String> {
         rt::lock(&self.joining).clone()
     }
 
-    /// Publishes the reason why the member is no voter, or that it is one.
+    /// Publishes the reason why the member is not a voter, or `None` once it is.
     pub fn set_joining(&self, why: Option<String>) {
         *rt::lock(&self.joining) = why;
     }
 
-    /// Returns the error for clients of a member that is no voter yet.
+    /// Returns the error for clients of a member that is not a voter yet.
     pub fn joining_error(&self) -> Option<ClientError> {
         self.joining().map(|why| ClientError::Unavailable(format!("this member is still joining: {why}")))
     }
@@ -132,7 +132,7 @@ impl MemberState {
         *rt::lock(&self.disk) = disk;
     }
 
-    /// Locks the figures for operators, which do not include [`Self::own_health`].
+    /// Locks the health data for operators, which does not include [`Self::own_health`].
     pub fn health(&self) -> MutexGuard<'_, Health> {
         rt::lock(&self.health)
     }
@@ -163,14 +163,14 @@ impl MemberState {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn standing(&self) -> MutexGuard<'_, RaftStatus> {
-        rt::lock(&self.standing)
+    fn raft_status(&self) -> MutexGuard<'_, RaftStatus> {
+        rt::lock(&self.raft_status)
     }
 
     /// Updates the member's status in Raft. Only the loop may do this.
-    pub fn set_raft_status(&self, standing: RaftStatus) {
-        *self.standing() = standing;
-        if standing.leader != NONE && !self.had_leader.swap(true, Ordering::AcqRel) {
+    pub fn set_raft_status(&self, raft_status: RaftStatus) {
+        *self.raft_status() = raft_status;
+        if raft_status.leader != NONE && !self.had_leader.swap(true, Ordering::AcqRel) {
             self.first_leader.notify_waiters();
         }
     }
@@ -186,7 +186,7 @@ impl MemberState {
     /// Wakes the tasks that wait for a new revision, if `revision` is one. Only the loop may do this.
     pub fn announce(&self, revision: i64) {
         if self.revision.swap(revision, Ordering::AcqRel) != revision {
-            self.news.notify_waiters();
+            self.notified.notify_waiters();
         }
     }
 
@@ -196,8 +196,8 @@ impl MemberState {
     }
 
     /// Returns a future that completes when a revision is announced after this call.
-    pub fn news(&self) -> Notified<'_> {
-        self.news.notified()
+    pub fn notified(&self) -> Notified<'_> {
+        self.notified.notified()
     }
 
     /// Returns the last revision applied.
@@ -212,26 +212,26 @@ impl MemberState {
 
     /// Returns whether this member knows a leader.
     pub fn has_leader(&self) -> bool {
-        self.standing().leader != NONE
+        self.raft_status().leader != NONE
     }
 
-    /// Returns the current header for answers.
+    /// Returns the current header for responses.
     pub fn header(&self) -> Header {
-        Header { member: self.identity().member, revision: self.revision(), term: self.standing().term }
+        Header { member: self.identity().member, revision: self.revision(), term: self.raft_status().term }
     }
 
     /// Returns the member's current status. All fields about the state are from the same moment.
     pub fn view(&self) -> MemberView {
-        let standing = *self.standing();
+        let raft_status = *self.raft_status();
         let state = self.state();
         MemberView {
             member: self.identity().member,
             cluster: self.roster().cluster,
             founding_id: self.identity().cluster,
-            term: standing.term,
-            role: standing.role,
-            leader: standing.leader,
-            commit: standing.commit,
+            term: raft_status.term,
+            role: raft_status.role,
+            leader: raft_status.leader,
+            commit: raft_status.commit,
             applied: state.index(),
             format: state.formats().agreed(),
             revision: state.revision(),
@@ -249,13 +249,13 @@ impl Revisions<'_> {
     pub async fn changed(&mut self) {
         loop {
             // Created before the check, so that no notification between the two is missed.
-            let news = self.shared.news.notified();
+            let notified = self.shared.notified.notified();
             let revision = self.shared.revision();
             if revision != self.seen {
                 self.seen = revision;
                 return;
             }
-            news.await;
+            notified.await;
         }
     }
 }

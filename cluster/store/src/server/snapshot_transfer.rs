@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Each snapshot has its own connection, so that heartbeats never wait behind it. The receiver sends one byte per
-//! chunk, and further bytes while it decodes and saves. A side that receives nothing for [`SILENCE`] gives up, and the
-//! leader tries again.
+//! chunk, and further bytes while it decodes and saves. A side that receives nothing for [`IDLE_TIMEOUT`] aborts, and
+//! the leader retries.
 //!
 //! **Invariant:** Raft receives the message only after the whole snapshot is verified and durable
 //! (test `a_snapshot_cut_short_or_damaged_is_refused`).
@@ -30,27 +30,27 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, mpsc};
 
-/// Time without any data after which either side gives up. It is longer than the slowest useful round trip, and short
+/// Time without any data after which either side aborts. It is longer than the slowest useful round trip, and short
 /// because the leader sends the follower nothing else meanwhile.
-const SILENCE: Duration = Duration::from_secs(3);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Interval at which the receiver sends a byte while it decodes and saves.
-const PULSE: Duration = Duration::from_millis(500);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Limit of snapshots received at once. A new leader's snapshot must not wait for an old leader's to time out. Each
-/// needs memory for a whole state.
+/// Maximum number of snapshots received at once. A new leader's snapshot must not wait for an old leader's to time out.
+/// Each needs memory for a whole state.
 const MAX_RECEIVING: usize = 2;
 
 /// Size limit of a snapshot, in bytes: twice the default quota, because the quota only covers keys and values.
-const MAX_SNAPSHOT: u64 = 16 << 30;
+const MAX_SNAPSHOT_BYTES: u64 = 16 << 30;
 
-/// Size limit of a chunk, in bytes. It has to arrive within [`SILENCE`], however large a record is.
-const MAX_CHUNK: usize = 128 << 10;
+/// Size limit of a chunk, in bytes. It has to arrive within [`IDLE_TIMEOUT`], however large a record is.
+const MAX_CHUNK_BYTES: usize = 128 << 10;
 
 /// Byte by which the receiver shows that it is still working.
 const ALIVE: u8 = 0;
 /// Byte by which the receiver reports that the snapshot is durable, or that it does not need it.
-const TAKEN: u8 = 1;
+const ACCEPTED: u8 = 1;
 
 /// First frame of a transfer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ struct Offer {
     length: u64,
 }
 
-/// A piece of the snapshot: large compared with its envelope, and quickly sent even over a slow link.
+/// A chunk of the snapshot: large compared with its envelope, and quickly sent even over a slow link.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Chunk {
     crc32c: u32,
@@ -125,15 +125,16 @@ async fn deliver(mut writer: OwnedWriteHalf, hello: Hello, offer: Offer, state: 
 
 fn split(mut data: Bytes) -> impl Iterator<Item = Bytes> {
     std::iter::from_fn(move || {
-        (!data.is_empty()).then(|| data.split_to(data.len().min(rt::knob("snapshot chunk size", MAX_CHUNK, 1 << 10))))
+        (!data.is_empty())
+            .then(|| data.split_to(data.len().min(rt::knob("snapshot chunk size", MAX_CHUNK_BYTES, 1 << 10))))
     })
 }
 
 async fn await_verdict(reader: &mut OwnedReadHalf) -> io::Result<()> {
     loop {
-        match timeout(SILENCE, reader.read_u8()).await.map_err(|_| io::ErrorKind::TimedOut)?? {
+        match timeout(IDLE_TIMEOUT, reader.read_u8()).await.map_err(|_| io::ErrorKind::TimedOut)?? {
             ALIVE => {}
-            TAKEN => return Ok(()),
+            ACCEPTED => return Ok(()),
             other => return Err(io::Error::other(format!("invalid response {other} from the receiver"))),
         }
     }
@@ -145,7 +146,7 @@ pub async fn receive(stream: TcpStream, from: NodeId, incoming: Incoming, inbox:
     let (reader, mut writer) = stream.into_split();
     match take(reader, &mut writer, from, &incoming, inbox).await {
         // If this byte is lost, the leader also learns it from Raft.
-        Ok(()) => drop(writer.write_u8(TAKEN).await),
+        Ok(()) => drop(writer.write_u8(ACCEPTED).await),
         Err(error) => tracing::warn!(leader = from, %error, "cannot receive a snapshot"),
     }
 }
@@ -162,16 +163,16 @@ async fn take(
     let Offer { message, length } = decode(&next(&mut frames).await?)?;
     let foreign = || io::Error::other("the snapshot is not from the member that offers it");
     let Body::Snapshot { meta } = &message.body else { return Err(foreign()) };
-    if message.from != from || length > MAX_SNAPSHOT {
+    if message.from != from || length > MAX_SNAPSHOT_BYTES {
         return Err(foreign());
     }
     let meta = meta.clone();
     if meta.index <= incoming.shared.applied() {
-        // Raft's answer tells the leader how far this member is. The data is not needed.
+        // Raft's response reports this member's progress to the leader. The data is not needed.
         return inbox.send(Input::Message(message)).await.map_err(gone);
     }
     let data = collect(&mut frames, writer, length).await?;
-    let kept = alive_during(writer, keep(incoming, meta.clone(), data)).await?;
+    let kept = with_keepalive(writer, persist(incoming, meta.clone(), data)).await?;
     let received = Received { message, meta, state: kept };
     inbox.send(Input::Received(Box::new(received))).await.map_err(gone)
 }
@@ -198,12 +199,12 @@ async fn collect<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 }
 
 async fn next<R: AsyncRead + Unpin>(frames: &mut FrameReader<R>) -> io::Result<Bytes> {
-    let frame = timeout(SILENCE, frames.next()).await.map_err(|_| io::ErrorKind::TimedOut)??;
+    let frame = timeout(IDLE_TIMEOUT, frames.next()).await.map_err(|_| io::ErrorKind::TimedOut)??;
     frame.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
 /// Decodes a received snapshot and makes it durable.
-async fn keep(incoming: &Incoming, meta: SnapshotMeta, data: Vec<Bytes>) -> io::Result<StateMachine> {
+async fn persist(incoming: &Incoming, meta: SnapshotMeta, data: Vec<Bytes>) -> io::Result<StateMachine> {
     let encoded = data.clone();
     let decoded = rt::task::unblock("decode a snapshot", move || StateMachine::decode(encoded)).await;
     let state = decoded.and_then(|state| state.within(incoming.reads)).map_err(io::Error::other)?;
@@ -215,14 +216,14 @@ async fn keep(incoming: &Incoming, meta: SnapshotMeta, data: Vec<Bytes>) -> io::
     Ok(state)
 }
 
-/// Sends a byte every [`PULSE`] until `work` is done.
-async fn alive_during<T>(writer: &mut OwnedWriteHalf, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+/// Sends a byte every [`KEEPALIVE_INTERVAL`] until `work` is done.
+async fn with_keepalive<T>(writer: &mut OwnedWriteHalf, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let mut work = std::pin::pin!(work);
     loop {
         tokio::select! {
             biased;
             done = &mut work => return done,
-            () = sleep(PULSE) => writer.write_u8(ALIVE).await?,
+            () = sleep(KEEPALIVE_INTERVAL) => writer.write_u8(ALIVE).await?,
         }
     }
 }
@@ -231,7 +232,7 @@ async fn alive_during<T>(writer: &mut OwnedWriteHalf, work: impl Future<Output =
 mod tests {
     use super::*;
 
-    /// Returns the result of receiving these pieces if `length` bytes were announced. `change` may damage each chunk.
+    /// Returns the result of receiving these chunks if `length` bytes were announced. `change` may damage each chunk.
     fn check(length: u64, change: impl Fn(usize, &mut Chunk)) -> Result<Vec<u8>, String> {
         rt::task::block_on(async {
             let (ours, theirs) = tokio::io::duplex(1 << 20);

@@ -24,10 +24,10 @@ const SMALL_STATE_BYTES: u64 = 16 << 20;
 /// the threshold is higher.
 const MAX_LOG_BYTES: u64 = 64 << 20;
 
-/// Size of applied entries, in bytes, that stay in memory and in the log for longer than [`LARGE_LOG_LIFE`] only if the state is
-/// larger: otherwise a burst of writes would take memory until as many came again.
+/// Maximum size of applied entries, in bytes, that stay in memory and in the log for longer than [`LARGE_LOG_MAX_AGE`],
+/// unless the state is larger. Without this limit, a burst of writes would hold memory until the next such burst.
 const LARGE_LOG_BYTES: u64 = 4 << 20;
-const LARGE_LOG_LIFE: Duration = Duration::from_secs(120);
+const LARGE_LOG_MAX_AGE: Duration = Duration::from_secs(120);
 
 /// The snapshots of a member's loop.
 pub struct Snapshots {
@@ -83,7 +83,7 @@ impl Snapshots {
     /// Records that entries of `bytes` in total led to `state`, and starts to save a snapshot if one is due.
     pub fn applied(&mut self, bytes: u64, state: &StateMachine, voters: &[NodeId]) {
         self.logged += bytes;
-        let since = Since {
+        let since = SinceSnapshot {
             entries: state.index().saturating_sub(self.last),
             bytes: self.logged,
             held: self.held,
@@ -95,7 +95,8 @@ impl Snapshots {
         }
     }
 
-    /// Saves a snapshot that is not due, and tells `to` when it is durable. Drops `to` if another is being saved.
+    /// Saves a snapshot even if none is due, and notifies `to` when it is durable. Drops `to` if another is being
+    /// saved.
     pub fn save_now(&mut self, state: &StateMachine, voters: &[NodeId], to: oneshot::Sender<()>) {
         if self.saving.is_none() {
             self.purge = Some(to);
@@ -117,10 +118,10 @@ impl Snapshots {
         if let Some(to) = self.purge.take() {
             _ = to.send(());
         }
-        let news = meta.index > self.last;
+        let is_newest = meta.index > self.last;
         self.last = self.last.max(meta.index);
         self.logged = self.logged.saturating_sub(self.covered);
-        news.then_some(meta)
+        is_newest.then_some(meta)
     }
 
     /// Records that a snapshot could not be saved for lack of space. It is tried again a little later.
@@ -156,8 +157,8 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Sends `state`, which has these voters, with the Raft message `message`. The snapshot's file is not used, because it
-    /// may have been damaged since it was written.
+    /// Sends `state`, which has these voters, with the Raft message `message`. The snapshot's file is not used, because
+    /// it may have been damaged since it was written.
     pub fn ship(&mut self, mut message: Message, route: Route, state: StateMachine, voters: &[NodeId]) {
         mark::sometimes!("snapshot sent");
         let (to, inbox) = (message.to, self.inbox.clone());
@@ -177,7 +178,7 @@ impl Snapshots {
 
 /// The entries applied since the last snapshot.
 #[derive(Clone, Copy, Debug)]
-struct Since {
+struct SinceSnapshot {
     entries: u64,
     bytes: u64,
     /// Size of the state in the last snapshot, in bytes.
@@ -185,7 +186,7 @@ struct Since {
     age: Duration,
 }
 
-impl Since {
+impl SinceSnapshot {
     /// Returns whether a snapshot of a state of `state_bytes` is due. A large state waits until enough has changed, so
     /// that small changes do not cause it to be written again and again. A large snapshot is replaced if the state has
     /// shrunk to less than half of it.
@@ -193,7 +194,7 @@ impl Since {
         let worth = if state_bytes <= SMALL_STATE_BYTES { 0 } else { state_bytes / 4 };
         let shrunk = self.held > SMALL_STATE_BYTES && state_bytes < self.held / 2;
         let many = self.entries >= snapshot_entries && self.bytes >= worth;
-        let lingers = self.age >= LARGE_LOG_LIFE && self.bytes >= state_bytes.max(LARGE_LOG_BYTES);
+        let lingers = self.age >= LARGE_LOG_MAX_AGE && self.bytes >= state_bytes.max(LARGE_LOG_BYTES);
         let large = self.bytes >= worth.max(MAX_LOG_BYTES) || self.entries >= snapshot_entries.saturating_mul(10);
         shrunk || many || lingers || large
     }
@@ -203,7 +204,7 @@ fn meta_of(state: &StateMachine, voters: &[NodeId]) -> SnapshotMeta {
     SnapshotMeta { index: state.index(), term: state.term(), voters: voters.to_vec() }
 }
 
-/// Saves a pinned state durably, and tells the loop.
+/// Saves a pinned state durably, and notifies the loop.
 async fn save(dir: Arc<SnapshotDir>, meta: SnapshotMeta, state: StateMachine, inbox: mpsc::Sender<Input>) {
     let measured = rt::task::unblock("measure a snapshot", move || (state.verify(), state.snapshot_bytes(), state));
     let (verified, bytes, state) = measured.await;
@@ -230,7 +231,7 @@ mod tests {
     #[test]
     fn a_snapshot_is_due_for_many_entries_for_large_ones_and_rarely_for_a_large_state() {
         let due = |entries, bytes, state| {
-            Since { entries, bytes, held: state, age: Duration::ZERO }.is_worth_saving(10_000, state)
+            SinceSnapshot { entries, bytes, held: state, age: Duration::ZERO }.is_worth_saving(10_000, state)
         };
         assert!(!due(9_999, 1 << 20, 1 << 20));
         assert!(due(10_000, 0, SMALL_STATE_BYTES));
@@ -240,10 +241,12 @@ mod tests {
         assert!(!due(64, MAX_LOG_BYTES, 4 << 30));
         assert!(due(1_024, 1 << 30, 4 << 30));
         assert!(due(100_000, 1 << 20, 4 << 30), "so many entries take long to apply again");
-        let after_compaction =
-            |state| Since { entries: 1, bytes: 9, held: 200 << 20, age: Duration::ZERO }.is_worth_saving(10_000, state);
+        let after_compaction = |state| {
+            SinceSnapshot { entries: 1, bytes: 9, held: 200 << 20, age: Duration::ZERO }.is_worth_saving(10_000, state)
+        };
         assert_eq!([150 << 20, 50 << 20].map(after_compaction), [false, true]);
-        let after_burst = |age, bytes| Since { entries: 9, bytes, held: 0, age }.is_worth_saving(10_000, 1 << 20);
+        let after_burst =
+            |age, bytes| SinceSnapshot { entries: 9, bytes, held: 0, age }.is_worth_saving(10_000, 1 << 20);
         assert_eq!(
             [(119, 9 << 20), (120, 9 << 20), (999, 1 << 20)]
                 .map(|(age, bytes)| after_burst(Duration::from_secs(age), bytes)),

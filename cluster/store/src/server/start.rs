@@ -1,9 +1,9 @@
-//! Start of a member: opens its ports and its directory, and decides whether it can continue or has to join.
+//! Startup of a member: opens its ports and its directory, and decides whether it can resume or has to join.
 
 use super::connection::ClientListener;
-use super::input::INBOX;
+use super::input::INBOX_CAPACITY;
 use super::joining::Newcomer;
-use super::peer::inquiry::{Inquiry, ask_all, descriptions};
+use super::peer::inquiry::{Inquiry, descriptions, query_all};
 use super::peer::{Links, PeerListener};
 use super::shared::MemberState;
 use super::storage::{self, Opened};
@@ -55,8 +55,8 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Returns whether the content of a file is not what was written. The number of a file's format can be damaged too;
-    /// if it is really newer, the cluster does not admit this version.
+    /// Returns whether a file is corrupt. An unknown format number counts too, because it can be damaged; if the format
+    /// is really newer, the cluster does not admit this version.
     fn is_damage(&self) -> bool {
         matches!(
             self,
@@ -77,7 +77,7 @@ pub async fn start(config: MemberConfig) -> Result<Member, StartError> {
     let (data, owner) = DataDir::open(&config.data_dir).await?;
     let progress_interval = config.progress_interval;
     let shared = Arc::new(MemberState::new(Arc::new(config)));
-    let (inbox, inputs) = mpsc::channel(INBOX);
+    let (inbox, inputs) = mpsc::channel(INBOX_CAPACITY);
     let mut supervisor = Supervisor {
         data,
         shared: Arc::clone(&shared),
@@ -140,7 +140,7 @@ async fn examine(data: &DataDir, owner: Option<Owner>, shared: &MemberState) -> 
     };
     match storage::open(data, owner.clone(), config).await {
         Ok(opened) => {
-            check_place(&opened, config).await?;
+            check_membership(&opened, config).await?;
             Ok(Found::Member(Box::new(opened)))
         }
         Err(error) if error.is_damage() && !is_alone => {
@@ -151,9 +151,10 @@ async fn examine(data: &DataDir, owner: Option<Owner>, shared: &MemberState) -> 
     }
 }
 
-/// Asks the others before a member starts that could do harm at once: one that has moved may be a copy, and one that
-/// leads alone may be foreign to those listed, or one of several restores of the same backup.
-async fn check_place(opened: &Opened, config: &MemberConfig) -> Result<(), StartError> {
+/// Surveys the other members before starting a member that could do harm immediately. A member that has moved may be a
+/// copy. A single-member leader may belong to another cluster than the listed members, or be one of several restores of
+/// the same backup.
+async fn check_membership(opened: &Opened, config: &MemberConfig) -> Result<(), StartError> {
     let (own, roster) = (opened.owner.identity, &opened.roster);
     if roster.members.len() > 1 && config.listen_peer.is_none() {
         let dir = &config.data_dir;
@@ -167,7 +168,7 @@ async fn check_place(opened: &Opened, config: &MemberConfig) -> Result<(), Start
         1 => config.addresses(&[]),
         _ => return Ok(()),
     };
-    let replies = ask_all(addresses, &config.peer_tls, &Inquiry::Describe).await;
+    let replies = query_all(addresses, &config.peer_tls, &Inquiry::Describe).await;
     if descriptions(&replies).any(|(_, other)| other.identity == own) {
         return Err(Refusal::Duplicate.into());
     }

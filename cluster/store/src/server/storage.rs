@@ -12,7 +12,7 @@ use raft::{Entry, Index, NONE, NodeId, Raft, Restored, SnapshotMeta};
 use remedy::Remedy;
 use std::collections::BTreeMap;
 
-/// The state restored from disk, with everything that the member continues with.
+/// The state restored from disk, with everything that the member needs to resume.
 pub struct Opened {
     pub owner: Owner,
     pub wal: Wal,
@@ -28,7 +28,7 @@ pub struct Opened {
     pub is_just_restored: bool,
 }
 
-/// Gives a directory without an owner to `owner`, with an empty log after `state`.
+/// Assigns a directory without an owner to `owner`, with an empty log after `state`.
 pub async fn create(
     data: &DataDir,
     owner: &Owner,
@@ -153,8 +153,8 @@ fn founders(
         format!("{} members, but {} are listed", ids.len(), config.members.len())
     };
     Err(StartError::Config(format!(
-        "{} belongs to a cluster that was founded with {change}. Start with the original list: members and addresses can \
-         change once all members run store format {}. If this is an old copy and the cluster runs without it, {}",
+        "{} belongs to a cluster that was founded with {change}. Start with the original list: members and addresses \
+         can change once all members run store format {}. If this is an old copy and the cluster runs without it, {}",
         config.data_dir,
         Format::ROSTER,
         Remedy::Rejoin
@@ -175,8 +175,8 @@ fn check_name(owner: &Owner, roster: &Roster, config: &MemberConfig) -> Result<(
         return Ok(());
     }
     Err(StartError::Config(format!(
-        "{} belongs to {}, which is named {name}, not {}. Start it under that name, or with this member's own directory. To \
-         join as a new member, {}",
+        "{} belongs to {}, which is named {name}, not {}. Start it under that name, or with this member's own \
+         directory. To join as a new member, {}",
         config.data_dir,
         owner.identity,
         config.own().name,

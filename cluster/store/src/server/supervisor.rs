@@ -1,4 +1,4 @@
-//! The task that owns a member's directory and its other tasks, from joining to the stop.
+//! The task that owns a member's directory and its other tasks, from joining until shutdown.
 
 use super::input::Input;
 use super::joining::Newcomer;
@@ -98,15 +98,15 @@ impl Supervisor {
             Ok(Tasks { main, log }) => (main.await.unwrap_or_else(ended), Some(log)),
             Err(reason) => (reason, None),
         };
-        // From here on, no client is answered and no peer is sent anything. An aborted task releases its resources only
-        // when it is dropped; after that, the ports are free.
+        // From here on, nothing is sent to clients or peers. An aborted task releases its resources only when it is
+        // dropped; after that, the ports are free.
         self.links.close();
         self.listeners.iter().for_each(AbortOnDrop::abort);
         for listener in self.listeners.drain(..) {
             let _ = listener.await;
         }
-        // The loop's end of the queue is gone, so the log task writes what is queued and ends. Whatever it cannot write
-        // for lack of space was never acknowledged.
+        // The loop's end of the queue is gone, so the log task writes what is queued and exits. Anything that it cannot
+        // write for lack of space was never acknowledged.
         if let Some(log) = log {
             let _ = timeout(LOG_TIMEOUT, log).await;
         }
@@ -122,14 +122,14 @@ impl Supervisor {
             tracing::error!(%reason, "stopped");
         }
         *end.reason() = Some(reason);
-        end.news.notify_waiters();
+        end.stopped.notify_waiters();
     }
 
     async fn join(&self, newcomer: &Newcomer, mut inputs: mpsc::Receiver<Input>) -> Result<Tasks, StopReason> {
         let joined = tokio::select! {
             biased;
             joined = newcomer.join(&self.data, &self.shared) => joined,
-            () = self.answer_until_shutdown(newcomer, &mut inputs) => return Err(StopReason::Shutdown),
+            () = self.serve_until_shutdown(newcomer, &mut inputs) => return Err(StopReason::Shutdown),
         };
         match joined {
             Ok(opened) => Ok(self.spawn(opened, inputs)),
@@ -143,8 +143,9 @@ impl Supervisor {
         }
     }
 
-    /// Stands in for the loop. No member has a link to a newcomer, so there are only requests and inquiries.
-    async fn answer_until_shutdown(&self, newcomer: &Newcomer, inputs: &mut mpsc::Receiver<Input>) {
+    /// Serves inputs until the loop starts. No member has a link to a newcomer, so there are only requests and
+    /// inquiries.
+    async fn serve_until_shutdown(&self, newcomer: &Newcomer, inputs: &mut mpsc::Receiver<Input>) {
         while let Some(input) = inputs.recv().await.filter(|input| !matches!(input, Input::Shutdown)) {
             if let Input::Inquiry(_, to) = input {
                 drop(to.send(newcomer.reply(&self.shared.config)));

@@ -1,6 +1,6 @@
-//! The judgement whether a member still belongs to its cluster, from the replies of others. Pure.
+//! Decides from the replies of other members whether a member still belongs to its cluster. Pure.
 //!
-//! A member that was removed or left behind receives no more entries, so it has to ask.
+//! A member that was removed or left behind receives no more entries, so it has to poll the others.
 //!
 //! **Invariant:** a later generation never stops a working majority (`a_majority_outlasts_a_later_generation`).
 
@@ -10,11 +10,11 @@ use crate::roster::Roster;
 use crate::wal::Identity;
 use std::collections::BTreeSet;
 
-/// Number of surveys in a row after which a member without a majority gives way to a later generation. One is not enough,
-/// because an inquiry may be lost.
+/// Number of consecutive surveys after which a member without a majority yields to a later generation. One is not
+/// enough, because an inquiry may be lost.
 const SURVEYS_AFTER_START: u32 = 3;
 
-/// The same for a member that has had a leader since its start: half a minute, in which a restarted fellow is back.
+/// The same threshold for a member that has had a leader since it started: 30 s, enough for a peer to restart.
 const SURVEYS_AFTER_LEADER: u32 = 15;
 
 /// Returns whether `other` is in the cluster of member `own`. Clusters that were founded before rosters on the same
@@ -31,7 +31,7 @@ pub fn judge(own: Identity, roster: &Roster, config: &MemberConfig, replies: &Re
     if fellows.iter().any(|(_, other)| other.roster.has_removed(own.member)) {
         return Some(Refusal::Removed);
     }
-    let unrelated: Vec<_> = strangers.into_iter().filter(|(_, other)| !is_relative(roster, other)).collect();
+    let unrelated: Vec<_> = strangers.into_iter().filter(|(_, other)| !is_same_family(roster, other)).collect();
     let size = |cluster| unrelated.iter().filter(|(_, other)| other.identity.cluster == cluster).count();
     let is_outnumbered = unrelated.iter().any(|(_, other)| 2 * size(other.identity.cluster) > config.members.len());
     (fellows.is_empty() && is_outnumbered).then_some(Refusal::Foreign)
@@ -40,20 +40,20 @@ pub fn judge(own: Identity, roster: &Roster, config: &MemberConfig, replies: &Re
 /// Returns the addresses at which a later generation of the cluster has replied.
 pub fn successors<'a>(roster: &'a Roster, replies: &'a Replies) -> impl Iterator<Item = &'a String> {
     let order = |roster: &Roster| (roster.generation, roster.cluster);
-    let is_later = move |other: &Description| is_relative(roster, other) && order(&other.roster) > order(roster);
+    let is_later = move |other: &Description| is_same_family(roster, other) && order(&other.roster) > order(roster);
     descriptions(replies).filter(move |(_, other)| is_later(other)).map(|(address, _)| address)
 }
 
-fn is_relative(roster: &Roster, other: &Description) -> bool {
+fn is_same_family(roster: &Roster, other: &Description) -> bool {
     other.roster.family == roster.family && other.roster.generation.max(roster.generation) > 0
 }
 
-/// A running member's experience with later generations of its cluster.
+/// A running member's observations of later generations of its cluster.
 #[derive(Default)]
 pub struct Succession {
     had_leader: bool,
-    /// True once both clusters were seen to work at the same time. Each may then have writes that the other lacks, so the
-    /// choice between them is the operator's.
+    /// True once both clusters were seen to work at the same time. Each may then have writes that the other lacks, so
+    /// the operator has to choose between them.
     is_contested: bool,
     /// Number of surveys in a row that have found a successor and no majority.
     surveys: u32,
@@ -65,9 +65,9 @@ impl Succession {
         (self.had_leader, self.surveys) = (true, 0);
     }
 
-    /// Takes in a survey, and returns whether member `own` is superseded.
-    pub fn surveyed(&mut self, own: Identity, roster: &Roster, has_leader: bool, replies: &Replies) -> bool {
-        // A backup that is tried out on a machine outside of the roster must not stop anybody.
+    /// Records the result of a survey, and returns whether member `own` is superseded.
+    pub fn on_survey_replies(&mut self, own: Identity, roster: &Roster, has_leader: bool, replies: &Replies) -> bool {
+        // A backup that is tested on a machine outside of the roster must not stop any member.
         let is_members = |address: &String| roster.members.values().any(|entry| entry.address.peer == *address);
         let has_successor = successors(roster, replies).any(is_members);
         self.is_contested |= has_successor && has_leader;

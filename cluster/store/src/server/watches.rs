@@ -5,7 +5,7 @@
 //! and it continues when a leader's snapshot replaces the whole state.
 //!
 //! **Invariant:** a bookmark is sent only when everything up to its revision was sent, and only by a member that knows
-//! a leader. So the watches of a member that is cut off fall silent, and its clients notice (test
+//! a leader. The watches of a partitioned member therefore go silent, which its clients detect (test
 //! `a_bookmark_needs_silence_and_a_leader`).
 
 use super::shared::MemberState;
@@ -18,7 +18,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Limit of watches per connection. A controller opens one per kind; a client that needs more opens another connection.
+/// Maximum number of watches per connection. A controller opens one per kind; a client that needs more opens another
+/// connection.
 const MAX_WATCHES: usize = 1_024;
 
 /// A client's command about its watches.
@@ -51,14 +52,14 @@ pub async fn feed(
     shared: &MemberState,
     interval: Duration,
     mut orders: mpsc::Receiver<Command>,
-    answers: &mpsc::Sender<ToClient>,
+    responses: &mpsc::Sender<ToClient>,
 ) {
     let mut watches = BTreeMap::new();
     let mut revisions = shared.revisions();
     let mut alarm = sleep_until(Instant::now());
     let mut alarm_set = false;
     loop {
-        // Every event postpones the next bookmark, but not the alarm: setting it costs more than waking up for nothing.
+        // Every event postpones the next bookmark, but not the timer: resetting it costs more than a spurious wakeup.
         let next_bookmark = watches.values().filter_map(|watch: &Watch| watch.bookmark_at).min();
         if let Some(at) = next_bookmark
             && (!alarm_set || at < alarm.deadline())
@@ -70,7 +71,7 @@ pub async fn feed(
             biased;
             order = orders.recv() => match order {
                 Some(Command::Open { id, request }) => {
-                    open(&mut watches, id, &request, shared, interval, answers).await
+                    open(&mut watches, id, &request, shared, interval, responses).await
                 }
                 Some(Command::Cancel { id }) => {
                     watches.remove(&id);
@@ -79,11 +80,11 @@ pub async fn feed(
                 None => return,
             },
             () = revisions.changed(), if !watches.is_empty() => {
-                pull_all(&mut watches, shared, interval, answers).await
+                pull_all(&mut watches, shared, interval, responses).await
             }
             () = &mut alarm, if alarm_set => {
                 alarm_set = false;
-                bookmarks(&mut watches, shared, interval, answers).await
+                bookmarks(&mut watches, shared, interval, responses).await
             }
         };
         if let Err(Closed) = fed {
@@ -99,7 +100,7 @@ async fn open(
     request: &WatchRequest,
     shared: &MemberState,
     interval: Duration,
-    answers: &mpsc::Sender<ToClient>,
+    responses: &mpsc::Sender<ToClient>,
 ) -> Result<(), Closed> {
     let refused = if watches.len() >= MAX_WATCHES {
         Some(ClientError::Unavailable(format!("this connection has {MAX_WATCHES} watches already")))
@@ -107,13 +108,13 @@ async fn open(
         txn::check_watch(request).err().map(ClientError::Refused).or_else(|| shared.joining_error())
     };
     if let Some(error) = refused {
-        return send(answers, id, ToClientBody::Error(error)).await;
+        return send(responses, id, ToClientBody::Error(error)).await;
     }
     let cursor = Cursor::open(request, shared.state().tree());
     shared.confirmed().await;
     let bookmark_at = request.progress_notify.then(|| Instant::now() + interval);
     let mut watch = Watch { cursor, bookmark_at };
-    if pull(&mut watch, id, shared, interval, answers).await? {
+    if pull(&mut watch, id, shared, interval, responses).await? {
         watches.insert(id, watch);
     }
     Ok(())
@@ -124,11 +125,11 @@ async fn pull_all(
     watches: &mut BTreeMap<u64, Watch>,
     shared: &MemberState,
     interval: Duration,
-    answers: &mpsc::Sender<ToClient>,
+    responses: &mpsc::Sender<ToClient>,
 ) -> Result<(), Closed> {
     let mut over = Vec::new();
     for (id, watch) in watches.iter_mut() {
-        if !pull(watch, *id, shared, interval, answers).await? {
+        if !pull(watch, *id, shared, interval, responses).await? {
             over.push(*id);
         }
     }
@@ -144,7 +145,7 @@ async fn pull(
     id: u64,
     shared: &MemberState,
     interval: Duration,
-    answers: &mpsc::Sender<ToClient>,
+    responses: &mpsc::Sender<ToClient>,
 ) -> Result<bool, Closed> {
     loop {
         let batch = watch.cursor.pull(shared.state().tree());
@@ -155,7 +156,7 @@ async fn pull(
             Batch::Events { .. } | Batch::Overtaken { .. } => {
                 let over = matches!(batch, Batch::Overtaken { .. });
                 if let Some(response) = batch.into_response(shared.header()) {
-                    send(answers, id, ToClientBody::Watch(response)).await?;
+                    send(responses, id, ToClientBody::Watch(response)).await?;
                 }
                 if over {
                     return Ok(false);
@@ -171,15 +172,15 @@ async fn bookmarks(
     watches: &mut BTreeMap<u64, Watch>,
     shared: &MemberState,
     interval: Duration,
-    answers: &mpsc::Sender<ToClient>,
+    responses: &mpsc::Sender<ToClient>,
 ) -> Result<(), Closed> {
     // Everything that a bookmark covers must be sent before it.
-    pull_all(watches, shared, interval, answers).await?;
+    pull_all(watches, shared, interval, responses).await?;
     let now = Instant::now();
     for (id, watch) in watches.iter_mut().filter(|(_, watch)| watch.bookmark_at.is_some_and(|at| at <= now)) {
         watch.bookmark_at = Some(now + interval);
         if let Some(revision) = bookmark(&watch.cursor, shared.revision(), shared.has_leader()) {
-            send(answers, *id, ToClientBody::Watch(WatchResponse::Progress { revision })).await?;
+            send(responses, *id, ToClientBody::Watch(WatchResponse::Progress { revision })).await?;
         }
     }
     Ok(())
@@ -192,8 +193,8 @@ fn bookmark(cursor: &Cursor, applied_revision: i64, has_leader: bool) -> Option<
     (has_leader && sent == applied_revision).then_some(sent)
 }
 
-async fn send(answers: &mpsc::Sender<ToClient>, id: u64, body: ToClientBody) -> Result<(), Closed> {
-    answers.send(ToClient { id, body }).await.map_err(|_| Closed)
+async fn send(responses: &mpsc::Sender<ToClient>, id: u64, body: ToClientBody) -> Result<(), Closed> {
+    responses.send(ToClient { id, body }).await.map_err(|_| Closed)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 /// Size at which a chunk ends, after a whole record. It keeps both the number of chunks and the memory low.
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Size that most records do not exceed, in bytes.
-const USUAL_RECORD: usize = 8 * 1024;
+const TYPICAL_RECORD_BYTES: usize = 8 * 1024;
 /// Length of the format number at the beginning, in bytes.
 const FORMAT_BYTES: usize = 1;
 /// Length of the size field before each record, in bytes.
@@ -43,7 +43,7 @@ enum Record {
         compacted: i64,
     },
     Key(KeyValue),
-    /// The changes of one revision, each with a flag that says if it removed its key.
+    /// The changes of one revision, each with a flag that is true for a removal.
     Revision {
         revision: i64,
         changes: Vec<(KeyValue, bool)>,
@@ -117,20 +117,20 @@ impl StateMachine {
         Ok(self)
     }
 
-    /// Returns the whole encoded state in one piece.
+    /// Returns the whole encoded state in one buffer.
     pub fn encode(&self) -> Vec<u8> {
         self.snapshot().flatten().collect()
     }
 
-    /// Decodes the state from the output of [`Self::snapshot`], which may be split anywhere. Each piece is dropped as
+    /// Decodes the state from the output of [`Self::snapshot`], which may be split anywhere. Each chunk is dropped as
     /// soon as it is read.
     ///
     /// # Errors
     /// See [`RestoreError`].
-    pub fn decode<P: AsRef<[u8]>>(pieces: impl IntoIterator<Item = P>) -> Result<StateMachine, RestoreError> {
+    pub fn decode<P: AsRef<[u8]>>(chunks: impl IntoIterator<Item = P>) -> Result<StateMachine, RestoreError> {
         let mut restorer = Restorer::default();
-        for piece in pieces {
-            restorer.push(piece.as_ref())?;
+        for chunk in chunks {
+            restorer.push(chunk.as_ref())?;
         }
         restorer.finish()
     }
@@ -140,7 +140,7 @@ impl Iterator for Chunks<'_> {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES + USUAL_RECORD);
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES + TYPICAL_RECORD_BYTES);
         while chunk.len() < CHUNK_BYTES {
             let Some(record) = self.records.next() else { break };
             if !self.started {
@@ -169,7 +169,7 @@ pub enum RestoreError {
     Damaged(String),
 }
 
-/// Decodes a state from a snapshot's bytes, in pieces of any size.
+/// Decodes a state from a snapshot's bytes, in chunks of any size.
 #[derive(Default)]
 struct Restorer {
     input: Vec<u8>,

@@ -16,7 +16,9 @@ fn command() -> impl Strategy<Value = String> {
         6 => (key.clone(), 0..100, 0..4_i64).prop_map(|(key, value, lease)| format!("put {key}={value} lease {lease}")),
         2 => span.clone().prop_map(|span| format!("del {span}")),
         2 => (key.clone(), 0..20, key, 0..100, span)
-            .prop_map(|(of, at, key, value, span)| format!("if mod({of})<{at} then put {key}={value}; get {span} else del {span}")),
+            .prop_map(|(of, at, key, value, span)| {
+                format!("if mod({of})<{at} then put {key}={value}; get {span} else del {span}")
+            }),
         3 => (lease.clone(), 1..20).prop_map(|(lease, ttl)| format!("grant {lease} {ttl}")),
         1 => lease.clone().prop_map(|lease| format!("revoke {lease}")),
         1 => (lease.clone(), 1..4).prop_map(|(lease, term)| format!("expire {lease} by {term}")),
@@ -30,7 +32,7 @@ fn command() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn restored_member_goes_on_as_if_it_had_applied_everything(
+    fn restored_state_equals_the_fully_applied_state(
         first in prop::collection::vec(command(), 0..40),
         then in prop::collection::vec(command(), 0..40),
     ) {
@@ -71,7 +73,7 @@ proptest! {
     }
 
     #[test]
-    fn a_snapshot_cut_anywhere_restores_the_same(lines in prop::collection::vec(command(), 0..30), step in 1..40_usize) {
+    fn snapshot_split_anywhere_decodes(lines in prop::collection::vec(command(), 0..30), step in 1..40_usize) {
         let mut script = Script::new();
         lines.iter().for_each(|line| drop(script.line(line)));
         let encoded = script.state.encode();
@@ -116,7 +118,7 @@ fn damaged_snapshot_is_refused() {
 }
 
 #[test]
-fn what_is_written_has_the_format_that_all_members_read() {
+fn snapshot_uses_the_agreed_format() {
     let mut script = Script::new();
     script.run("reads 1 2\nreads 2 2");
     assert_eq!(script.state.encode()[0], Format::FIRST.number());
@@ -162,7 +164,7 @@ fn expiry_decided_in_another_term_has_no_effect() {
 }
 
 #[test]
-fn an_expiry_means_one_grant_and_not_a_later_lease_of_the_same_id() {
+fn expiry_does_not_affect_a_later_lease_with_the_same_id() {
     let mut script = Script::new();
     script.run("grant 7 10");
     let granted = script.state.leases().get(7).unwrap().granted;
@@ -175,7 +177,7 @@ fn an_expiry_means_one_grant_and_not_a_later_lease_of_the_same_id() {
 }
 
 #[test]
-fn entries_say_whom_to_answer_and_what_changed() {
+fn applied_entry_reports_its_origin_and_changes() {
     let mut state = StateMachine::new();
     assert_eq!(state.apply(1, 1, &Bytes::new()), Ok(None));
     let put = PutRequest { key: "a".into(), ..PutRequest::default() };

@@ -15,7 +15,7 @@ pub enum WalError {
         segment: String,
         /// Byte offset in the file.
         offset: u64,
-        /// The problem at this place.
+        /// The problem at this offset.
         what: String,
     },
     /// The log was written in another format. Nothing was changed.
@@ -39,8 +39,8 @@ pub enum WalError {
     },
     /// The log begins after the newest existing snapshot. Nothing was changed.
     #[error(
-        "{dir}: the log continues a snapshot of index {wanted}, but the newest one that can be read is of index {found}. \
-         {REMEDY}"
+        "{dir}: the log continues a snapshot of index {wanted}, but the newest one that can be read is of index \
+         {found}. {REMEDY}"
     )]
     SnapshotMissing {
         /// Path of the log's directory.

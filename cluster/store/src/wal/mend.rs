@@ -9,7 +9,7 @@ use rt::disk::Dir;
 use std::io;
 
 /// The files of a log, ready for writing.
-pub struct Mended {
+pub struct Repaired {
     /// The segment in which the log continues. All of its content is durable.
     pub current: Segment,
     /// The segment after it, if it is already prepared.
@@ -52,7 +52,7 @@ pub async fn take_over(
     before: Option<&Linked>,
     tail: Option<Linked>,
     prepared: Option<Head>,
-) -> Result<Mended, WalError> {
+) -> Result<Repaired, WalError> {
     dir.remove_if_exists(segment::UNFINISHED).await.map_err(WalError::Io)?;
     let has_spare = keep_spare(dir, config.segment_bytes).await.map_err(WalError::Io)?;
     let next = match prepared {
@@ -66,33 +66,33 @@ pub async fn take_over(
     };
     match tail {
         Some(tail) => {
-            let current = mend(dir, before, tail).await.map_err(WalError::Io)?;
-            Ok(Mended { current, next, has_spare })
+            let current = repair(dir, before, tail).await.map_err(WalError::Io)?;
+            Ok(Repaired { current, next, has_spare })
         }
         None => {
             let current = prepare(dir.clone(), config.head(1), has_spare).await?;
-            Ok(Mended { current, next, has_spare: false })
+            Ok(Repaired { current, next, has_spare: false })
         }
     }
 }
 
 /// Makes the end of the log durable, clears everything after it, and opens the segment.
-async fn mend(dir: &Dir, before: Option<&Linked>, tail: Linked) -> io::Result<Segment> {
+async fn repair(dir: &Dir, before: Option<&Linked>, tail: Linked) -> io::Result<Segment> {
     let is_empty = tail.position.offset as usize == HEAD_BYTES;
     if let Some(before) = before
         && is_empty
     {
         // The tail has no record that proves the link to it was synced.
-        mend_segment(dir, before).await?;
+        repair_segment(dir, before).await?;
     }
-    let mut segment = mend_segment(dir, &tail).await?;
+    let mut segment = repair_segment(dir, &tail).await?;
     // For the same reason, the file names are synced too.
     dir.sync().await?;
     segment.position.synced = segment.position.offset;
     Ok(segment)
 }
 
-async fn mend_segment(dir: &Dir, linked: &Linked) -> io::Result<Segment> {
+async fn repair_segment(dir: &Dir, linked: &Linked) -> io::Result<Segment> {
     let file = dir.open_file(&segment::name(linked.head.sequence)).await?;
     let (synced, end) = (linked.position.synced as usize, linked.position.offset as usize);
     let stray_end = linked.stray_end.unwrap_or(end);

@@ -56,7 +56,7 @@ const LINK_BYTES: u32 = record_bytes(10) as u32;
 /// Space that the first records of a segment may take: hard state (three numbers) and snapshot (two, and one per
 /// voter).
 const STATE_BYTES: usize = record_bytes(30) + record_bytes(20 + 10 * MAX_VOTERS);
-/// Limit of voters in a snapshot's metadata, far above the size of a cluster.
+/// Maximum number of voters in a snapshot's metadata, far above the size of a cluster.
 const MAX_VOTERS: usize = 100;
 /// Bytes that postcard adds to an entry's data: three numbers.
 const ENTRY_OVERHEAD_BYTES: usize = 30;
@@ -109,7 +109,7 @@ pub struct Wal {
     current: Segment,
     /// Highest index of an entry in the current segment.
     current_last_index: Index,
-    older: VecDeque<Older>,
+    older: VecDeque<SealedSegment>,
     next: Next,
     /// True if the last attempt to prepare a segment found no space. It stays set during the next attempt.
     lacks_space: bool,
@@ -129,16 +129,16 @@ pub struct Wal {
 
 /// A segment that is no longer written to.
 #[derive(Clone, Copy, Debug)]
-struct Older {
+struct SealedSegment {
     sequence: u64,
     segment_bytes: u32,
     /// Highest index of an entry that was ever in it; 0 if there was none.
     last_index: Index,
 }
 
-impl Older {
+impl SealedSegment {
     fn of(head: Head, last_index: Index) -> Self {
-        Older { sequence: head.sequence, segment_bytes: head.segment_bytes, last_index }
+        SealedSegment { sequence: head.sequence, segment_bytes: head.segment_bytes, last_index }
     }
 }
 
@@ -196,7 +196,7 @@ impl Wal {
         }
         let current_last_index = tail.map_or(0, |tail| tail.last_index);
         let mended = mend::take_over(&dir, &config, older.last(), tail, prepared).await?;
-        let older = older.iter().map(|linked| Older::of(linked.head, linked.last_index));
+        let older = older.iter().map(|linked| SealedSegment::of(linked.head, linked.last_index));
         let mut wal = Wal {
             dir,
             config,
@@ -229,14 +229,15 @@ impl Wal {
         Ok((wal, Recovered { hard_state, entries }))
     }
 
-    /// Appends a hard state and entries. They are buffered until the segment is full, and durable after the next [`Wal::sync`].
+    /// Appends a hard state and entries. They are buffered until the segment is full, and durable after the next
+    /// [`Wal::sync`].
     ///
     /// The entries must have no gaps, and the first may be at most one after the last in the log. Earlier entries at
     /// its index and after it become invalid.
     ///
     /// # Errors
     /// [`WalError::NoSpace`]: only a part was appended; appending the same again later is safe. [`WalError::TooLarge`].
-    /// [`WalError::Io`]: final.
+    /// [`WalError::Io`]: fatal.
     pub async fn append(&mut self, hard_state: Option<&HardState>, entries: &[Entry]) -> Result<(), WalError> {
         self.check_open()?;
         let limit = self.max_entry_bytes();
@@ -265,7 +266,7 @@ impl Wal {
     /// Makes everything appended so far durable.
     ///
     /// # Errors
-    /// [`WalError::Io`]: final.
+    /// [`WalError::Io`]: fatal.
     pub async fn sync(&mut self) -> Result<(), WalError> {
         self.check_open()?;
         if self.current.position.synced == self.current.position.offset {
@@ -304,7 +305,7 @@ impl Wal {
     /// does not cover.
     ///
     /// # Errors
-    /// [`WalError::Io`]: final.
+    /// [`WalError::Io`]: fatal.
     pub async fn release(&mut self, before: Index) -> Result<(), WalError> {
         let covered = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
         let before = before.min(covered + 1);
@@ -337,20 +338,20 @@ impl Wal {
     /// Returns whether there was no space to prepare the next segment. Appending continues in the rest of the current
     /// one; callers should refuse requests where they can.
     pub fn is_starved(&mut self) -> bool {
-        self.look_at_next();
+        self.poll_next_segment();
         self.lacks_space || matches!(self.next, Next::Starved)
     }
 
     /// Returns whether the next segment is ready.
     pub fn is_prepared(&mut self) -> bool {
-        self.look_at_next();
+        self.poll_next_segment();
         matches!(self.next, Next::Ready(_))
     }
 
     /// Starts to prepare the next segment in the background, unless it exists or is being prepared. To be called from
     /// time to time while the log is starved.
     pub fn prepare_next(&mut self) {
-        self.look_at_next();
+        self.poll_next_segment();
         if matches!(self.next, Next::Starved) && self.closed.is_none() {
             let head = self.config.head(self.current.head.sequence + 1);
             let recycle = std::mem::take(&mut self.has_spare);
@@ -395,7 +396,7 @@ impl Wal {
         // The link must be durable before anything follows it, so that only the last segment of a log can be torn.
         self.sync().await?;
         mark::sometimes!("log segment begun");
-        self.older.push_back(Older::of(self.current.head, self.current_last_index));
+        self.older.push_back(SealedSegment::of(self.current.head, self.current_last_index));
         self.current = next;
         self.current_last_index = 0;
         self.prepare_next();
@@ -415,7 +416,7 @@ impl Wal {
     async fn take_next(&mut self) -> Result<Segment, WalError> {
         if let Next::Preparing(task) = &mut self.next {
             let done = task.await;
-            self.settle_next(done);
+            self.finish_preparation(done);
         }
         self.check_open()?;
         match std::mem::replace(&mut self.next, Next::Starved) {
@@ -428,15 +429,15 @@ impl Wal {
     }
 
     /// Checks if the next segment is ready, without waiting.
-    fn look_at_next(&mut self) {
+    fn poll_next_segment(&mut self) {
         if let Next::Preparing(task) = &mut self.next
             && let Poll::Ready(done) = Pin::new(task).poll(&mut Context::from_waker(Waker::noop()))
         {
-            self.settle_next(done);
+            self.finish_preparation(done);
         }
     }
 
-    fn settle_next(&mut self, done: Result<Result<Segment, WalError>, JoinError>) {
+    fn finish_preparation(&mut self, done: Result<Result<Segment, WalError>, JoinError>) {
         self.lacks_space = matches!(done, Ok(Err(WalError::NoSpace)));
         self.next = match done {
             Ok(Ok(segment)) => Next::Ready(segment),
@@ -445,7 +446,7 @@ impl Wal {
                 self.closed.get_or_insert(io::Error::from(error).kind());
                 Next::Starved
             }
-            // The program is ending.
+            // The process is shutting down.
             Err(_) => {
                 self.closed.get_or_insert(io::ErrorKind::Interrupted);
                 Next::Starved
@@ -456,7 +457,7 @@ impl Wal {
     /// Writes the buffered records without making them durable.
     ///
     /// # Errors
-    /// [`WalError::Io`]: final.
+    /// [`WalError::Io`]: fatal.
     pub async fn flush(&mut self) -> Result<(), WalError> {
         self.check_open()?;
         let Some((offset, data)) = self.take_buffer() else { return Ok(()) };
@@ -470,7 +471,7 @@ impl Wal {
         (!self.buffer.is_empty()).then(|| (offset, self.buffer.split().freeze()))
     }
 
-    /// Runs a disk operation. If it fails, or the caller is dropped before it ends, the log is closed, because the
+    /// Runs a disk operation. If it fails, or the caller is dropped before it completes, the log is closed, because the
     /// content of the disk is then unknown.
     async fn complete(&mut self, operation: impl Future<Output = io::Result<()>>) -> Result<(), WalError> {
         self.closed = Some(io::ErrorKind::Interrupted);
@@ -487,8 +488,8 @@ impl Wal {
     }
 }
 
-/// Writes to a file whose space is already allocated. Some file systems need more space all the same, because they copy
-/// on write or because of a quota. Then this waits: nothing is lost, and nothing can be acknowledged meanwhile.
+/// Writes to a file whose space is already allocated. Some file systems still need more space, because of copy-on-write
+/// or a quota. In that case this waits: nothing is lost, and nothing can be acknowledged meanwhile.
 async fn write_in_place<T, F: Future<Output = io::Result<T>>>(write: impl Fn() -> F) -> io::Result<T> {
     let mut told = false;
     loop {

@@ -1,12 +1,12 @@
-//! Removal of everything that a log has written so far, including its remains in recycled segments.
+//! Removal of everything that a log has written so far, including leftover data in recycled segments.
 
 use super::segment::SPARE;
 use super::{Wal, WalError};
 use raft::Index;
 
 impl Wal {
-    /// Continues in a new file, and stops recycling the earlier ones. Returns the index that a snapshot must reach before
-    /// they can be released. [`WalError::NoSpace`] leaves the log usable.
+    /// Continues in a new file, and stops recycling the earlier ones. Returns the index that a snapshot must reach
+    /// before they can be released. [`WalError::NoSpace`] leaves the log usable.
     pub(crate) async fn cut(&mut self) -> Result<Index, WalError> {
         self.check_open()?;
         self.has_spare = false;
@@ -24,7 +24,7 @@ impl Wal {
         Ok(self.last_index)
     }
 
-    /// Durably removes the segments before the last cut, as far as a snapshot covers them. Returns whether all are gone.
+    /// Durably removes the segments before the last cut that a snapshot covers. Returns whether all are gone.
     pub(crate) async fn release_cut(&mut self) -> Result<bool, WalError> {
         self.release(Index::MAX).await?;
         let dir = self.dir.clone();

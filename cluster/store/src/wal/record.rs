@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! segment:  head (64) | record | record | ... | link | rest (zeros, or leftovers of the file's earlier use)
-//! record:   len u32 | kind u8, 3 zeros | unsynced u32 | previous u32 | payload crc u32 | crc u32 | payload | up to 7 zeros
+//! record:   len u32 | kind u8, 3 zeros | unsynced u32 | previous u32 | payload crc u32 | crc u32 | payload | 0-7 zeros
 //! ```
 //!
 //! All numbers are little-endian, and every record begins at a multiple of 8. A record's `crc` covers its header and
@@ -12,7 +12,7 @@
 //!
 //! `unsynced` is the number of bytes before the record that were not known to be durable when it was written. It
 //! distinguishes a torn tail from corruption: power loss may lose a record and keep a later one, but it cannot lose a
-//! record that a later one calls synced.
+//! record that a later one marks as synced.
 
 use super::{Identity, WalError};
 use bytes::{BufMut, BytesMut};

@@ -174,14 +174,14 @@ impl Replay {
         let payload = &bytes[record.payload.clone()];
         let at = (sequence, record.offset);
         match record.kind {
-            Kind::HardState => self.log.hard_state = self.plain(at, payload)?,
+            Kind::HardState => self.log.hard_state = self.decode_payload(at, payload)?,
             Kind::Snapshot => {
-                let snapshot = self.plain(at, payload)?;
+                let snapshot = self.decode_payload(at, payload)?;
                 self.log.note_snapshot(snapshot);
             }
-            Kind::Link => self.link = Some(self.plain(at, payload)?),
+            Kind::Link => self.link = Some(self.decode_payload(at, payload)?),
             Kind::Entry => {
-                let entry: Entry = self.plain(at, payload)?;
+                let entry: Entry = self.decode_payload(at, payload)?;
                 let index = entry.index;
                 self.log.put(entry).map_err(|what| self.corrupt(at.0, at.1, &what))?;
                 return Ok(index);
@@ -190,7 +190,7 @@ impl Replay {
         Ok(0)
     }
 
-    fn plain<T: DeserializeOwned>(&self, at: (u64, usize), payload: &[u8]) -> Result<T, WalError> {
+    fn decode_payload<T: DeserializeOwned>(&self, at: (u64, usize), payload: &[u8]) -> Result<T, WalError> {
         postcard::from_bytes(payload)
             .map_err(|error| self.corrupt(at.0, at.1, &format!("a record with a valid checksum is invalid ({error})")))
     }

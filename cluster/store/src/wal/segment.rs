@@ -12,7 +12,7 @@ use bytes::Bytes;
 use rt::disk::{Dir, File};
 use std::io::{self, ErrorKind};
 
-/// Name of a segment that is being prepared. It is worthless after a crash.
+/// Name of a segment that is being prepared. It is discarded after a crash.
 pub const UNFINISHED: &str = "wal-next.tmp";
 /// Name of a segment whose records are no longer needed. One is kept, because at most one next segment is made from it.
 pub const SPARE: &str = "wal-spare.old";
@@ -41,7 +41,7 @@ pub struct Segment {
 /// name.
 ///
 /// # Errors
-/// [`WalError::NoSpace`], with nothing changed; [`WalError::Io`] for any other error, which is final.
+/// [`WalError::NoSpace`], with nothing changed; [`WalError::Io`] for any other error, which is fatal.
 pub async fn prepare(dir: Dir, head: Head, recycle: bool) -> Result<Segment, WalError> {
     match make(&dir, head, recycle).await {
         Ok(file) => Ok(Segment { file, head, position: Position::first(head.salt()) }),

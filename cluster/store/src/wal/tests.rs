@@ -10,12 +10,12 @@ use proptest::prelude::*;
 use raft::{Entry, HardState, SnapshotMeta};
 use rt::random::Random;
 
-const OURS: Identity = Identity { cluster: 7, member: 2 };
+const IDENTITY: Identity = Identity { cluster: 7, member: 2 };
 const SEGMENT_BYTES: u32 = 16 << 10;
 const SECTOR: usize = 512;
 
 fn head(sequence: u64) -> Head {
-    Head { sequence, segment_bytes: SEGMENT_BYTES, identity: OURS }
+    Head { sequence, segment_bytes: SEGMENT_BYTES, identity: IDENTITY }
 }
 
 fn entry(index: u64, term: u64, size: usize) -> Entry {
@@ -84,7 +84,7 @@ fn recycled(steps: &[Step]) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn power_loss_costs_nothing_that_was_synced(
+    fn power_loss_keeps_all_synced_records(
         steps in steps(),
         old in steps(),
         reused in any::<bool>(),
@@ -94,7 +94,8 @@ proptest! {
         let written = write(2, &before, &steps);
         // After power loss, each sector with unsynced bytes has either its content from the last sync or its latest
         // content.
-        let synced = write(2, &before, &steps[..steps.iter().rposition(|s| matches!(s, Step::Sync)).map_or(0, |i| i + 1)]);
+        let synced =
+            write(2, &before, &steps[..steps.iter().rposition(|s| matches!(s, Step::Sync)).map_or(0, |i| i + 1)]);
         let mut torn = written.bytes.clone();
         let mut random = Random::from_seed(seed);
         for sector in written.synced / SECTOR..written.end.div_ceil(SECTOR) {
@@ -135,7 +136,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_record_that_a_later_one_knows_to_be_synced_is_never_passed_over(
+    fn damage_to_a_record_marked_as_synced_is_always_detected(
         steps in steps(),
         which in any::<prop::sample::Index>(),
         bit in any::<prop::sample::Index>(),
@@ -163,18 +164,18 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_at_all_are_read_without_panic(bytes in vec(any::<u8>(), 0..300), salt in any::<u32>()) {
+    fn arbitrary_bytes_are_read_without_panic(bytes in vec(any::<u8>(), 0..300), salt in any::<u32>()) {
         drop(scan(&bytes, salt));
         drop(Head::decode("x", &bytes));
     }
 
     #[test]
-    fn a_log_says_what_a_list_of_its_entries_would(
+    fn replayed_log_matches_a_list_of_entries(
         changes in vec((0_u64..4, 1_u64..4, any::<bool>()), 0..60),
     ) {
         let mut log = Log::default();
         let mut model: Vec<(u64, u64)> = Vec::new();
-        let mut replay = Replay::new("D", OURS);
+        let mut replay = Replay::new("D", IDENTITY);
         let mut buffer = BytesMut::new();
         let mut position = Position::first(head(1).salt());
         let mut term = 0;
@@ -243,7 +244,7 @@ fn the_format_is_frozen() {
 /// segment, "|!" the same with a damaged link, "/" next segment without a link, "!" damages the previous record. Every
 /// record was synced when the next one was written.
 fn replay(script: &str) -> Result<String, String> {
-    let mut replay = Replay::new("D", OURS);
+    let mut replay = Replay::new("D", IDENTITY);
     let mut bytes = zeros();
     let mut sequence = 1;
     let mut position = Position::first(head(1).salt());
@@ -309,7 +310,7 @@ fn a_snapshot_that_the_entries_do_not_lead_up_to_replaces_them() {
 }
 
 #[test]
-fn what_is_missing_from_the_middle_is_an_error_that_names_the_place() {
+fn gap_in_the_log_is_reported_with_its_location() {
     let says = |script, what: &str| {
         let error = replay(script).unwrap_err();
         assert!(error.starts_with(what), "{script}: {error}");
@@ -318,7 +319,7 @@ fn what_is_missing_from_the_middle_is_an_error_that_names_the_place() {
     says("e1 / e2", "D/wal-0000000000000001.log, byte 96: the record that leads to the next segment is damaged or");
     says("e1 e3", "D/wal-0000000000000001.log, byte 96: entry 3 follows entry 1");
     says("e1 |! e2", "D/wal-0000000000000001.log, byte 96: the record that leads to the next segment");
-    let mut replay = Replay::new("D", OURS);
+    let mut replay = Replay::new("D", IDENTITY);
     let segment = |sequence| {
         let mut bytes = zeros();
         bytes[..HEAD_BYTES].copy_from_slice(&head(sequence).encode());
@@ -330,20 +331,20 @@ fn what_is_missing_from_the_middle_is_an_error_that_names_the_place() {
 }
 
 #[test]
-fn a_link_that_leads_nowhere_is_an_error() {
+fn dangling_link_is_an_error() {
     let mut bytes = write(1, &zeros(), &[Step::Append(vec![1])]);
     let mut position = scan(&bytes.bytes, bytes.salt).unwrap().position;
     let mut buffer = BytesMut::new();
     encode(&mut buffer, &mut position, Kind::Link, &2_u64);
     bytes.bytes[bytes.end..bytes.end + buffer.len()].copy_from_slice(&buffer);
-    let mut replay = Replay::new("D", OURS);
+    let mut replay = Replay::new("D", IDENTITY);
     replay.segment(1, &bytes.bytes).unwrap();
     let error = replay.finish().unwrap_err().to_string();
     assert!(error.contains("the next segment, wal-0000000000000002.log, is missing"), "{error}");
 }
 
 #[test]
-fn damage_to_a_segment_is_passed_over_only_if_it_was_never_used() {
+fn damaged_segment_is_ignored_only_if_unused() {
     let damages: [fn(&mut Vec<u8>); 5] = [
         |bytes| bytes[0] ^= 1,
         |bytes| bytes[8] ^= 2,
@@ -352,7 +353,7 @@ fn damage_to_a_segment_is_passed_over_only_if_it_was_never_used() {
         |bytes| bytes.truncate(1000),
     ];
     let spoiled = |steps: &[Step], damage: fn(&mut Vec<u8>)| {
-        let mut replay = Replay::new("D", OURS);
+        let mut replay = Replay::new("D", IDENTITY);
         replay.segment(1, &write(1, &zeros(), &[Step::Append(vec![1])]).bytes).unwrap();
         let mut bytes = write(2, &recycled(&[Step::Append(vec![9, 9])]), steps).bytes;
         damage(&mut bytes);
@@ -368,18 +369,18 @@ fn damage_to_a_segment_is_passed_over_only_if_it_was_never_used() {
 fn another_format_or_owner_is_refused() {
     let mut bytes = write(1, &zeros(), &[]).bytes;
     bytes[8] = 2;
-    let error = Replay::new("D", OURS).segment(1, &bytes).unwrap_err();
+    let error = Replay::new("D", IDENTITY).segment(1, &bytes).unwrap_err();
     assert!(matches!(error, WalError::Version { found: 2, known: 1, .. }), "{error}");
     let other = Identity { cluster: 7, member: 3 };
     let bytes = write(1, &zeros(), &[]).bytes;
     let error = Replay::new("D", other).segment(1, &bytes).unwrap_err();
-    assert!(matches!(error, WalError::Foreign { found: OURS, .. }), "{error}");
-    let error = Replay::new("D", OURS).segment(2, &bytes).unwrap_err();
+    assert!(matches!(error, WalError::Foreign { found: IDENTITY, .. }), "{error}");
+    let error = Replay::new("D", IDENTITY).segment(2, &bytes).unwrap_err();
     assert!(matches!(error, WalError::Corrupt { .. }), "{error}");
 }
 
 #[test]
-fn a_log_must_continue_the_newest_snapshot_and_hold_what_was_committed() {
+fn log_must_continue_the_newest_snapshot_and_contain_committed_entries() {
     let log = |entries: std::ops::Range<u64>, noted: Option<u64>, commit| Log {
         hard_state: HardState { commit, ..HardState::default() },
         snapshot: noted.map(meta),

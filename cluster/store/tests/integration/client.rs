@@ -1,5 +1,4 @@
-//! Tests of the client with members played by the test: the choice of member, the number of attempts, and broken
-//! connections.
+//! Tests of the client against mock members: the choice of member, the number of attempts, and broken connections.
 #![expect(clippy::unwrap_used, reason = "a member played by the test fails by panicking")]
 
 use rt::net::{OwnedReadHalf, OwnedWriteHalf, TcpListener};
@@ -65,7 +64,7 @@ impl Session {
         }
     }
 
-    async fn answer(&mut self, id: u64, body: ToClientBody) {
+    async fn respond(&mut self, id: u64, body: ToClientBody) {
         let mut out = Vec::new();
         put_frame(&mut out, &ToClient { id, body }, MAX_RESPONSE_FRAME).unwrap();
         self.writer.write_all(&out).await.unwrap();
@@ -75,7 +74,7 @@ impl Session {
         let kv = KeyValue { key: "k".into(), mod_revision: revision, ..KeyValue::default() };
         let events = vec![Event { kind: EventKind::Put, kv, prev_kv: None }];
         let message = WatchResponse::Events { header: Header::default(), revision, events };
-        self.answer(id, ToClientBody::Watch(message)).await;
+        self.respond(id, ToClientBody::Watch(message)).await;
     }
 }
 
@@ -103,7 +102,7 @@ fn spawn_put(client: &Client, key: &'static str) -> rt::task::JoinHandle<Result<
 }
 
 #[test]
-fn requests_share_a_connection_and_answers_come_in_any_order() {
+fn requests_share_a_connection_and_responses_come_in_any_order() {
     rt::task::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
@@ -112,9 +111,9 @@ fn requests_share_a_connection_and_answers_come_in_any_order() {
         let a = session.put("a").await;
         let second = spawn_put(&client, "b");
         let b = session.put("b").await;
-        session.answer(b, put_done(3)).await;
+        session.respond(b, put_done(3)).await;
         assert_eq!(second.await.unwrap().unwrap().header.revision, 3);
-        session.answer(a, put_done(2)).await;
+        session.respond(a, put_done(2)).await;
         assert_eq!(first.await.unwrap().unwrap().header.revision, 2);
     });
 }
@@ -124,26 +123,26 @@ fn a_write_of_unknown_outcome_is_not_sent_again() {
     rt::task::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
-        let asked = spawn_put(&client, "a");
+        let pending = spawn_put(&client, "a");
         let mut session = member.accept().await;
         session.put("a").await;
         drop(session);
-        assert!(matches!(asked.await.unwrap(), Err(ClientError::Unknown(_))));
+        assert!(matches!(pending.await.unwrap(), Err(ClientError::Unknown(_))));
         // The next request arrives on a new connection, as the first one there.
-        let asked = spawn_put(&client, "b");
+        let pending = spawn_put(&client, "b");
         let mut session = member.accept().await;
         let b = session.put("b").await;
-        session.answer(b, put_done(2)).await;
-        assert!(asked.await.unwrap().is_ok());
+        session.respond(b, put_done(2)).await;
+        assert!(pending.await.unwrap().is_ok());
     });
 }
 
 #[test]
-fn a_write_that_certainly_had_no_effect_is_asked_of_another_member() {
+fn write_without_effect_is_retried_on_another_member() {
     rt::task::block_on(async {
         let (one, other) = (Member::new().await, Member::new().await);
         let client = client(&[&one, &other]);
-        let asked = spawn_put(&client, "a");
+        let pending = spawn_put(&client, "a");
         let (first, second) = tokio::select! {
             biased;
             session = one.accept() => (session, &other),
@@ -151,11 +150,11 @@ fn a_write_that_certainly_had_no_effect_is_asked_of_another_member() {
         };
         let mut first = first;
         let id = first.put("a").await;
-        first.answer(id, unavailable()).await;
+        first.respond(id, unavailable()).await;
         let mut session = second.accept().await;
         let id = session.put("a").await;
-        session.answer(id, put_done(2)).await;
-        assert!(asked.await.unwrap().is_ok());
+        session.respond(id, put_done(2)).await;
+        assert!(pending.await.unwrap().is_ok());
     });
 }
 
@@ -164,20 +163,20 @@ fn a_refusal_is_final() {
     rt::task::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
-        let asked = spawn_put(&client, "a");
+        let pending = spawn_put(&client, "a");
         let mut session = member.accept().await;
         let id = session.put("a").await;
-        session.answer(id, ToClientBody::Error(RefusedKind::LeaseNotFound.into())).await;
-        assert_eq!(asked.await.unwrap(), Err(ClientError::Refused(RefusedKind::LeaseNotFound)));
+        session.respond(id, ToClientBody::Error(RefusedKind::LeaseNotFound.into())).await;
+        assert_eq!(pending.await.unwrap(), Err(ClientError::Refused(RefusedKind::LeaseNotFound)));
     });
 }
 
 #[test]
-fn a_read_whose_connection_breaks_is_asked_again() {
+fn read_is_retried_when_its_connection_breaks() {
     rt::task::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
-        let asked = {
+        let pending = {
             let client = client.clone();
             let read = RangeRequest { key: "a".into(), ..RangeRequest::default() };
             rt::task::spawn("read", async move { client.range(read).await })
@@ -188,9 +187,9 @@ fn a_read_whose_connection_breaks_is_asked_again() {
                 panic!("not a read");
             };
             if last {
-                session.answer(id, ToClientBody::Response(Response::Range(RangeResponse::default()))).await;
-                // The session must live until the answer has arrived.
-                assert!(asked.await.unwrap().is_ok());
+                session.respond(id, ToClientBody::Response(Response::Range(RangeResponse::default()))).await;
+                // The session must live until the response has arrived.
+                assert!(pending.await.unwrap().is_ok());
                 break;
             }
         }
@@ -198,7 +197,7 @@ fn a_read_whose_connection_breaks_is_asked_again() {
 }
 
 #[test]
-fn another_version_is_told_by_name() {
+fn protocol_version_mismatch_is_reported() {
     rt::task::block_on(async {
         let member = Member::new().await;
         let config = ClientConfig { request_timeout: Duration::from_millis(200), ..ClientConfig::default() };
@@ -221,7 +220,7 @@ fn another_version_is_told_by_name() {
 }
 
 #[test]
-fn a_watch_resumes_after_the_last_revision_it_was_told() {
+fn watch_resumes_after_the_last_received_revision() {
     rt::task::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
@@ -249,15 +248,15 @@ fn a_watch_resumes_after_the_last_revision_it_was_told() {
         let id = session.watch(8).await;
         session.event(id, 11).await;
         // A bookmark counts although the caller does not receive it.
-        session.answer(id, ToClientBody::Watch(WatchResponse::Progress { revision: 20 })).await;
+        session.respond(id, ToClientBody::Watch(WatchResponse::Progress { revision: 20 })).await;
         drop(session);
         let mut session = member.accept().await;
         let id = session.watch(21).await;
         session.event(id, 21).await;
-        session.answer(id, unavailable()).await;
+        session.respond(id, unavailable()).await;
         let id = session.watch(22).await;
         let over = WatchResponse::Canceled { compact_revision: 30, reason: String::new() };
-        session.answer(id, ToClientBody::Watch(over)).await;
+        session.respond(id, ToClientBody::Watch(over)).await;
         assert_eq!(told.await.unwrap(), [7, 11, 21, -30]);
     });
 }

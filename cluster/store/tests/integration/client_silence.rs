@@ -1,5 +1,5 @@
-//! Tests of the client with members that fall silent: when it gives up, and where it continues. They run in the
-//! simulator, because they wait for long timeouts.
+//! Tests of the client's timeouts and failover with unresponsive members. They run in the simulator, because they wait
+//! for long timeouts.
 #![expect(clippy::unwrap_used, reason = "a member played by the test fails by panicking")]
 
 use rt::net::TcpListener;
@@ -15,8 +15,8 @@ use store::protocol::{
 use store::*;
 use tokio::io::AsyncWriteExt;
 
-/// Runs `scene` on a client's host, with two members that answer reads at once but never answer puts and watches.
-fn with_members<Fut>(seed: u64, scene: impl FnOnce(World, [HostId; 3], Client) -> Fut + Send + 'static)
+/// Runs `scenario` on a client's host, with two members that serve reads at once but never respond to puts and watches.
+fn with_members<Fut>(seed: u64, scenario: impl FnOnce(World, [HostId; 3], Client) -> Fut + Send + 'static)
 where
     Fut: Future<Output = ()> + Send + 'static,
 {
@@ -34,7 +34,7 @@ where
         let inner = world.clone();
         let task = async move {
             let client = Client::new(vec!["s1:2379".to_owned(), "s2:2379".to_owned()], ClientConfig::default());
-            scene(inner, [members[0], members[1], host], client).await;
+            scenario(inner, [members[0], members[1], host], client).await;
         };
         let done = world.spawn_on(host, "scene", task).await.is_ok();
         assert!(done && world.panics().is_empty(), "{:?}", world.panics());
@@ -89,7 +89,7 @@ fn a_silent_watch_is_broken_after_its_idle_time() {
 }
 
 #[test]
-fn a_write_without_answer_is_unknown_in_time() {
+fn write_without_a_response_times_out_as_unknown() {
     with_members(2, |_, _, client| async move {
         let began = Instant::now();
         let put = PutRequest { key: "a".into(), ..PutRequest::default() };
@@ -99,7 +99,7 @@ fn a_write_without_answer_is_unknown_in_time() {
 }
 
 #[test]
-fn nobody_to_be_reached_is_unavailable_in_time() {
+fn unreachable_cluster_times_out_as_unavailable() {
     with_members(3, |world, [s1, s2, client_host], client| async move {
         for member in [s1, s2] {
             world.cut(client_host, member);
@@ -112,7 +112,7 @@ fn nobody_to_be_reached_is_unavailable_in_time() {
 }
 
 #[test]
-fn a_read_goes_on_at_another_member_when_one_falls_silent() {
+fn read_fails_over_when_a_member_stops_responding() {
     for seed in 4..8 {
         with_members(seed, |world, [s1, s2, client_host], client| async move {
             client.range(read()).await.unwrap();
@@ -131,7 +131,7 @@ fn a_read_goes_on_at_another_member_when_one_falls_silent() {
 }
 
 #[test]
-fn a_connection_that_outlived_its_member_is_given_up() {
+fn half_open_connection_is_abandoned() {
     with_members(8, |world, [s1, s2, _], client| async move {
         client.range(read()).await.unwrap();
         for member in [s1, s2] {

@@ -45,11 +45,11 @@ pub struct Cluster {
     preparations: Arc<Mutex<BTreeMap<u64, BoxFuture<'static, ()>>>>,
 }
 
-/// Runs `scene` on the client's host with a cluster of three members, whose configuration `change` can modify.
+/// Runs `scenario` on the client's host with a cluster of three members, whose configuration `change` can modify.
 pub fn with_cluster<Fut>(
     seed: u64,
     change: impl Fn(&mut MemberConfig) + Send + 'static,
-    scene: impl FnOnce(Cluster) -> Fut + Send + 'static,
+    scenario: impl FnOnce(Cluster) -> Fut + Send + 'static,
 ) where
     Fut: Future<Output = ()> + Send + 'static,
 {
@@ -57,7 +57,7 @@ pub fn with_cluster<Fut>(
     let panics = simulator::run(config, move |world| async move {
         let cluster = Cluster::start(world.clone(), change);
         let host = cluster.client_host;
-        let done = world.spawn_on(host, "test", scene(cluster)).await;
+        let done = world.spawn_on(host, "test", scenario(cluster)).await;
         (done.is_ok(), world.panics())
     });
     match panics {

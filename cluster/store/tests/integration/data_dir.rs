@@ -8,8 +8,8 @@ use store::wal::Identity;
 
 type Files = Vec<(String, String)>;
 
-const OURS: Identity = Identity { cluster: 0xabc, member: 2 };
-const OURS_TEXT: &str = "format 1\ncluster 0000000000000abc\nmember 2\nname s2x\n";
+const IDENTITY: Identity = Identity { cluster: 0xabc, member: 2 };
+const VERSION_TEXT: &str = "format 1\ncluster 0000000000000abc\nmember 2\nname s2x\n";
 
 /// Runs `test` with a path at which nothing exists, and removes it afterwards.
 fn with_path<T>(test: impl FnOnce(&str) -> T) -> T {
@@ -60,13 +60,13 @@ fn a_directory_has_the_owner_that_its_version_names() {
     for left in [&[][..], &[("LOCK", ""), ("VERSION.tmp", "form")], &[("JOINING", "7"), ("wal-next.tmp", "")]] {
         assert_eq!(open(left).0, Ok(None));
     }
-    let (owner, files) = open(&[("JOINING", "7"), ("VERSION", OURS_TEXT), ("other", "")]);
-    assert_eq!(owner, Ok(Some(OURS)));
-    assert_eq!(files, owned(&[("LOCK", ""), ("VERSION", OURS_TEXT), ("other", "")]));
+    let (owner, files) = open(&[("JOINING", "7"), ("VERSION", VERSION_TEXT), ("other", "")]);
+    assert_eq!(owner, Ok(Some(IDENTITY)));
+    assert_eq!(files, owned(&[("LOCK", ""), ("VERSION", VERSION_TEXT), ("other", "")]));
 }
 
 #[test]
-fn what_is_refused_is_left_as_it_was() {
+fn refused_directory_is_left_unchanged() {
     let cases: [(&[(&str, &str)], &str); 4] = [
         (&[("VERSION", "format 3\nwhatever\n")], "D has format 3, but this version only supports 1 and 2"),
         (&[("diary.txt", "dear")], "D contains \"diary.txt\" and is not a member's directory"),

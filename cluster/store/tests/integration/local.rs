@@ -10,12 +10,12 @@ use store::server::{Local, Member, MemberAddress, MemberConfig, StopReason};
 use store::{ClientError, CompactRequest, PutRequest, RangeRequest, RefusedKind, Request, Response};
 
 /// The only member of its cluster, in a directory that is removed at the end.
-struct Alone {
+struct SingleMember {
     member: Member,
     dir: PathBuf,
 }
 
-impl Alone {
+impl SingleMember {
     async fn start() -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let name = format!("seaworthy-local-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
@@ -34,7 +34,7 @@ impl Alone {
     }
 }
 
-impl Drop for Alone {
+impl Drop for SingleMember {
     fn drop(&mut self) {
         std::fs::remove_dir_all(&self.dir).expect("it is there");
     }
@@ -49,9 +49,9 @@ async fn put(local: &Local, key: &'static str, value: &'static str) -> i64 {
 }
 
 #[test]
-fn requests_are_answered_as_a_clients_are() {
+fn local_requests_behave_like_client_requests() {
     rt::task::block_on(async {
-        let alone = Alone::start().await;
+        let alone = SingleMember::start().await;
         let local = alone.member.local();
         let pinned = local.latest();
         assert_eq!(put(&local, "a", "1").await, 2);
@@ -69,9 +69,9 @@ fn requests_are_answered_as_a_clients_are() {
 }
 
 #[test]
-fn a_member_that_stops_answers_nobody_and_says_so() {
+fn stopped_member_reports_unavailable() {
     rt::task::block_on(async {
-        let alone = Alone::start().await;
+        let alone = SingleMember::start().await;
         let local = alone.member.local();
         let mut following = local.follow();
         put(&local, "a", "1").await;
@@ -89,9 +89,9 @@ fn a_member_that_stops_answers_nobody_and_says_so() {
 }
 
 #[test]
-fn following_tells_of_every_new_revision_but_not_of_each_on_its_own() {
+fn subscription_coalesces_new_revisions() {
     rt::task::block_on(async {
-        let alone = Alone::start().await;
+        let alone = SingleMember::start().await;
         let local = alone.member.local();
         let mut following = local.follow();
         assert!(timeout(Duration::from_millis(20), following.changed()).await.is_err(), "nothing is new");

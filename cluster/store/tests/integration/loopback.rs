@@ -13,9 +13,9 @@ use store::{
 };
 
 /// A temporary directory, removed when dropped.
-struct Place(PathBuf);
+struct TestDir(PathBuf);
 
-impl Place {
+impl TestDir {
     fn new() -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let name = format!("seaworthy-loopback-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
@@ -25,7 +25,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for TestDir {
     fn drop(&mut self) {
         std::fs::remove_dir_all(&self.0).expect("it is there");
     }
@@ -71,7 +71,7 @@ async fn start_all(members: &BTreeMap<u64, MemberAddress>, place: &Path) -> Vec<
     running
 }
 
-/// Puts a key, and repeats the request until the cluster answers.
+/// Puts a key, and retries until the cluster responds.
 async fn put(client: &Client, key: &str, value: &str) -> i64 {
     let began = Instant::now();
     loop {
@@ -87,7 +87,7 @@ async fn put(client: &Client, key: &str, value: &str) -> i64 {
 #[test]
 fn three_members_serve_and_keep_everything_over_restarts() {
     rt::task::block_on(async {
-        let place = Place::new();
+        let place = TestDir::new();
         let members = addresses();
         let endpoints: Vec<String> = members.values().map(|member| member.client.clone()).collect();
         let client = Client::new(endpoints.clone(), ClientConfig::default());
@@ -137,9 +137,9 @@ fn three_members_serve_and_keep_everything_over_restarts() {
 }
 
 #[test]
-fn what_is_in_use_is_refused_in_one_sentence() {
+fn port_or_directory_in_use_is_refused() {
     rt::task::block_on(async {
-        let place = Place::new();
+        let place = TestDir::new();
         let members = addresses();
         let running = Member::start(config(&members, 1, &place.0)).await.unwrap();
 
@@ -159,7 +159,7 @@ fn what_is_in_use_is_refused_in_one_sentence() {
 #[test]
 fn the_ports_are_free_once_a_shutdown_has_returned() {
     rt::task::block_on(async {
-        let place = Place::new();
+        let place = TestDir::new();
         let members: BTreeMap<_, _> = addresses().into_iter().take(1).collect();
         for round in 0..100 {
             let member = Member::start(config(&members, 1, &place.0)).await.unwrap();
@@ -175,7 +175,7 @@ fn the_ports_are_free_once_a_shutdown_has_returned() {
 #[test]
 fn one_member_alone_is_a_cluster() {
     rt::task::block_on(async {
-        let place = Place::new();
+        let place = TestDir::new();
         let members: BTreeMap<_, _> = addresses().into_iter().take(1).collect();
         let client = Client::new(vec![members[&1].client.clone()], ClientConfig::default());
         let member = Member::start(config(&members, 1, &place.0)).await.unwrap();

@@ -12,9 +12,9 @@ use store::{
     RequestOp, TxnRequest, WatchRequest, WatchResponse,
 };
 
-fn check<Fut: Future<Output = ()> + Send + 'static>(scene: fn(Cluster) -> Fut) {
+fn check<Fut: Future<Output = ()> + Send + 'static>(scenario: fn(Cluster) -> Fut) {
     for seed in 1..=3 {
-        with_cluster(seed, |_| {}, scene);
+        with_cluster(seed, |_| {}, scenario);
     }
 }
 
@@ -32,7 +32,7 @@ fn three_members_elect_a_leader_and_agree() {
 }
 
 #[test]
-fn every_member_answers_every_request() {
+fn every_member_serves_every_request() {
     check(|cluster| async move {
         cluster.leader().await;
         for id in 1..=3 {
@@ -74,7 +74,7 @@ fn every_member_answers_every_request() {
 }
 
 #[test]
-fn writes_go_on_after_the_leader_is_killed_or_cut_off_and_nothing_is_lost() {
+fn writes_continue_without_loss_after_the_leader_is_killed_or_partitioned() {
     check(|cluster| async move {
         let client = cluster.client();
         for round in 0..6 {
@@ -123,7 +123,7 @@ fn a_write_that_was_lost_with_the_leader_fails_as_soon_as_another_leads() {
 }
 
 #[test]
-fn what_was_acknowledged_survives_power_loss_of_all() {
+fn acknowledged_writes_survive_total_power_loss() {
     check(|cluster| async move {
         cluster.leader().await;
         let client = cluster.client();
@@ -222,7 +222,7 @@ fn a_watch_overtaken_by_compaction_is_cancelled() {
 }
 
 #[test]
-fn bookmarks_come_in_silence_and_stop_without_a_leader() {
+fn bookmarks_are_sent_when_idle_and_stop_without_a_leader() {
     check(|cluster| async move {
         let leader = cluster.leader().await;
         let client = cluster.client_of(&[leader]);
@@ -304,7 +304,7 @@ fn concurrent_compare_and_swap_loses_no_update() {
 }
 
 #[test]
-fn a_member_cut_off_is_heard_again_soon_after_the_network_heals() {
+fn partitioned_member_reconnects_soon_after_the_network_heals() {
     check(|cluster| async move {
         let leader = cluster.leader().await;
         let follower = leader % 3 + 1;
@@ -328,7 +328,7 @@ fn a_member_cut_off_is_heard_again_soon_after_the_network_heals() {
 }
 
 #[test]
-fn strangers_who_say_nothing_keep_no_member_out() {
+fn idle_unidentified_connections_do_not_block_members() {
     check(|cluster| async move {
         let leader = cluster.leader().await;
         let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -351,7 +351,7 @@ fn strangers_who_say_nothing_keep_no_member_out() {
 }
 
 #[test]
-fn a_member_whose_disk_fails_stops_and_says_so() {
+fn member_stops_and_reports_a_disk_failure() {
     check(|cluster| async move {
         let leader = cluster.leader().await;
         let client = cluster.client();
@@ -371,7 +371,7 @@ fn a_member_whose_disk_fails_stops_and_says_so() {
 }
 
 #[test]
-fn a_leader_whose_disk_stalls_gives_way() {
+fn leader_with_a_stalled_disk_transfers_leadership() {
     check(|cluster| async move {
         let leader = cluster.leader().await;
         let client = cluster.client();
@@ -442,7 +442,7 @@ fn a_full_disk_refuses_growth_and_recovers_by_itself() {
             client.delete_range(DeleteRangeRequest { key: text("a"), ..DeleteRangeRequest::default() }).await.unwrap();
             assert_eq!(get(&client, "a").await, None);
             set_full(false);
-            // Requests that free space must not put off the next look at the disk.
+            // Requests that free space must not postpone the next check of the disk.
             for _ in 0..20 {
                 sleep(s(1) / 10).await;
                 let delete = DeleteRangeRequest { key: text("a"), ..DeleteRangeRequest::default() };
@@ -481,7 +481,7 @@ fn a_graceful_stop_hands_leadership_over_at_once() {
 }
 
 #[test]
-fn a_tree_has_whatever_was_acknowledged_before() {
+fn tree_contains_all_acknowledged_writes() {
     check(|cluster| async move {
         let client = cluster.client();
         for n in 0..10 {
@@ -508,10 +508,10 @@ fn a_tree_has_whatever_was_acknowledged_before() {
     });
 }
 
-/// Runs a scene with a cluster of an older program, which reads only the first format.
-fn check_older<Fut: Future<Output = ()> + Send + 'static>(scene: fn(Cluster) -> Fut) {
+/// Runs a scenario with a cluster of an older release, which reads only the first format.
+fn check_older<Fut: Future<Output = ()> + Send + 'static>(scenario: fn(Cluster) -> Fut) {
     for seed in 1..=3 {
-        with_cluster(seed, |config| config.format = Format::FIRST, scene);
+        with_cluster(seed, |config| config.format = Format::FIRST, scenario);
     }
 }
 
@@ -532,7 +532,7 @@ async fn replace_all(cluster: &Cluster) {
 }
 
 #[test]
-fn the_newer_format_is_agreed_when_the_last_member_has_come_and_no_earlier() {
+fn newer_format_is_agreed_only_after_the_last_member_is_upgraded() {
     check_older(|cluster| async move {
         cluster.leader().await;
         let client = cluster.client();
@@ -553,7 +553,7 @@ fn the_newer_format_is_agreed_when_the_last_member_has_come_and_no_earlier() {
 }
 
 #[test]
-fn a_member_that_goes_back_too_late_stops_and_says_what_to_run() {
+fn member_downgraded_too_late_stops_and_names_the_remedy() {
     check_older(|cluster| async move {
         replace_all(&cluster).await;
         let client = cluster.client();

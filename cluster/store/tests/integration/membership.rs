@@ -103,7 +103,7 @@ async fn emptied() -> Dir {
 }
 
 #[test]
-fn a_cluster_is_founded_only_when_all_have_answered_and_has_a_random_id() {
+fn cluster_is_founded_with_a_random_id_once_all_members_respond() {
     with_cluster(1, small, |cluster| async move {
         let first = cluster.agree().await.cluster;
         let foreign = cluster.files(3).await;
@@ -118,7 +118,7 @@ fn a_cluster_is_founded_only_when_all_have_answered_and_has_a_random_id() {
 }
 
 #[test]
-fn an_empty_disk_does_not_help_to_lose_acknowledged_writes() {
+fn empty_disk_cannot_lose_acknowledged_writes() {
     with_cluster(2, small, |cluster| async move {
         cluster.agree().await;
         cluster.kill(3);
@@ -293,7 +293,7 @@ fn damaged_files_are_set_aside_only_while_the_others_form_a_majority() {
 }
 
 #[test]
-fn a_member_that_has_diverged_raises_an_alarm_and_stops_once_a_majority_is_against_it() {
+fn diverged_member_raises_an_alarm_and_stops_once_outvoted() {
     with_cluster(10, small, |cluster| async move {
         sleep(s(10)).await;
         let view = cluster.agree().await;
@@ -377,13 +377,13 @@ fn a_majority_outlasts_a_later_generation() {
 }
 
 #[test]
-fn of_two_restored_members_only_one_that_has_never_served_gives_way() {
+fn restored_member_yields_only_if_it_has_never_served() {
     for has_served in [false, true] {
         with_cluster(13, small, move |cluster| async move {
             put(&cluster.client(), "a", "1").await;
             cluster.agree().await;
             (1..=3).for_each(|host| cluster.kill(host));
-            // The name of the third is what a directory has after a restore of its snapshot.
+            // A directory restored from the third member's snapshot has that member's name.
             cluster.restart_after(1, async move {
                 recover_as(if has_served { 1 } else { 3 }).await;
                 sleep(s(if has_served { 0 } else { 100 })).await;

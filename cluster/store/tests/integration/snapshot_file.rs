@@ -21,33 +21,33 @@ fn data(len: usize) -> Bytes {
     (0..len).map(|i| (i % 251) as u8).collect()
 }
 
-/// Returns the same data in pieces of different sizes.
-fn pieces(len: usize) -> Vec<Bytes> {
+/// Returns the same data in chunks of different sizes.
+fn chunks(len: usize) -> Vec<Bytes> {
     let mut rest = data(len);
     (0..).map_while(|i| (!rest.is_empty()).then(|| rest.split_to((i * 10_007 % 70_000).min(rest.len())))).collect()
 }
 
 #[test]
-fn what_was_saved_is_loaded_whatever_its_size() {
+fn snapshot_of_any_size_round_trips() {
     with_dir(|dir| async move {
         let snapshots = SnapshotDir::open(dir).await.unwrap();
         assert_eq!(snapshots.load_newest().await.unwrap(), None);
         let block = 64 << 10;
         for (i, len) in [0, 1, block - 1, block, block + 1, 16 * block, 40 * block + 5].into_iter().enumerate() {
             let meta = meta(i as u64 + 1);
-            snapshots.save(&meta, len, pieces(len)).await.unwrap();
-            let (loaded, pieces) = snapshots.load_newest().await.unwrap().unwrap();
-            assert_eq!((loaded, pieces.concat()), (meta, data(len).to_vec()));
+            snapshots.save(&meta, len, chunks(len)).await.unwrap();
+            let (loaded, chunks) = snapshots.load_newest().await.unwrap().unwrap();
+            assert_eq!((loaded, chunks.concat()), (meta, data(len).to_vec()));
         }
     });
 }
 
 #[test]
-fn the_newest_is_kept_alone() {
+fn only_the_newest_snapshot_is_kept() {
     with_dir(|dir| async move {
         let snapshots = SnapshotDir::open(dir.clone()).await.unwrap();
         for index in [3, 5, 4] {
-            snapshots.save(&meta(index), 10, pieces(10)).await.unwrap();
+            snapshots.save(&meta(index), 10, chunks(10)).await.unwrap();
         }
         assert_eq!(dir.list().await.unwrap(), ["snap-0000000000000005.db"]);
         dir.create("snap-next-1.tmp").await.unwrap();
@@ -58,10 +58,10 @@ fn the_newest_is_kept_alone() {
 }
 
 #[test]
-fn each_flipped_bit_and_each_cut_is_noticed() {
+fn every_bit_flip_and_truncation_is_detected() {
     with_dir(|dir| async move {
         let snapshots = SnapshotDir::open(dir.clone()).await.unwrap();
-        snapshots.save(&meta(1), 20, pieces(20)).await.unwrap();
+        snapshots.save(&meta(1), 20, chunks(20)).await.unwrap();
         let file = dir.open_file("snap-0000000000000001.db").await.unwrap();
         let good = file.read_at(0, 1 << 20).await.unwrap();
         for (at, byte) in good.iter().enumerate() {

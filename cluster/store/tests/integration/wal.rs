@@ -42,7 +42,7 @@ async fn segments(wal: &mut Wal, dir: &Dir) -> Vec<String> {
 }
 
 #[test]
-fn a_new_log_is_empty_and_what_is_appended_is_read() {
+fn new_log_is_empty_and_appended_entries_are_recovered() {
     with_dir(|dir| async move {
         let (mut wal, recovered) = open(&dir, 0).await;
         assert_eq!(recovered, Recovered::default());
@@ -58,7 +58,7 @@ fn a_new_log_is_empty_and_what_is_appended_is_read() {
 }
 
 #[test]
-fn a_batch_larger_than_a_segment_goes_over_several() {
+fn batch_larger_than_a_segment_spans_several() {
     with_dir(|dir| async move {
         let (mut wal, _) = open(&dir, 0).await;
         wal.append(None, &entries(1..=300, 1)).await.unwrap();
@@ -94,7 +94,7 @@ fn released_segments_are_used_again() {
 }
 
 #[test]
-fn a_log_goes_on_in_segments_of_another_size() {
+fn log_continues_after_the_segment_size_changes() {
     for segment_bytes in [4096, 16384] {
         with_dir(|dir| async move {
             let (mut wal, _) = open(&dir, 0).await;
@@ -124,7 +124,7 @@ fn a_log_goes_on_in_segments_of_another_size() {
 }
 
 #[test]
-fn nothing_is_released_that_no_snapshot_covers() {
+fn only_entries_covered_by_a_snapshot_are_released() {
     with_dir(|dir| async move {
         let (mut wal, _) = open(&dir, 0).await;
         wal.append(None, &entries(1..=300, 1)).await.unwrap();
@@ -135,7 +135,7 @@ fn nothing_is_released_that_no_snapshot_covers() {
 }
 
 #[test]
-fn a_snapshot_far_ahead_replaces_the_log_also_when_it_learns_of_it_only_when_opened() {
+fn snapshot_far_ahead_replaces_the_log_even_if_first_seen_on_open() {
     with_dir(|dir| async move {
         let (mut wal, _) = open(&dir, 0).await;
         wal.append(None, &entries(1..=5, 1)).await.unwrap();
@@ -153,7 +153,7 @@ fn a_snapshot_far_ahead_replaces_the_log_also_when_it_learns_of_it_only_when_ope
 }
 
 #[test]
-fn a_log_that_is_gone_beside_its_snapshot_is_no_new_one() {
+fn missing_log_with_a_snapshot_is_an_error() {
     with_dir(|dir| async move {
         let (mut wal, _) = open(&dir, 0).await;
         wal.append(None, &entries(1..=5, 1)).await.unwrap();
@@ -187,7 +187,7 @@ fn an_entry_larger_than_a_segment_is_refused_and_the_largest_is_not() {
 }
 
 #[test]
-fn a_damaged_log_is_refused_and_left_as_it_was() {
+fn damaged_log_is_refused_and_left_unchanged() {
     with_dir(|dir| async move {
         let (mut wal, _) = open(&dir, 0).await;
         for index in 1..=3 {

@@ -21,7 +21,7 @@ const CONFIG: WalConfig = WalConfig {
 const SEEDS: u64 = 100;
 const CRASHES: u64 = 50;
 /// Number of entries before a snapshot that the model keeps: far more than the log does.
-const REMEMBERED: u64 = 1000;
+const RETAINED_ENTRIES: u64 = 1000;
 
 /// Expected content of a log.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -48,7 +48,7 @@ impl State {
         if self.last_index() < snapshot.index {
             self.entries.clear();
         }
-        self.entries.retain(|entry| entry.index + REMEMBERED > snapshot.index);
+        self.entries.retain(|entry| entry.index + RETAINED_ENTRIES > snapshot.index);
         self.snapshot = snapshot.clone();
     }
 
@@ -61,9 +61,9 @@ impl State {
     }
 }
 
-/// Knowledge about the log that survives crashes of the process.
+/// Model of the log, which survives crashes of the process.
 #[derive(Default)]
-struct Truth {
+struct Model {
     /// Expected content after each record since the last sync; the first is durable.
     states: Vec<State>,
     acknowledged: u64,
@@ -72,29 +72,29 @@ struct Truth {
     starved: u64,
 }
 
-type Shared = Arc<Mutex<Truth>>;
+type Shared = Arc<Mutex<Model>>;
 
 /// Opens the log, checks it, and appends to it until something fails.
-async fn process(truth: Shared) -> Result<(), WalError> {
+async fn process(model: Shared) -> Result<(), WalError> {
     let dir = Dir::open("/data/wal").await.map_err(WalError::Io)?;
-    let snapshot = truth.lock().unwrap().states.last().unwrap().snapshot.clone();
+    let snapshot = model.lock().unwrap().states.last().unwrap().snapshot.clone();
     let (mut wal, recovered) = match Wal::open(dir.clone(), CONFIG, &snapshot).await {
         Err(error @ (WalError::Io(_) | WalError::NoSpace)) => return Err(error),
         opened => opened.expect("no crash damages a log"),
     };
     let newest = dir.list().await.map_err(WalError::Io)?.pop().unwrap_or_default();
     let newest = newest.trim_start_matches("wal-").trim_end_matches(".log").to_owned();
-    check(&truth, &recovered, &snapshot, u64::from_str_radix(&newest, 16).unwrap_or(0));
+    check(&model, &recovered, &snapshot, u64::from_str_radix(&newest, 16).unwrap_or(0));
     let mut random = rt::random::stream("process");
     loop {
         match random.below(20) {
-            0 => snapshot_and_release(&mut wal, &truth, &mut random).await?,
-            1 => install(&mut wal, &truth, &mut random).await?,
-            _ => append(&mut wal, &truth, &mut random).await?,
+            0 => snapshot_and_release(&mut wal, &model, &mut random).await?,
+            1 => install(&mut wal, &model, &mut random).await?,
+            _ => append(&mut wal, &model, &mut random).await?,
         }
         // Sometimes two writes share a sync.
         if random.chance(800) {
-            sync(&mut wal, &truth).await?;
+            sync(&mut wal, &model).await?;
         }
         rt::time::sleep(random.jitter(Duration::from_millis(3))).await;
     }
@@ -102,23 +102,23 @@ async fn process(truth: Shared) -> Result<(), WalError> {
 
 /// Checks that the durable content was recovered, possibly with the next few records. From here on, all of it is
 /// durable.
-fn check(truth: &Shared, recovered: &Recovered, snapshot: &SnapshotMeta, segments: u64) {
-    let mut truth = truth.lock().unwrap();
-    let found = truth.states.iter().find_map(|state| {
+fn check(model: &Shared, recovered: &Recovered, snapshot: &SnapshotMeta, segments: u64) {
+    let mut model = model.lock().unwrap();
+    let found = model.states.iter().find_map(|state| {
         let mut state = state.clone();
         state.note_snapshot(snapshot);
         state.is_read_as(recovered).then_some(state)
     });
-    let Some(found) = found else { panic!("recovered {recovered:?}, but it was {:#?}", truth.states) };
-    truth.states = vec![found];
-    truth.recoveries += 1;
-    truth.segments = truth.segments.max(segments);
+    let Some(found) = found else { panic!("recovered {recovered:?}, but it was {:#?}", model.states) };
+    model.states = vec![found];
+    model.recoveries += 1;
+    model.segments = model.segments.max(segments);
 }
 
-async fn append(wal: &mut Wal, truth: &Shared, random: &mut Random) -> Result<(), WalError> {
+async fn append(wal: &mut Wal, model: &Shared, random: &mut Random) -> Result<(), WalError> {
     let (mut state, durable) = {
-        let truth = truth.lock().unwrap();
-        (truth.states.last().unwrap().clone(), truth.states[0].clone())
+        let model = model.lock().unwrap();
+        (model.states.last().unwrap().clone(), model.states[0].clone())
     };
     let mut states = Vec::new();
     let mut term = state.hard_state.term.max(1);
@@ -144,85 +144,86 @@ async fn append(wal: &mut Wal, truth: &Shared, random: &mut Random) -> Result<()
         state.hard_state = hard_state;
         states.push(state);
     }
-    // Recorded before the attempt, which may succeed although the process dies before it knows.
-    truth.lock().unwrap().states.extend(states);
+    // Recorded before the attempt, which may succeed even if the process dies before it returns.
+    model.lock().unwrap().states.extend(states);
     loop {
         match wal.append(hard_state.as_ref(), &entries).await {
             Ok(()) if random.chance(500) => return wal.flush().await,
-            Err(WalError::NoSpace) => wait_for_space(wal, truth).await,
+            Err(WalError::NoSpace) => wait_for_space(wal, model).await,
             other => return other,
         }
     }
 }
 
-async fn wait_for_space(wal: &mut Wal, truth: &Shared) {
-    truth.lock().unwrap().starved += 1;
+async fn wait_for_space(wal: &mut Wal, model: &Shared) {
+    model.lock().unwrap().starved += 1;
     assert!(wal.is_starved());
     rt::time::sleep(Duration::from_millis(5)).await;
     wal.prepare_next();
 }
 
-async fn sync(wal: &mut Wal, truth: &Shared) -> Result<(), WalError> {
+async fn sync(wal: &mut Wal, model: &Shared) -> Result<(), WalError> {
     wal.sync().await?;
-    let mut truth = truth.lock().unwrap();
-    truth.acknowledged += 1;
-    let last = truth.states.pop().unwrap();
-    truth.states = vec![last];
+    let mut model = model.lock().unwrap();
+    model.acknowledged += 1;
+    let last = model.states.pop().unwrap();
+    model.states = vec![last];
     Ok(())
 }
 
 /// Takes a snapshot of the member's own state, and releases old entries.
-async fn snapshot_and_release(wal: &mut Wal, truth: &Shared, random: &mut Random) -> Result<(), WalError> {
-    sync(wal, truth).await?;
-    let state = truth.lock().unwrap().states[0].clone();
+async fn snapshot_and_release(wal: &mut Wal, model: &Shared, random: &mut Random) -> Result<(), WalError> {
+    sync(wal, model).await?;
+    let state = model.lock().unwrap().states[0].clone();
     let Some(entry) = state.entries.iter().rfind(|entry| entry.index <= state.hard_state.commit) else {
         return Ok(());
     };
     if entry.index > state.snapshot.index {
-        note(wal, truth, SnapshotMeta { index: entry.index, term: entry.term, voters: vec![1, 2, 3] }).await?;
+        record_snapshot(wal, model, SnapshotMeta { index: entry.index, term: entry.term, voters: vec![1, 2, 3] })
+            .await?;
         wal.release(entry.index.saturating_sub(random.below(20))).await?;
     }
     Ok(())
 }
 
 /// Installs a snapshot from the leader, which is far ahead of the log.
-async fn install(wal: &mut Wal, truth: &Shared, random: &mut Random) -> Result<(), WalError> {
-    let state = truth.lock().unwrap().states.last().unwrap().clone();
+async fn install(wal: &mut Wal, model: &Shared, random: &mut Random) -> Result<(), WalError> {
+    let state = model.lock().unwrap().states.last().unwrap().clone();
     let index = state.last_index() + 1 + random.below(5);
     let meta = SnapshotMeta { index, term: state.hard_state.term.max(1), voters: vec![1, 2, 3] };
-    note(wal, truth, meta).await?;
+    record_snapshot(wal, model, meta).await?;
     wal.release(index + 1).await
 }
 
-async fn note(wal: &mut Wal, truth: &Shared, meta: SnapshotMeta) -> Result<(), WalError> {
+async fn record_snapshot(wal: &mut Wal, model: &Shared, meta: SnapshotMeta) -> Result<(), WalError> {
     // The snapshot is durable before it is recorded in the log.
-    for state in &mut truth.lock().unwrap().states {
+    for state in &mut model.lock().unwrap().states {
         state.note_snapshot(&meta);
     }
     loop {
         match wal.snapshot(&meta).await {
-            Err(WalError::NoSpace) => wait_for_space(wal, truth).await,
+            Err(WalError::NoSpace) => wait_for_space(wal, model).await,
             other => return other,
         }
     }
 }
 
-/// Runs a process through many crashes. Returns its knowledge about the log, or the reason why it failed.
-fn live(seed: u64, lies: DiskLies) -> Result<Truth, String> {
-    let truth: Shared = Arc::new(Mutex::new(Truth { states: vec![State::default()], ..Truth::default() }));
+/// Runs a process through many crashes. Returns the model of its log, or the reason why it failed.
+fn run_with_crashes(seed: u64, lies: DiskLies) -> Result<Model, String> {
+    let model: Shared = Arc::new(Mutex::new(Model { states: vec![State::default()], ..Model::default() }));
     let disk = DiskConfig { lies, ..DiskConfig::default() };
-    let ours = truth.clone();
+    let ours = model.clone();
     let config = Config { seed, executor_seed: seed, disk, ..Config::default() };
     let result = simulator::run(config, move |world| async move {
         let host = world.add_host("s1", IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)));
         world.start(host, move || {
-            let truth = truth.clone();
-            Box::pin(async move { drop(process(truth).await) })
+            let model = model.clone();
+            Box::pin(async move { drop(process(model).await) })
         });
         let mut random = Random::from_seed(seed);
         for _ in 0..CRASHES {
             world.sleep(random.jitter(Duration::from_millis(60))).await;
-            strike(&world, host, &mut random).await;
+            inject_fault(&world, host, &mut random).await;
             if let Some(panic) = world.panics().first() {
                 return Err(panic.to_string());
             }
@@ -233,8 +234,8 @@ fn live(seed: u64, lies: DiskLies) -> Result<Truth, String> {
     Ok(std::mem::take(&mut *ours.lock().unwrap()))
 }
 
-/// Causes one fault, and ends it after a while.
-async fn strike(world: &World, host: HostId, random: &mut Random) {
+/// Injects one fault, and clears it after a while.
+async fn inject_fault(world: &World, host: HostId, random: &mut Random) {
     let faults = DiskFaults::default();
     let fault = match random.below(12) {
         0 => Some(DiskFaults { sync_error_permille: 200, ..faults }),
@@ -267,25 +268,25 @@ async fn strike(world: &World, host: HostId, random: &mut Random) {
 
 #[test]
 fn everything_that_was_synced_is_recovered() {
-    let mut total = Truth::default();
+    let mut total = Model::default();
     for seed in 0..SEEDS {
-        let truth = live(seed, DiskLies::NONE).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        total.acknowledged += truth.acknowledged;
-        total.recoveries += truth.recoveries;
-        total.starved += truth.starved;
-        total.segments += truth.segments;
+        let model = run_with_crashes(seed, DiskLies::NONE).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        total.acknowledged += model.acknowledged;
+        total.recoveries += model.recoveries;
+        total.starved += model.starved;
+        total.segments += model.segments;
     }
-    let Truth { acknowledged, recoveries, segments, starved, .. } = total;
+    let Model { acknowledged, recoveries, segments, starved, .. } = total;
     println!("{acknowledged} syncs, {recoveries} recoveries, {segments} segments, starved {starved} times");
     // Makes sure that the worlds really exercise the log.
     assert!(acknowledged > 100 * SEEDS && recoveries > 10 * SEEDS && segments > 10 * SEEDS && starved > 0);
 }
 
 #[test]
-fn a_disk_that_lies_about_syncs_is_noticed() {
+fn disk_that_ignores_syncs_is_detected() {
     for name in ["synced_is_lost", "synced_names_are_lost"] {
         let (_, lies) = DiskLies::EACH.iter().find(|(lie, _)| *lie == name).unwrap();
-        assert!((0..10).any(|seed| live(seed, *lies).is_err()), "{name}");
+        assert!((0..10).any(|seed| run_with_crashes(seed, *lies).is_err()), "{name}");
     }
 }
 
@@ -309,7 +310,7 @@ fn entry(index: u64) -> [Entry; 1] {
 }
 
 #[test]
-fn after_an_error_the_log_is_closed_for_good() {
+fn log_stays_closed_after_an_error() {
     in_process(|world, host| async move {
         let dir = Dir::open("/wal").await.unwrap();
         let faults = DiskFaults::default();
@@ -334,7 +335,7 @@ fn after_an_error_the_log_is_closed_for_good() {
 }
 
 #[test]
-fn a_full_disk_leaves_the_current_segment_and_the_next_and_is_tried_again() {
+fn full_disk_allows_the_current_and_next_segment_and_is_retried() {
     in_process(|world, host| async move {
         let dir = Dir::open("/wal").await.unwrap();
         let (mut wal, _) = Wal::open(dir, CONFIG, &SnapshotMeta::default()).await.unwrap();

@@ -44,7 +44,7 @@ pub struct Hello {
     pub cluster_id: u64,
     /// The dialling member.
     pub from: NodeId,
-    /// The member that it wants to reach.
+    /// The intended recipient.
     pub to: NodeId,
 }
 
@@ -88,13 +88,13 @@ impl Hello {
 pub enum Frame {
     /// A Raft message.
     Raft(raft::Message),
-    /// A request that only the leader can answer, forwarded to it.
+    /// A request that only the leader can serve, forwarded to it.
     Ask {
-        /// Chosen by the asking member, and repeated in the answer.
+        /// Chosen by the forwarding member, and echoed in the response.
         id: u64,
         request: Request,
     },
-    /// The answer to an `Ask`.
+    /// The response to an `Ask`.
     Answer {
         /// The id of the `Ask`.
         id: u64,
@@ -104,7 +104,7 @@ pub enum Frame {
     Report(Box<Report>),
 }
 
-/// A member's account of itself to another.
+/// The status that a member reports to another.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     /// [`crate::roster::Roster::cluster`], if the sender has received a roster.
@@ -112,7 +112,7 @@ pub struct Report {
     pub address: MemberAddress,
     pub health: MemberHealth,
     pub hashes: Hashes,
-    /// [`crate::roster::RosterEntry::reached`] of the recipient, which so notices an old copy before it votes.
+    /// [`crate::roster::RosterEntry::reached`] of the recipient, which lets it detect an old copy before it votes.
     pub recipient_reached: Index,
 }
 

@@ -1,6 +1,6 @@
 //! Incoming connections between members: the ones that other members dial.
 //!
-//! The dialling member first sends its id, its cluster and the purpose of the connection. Connections from anyone else
+//! The dialling member first sends its id, its cluster and the purpose of the connection. Connections from non-members
 //! are closed. A newer connection from a member replaces its older one, which may be half open since that member lost
 //! power.
 
@@ -22,12 +22,12 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 
-/// Limit of connections from members. Two per member and purpose would do; the rest allows for half-open ones.
+/// Maximum number of connections from members. Two per member and purpose suffice; the rest allows for half-open ones.
 const MAX_CONNECTIONS: usize = 64;
 
-/// Limit of connections that have not identified themselves. Above it, a new one replaces the oldest, so that silent
-/// connections cannot keep a member out.
-const MAX_STRANGERS: usize = 64;
+/// Maximum number of connections that have not identified themselves. Above it, a new one replaces the oldest, so that
+/// idle connections cannot keep a member out.
+const MAX_UNIDENTIFIED: usize = 64;
 
 /// Time limit for a connection to identify itself; after it, the connection is closed.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,8 +36,8 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// works, and well below the dialling member's timeout.
 const ACK_DELAY: Duration = Duration::from_millis(400);
 
-/// Pause after a failure to accept a connection, such as too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Backoff after a failure to accept a connection, such as too many open files.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Accepts connections from other members. Contains everything that such a connection needs.
 #[derive(Clone)]
@@ -74,16 +74,16 @@ impl PeerListener {
                 accepted = listener.accept() => match accepted {
                     Ok((stream, _)) => {
                         strangers.retain(|stranger| !stranger.is_finished());
-                        if strangers.len() == MAX_STRANGERS {
+                        if strangers.len() == MAX_UNIDENTIFIED {
                             tracing::warn!("too many unidentified connections to the peer port; closing the oldest");
                             strangers.pop_front();
                         }
-                        let greet = self.clone().greet(stream, known.clone());
-                        strangers.push_back(rt::task::spawn("peer-greeting", greet).abort_on_drop());
+                        let identify = self.clone().identify(stream, known.clone());
+                        strangers.push_back(rt::task::spawn("peer-greeting", identify).abort_on_drop());
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept peer connections");
-                        sleep(ACCEPT_PAUSE).await;
+                        sleep(ACCEPT_BACKOFF).await;
                     }
                 },
             }
@@ -91,15 +91,15 @@ impl PeerListener {
     }
 
     /// Waits for a connection to identify itself, and passes it on if it comes from a member.
-    async fn greet(self, stream: TcpStream, known: mpsc::Sender<(TcpStream, Hello)>) {
-        match timeout(HELLO_TIMEOUT, self.introduce(stream)).await {
+    async fn identify(self, stream: TcpStream, known: mpsc::Sender<(TcpStream, Hello)>) {
+        match timeout(HELLO_TIMEOUT, self.read_hello(stream)).await {
             Ok(Some(introduced)) => drop(known.send(introduced).await),
             Ok(None) => {}
             Err(_) => tracing::warn!("closed a connection to the peer port: it did not identify itself in time"),
         }
     }
 
-    async fn introduce(&self, stream: TcpStream) -> Option<(TcpStream, Hello)> {
+    async fn read_hello(&self, stream: TcpStream) -> Option<(TcpStream, Hello)> {
         let mut stream = match stream.secure(&self.shared.config.peer_tls.server).await {
             Ok(stream) => stream,
             Err(error) => {
@@ -122,14 +122,14 @@ impl PeerListener {
         };
         let addressee = Identity { cluster: hello.cluster_id, member: hello.to };
         if hello.purpose != Purpose::Inquiry && addressee != self.shared.identity() {
-            // Expected during every replacement. A member that is in the wrong place finds that out by its survey.
+            // Expected during every replacement. A misplaced member detects the problem through its survey.
             tracing::debug!(from = hello.from, %addressee, "refused a connection for another member");
             return None;
         }
         Some((stream, hello))
     }
 
-    /// Serves a member's connection until it ends.
+    /// Serves a member's connection until it closes.
     async fn serve(self, stream: TcpStream, hello: Hello) {
         match hello.purpose {
             Purpose::Messages => {
@@ -199,8 +199,8 @@ fn is_foreign(frame: &Frame, shared: &MemberState) -> bool {
 fn input(from: NodeId, frame: Frame) -> Input {
     match frame {
         Frame::Raft(message) => Input::Message(message),
-        Frame::Ask { id, request } => Input::Asked { from, id, request },
-        Frame::Answer { id, outcome } => Input::Answered { id, outcome },
+        Frame::Ask { id, request } => Input::Forwarded { from, id, request },
+        Frame::Answer { id, outcome } => Input::ForwardedResponse { id, outcome },
         Frame::Report(report) => Input::Report(from, report),
     }
 }

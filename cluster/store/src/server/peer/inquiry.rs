@@ -1,4 +1,4 @@
-//! Single questions to whichever member listens at an address, in any cluster. Each has its own connection.
+//! One-off requests to the member that listens at an address, in any cluster. Each uses its own connection.
 //!
 //! Every inquiry can be repeated. The roster in the reply shows whether a requested change has been made.
 
@@ -26,10 +26,10 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Size limit of an inquiry or a reply, in bytes: several times the largest roster.
 const MAX_BYTES: usize = 64 << 10;
 
-/// A question to a member.
+/// A one-off request to a member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Inquiry {
-    /// Only asks for the reply.
+    /// Only requests the member's description.
     Describe,
     /// Asks the leader of `cluster` to reserve an ID for the empty directory `disk`.
     Join { cluster: u64, address: MemberAddress, disk: u64, reads: Format },
@@ -51,7 +51,7 @@ pub enum Reply {
     Member(Description),
 }
 
-/// A member's account of itself and its cluster.
+/// A member's description of itself and its cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Description {
     pub identity: Identity,
@@ -61,7 +61,7 @@ pub struct Description {
     pub objection: Option<MembershipError>,
 }
 
-/// The replies to one inquiry, by the address that was asked.
+/// The replies to one inquiry, by address.
 pub type Replies = BTreeMap<String, Reply>;
 
 /// Returns the replies of members, with their addresses.
@@ -72,10 +72,10 @@ pub fn descriptions(replies: &Replies) -> impl Iterator<Item = (&String, &Descri
     })
 }
 
-/// Asks all of `addresses` at once. Leaves out those that do not reply in time.
-pub async fn ask_all(addresses: BTreeSet<String>, tls: &PeerTls, inquiry: &Inquiry) -> Replies {
+/// Queries all `addresses` concurrently. Omits those that do not reply in time.
+pub async fn query_all(addresses: BTreeSet<String>, tls: &PeerTls, inquiry: &Inquiry) -> Replies {
     let spawn = |address: &String| {
-        let asking = ask(address.clone(), tls.clone(), inquiry.clone());
+        let asking = query(address.clone(), tls.clone(), inquiry.clone());
         rt::task::spawn("peer-inquiry", async move { timeout(TIMEOUT, asking).await }).abort_on_drop()
     };
     let tasks: Vec<_> = addresses.iter().map(spawn).collect();
@@ -88,7 +88,7 @@ pub async fn ask_all(addresses: BTreeSet<String>, tls: &PeerTls, inquiry: &Inqui
     replies
 }
 
-async fn ask(address: String, tls: PeerTls, inquiry: Inquiry) -> io::Result<Reply> {
+async fn query(address: String, tls: PeerTls, inquiry: Inquiry) -> io::Result<Reply> {
     let mut stream = dial(&address, &tls).await?;
     let mut out = Hello { purpose: Purpose::Inquiry, cluster_id: 0, from: NONE, to: NONE }.encode().to_vec();
     put_frame(&mut out, &inquiry, MAX_BYTES).map_err(io::Error::other)?;
@@ -97,19 +97,19 @@ async fn ask(address: String, tls: PeerTls, inquiry: Inquiry) -> io::Result<Repl
     decode(&FrameReader::new(stream, MAX_BYTES).next().await?.ok_or(io::ErrorKind::UnexpectedEof)?)
 }
 
-/// Asks the member of this process. Returns `None` if it has stopped.
-pub async fn ask_own(inbox: &mpsc::Sender<Input>, inquiry: Inquiry) -> Option<Reply> {
+/// Queries the member in this process. Returns `None` if it has stopped.
+pub async fn query_local(inbox: &mpsc::Sender<Input>, inquiry: Inquiry) -> Option<Reply> {
     let (to, reply) = oneshot::channel();
     inbox.send(Input::Inquiry(inquiry, to)).await.ok()?;
     reply.await.ok()
 }
 
-/// Replies to the inquiry on an accepted connection. After a failure the other side asks again.
+/// Replies to the inquiry on an accepted connection. After a failure the other side retries.
 pub async fn serve(mut stream: TcpStream, inbox: &mpsc::Sender<Input>) {
     let exchange = async {
         let inquiry = decode(&FrameReader::new(&mut stream, MAX_BYTES).next().await.ok()??).ok()?;
         let mut out = Vec::new();
-        put_frame(&mut out, &ask_own(inbox, inquiry).await?, MAX_BYTES).ok()?;
+        put_frame(&mut out, &query_local(inbox, inquiry).await?, MAX_BYTES).ok()?;
         stream.write_all(&out).await.ok()?;
         stream.shutdown().await.ok()
     };

@@ -6,11 +6,11 @@
 //! ```
 //!
 //! Raft tolerates the loss of any message, so none is kept for later. Messages that do not fit into the queue, or that
-//! are sent while there is no connection, are dropped, and the sender is told.
+//! are sent while there is no connection, are dropped, and the sender is notified.
 //!
 //! **Invariant:** a connection on which nothing is acknowledged for [`ACK_TIMEOUT`] after a send is closed and dialled
 //! again. So TCP's exponential retransmission after a partition never delays the cluster's recovery (test
-//! `a_member_cut_off_is_heard_again_soon_after_the_network_heals`).
+//! `partitioned_member_reconnects_soon_after_the_network_heals`).
 
 use super::frame::{Frame, Hello, MAX_FRAME, Report};
 use crate::protocol::put_frame;
@@ -30,23 +30,23 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
-/// Limit of frames that wait to be written. Raft limits appends in flight far below this; any frames beyond it would
-/// arrive stale.
-const QUEUE: usize = 1_024;
+/// Maximum number of frames waiting to be written. Raft limits appends in flight far below this; any frames beyond it
+/// would arrive stale.
+const QUEUE_CAPACITY: usize = 1_024;
 
-/// Limit of bytes that are encoded but not yet written. Above it, no more frames are encoded.
-const MAX_OUT: usize = 1 << 20;
+/// Maximum number of bytes that are encoded but not yet written. Above it, no more frames are encoded.
+const MAX_OUT_BYTES: usize = 1 << 20;
 
 /// Time without an acknowledgement after a send, after which a connection is closed. Longer than the other side's
 /// largest delay of an acknowledgement plus a slow round trip, and shorter than an election timeout.
 const ACK_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// Time limit for opening a connection. A live host answers within one round trip.
+/// Time limit for opening a connection. A live host responds within one round trip.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Shortest pause between two attempts to connect. Each pause is random.
+/// Minimum backoff between two attempts to connect. Each backoff is random.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
-/// Longest pause between two attempts to connect, so that a restarted member is found well within an election timeout.
+/// Maximum backoff between two attempts to connect, so that a restarted member is found within an election timeout.
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The links of one member to all others. Cheap to clone.
@@ -79,7 +79,7 @@ pub struct Route {
 }
 
 impl Links {
-    /// Opens and closes links so that they follow `routes`, and sends each its report.
+    /// Opens and closes links to match `routes`, and sends each its report.
     pub fn update(&self, routes: Vec<(Route, Option<Report>)>, inbox: &mpsc::Sender<Input>) {
         let mut links = rt::lock(&self.0);
         let mut before = std::mem::take(&mut *links);
@@ -117,7 +117,7 @@ impl Links {
 
 impl Link {
     fn open(route: Route, report: Option<Frame>, inbox: mpsc::Sender<Input>) -> Self {
-        let (queue, frames) = mpsc::channel(QUEUE);
+        let (queue, frames) = mpsc::channel(QUEUE_CAPACITY);
         let state = Arc::new(LinkState { route, connected: AtomicBool::new(false), report: Mutex::new(report) });
         let task = rt::task::spawn("peer-link", run(Arc::clone(&state), frames, inbox));
         Self { queue, state, _task: task.abort_on_drop() }
@@ -143,30 +143,30 @@ async fn run(state: Arc<LinkState>, mut queue: mpsc::Receiver<Frame>, inbox: mps
                 known_down = false;
                 connected.store(true, Ordering::Relaxed);
                 let first = rt::lock(report).clone();
-                let broken = converse(stream, &route.hello, first, &mut queue).await;
+                let broken = send_frames(stream, &route.hello, first, &mut queue).await;
                 connected.store(false, Ordering::Relaxed);
                 // A frame may have been queued since the last check. It must not wait for the next connection.
                 while queue.try_recv().is_ok() {}
                 let Err(error) = broken else { return };
-                note_down(&mut known_down, route, &error);
+                log_disconnect(&mut known_down, route, &error);
                 // If the inbox is full, the loop is busy; it will notice a silent follower by itself.
                 let _ = inbox.try_send(Input::Unreachable(route.hello.to));
             }
-            Err(error) => note_down(&mut known_down, route, &error),
+            Err(error) => log_disconnect(&mut known_down, route, &error),
         }
         sleep(backoff(&mut random)).await;
     }
 }
 
 /// Logs a lost connection, once per outage.
-fn note_down(known_down: &mut bool, route: &Route, error: &io::Error) {
+fn log_disconnect(known_down: &mut bool, route: &Route, error: &io::Error) {
     if !*known_down {
         *known_down = true;
         tracing::info!(peer = route.hello.to, address = %route.address, %error, "cannot connect to peer");
     }
 }
 
-/// Returns a random pause before the next attempt to connect.
+/// Returns a random backoff before the next attempt to connect.
 fn backoff(random: &mut Random) -> Duration {
     MIN_BACKOFF + random.jitter(MAX_BACKOFF - MIN_BACKOFF)
 }
@@ -185,7 +185,7 @@ pub async fn dial(address: &str, tls: &PeerTls) -> io::Result<TcpStream> {
 }
 
 /// Sends frames from `queue` until the connection breaks. Returns `Ok` when this member shuts down.
-async fn converse(
+async fn send_frames(
     stream: TcpStream,
     hello: &Hello,
     first: Option<Frame>,
@@ -218,12 +218,12 @@ async fn converse(
                     written = 0;
                 }
             }
-            frame = queue.recv(), if out.len() - written < MAX_OUT => {
+            frame = queue.recv(), if out.len() - written < MAX_OUT_BYTES => {
                 let Some(frame) = frame else { return Ok(()) };
                 out.drain(..written);
                 written = 0;
                 acks.sent(encode(&mut out, &frame), Instant::now());
-                while out.len() < MAX_OUT && let Ok(frame) = queue.try_recv() {
+                while out.len() < MAX_OUT_BYTES && let Ok(frame) = queue.try_recv() {
                     acks.sent(encode(&mut out, &frame), Instant::now());
                 }
                 if !alarm_set {
@@ -287,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_progress_of_acknowledgements_keeps_a_connection() {
+    fn connection_stays_open_only_while_acknowledgements_advance() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut acks = Acks::default();
