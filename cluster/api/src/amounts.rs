@@ -12,7 +12,7 @@ pub fn parse(list: Option<&BTreeMap<String, QuantityText>>) -> Amounts {
     list.into_iter().flatten().filter_map(parsed).collect()
 }
 
-/// Returns a list of resources as it is in API objects.
+/// Returns a list of resources in the form that API objects use.
 pub fn texts(amounts: &Amounts) -> BTreeMap<String, QuantityText> {
     amounts.iter().map(|(name, amount)| (name.clone(), amount.to_text())).collect()
 }

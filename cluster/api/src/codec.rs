@@ -1,9 +1,9 @@
 //! The JSON parser and serializer of each Kubernetes type, compiled once for the whole program.
 //!
 //! serde's code is generic. It is compiled again for each kind of input or output (bytes, text, `Value`, `&Value`) in
-//! each crate that uses it, and one copy for `Pod` takes many seconds. The methods here are not generic, and a [`Value`]
-//! is converted by way of text. Use them instead of the functions of `serde_json`, and instead of `json!`, for any large
-//! type. A struct that derives `Deserialize` reads such a type with [`field`].
+//! each crate that uses it, and one copy for `Pod` takes many seconds. The methods here are not generic, and a
+//! [`Value`] is converted via text. Use them instead of the functions of `serde_json`, and instead of `json!`, for any
+//! large type. A struct that derives `Deserialize` reads such a type with [`field`].
 //!
 //! **Invariant:** the program has one parser and one serializer of `PodSpec` (`pod_spec_has_one_codec`).
 
@@ -34,15 +34,15 @@ pub trait Decode: Sized {
 
 /// A type that is written as JSON.
 pub trait Encode {
-    /// Returns it as JSON text.
+    /// Serializes the value as JSON bytes.
     fn to_json(&self) -> Vec<u8>;
 
-    /// Returns it as JSON text in a string.
+    /// Serializes the value as a JSON string.
     fn to_json_string(&self) -> String {
         String::from_utf8(self.to_json()).expect("JSON is UTF-8")
     }
 
-    /// Returns it as a JSON value.
+    /// Converts the value to a JSON value.
     fn to_value(&self) -> Value {
         Value::from_json(&self.to_json()).expect("objects are nested no deeper than the parser that read them allows")
     }
@@ -50,7 +50,7 @@ pub trait Encode {
 
 /// An object of a kind in [`with_every_kind`].
 pub trait Document: Object + Decode + Encode {
-    /// Appends it as JSON that begins with type and metadata, and lacks the field named `without`.
+    /// Appends the object as JSON that begins with type and metadata, and omits the field named `without`.
     fn write_document(&self, without: &str, out: &mut Vec<u8>);
 }
 
@@ -105,7 +105,7 @@ macro_rules! documents {
 with_every_kind!(documents);
 documents!([crate::PartialObjectMetadata]);
 
-// Kinds that no informer follows.
+// Kinds that no informer watches.
 codecs! {
     authentication::v1::SelfSubjectReview,
     authentication::v1::TokenRequest,

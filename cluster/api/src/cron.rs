@@ -1,8 +1,8 @@
 //! Schedules of CronJobs: five fields, or a descriptor such as `@daily`. The messages are those of the parser that
 //! upstream uses.
 //!
-//! A schedule is due at each instant whose local time matches it, as upstream. A time that a change of clocks skips is not
-//! due that night, and one that it repeats is due twice.
+//! A schedule is due at each instant whose local time matches it, as upstream. A time that a daylight saving change
+//! skips is not due that night, and one that it repeats is due twice.
 
 use crate::Timestamp;
 use crate::go::parse_duration;
@@ -30,22 +30,22 @@ pub struct Field {
 
 /// The range of a field.
 struct Bounds {
-    least: u32,
-    most: u32,
-    /// Names of its values, from the least on.
+    min: u32,
+    max: u32,
+    /// Names of its values, in ascending order.
     names: &'static [&'static str],
 }
 
 const FIELDS: [Bounds; 5] = [
-    Bounds { least: 0, most: 59, names: &[] },
-    Bounds { least: 0, most: 23, names: &[] },
-    Bounds { least: 1, most: 31, names: &[] },
+    Bounds { min: 0, max: 59, names: &[] },
+    Bounds { min: 0, max: 23, names: &[] },
+    Bounds { min: 1, max: 31, names: &[] },
     Bounds {
-        least: 1,
-        most: 12,
+        min: 1,
+        max: 12,
         names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
     },
-    Bounds { least: 0, most: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] },
+    Bounds { min: 0, max: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] },
 ];
 
 /// Returns a time zone of the IANA database.
@@ -122,7 +122,7 @@ fn next_match(fields: &[Field; 5], zone: &TimeZone, after_s: i64) -> Option<Time
         let local = zone.to_datetime(instant);
         let (day, weekday) = (has(days, local.day()), has(weekdays, local.weekday().to_sunday_zero_offset()));
         let is_day = if days.is_star || weekdays.is_star { day && weekday } else { day || weekday };
-        // Clocks change on a quarter of an hour, by two hours at most, so these steps pass no match.
+        // Clocks change on a quarter hour, by two hours at most, so these steps skip no match.
         let to_quarter = 15 - i64::from(local.minute()) % 15;
         let step_minutes = if !is_day || !has(months, local.month()) {
             to_quarter + 60 * i64::from(21 - local.hour()).max(0)
@@ -154,7 +154,7 @@ fn descriptor(schedule: &str) -> Result<Schedule, String> {
     })
 }
 
-/// Parses `*`, `a`, `a-b`, each perhaps with `/step`.
+/// Parses `*`, `a` or `a-b`, each with an optional `/step`.
 fn parse_range(range: &str, bounds: &Bounds) -> Result<Field, String> {
     let mut parts = range.split('/');
     let values = parts.next().unwrap_or_default();
@@ -162,7 +162,7 @@ fn parse_range(range: &str, bounds: &Bounds) -> Result<Field, String> {
     let mut limits = values.split('-');
     let first = limits.next().unwrap_or_default();
     let (start, mut end) = if matches!(first, "*" | "?") {
-        (bounds.least, bounds.most)
+        (bounds.min, bounds.max)
     } else {
         let start = number(first, bounds)?;
         let end = limits.next().map(|last| number(last, bounds)).transpose()?.unwrap_or(start);
@@ -176,13 +176,13 @@ fn parse_range(range: &str, bounds: &Bounds) -> Result<Field, String> {
     }
     let step = step.map(plain_number).transpose()?;
     if step.is_some() && !values.contains('-') {
-        end = bounds.most;
+        end = bounds.max;
     }
-    let Bounds { least, most, names: _ } = bounds;
-    if start < *least {
-        Err(format!("beginning of range ({start}) below minimum ({least}): {range}"))
-    } else if end > *most {
-        Err(format!("end of range ({end}) above maximum ({most}): {range}"))
+    let Bounds { min, max, names: _ } = bounds;
+    if start < *min {
+        Err(format!("beginning of range ({start}) below minimum ({min}): {range}"))
+    } else if end > *max {
+        Err(format!("end of range ({end}) above maximum ({max}): {range}"))
     } else if start > end {
         Err(format!("beginning of range ({start}) beyond end of range ({end}): {range}"))
     } else if step == Some(0) {
@@ -197,7 +197,7 @@ fn parse_range(range: &str, bounds: &Bounds) -> Result<Field, String> {
 fn number(text: &str, bounds: &Bounds) -> Result<u32, String> {
     let named = bounds.names.iter().position(|name| text.eq_ignore_ascii_case(name));
     match named.and_then(|place| u32::try_from(place).ok()) {
-        Some(place) => Ok(bounds.least + place),
+        Some(place) => Ok(bounds.min + place),
         None => plain_number(text),
     }
 }

@@ -9,7 +9,7 @@ pub const NODE_IDS: &str = "csi.volume.kubernetes.io/nodeid";
 /// Prefix of the names of CSI volumes in a Node's status.
 const PREFIX: &str = "kubernetes.io/csi/";
 
-/// The identity of a volume. Several PersistentVolumes may stand for the same one.
+/// The identity of a volume. Several PersistentVolumes may refer to the same one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct VolumeId {
     pub driver: String,
@@ -44,12 +44,12 @@ pub fn digest(text: &str) -> String {
     hex::encode(hmac_sha256::Hash::hash(text.as_bytes()))
 }
 
-/// Returns the source of a volume that a CSI driver serves. The built-in provisioner has a driver's name, but no driver.
+/// Returns the source of a volume that a CSI driver serves. The built-in provisioner has a driver name, but no driver.
 pub fn source(volume: &PersistentVolume) -> Option<&CSIPersistentVolumeSource> {
     volume.spec.as_ref()?.csi.as_ref().filter(|source| source.driver != local_path::DRIVER)
 }
 
-/// Returns whether a driver's volumes must be attached before they are mounted, which is so without a CSIDriver.
+/// Returns whether a driver's volumes must be attached before they are mounted. True if there is no CSIDriver.
 pub fn needs_attachment(driver: Option<&CSIDriver>) -> bool {
     driver.is_none_or(|driver| driver.spec.attach_required != Some(false))
 }

@@ -1,6 +1,6 @@
-//! The part of a CustomResourceDefinition that says which resources it adds to the API.
+//! The part of a CustomResourceDefinition that declares the resources it adds to the API.
 //!
-//! The type leaves out schemas, which are most of a definition, so it is for reading only. The crate `crd` has the rules.
+//! The type omits schemas, which are most of a definition, so it is for reading only. The crate `crd` has the rules.
 
 use crate::ObjectMeta;
 use crate::resource::{Name, Resource, Source, Subresource};
@@ -69,8 +69,8 @@ struct Condition {
 }
 
 impl CustomResourceDefinition {
-    /// Returns a resource for each served version, or none until the definition is established. One of them has the source
-    /// [`Source::Store`]: the storage version if it is served, because reading that one needs no conversion.
+    /// Returns a resource for each served version, or none until the definition is established. One of them has the
+    /// source [`Source::Store`]: the storage version if it is served, because reading that one needs no conversion.
     pub fn resources(&self) -> Vec<Resource> {
         let mut conditions = self.status.conditions.iter().flatten();
         let is_established = conditions.any(|it| it.kind == "Established" && it.status == "True");

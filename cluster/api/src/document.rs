@@ -14,8 +14,8 @@ pub(crate) fn write<T: Serialize>(object: &T, without: &str, out: &mut Vec<u8>) 
     object.serialize(Document { without, out })
 }
 
-/// Does the same as [`write_document`](crate::codec::Document::write_document) for an object of any kind, but omits
-/// the version in its metadata.
+/// Like [`write_document`](crate::codec::Document::write_document) for an object of any kind, but omits the version in
+/// its metadata.
 pub fn write_value(resource: &Resource, object: &Value, out: &mut Vec<u8>) {
     let (empty, mut first) = (Map::new(), true);
     let object = object.as_object().unwrap_or(&empty);
@@ -108,7 +108,7 @@ impl SerializeStruct for Parts<'_> {
     }
 }
 
-fn no_struct<T>() -> Result<T, serde_json::Error> {
+fn not_a_struct<T>() -> Result<T, serde_json::Error> {
     Err(serde_json::Error::custom("an object is a struct"))
 }
 
@@ -129,64 +129,64 @@ impl<'a> Serializer for Document<'a> {
         Ok(Parts { without: self.without, out: self.out, api_version: Vec::new(), kind: Vec::new(), metadata, rest })
     }
     fn serialize_bool(self, _: bool) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_i8(self, _: i8) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_i16(self, _: i16) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_i32(self, _: i32) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_i64(self, _: i64) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_u8(self, _: u8) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_u16(self, _: u16) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_u32(self, _: u32) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_u64(self, _: u64) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_f32(self, _: f32) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_f64(self, _: f64) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_char(self, _: char) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_str(self, _: &str) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_bytes(self, _: &[u8]) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_none(self) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_some<T: Serialize + ?Sized>(self, _: &T) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_unit(self) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_unit_struct(self, _: &'static str) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_unit_variant(self, _: &'static str, _: u32, _: &'static str) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, _: &T) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
@@ -195,16 +195,16 @@ impl<'a> Serializer for Document<'a> {
         _: &'static str,
         _: &T,
     ) -> Result<(), Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_seq(self, _: Option<usize>) -> Result<Self::SerializeSeq, Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_tuple(self, _: usize) -> Result<Self::SerializeTuple, Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self::SerializeTupleStruct, Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_tuple_variant(
         self,
@@ -213,10 +213,10 @@ impl<'a> Serializer for Document<'a> {
         _: &'static str,
         _: usize,
     ) -> Result<Self::SerializeTupleVariant, Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_map(self, _: Option<usize>) -> Result<Self::SerializeMap, Self::Error> {
-        no_struct()
+        not_a_struct()
     }
     fn serialize_struct_variant(
         self,
@@ -225,7 +225,7 @@ impl<'a> Serializer for Document<'a> {
         _: &'static str,
         _: usize,
     ) -> Result<Self::SerializeStructVariant, Self::Error> {
-        no_struct()
+        not_a_struct()
     }
 }
 

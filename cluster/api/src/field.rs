@@ -5,8 +5,8 @@ use crate::status::{FieldError, MAX_ERROR_BYTES, bounded};
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
-/// The path of a field, such as `spec.containers[0].name`. It is a chain of references on the stack, which costs nothing
-/// until it is printed.
+/// The path of a field, such as `spec.containers[0].name`. It is a chain of references on the stack, which costs
+/// nothing until it is printed.
 #[derive(Clone, Copy, Debug)]
 pub enum Path<'a> {
     /// A field of the object, or the object itself if the name is empty.
@@ -146,11 +146,11 @@ impl Errors {
     pub fn required_or_invalid(&mut self, path: &dyn Display, value: &str, why: &str) {
         if value.is_empty() { self.required(path, why) } else { self.invalid_text(path, value, why) }
     }
-    /// Reports that a string is none of those allowed.
+    /// Reports that a string is not one of the allowed values.
     pub(crate) fn not_supported(&mut self, path: &dyn Display, value: &str, allowed: &[&str]) {
         self.not_supported_value(path, Quoted(value), allowed);
     }
-    /// Reports that a value, which is printed as given, is none of those allowed.
+    /// Reports that a value, which is printed as given, is not one of the allowed values.
     pub fn not_supported_value(&mut self, path: &dyn Display, value: impl Display, allowed: &[impl AsRef<str>]) {
         self.add(|| FieldError::not_supported(path, value, allowed));
     }
@@ -162,7 +162,7 @@ impl Errors {
     pub fn duplicate_value(&mut self, path: &dyn Display, value: impl Display) {
         self.push(path, "FieldValueDuplicate", format_args!("Duplicate value: {value}"));
     }
-    /// Reports that a value may not be there, or not in this form.
+    /// Reports that a value is forbidden, entirely or in this form.
     pub fn forbidden(&mut self, path: &dyn Display, why: impl Display) {
         self.add(|| FieldError::forbidden(path, &bounded(&why)));
     }

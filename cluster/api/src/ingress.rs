@@ -17,18 +17,18 @@ pub const PACKET_MARK: u32 = 0x800;
 
 /// Value of `spec.controller` in the IngressClasses of this controller.
 pub const CONTROLLER: &str = "seaworthy.dev/ingress";
-/// Name of the class that is this controller's even if there is no such IngressClass.
+/// Name of the class that belongs to this controller even if there is no such IngressClass.
 const CLASS: &str = "seaworthy";
 
-/// Annotation that named the class before `spec.ingressClassName`, and still comes before it.
+/// Annotation that named the class before `spec.ingressClassName` existed, and still takes precedence.
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
-/// Annotation of the class of Ingresses that name none.
+/// Annotation that marks the default class for Ingresses that name none.
 const DEFAULT_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
 
 /// Returns whether an Ingress is served by the built-in controller. `classes` are all IngressClasses.
 ///
-/// The Ingress names a class of this controller, or none while the default class is one. Of several default classes,
-/// the newest counts, as in the API server's admission.
+/// That is the case if the Ingress names a class of this controller, or names none and the default class belongs to
+/// this controller. Of several default classes the newest is used, as in the API server's admission.
 pub fn is_built_in<'a>(ingress: &Ingress, classes: impl IntoIterator<Item = &'a IngressClass>) -> bool {
     let named = ingress.annotations().get(CLASS_ANNOTATION).filter(|name| !name.is_empty());
     let named = named.or(ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref()));
@@ -49,7 +49,7 @@ pub fn is_disabled<S: AsRef<Service>>(service: impl FnOnce(&str, &str) -> Option
     service("default", "kubernetes").is_some_and(|service| service.as_ref().annotations().contains_key(DISABLED))
 }
 
-/// Returns the ports that an Ingress needs: that of HTTPS only if it has TLS.
+/// Returns the ports that an Ingress needs. The HTTPS port is included only if it has TLS.
 pub fn ports(ingress: &Ingress) -> &'static [Port<'static>] {
     let has_tls = ingress.spec.as_ref().and_then(|spec| spec.tls.as_ref()).is_some_and(|tls| !tls.is_empty());
     if has_tls { &PORTS } else { &PORTS[..1] }
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_annotation_comes_before_the_field() {
+    fn legacy_annotation_takes_precedence_over_the_field() {
         check("-", "seaworthy", "", true);
         check("-", "nginx", "*seaworthy@1=ours", false);
         check("seaworthy", "nginx", "", false);

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_without_requirements_matches_no_node_and_no_terms_no_node() {
+    fn empty_term_and_empty_term_list_match_no_node() {
         assert!(!NodeTerm::new(&NodeSelectorTerm::default()).matches("n1", &Labels::new()));
         assert!(!NodeRequirement::new(None, Some(&NodeSelector::default())).matches("n1", &Labels::new()));
         assert!(NodeRequirement::new(None, None).matches("n1", &Labels::new()));

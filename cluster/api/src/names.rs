@@ -10,7 +10,7 @@ use std::net::IpAddr;
 pub const LABEL_MAX: usize = 63;
 /// Length limit of a DNS name, RFC 1123.
 pub const SUBDOMAIN_MAX: usize = 253;
-/// Limit on the sum of an object's annotations, keys and values, in bytes. Upstream's.
+/// Maximum total size of an object's annotation keys and values in bytes, as upstream.
 pub const ANNOTATIONS_MAX_BYTES: usize = 256 * 1024;
 /// Length limit of a service name, RFC 6335.
 const PORT_NAME_MAX: usize = 15;
@@ -23,7 +23,7 @@ const QUALIFIED_FORM: &str = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
 pub fn dns1123_label(value: &str) -> Vec<String> {
     let mut wrong = too_long(value, LABEL_MAX);
     if !is_label(value) {
-        // A valid subdomain that is no label contains dots. Saying so helps more than the general message.
+        // A valid subdomain that is not a label contains dots. Reporting that helps more than the general message.
         wrong.push(if is_subdomain(value) {
             "must not contain dots".to_owned()
         } else {
@@ -95,13 +95,14 @@ pub fn url_path(value: &str) -> Vec<String> {
 
 /// Checks a name that may have a DNS prefix, such as the key of a label.
 pub fn qualified_name(value: &str) -> Vec<String> {
-    const SAYS: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character";
-    const LIKE: &[&str] = &["MyName", "my.name", "123-abc"];
+    const MESSAGE: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an \
+                           alphanumeric character";
+    const EXAMPLES: &[&str] = &["MyName", "my.name", "123-abc"];
     let mut wrong = Vec::new();
     let name = match value.split_once('/') {
         None => value,
         Some((_, name)) if name.contains('/') => {
-            let form = form(SAYS, QUALIFIED_FORM, LIKE);
+            let form = form(MESSAGE, QUALIFIED_FORM, EXAMPLES);
             wrong.push(format!(
                 "a qualified name {form} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
             ));
@@ -122,7 +123,7 @@ pub fn qualified_name(value: &str) -> Vec<String> {
         wrong.push(format!("name part {}", longer_than(LABEL_MAX)));
     }
     if !is_qualified(name) {
-        wrong.push(format!("name part {}", form(SAYS, QUALIFIED_FORM, LIKE)));
+        wrong.push(format!("name part {}", form(MESSAGE, QUALIFIED_FORM, EXAMPLES)));
     }
     wrong
 }
@@ -235,12 +236,12 @@ pub fn percent(value: &str) -> Option<i64> {
     good.then(|| digits.parse().unwrap_or(i64::MAX))
 }
 
-/// Returns the message for a string that is no percentage.
+/// Returns the message for a string that is not a percentage.
 pub fn percent_form() -> String {
     form("a valid percent string must be a numeric string followed by an ending '%'", "[0-9]+%", &["1%", "93%"])
 }
 
-/// Returns the message for a string that is no wildcard name, such as `*.example.com`.
+/// Returns the message for a string that is not a wildcard name, such as `*.example.com`.
 pub fn wildcard_form() -> String {
     form(
         "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of \
@@ -283,10 +284,10 @@ fn is_qualified(value: &str) -> bool {
         && bytes.iter().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'))
 }
 
-/// Formats a message as `says (e.g. 'a',  or 'b', regex used for validation is 'form')`. The odd comma is upstream's.
-fn form(says: &str, form: &str, like: &[&str]) -> String {
-    let examples: Vec<String> = like.iter().map(|example| format!("'{example}', ")).collect();
-    format!("{says} (e.g. {}regex used for validation is '{form}')", examples.join(" or "))
+/// Formats a message as `text (e.g. 'a',  or 'b', regex used for validation is 'form')`. The odd comma is upstream's.
+fn form(text: &str, form: &str, examples: &[&str]) -> String {
+    let examples: Vec<String> = examples.iter().map(|example| format!("'{example}', ")).collect();
+    format!("{text} (e.g. {}regex used for validation is '{form}')", examples.join(" or "))
 }
 
 #[cfg(test)]
@@ -300,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_of_dns_are_told_apart_from_subdomains() {
+    fn dns_labels_are_distinguished_from_subdomains() {
         check(dns1123_label("web-1"), expect![""]);
         check(dns1123_label("a.b"), expect!["must not contain dots"]);
         check(
@@ -329,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_labels_have_a_name_and_perhaps_a_prefix() {
+    fn label_keys_have_a_name_and_an_optional_prefix() {
         check(qualified_name("example.com/My_name.1"), expect![""]);
         check(qualified_name("/a"), expect!["prefix part must be non-empty"]);
         check(
@@ -365,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_data_are_no_paths() {
+    fn data_keys_cannot_be_paths() {
         check(config_key("a..b"), expect![""]);
         check(config_key(".."), expect!["must not be '..'"]);
         check(config_key("..a"), expect!["must not start with '..'"]);

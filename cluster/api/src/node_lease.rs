@@ -1,11 +1,11 @@
-//! The interval at which a node renews its Lease. The node lifecycle controller asks for one by an annotation, and the node
-//! declares the one that it keeps by the Lease's duration.
+//! The interval at which a node renews its Lease. The node lifecycle controller requests an interval through an
+//! annotation, and the node declares its actual interval through the Lease's duration.
 
 use crate::ObjectExt;
 use crate::coordination::v1::Lease;
 use std::time::Duration;
 
-/// Annotation of a node's Lease with the seconds between renewals, if they are to be fewer than usual.
+/// Annotation of a node's Lease that requests a shorter renewal interval than the default, in seconds.
 pub const ASKED_INTERVAL: &str = "seaworthy.dev/renew-interval-seconds";
 
 /// The interval of Kubernetes' kubelet.
@@ -14,13 +14,13 @@ pub const USUAL_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of renewals in a Lease's duration, as in Kubernetes.
 pub const RENEWALS: u32 = 4;
 
-/// Returns the interval that a node is asked to keep, if there is one.
+/// Returns the requested renewal interval of a node, if there is one.
 pub fn asked_interval(lease: &Lease) -> Option<Duration> {
     let seconds = lease.annotations().get(ASKED_INTERVAL)?.parse().ok().filter(|seconds| *seconds > 0)?;
     Some(Duration::from_secs(seconds).min(USUAL_INTERVAL))
 }
 
-/// Returns the interval that a node keeps. It cannot declare a longer one than usual.
+/// Returns the renewal interval that a node declares, at most the default.
 pub fn declared_interval(lease: Option<&Lease>) -> Duration {
     let seconds = lease.and_then(|lease| u64::try_from(lease.spec.as_ref()?.lease_duration_seconds?).ok());
     seconds.map_or(USUAL_INTERVAL, |seconds| (Duration::from_secs(seconds) / RENEWALS).min(USUAL_INTERVAL))

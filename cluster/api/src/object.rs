@@ -88,7 +88,7 @@ pub fn is_node_ready(node: &Node) -> bool {
     conditions.filter(|condition| condition.type_ == "Ready").any(|condition| condition.status == "True")
 }
 
-/// Cuts `timestamp` to whole seconds, as `metav1.Time` is stored.
+/// Truncates `timestamp` to whole seconds, as `metav1.Time` is stored.
 pub fn seconds(timestamp: Timestamp) -> Time {
     Time(Timestamp::from_second(timestamp.as_second()).unwrap_or(Timestamp::UNIX_EPOCH))
 }
@@ -99,7 +99,7 @@ mod tests {
     use crate::core::v1::{ConfigMap, Pod};
 
     #[test]
-    fn what_is_absent_reads_as_empty() {
+    fn absent_metadata_reads_as_empty() {
         let pod = Pod::default();
         assert_eq!(
             (pod.name(), pod.namespace(), pod.uid(), pod.resource_version(), pod.generation()),
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn one_owner_controls() {
+    fn controller_is_found_among_owners() {
         let mut map = ConfigMap::default();
         map.metadata.name = Some("a".to_owned());
         map.metadata.uid = Some("u".to_owned());

@@ -1,7 +1,7 @@
 //! Quantities: amounts of resources that are parsed, compared, added and formatted as upstream's `resource.Quantity`.
 //!
 //! A quantity is stored in billionths of the unit, upstream's smallest step. Smaller parts are rounded up, away from
-//! zero, so that a request for a little does not become zero. All operations saturate instead of overflowing.
+//! zero, so that a tiny request does not become zero. All operations saturate instead of overflowing.
 
 use crate::QuantityText;
 use std::cmp::Ordering;
@@ -11,15 +11,15 @@ use std::str::FromStr;
 /// Billionths in one unit.
 const NANOS: i128 = 1_000_000_000;
 
-/// Limit of a quantity in billionths: 10^38 is the largest power of ten that fits an `i128`, and far above the
+/// Maximum quantity in billionths: 10^38 is the largest power of ten that fits an `i128`, and far above the
 /// exabytes, for which there is a suffix.
-const BOUND: i128 = 10_i128.pow(38);
+const MAX_NANOS: i128 = 10_i128.pow(38);
 
-/// Limit of quantities with a binary suffix, in billionths. Upstream caps those at the largest `int64`.
-const BINARY_BOUND: i128 = (i64::MAX as i128) * NANOS;
+/// Maximum quantity with a binary suffix, in billionths. Upstream caps those at the largest `int64`.
+const MAX_BINARY_NANOS: i128 = (i64::MAX as i128) * NANOS;
 
-/// Limit of an exponent. Beyond it, any quantity but zero is at its limit or the smallest amount.
-const EXPONENT_BOUND: i64 = 1_000;
+/// Maximum exponent. Beyond it, any quantity but zero is at its limit or the smallest amount.
+const MAX_EXPONENT: i64 = 1_000;
 
 /// Number of decimal digits of a fraction that are multiplied by a binary suffix: 19 digits times 2^60 fits 128 bits.
 const FRACTION_DIGITS: usize = 19;
@@ -66,7 +66,7 @@ impl Quantity {
         let (base, exponent, mut format) = suffix(parts.suffix).ok_or(QuantityError::Suffix)?;
         let mut nanos = parts.magnitude(base, exponent);
         if format == Format::BinarySi {
-            nanos = nanos.min(BINARY_BOUND);
+            nanos = nanos.min(MAX_BINARY_NANOS);
             if nanos > 0 && nanos < NANOS {
                 format = Format::DecimalSi;
             }
@@ -154,7 +154,7 @@ impl Quantity {
 
     fn with(self, other: Self, nanos: i128) -> Self {
         let format = if self.nanos == 0 { other.format } else { self.format };
-        Self { nanos: nanos.clamp(-BOUND, BOUND), format }
+        Self { nanos: nanos.clamp(-MAX_NANOS, MAX_NANOS), format }
     }
 
     /// Returns the text in which the API transfers it.
@@ -269,7 +269,7 @@ fn suffix(text: &str) -> Option<(Base, i64, Format)> {
         return Some((Base::Two, *power, Format::BinarySi));
     }
     let exponent: i64 = text.strip_prefix(['e', 'E'])?.parse().ok()?;
-    Some((Base::Ten, exponent.clamp(-EXPONENT_BOUND, EXPONENT_BOUND), Format::DecimalExponent))
+    Some((Base::Ten, exponent.clamp(-MAX_EXPONENT, MAX_EXPONENT), Format::DecimalExponent))
 }
 
 /// The parts of a text. Digits have no leading zeros.
@@ -317,14 +317,14 @@ impl<'a> Parts<'a> {
         // Now the amount is 0.significant times 10 to the power of `length + power`.
         let whole_digits = length.saturating_add(power);
         if whole_digits > 38 {
-            return BOUND;
+            return MAX_NANOS;
         }
         let whole_digits = usize::try_from(whole_digits.max(0)).unwrap_or(0);
         let zeros = usize::try_from((-length.saturating_add(power)).max(0)).unwrap_or(usize::MAX);
         let cut = whole_digits.min(significant.len());
         let padding = u32::try_from(whole_digits - cut).unwrap_or(0);
         let whole = number(&significant[..cut]).saturating_mul(10_i128.pow(padding)).saturating_mul(factor);
-        whole.saturating_add(fraction_up(&significant[cut..], zeros, factor)).min(BOUND)
+        whole.saturating_add(fraction_up(&significant[cut..], zeros, factor)).min(MAX_NANOS)
     }
 }
 
@@ -339,7 +339,7 @@ fn fraction_up(digits: &str, zeros: usize, factor: i128) -> i128 {
     let number = number(&digits[..kept]).saturating_mul(10_i128.pow(u32::try_from(rest).unwrap_or(0)));
     let scale = 10_i128.pow(u32::try_from(FRACTION_DIGITS).unwrap_or(0));
     let product = number.saturating_mul(factor);
-    // Digits that were cut off round the result up, so that it is never less than what was asked for.
+    // Truncated digits round the result up, so that it is never less than the requested amount.
     let more = product % scale != 0 || kept < digits.len();
     product / scale + i128::from(more)
 }
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn rounds_up_what_is_finer_than_a_billionth() {
+    fn rounds_up_fractions_of_a_billionth() {
         assert_eq!(q("0.1n").nanos(), 1);
         assert_eq!(q("-0.1n").nanos(), -1);
         assert_eq!(q("1.0000000001").nanos(), NANOS + 1);
@@ -421,9 +421,9 @@ mod tests {
         assert_eq!(q("100Ei").value(), i64::MAX);
         assert_eq!(q("100E").value(), i64::MAX);
         assert_eq!(q("-1e99999").value(), i64::MIN);
-        assert_eq!(q("1e999999999999").nanos(), BOUND);
-        assert_eq!(q("1e99").add(q("1e99")).nanos(), BOUND);
-        assert_eq!(q(&"9".repeat(10_000)).nanos(), BOUND);
+        assert_eq!(q("1e999999999999").nanos(), MAX_NANOS);
+        assert_eq!(q("1e99").add(q("1e99")).nanos(), MAX_NANOS);
+        assert_eq!(q(&"9".repeat(10_000)).nanos(), MAX_NANOS);
     }
 
     #[test]
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_wrong_as_upstream() {
+    fn errors_match_upstream() {
         for text in ["", "1.1.M", "1+1.0M", "aoeu", " 1", "1 ", "1_0", "1Mi ", "é"] {
             assert_eq!(Quantity::parse(text), Err(QuantityError::Format), "{text:?}");
         }
@@ -486,7 +486,9 @@ mod tests {
         }
 
         #[test]
-        fn the_canonical_form_is_the_same_amount(text in "[-+]?[0-9]{1,12}(\\.[0-9]{1,12})?(|n|u|m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|e[0-9]|E-[0-9])") {
+        fn the_canonical_form_is_the_same_amount(
+            text in "[-+]?[0-9]{1,12}(\\.[0-9]{1,12})?(|n|u|m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|e[0-9]|E-[0-9])",
+        ) {
             let quantity = q(&text);
             let again = q(&quantity.to_string());
             prop_assert_eq!(quantity, again);

@@ -16,10 +16,10 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-/// A name. Only kinds that are added at run time own theirs.
+/// A name, which is owned only for kinds that are added at run time.
 pub type Name = Cow<'static, str>;
 
-/// A resource: a kind and the way in which it is served.
+/// A resource: a kind and how it is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
     /// API group; empty for the core group.
@@ -50,7 +50,7 @@ pub enum Source {
     Store,
     /// The store, which has another version of them; see [`versions`].
     OtherVersion,
-    /// Nowhere: a review answers a question at once, and nothing is stored.
+    /// No storage: a review is evaluated and returned immediately.
     Review,
     /// A measurement that is taken when a client reads it.
     Measurement,
@@ -136,8 +136,8 @@ impl Subresource {
 }
 
 impl Resource {
-    /// Creates the resource of a kind that is only the body of requests: for messages, and not in any table. `names` are
-    /// group, version, kind and plural.
+    /// Creates the resource of a kind that is only the body of requests: for messages, and not in any table. `names`
+    /// are group, version, kind and plural.
     pub const fn of_body(names: [&'static str; 4], type_name: &'static str) -> Self {
         let [group, version, kind, plural] = names;
         Self {
@@ -186,7 +186,7 @@ impl Resource {
         self.path_template(&escape_segment(namespace), &escape_segment(name))
     }
 
-    /// Does the same as [`path`](Self::path) without escaping, for placeholders such as `{name}`.
+    /// Like [`path`](Self::path) without escaping, for placeholders such as `{name}`.
     pub fn path_template(&self, namespace: &str, name: &str) -> String {
         let mut path = if self.group.is_empty() {
             format!("/api/{}", self.version)
@@ -213,19 +213,19 @@ pub type KindKey = (Name, Name);
 /// The resources that an API server serves. A server replaces it as a whole when a kind is added or removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kinds {
-    /// Stored ones first, and measurements last: if only a plural such as `pods` is given, clients take the first match.
+    /// Stored resources first and measurements last: given only a plural such as `pods`, clients take the first match.
     all: Vec<Arc<Resource>>,
 }
 
 impl Kinds {
     /// Returns the kinds that every server serves.
     pub fn built_in() -> &'static Kinds {
-        static BUILT_IN: LazyLock<Kinds> = LazyLock::new(|| Kinds { all: every() });
+        static BUILT_IN: LazyLock<Kinds> = LazyLock::new(|| Kinds { all: built_in_resources() });
         &BUILT_IN
     }
 
-    /// Returns the built-in kinds and custom ones, each of which is given as its versions. Skips a custom kind whose names
-    /// are taken.
+    /// Returns the built-in kinds and custom ones, each of which is given as its versions. Skips a custom kind whose
+    /// names are taken.
     pub fn with_custom<V: IntoIterator<Item = Arc<Resource>>>(custom: impl IntoIterator<Item = V>) -> Self {
         let mut all = Self::built_in().all.clone();
         let names = |it: &Resource| [it.key(), (it.group.clone(), it.plural.clone())];
@@ -285,8 +285,8 @@ const NOT_STORED: [(Source, &str, &str, &str); 8] = [
     (Source::Measurement, "metrics.k8s.io", "v1beta1", "PodMetrics"),
 ];
 
-/// Calls `$call! { [TYPES], ARGS }` with the type of each kind that is stored, in the order of discovery. To add a kind, add
-/// its type here: what else depends on the kind is derived from this list.
+/// Calls `$call! { [TYPES], ARGS }` with the type of each kind that is stored, in the order of discovery. To add a
+/// kind, add its type here: everything else that depends on the kind is derived from this list.
 #[macro_export]
 macro_rules! with_every_kind {
     ($call:ident $(, $args:tt)*) => {
@@ -339,13 +339,13 @@ macro_rules! with_every_kind {
 
 macro_rules! resources {
     ([$($kind:ty),*], $facts:ident) => {
-        vec![$(described(&$facts, <$kind>::GROUP, <$kind>::VERSION, <$kind>::KIND)),*]
+        vec![$(from_facts(&$facts, <$kind>::GROUP, <$kind>::VERSION, <$kind>::KIND)),*]
     };
 }
 
-/// Returns all built-in resources: those with a type in the order of [`with_every_kind`](crate::with_every_kind), those of the
-/// table of rules, and those that are not stored.
-fn every() -> Vec<Arc<Resource>> {
+/// Returns all built-in resources: those with a type in the order of [`with_every_kind`](crate::with_every_kind), those
+/// of the table of rules, and those that are not stored.
+fn built_in_resources() -> Vec<Arc<Resource>> {
     let facts: Vec<Fact> = FACTS.lines().skip(1).map(fact).collect();
     let mut all: Vec<Resource> = with_every_kind!(resources, facts);
     let typed: Vec<KindKey> = all.iter().map(Resource::key).collect();
@@ -353,15 +353,15 @@ fn every() -> Vec<Arc<Resource>> {
     all.extend(plain.map(|(group, kind)| {
         let versions = facts.iter().filter(|row| row[0] == group && row[2] == kind).map(|row| row[1]);
         // Of several versions, the rules are those of the newest.
-        described(&facts, group, versions.max().unwrap_or_default(), kind)
+        from_facts(&facts, group, versions.max().unwrap_or_default(), kind)
     }));
     all.extend(versions::served().map(|[group, version, kind]| Resource {
         source: Source::OtherVersion,
-        ..described(&facts, group, version, kind)
+        ..from_facts(&facts, group, version, kind)
     }));
     all.extend(NOT_STORED.map(|(source, group, version, kind)| match source {
         Source::Measurement => measurement(group, version, kind),
-        _ => Resource { source, ..described(&facts, group, version, kind) },
+        _ => Resource { source, ..from_facts(&facts, group, version, kind) },
     }));
     all.into_iter().map(Arc::new).collect()
 }
@@ -395,8 +395,8 @@ fn fact(line: &'static str) -> Fact {
     cells.try_into().expect("a row of resources.tsv has 11 cells")
 }
 
-/// Returns the resource of a kind as `facts` describe it. Panics if they do not, which is a mistake in the list of kinds.
-fn described(facts: &[Fact], group: &'static str, version: &'static str, kind: &'static str) -> Resource {
+/// Returns the resource of a kind as `facts` describe it. Panics if they do not, which is a bug in the list of kinds.
+fn from_facts(facts: &[Fact], group: &'static str, version: &'static str, kind: &'static str) -> Resource {
     let mut rows = facts.iter().copied();
     let list = |cell: &'static str| cell.split(',').filter(|item| !item.is_empty()).map(Name::from).collect();
     let row = rows.by_ref().find(|row| row[..3] == [group, version, kind] && row[9].is_empty());

@@ -1,4 +1,5 @@
-//! The data of a ControllerRevision: a strategic merge patch that restores a pod template, as `kubectl rollout undo` sends it.
+//! The data of a ControllerRevision: a strategic merge patch that restores a pod template, as `kubectl rollout undo`
+//! sends it.
 
 use crate::apps::v1::ControllerRevision;
 use crate::codec::{Decode, Encode};

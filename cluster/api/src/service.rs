@@ -1,4 +1,4 @@
-//! What Services and their endpoints say of themselves, read without options.
+//! Accessors for Services and their endpoints that hide optional fields.
 
 use crate::core::v1::{LoadBalancerIngress, Service};
 use crate::discovery::v1::{Endpoint, EndpointSlice};
@@ -62,7 +62,7 @@ pub fn balancer_addresses(service: &Service) -> &[LoadBalancerIngress] {
     balancer.and_then(|balancer| balancer.ingress.as_deref()).unwrap_or_default()
 }
 
-/// Returns the ports of the spec that the built-in load balancer has granted, or `None` if the status is not its work.
+/// Returns the ports of the spec that the built-in load balancer has granted, or `None` if it did not write the status.
 pub fn granted_ports(service: &Service) -> Option<Vec<Port<'_>>> {
     service.status.as_ref()?.conditions.iter().flatten().find(|condition| condition.type_ == NODE_ADDRESSES)?;
     let is_granted = |port: &Port<'_>| match balancer_addresses(service).first().map(|address| &address.ports) {
@@ -74,7 +74,7 @@ pub fn granted_ports(service: &Service) -> Option<Vec<Port<'_>>> {
     Some(ports(service).filter(is_granted).collect())
 }
 
-/// Returns whether a Service has no cluster IP by choice.
+/// Returns whether a Service is headless (`clusterIP: None`).
 pub fn is_headless(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| spec.cluster_ip.as_deref() == Some("None"))
 }
@@ -88,7 +88,7 @@ pub fn cluster_ips(service: &Service) -> Vec<IpAddr> {
     all.into_iter().filter_map(|ip| ip.parse().ok()).collect()
 }
 
-/// Leaves out the items whose endpoints are on `avoided` nodes, unless they are the last ones.
+/// Removes the items whose endpoints are on `avoided` nodes, unless no others would remain.
 pub fn without_avoided<T>(mut items: Vec<T>, endpoint: impl Fn(&T) -> &Endpoint, avoided: &BTreeSet<String>) -> Vec<T> {
     let is_kept = |item: &T| endpoint(item).node_name.as_ref().is_none_or(|node| !avoided.contains(node));
     if items.iter().any(is_kept) {
@@ -97,7 +97,7 @@ pub fn without_avoided<T>(mut items: Vec<T>, endpoint: impl Fn(&T) -> &Endpoint,
     items
 }
 
-/// Returns whether an endpoint takes new connections. One without the condition does.
+/// Returns whether an endpoint accepts new connections. True if the condition is absent.
 pub fn is_ready(endpoint: &Endpoint) -> bool {
     endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true)
 }
@@ -112,7 +112,7 @@ pub fn endpoint_ips(endpoint: &Endpoint) -> impl Iterator<Item = IpAddr> {
     endpoint.addresses.iter().filter_map(|address| address.parse().ok())
 }
 
-/// Returns whether an endpoint that terminates still answers.
+/// Returns whether a terminating endpoint is still serving.
 pub fn serves_while_terminating(endpoint: &Endpoint) -> bool {
     let Some(conditions) = &endpoint.conditions else { return false };
     conditions.terminating == Some(true) && conditions.serving.unwrap_or(true)

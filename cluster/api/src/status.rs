@@ -5,8 +5,8 @@ use crate::meta::v1::{self, StatusCause, StatusDetails};
 use crate::resource::Resource;
 use std::fmt::{self, Display, Write};
 
-/// Limit on the text of all errors of a request. Each error repeats a path and often a value, so a body could otherwise
-/// cause a response that is thousands of times larger.
+/// Maximum total size of the errors of a request. Each error repeats a path and often a value, so a body could
+/// otherwise cause a response that is thousands of times larger.
 pub const MAX_ERROR_BYTES: usize = 1024 * 1024;
 
 /// An error as the API returns it: HTTP status code, machine-readable reason, message for users, details.
@@ -42,7 +42,7 @@ pub struct FieldError {
 }
 
 impl FieldError {
-    /// Creates any error. The path and the message are cut at [`MAX_ERROR_BYTES`].
+    /// Creates any error. The path and the message are truncated at [`MAX_ERROR_BYTES`].
     pub(crate) fn new(field: &dyn Display, reason: &'static str, message: fmt::Arguments<'_>) -> Self {
         let field = bounded(field);
         Self { field: if field.is_empty() { "<nil>".to_owned() } else { field }, reason, message: bounded(&message) }
@@ -56,13 +56,13 @@ impl FieldError {
     pub fn invalid(field: impl Display, value: impl Display, why: &str) -> Self {
         Self::new(&field, "FieldValueInvalid", format_args!("Invalid value: {value}: {why}"))
     }
-    /// Creates the error for a value that is none of those allowed. `value` is written as in JSON.
+    /// Creates the error for a value that is not one of those allowed. `value` is written as in JSON.
     pub fn not_supported(field: impl Display, value: impl Display, allowed: &[impl AsRef<str>]) -> Self {
         let allowed: Vec<String> = allowed.iter().map(|text| Quoted(text.as_ref()).to_string()).collect();
         let message = format_args!("Unsupported value: {value}: supported values: {}", allowed.join(", "));
         Self::new(&field, "FieldValueNotSupported", message)
     }
-    /// Creates the error for a value that may not be there.
+    /// Creates the error for a forbidden value.
     pub fn forbidden(field: impl Display, why: &str) -> Self {
         Self::new(&field, "FieldValueForbidden", format_args!("Forbidden: {why}"))
     }
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_read_as_upstream_s() {
+    fn status_bodies_match_upstream() {
         let pod = find("", "Pod").expect("served");
         let deployment = find("apps", "Deployment").expect("served");
         check(

@@ -138,25 +138,25 @@ pub fn human_duration(duration: SignedDuration) -> String {
     if seconds < 2 * MINUTE {
         format!("{seconds}s")
     } else if seconds < 10 * MINUTE {
-        two(seconds / MINUTE, "m", seconds % MINUTE, "s")
+        format_two_units(seconds / MINUTE, "m", seconds % MINUTE, "s")
     } else if seconds < 3 * HOUR {
         format!("{}m", seconds / MINUTE)
     } else if seconds < 8 * HOUR {
-        two(seconds / HOUR, "h", seconds % HOUR / MINUTE, "m")
+        format_two_units(seconds / HOUR, "h", seconds % HOUR / MINUTE, "m")
     } else if seconds < 2 * DAY {
         format!("{}h", seconds / HOUR)
     } else if seconds < 8 * DAY {
-        two(seconds / DAY, "d", seconds % DAY / HOUR, "h")
+        format_two_units(seconds / DAY, "d", seconds % DAY / HOUR, "h")
     } else if seconds < 2 * YEAR {
         format!("{}d", seconds / DAY)
     } else if seconds < 8 * YEAR {
-        two(seconds / YEAR, "y", seconds % YEAR / DAY, "d")
+        format_two_units(seconds / YEAR, "y", seconds % YEAR / DAY, "d")
     } else {
         format!("{}y", seconds / YEAR)
     }
 }
 
-fn two(large: i64, large_unit: &str, small: i64, small_unit: &str) -> String {
+fn format_two_units(large: i64, large_unit: &str, small: i64, small_unit: &str) -> String {
     if small == 0 { format!("{large}{large_unit}") } else { format!("{large}{large_unit}{small}{small_unit}") }
 }
 
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_carries_as_much_of_the_object_as_was_asked_for() {
+    fn row_includes_the_requested_part_of_the_object() {
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": {}});
         let columns = [Column::names(), Column::wide("IP", "string", "Address.")];
         let rows = [Row { cells: vec!["a".into(), "10.0.0.1".into()], object: &pod }];

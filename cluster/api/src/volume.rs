@@ -1,4 +1,4 @@
-//! The relations between pods, claims and PersistentVolumes, on which controllers, the scheduler and nodes have to agree.
+//! The relations between pods, claims and PersistentVolumes, on which controllers, the scheduler and nodes must agree.
 
 use crate::core::v1::{ObjectReference, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use crate::matching::NodeRequirement;
@@ -21,7 +21,7 @@ pub const DEFAULT_CLASS: [&str; 2] =
     ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 /// Annotation with the provisioner that made a volume, and that deletes it.
 pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// The built-in provisioner whose volumes are folders of an NFS export.
+/// The built-in provisioner whose volumes are directories of an NFS export.
 pub const NFS_PROVISIONER: &str = "nfs.seaworthy.dev";
 /// Provisioner of a class whose volumes an administrator creates.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -29,7 +29,7 @@ pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 /// The built-in provisioner, whose volumes are directories of a node.
 ///
 /// A node may not watch volumes. To have one deleted, the controller sets the Node's annotation `DRIVER/volume` to
-/// [`DELETE`](local_path::DELETE), and the agent answers with [`DELETED`](local_path::DELETED).
+/// [`DELETE`](local_path::DELETE), and the agent responds with [`DELETED`](local_path::DELETED).
 pub mod local_path {
     /// Name of the provisioner, and of the driver in its volumes.
     pub const DRIVER: &str = "local-path.seaworthy.dev";

@@ -4,7 +4,7 @@ use crate::field::{Errors, Path};
 use crate::go::url::Url;
 use crate::names;
 
-/// Limit on the reasons for one path, far more than a real path has segments.
+/// Maximum number of errors for one path, far more than a real path has segments.
 const MAX_REASONS: usize = 100;
 
 /// Validates `clientConfig.url`.

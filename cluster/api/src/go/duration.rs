@@ -21,7 +21,7 @@ pub fn parse_duration(text: &str) -> Option<i64> {
     }
 }
 
-/// Does the same as [`parse_duration`] for settings, which cannot be negative.
+/// Like [`parse_duration`], for settings, which cannot be negative.
 pub fn parse_unsigned_duration(text: &str) -> Option<Duration> {
     u64::try_from(parse_duration(text)?).ok().map(Duration::from_nanos)
 }

@@ -1,4 +1,4 @@
-//! The behaviour of Go's standard library that shows in the API: how it prints values, and parses durations and URLs.
+//! The behaviour of Go's standard library that is visible in the API: printing values, and parsing durations and URLs.
 
 mod duration;
 pub mod url;
@@ -66,7 +66,7 @@ impl Display for Json<'_> {
     }
 }
 
-/// A value as an error of a field shows it.
+/// A value as a field error prints it.
 pub struct Shown<'a>(pub &'a Value);
 
 impl Display for Shown<'_> {

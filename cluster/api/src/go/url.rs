@@ -1,7 +1,7 @@
 //! URLs as Go's `net/url` parses and escapes them. Unlike a browser, it normalises nothing but the scheme.
 //!
-//! **Limits:** Go also refuses a host with escaped ASCII characters, or with brackets around anything but an IPv6
-//! address. If a URL has several faults, Go may report another one.
+//! **Limits:** Go also rejects a host with escaped ASCII characters, or with brackets around anything but an IPv6
+//! address. If a URL has several errors, Go may report a different one.
 
 use super::Quoted;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
@@ -89,7 +89,7 @@ impl Url {
             url.host = parse_host(host.unwrap_or(authority))?;
             url.user = user.map(parse_user).transpose()?;
         }
-        // Go keeps a path that is escaped already, and escapes any other anew.
+        // Go keeps a path that is already escaped, and re-escapes any other.
         let bytes = unescape(path)?;
         let is_escaped = is_alphanumeric_or(path, b"-_.~$&+,/:;=@!'()*[]%");
         url.path = if is_escaped { path.to_owned() } else { escape_literal_path(&bytes) };
@@ -186,7 +186,7 @@ pub fn unescape_text(text: &str) -> Option<String> {
     String::from_utf8(unescape(text).ok()?.into_owned()).ok()
 }
 
-/// Does the same as [`unescape_text`] for a name or a value in a query, where `+` is a space.
+/// Like [`unescape_text`], for a name or a value in a query, where `+` is a space.
 pub fn unescape_query(text: &str) -> Option<String> {
     unescape_text(&text.replace('+', " "))
 }

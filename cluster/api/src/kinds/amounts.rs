@@ -20,7 +20,7 @@ pub(super) fn visit(amounts: &mut Option<Amounts>, visit: &mut dyn FnMut(&mut Qu
     amounts.iter_mut().flat_map(BTreeMap::values_mut).for_each(visit);
 }
 
-/// Rounds quantities up to thousandths, the finest that are kept.
+/// Rounds quantities up to thousandths, the finest stored precision.
 pub(super) fn round(amounts: &mut Option<Amounts>) {
     for text in amounts.iter_mut().flat_map(BTreeMap::values_mut) {
         if let Ok(quantity) = Quantity::parse(&text.0) {

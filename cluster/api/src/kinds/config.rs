@@ -9,11 +9,11 @@ use crate::{ByteString, ObjectExt, Timestamp, names};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Limit on the sum of an object's values, in bytes. Upstream's.
+/// Maximum total size of an object's values in bytes, as upstream.
 const MAX_BYTES: usize = 1024 * 1024;
 
 const DATA: Path<'static> = Path::Root("data");
-const FROZEN: &str = "field is immutable when `immutable` is set";
+const IMMUTABLE_MESSAGE: &str = "field is immutable when `immutable` is set";
 
 fn validate_keys<V>(data: Option<&BTreeMap<String, V>>, path: &Path<'_>, errors: &mut Errors) {
     for key in data.into_iter().flat_map(BTreeMap::keys) {
@@ -22,16 +22,16 @@ fn validate_keys<V>(data: Option<&BTreeMap<String, V>>, path: &Path<'_>, errors:
 }
 
 /// Refuses changes of an immutable object, which can never become mutable again.
-fn validate_frozen(was: Option<bool>, is: Option<bool>, changed: &[(&str, bool)], errors: &mut Errors) {
+fn validate_immutable(was: Option<bool>, is: Option<bool>, changed: &[(&str, bool)], errors: &mut Errors) {
     if was != Some(true) {
         return;
     }
     if is != Some(true) {
-        errors.forbidden(&Path::Root("immutable"), FROZEN);
+        errors.forbidden(&Path::Root("immutable"), IMMUTABLE_MESSAGE);
     }
     for (name, changed) in changed {
         if *changed {
-            errors.forbidden(&Path::Root(name), FROZEN);
+            errors.forbidden(&Path::Root(name), IMMUTABLE_MESSAGE);
         }
     }
 }
@@ -64,7 +64,7 @@ impl Kind for ConfigMap {
     fn validate_update(&self, old: &Self, errors: &mut Errors) {
         let changed =
             [("data", !same(&self.data, &old.data)), ("binaryData", !same(&self.binary_data, &old.binary_data))];
-        validate_frozen(old.immutable, self.immutable, &changed, errors);
+        validate_immutable(old.immutable, self.immutable, &changed, errors);
         self.validate(errors);
     }
 
@@ -134,7 +134,7 @@ impl Kind for Secret {
 
     fn validate_update(&self, old: &Self, errors: &mut Errors) {
         errors.unchanged(&Path::Root("type"), text(&self.type_), text(&old.type_));
-        validate_frozen(old.immutable, self.immutable, &[("data", !same(&self.data, &old.data))], errors);
+        validate_immutable(old.immutable, self.immutable, &[("data", !same(&self.data, &old.data))], errors);
         self.validate(errors);
     }
 

@@ -14,8 +14,8 @@ use serde_json::Value;
 const REVISION_HISTORY_LIMIT: i32 = 10;
 /// Time without progress after which a rollout has failed, in seconds.
 const PROGRESS_DEADLINE_SECONDS: i32 = 600;
-/// Part of the pods that may be unavailable, or exist in addition, during a rollout.
-const ROLLING: &str = "25%";
+/// Default `maxUnavailable` and `maxSurge` of a rollout.
+const DEFAULT_ROLLING_LIMIT: &str = "25%";
 
 impl Kind for Deployment {
     const COLUMNS: &'static [Column] = &[
@@ -45,7 +45,7 @@ impl Kind for Deployment {
         if text(&strategy.type_) == "RollingUpdate" {
             let rolling = strategy.rolling_update.get_or_insert_default();
             for value in [&mut rolling.max_surge, &mut rolling.max_unavailable] {
-                value.get_or_insert_with(|| IntOrString::String(ROLLING.to_owned()));
+                value.get_or_insert_with(|| IntOrString::String(DEFAULT_ROLLING_LIMIT.to_owned()));
             }
         }
         replicas::fill_template(&mut spec.template);
@@ -159,7 +159,7 @@ fn amount(value: &IntOrString) -> i64 {
 }
 
 fn validate_status(status: &DeploymentStatus, before: &DeploymentStatus, errors: &mut Errors) {
-    const WHY: &str = "cannot be greater than status.replicas";
+    const MESSAGE: &str = "cannot be greater than status.replicas";
     let replicas = status.replicas.unwrap_or_default();
     let (ready, available) = (status.ready_replicas.unwrap_or_default(), status.available_replicas.unwrap_or_default());
     let parts = [
@@ -178,7 +178,7 @@ fn validate_status(status: &DeploymentStatus, before: &DeploymentStatus, errors:
     errors.non_negative(&STATUS.child("collisionCount"), collisions.unwrap_or_default());
     for (name, count) in parts {
         if count > replicas {
-            errors.invalid(&STATUS.child(name), count, WHY);
+            errors.invalid(&STATUS.child(name), count, MESSAGE);
         }
     }
     if available > ready {

@@ -14,14 +14,14 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Limit on endpoints per slice. Upstream's.
+/// Maximum number of endpoints per slice, as upstream.
 const MAX_ENDPOINTS: usize = 1000;
-/// Limit on ports per slice. Upstream's.
+/// Maximum number of ports per slice, as upstream.
 const MAX_PORTS: usize = 20_000;
-/// Limit on addresses per endpoint. Upstream's.
+/// Maximum number of addresses per endpoint, as upstream.
 const MAX_ADDRESSES: usize = 100;
 /// Number of addresses that a table shows.
-const SHOWN: usize = 3;
+const MAX_SHOWN: usize = 3;
 
 impl Kind for EndpointSlice {
     const COLUMNS: &'static [Column] = &[
@@ -102,19 +102,19 @@ impl Kind for EndpointSlice {
         vec![
             self.name().into(),
             self.address_type.as_str().into(),
-            some_of(ports.collect(), "<unset>").into(),
-            some_of(addresses.collect(), "<unset>").into(),
+            join_truncated(ports.collect(), "<unset>").into(),
+            join_truncated(addresses.collect(), "<unset>").into(),
             self.age(now),
         ]
     }
 }
 
 /// Joins the first few items and adds the number of the others.
-fn some_of(all: Vec<String>, none: &str) -> String {
-    let first = all.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(",");
+fn join_truncated(all: Vec<String>, none: &str) -> String {
+    let first = all.iter().take(MAX_SHOWN).cloned().collect::<Vec<_>>().join(",");
     match all.len() {
         0 => none.to_owned(),
-        many if many > SHOWN => format!("{first} + {} more...", many - SHOWN),
+        many if many > MAX_SHOWN => format!("{first} + {} more...", many - MAX_SHOWN),
         _ => first,
     }
 }
@@ -137,7 +137,7 @@ fn validate_endpoint(endpoint: &Endpoint, of_type: &str, path: &Path<'_>, errors
                 errors.invalid_text(&path, address, "must be a valid IPv6 address")
             }
             "IPv4" | "IPv6" => validate_endpoint_ip(address, &path, errors),
-            // An IPv4 address is also a valid name, and whoever reads the slice connects to it.
+            // An IPv4 address is also a valid name, and consumers of the slice would connect to it.
             "FQDN" if parsed.is_some_and(|ip| ip.is_ipv4()) => validate_endpoint_ip(address, &path, errors),
             "FQDN" => {
                 let name = address.strip_suffix('.').unwrap_or(address);
@@ -228,7 +228,7 @@ impl Kind for Endpoints {
             }
         }
         let none = if list(&self.subsets).is_empty() { "<none>" } else { "" };
-        vec![self.name().into(), some_of(all, none).into(), self.age(now)]
+        vec![self.name().into(), join_truncated(all, none).into(), self.age(now)]
     }
 }
 

@@ -10,10 +10,10 @@ use crate::table::{Column, age};
 use crate::{ObjectExt, Timestamp, names};
 use serde_json::Value;
 
-/// Length limit of the action, the reason and the reporting instance. Upstream's.
-const MAX_WORD: usize = 128;
-/// Length limit of the message. Upstream's.
-const MAX_MESSAGE: usize = 1024;
+/// Maximum length of the action, the reason and the reporting instance, as upstream.
+const MAX_FIELD_BYTES: usize = 128;
+/// Maximum length of the message, as upstream.
+const MAX_MESSAGE_BYTES: usize = 1024;
 
 impl Kind for Event {
     const NAME: NameCheck = names::path_segment;
@@ -39,7 +39,7 @@ impl Kind for Event {
         Field::text("involvedObject.fieldPath"),
         Field::text("reason"),
         Field::with("reportingComponent", |event| at(event, "reportingComponent", ""), &["reportingComponent"]),
-        // The component has an older and a newer field, and either can stand in for the other.
+        // The component has an older and a newer field, and either can be used for the other.
         Field::with(
             "source",
             |event| at(event, "source.component", &at(event, "reportingComponent", "")),
@@ -75,12 +75,12 @@ impl Kind for Event {
             let value = text(value);
             if value.is_empty() {
                 errors.required(&Path::Root(name), "");
-            } else if value.len() > MAX_WORD {
-                errors.invalid_text(&Path::Root(name), "", format!("can have at most {MAX_WORD} characters"));
+            } else if value.len() > MAX_FIELD_BYTES {
+                errors.invalid_text(&Path::Root(name), "", format!("can have at most {MAX_FIELD_BYTES} characters"));
             }
         }
-        if text(&self.message).len() > MAX_MESSAGE {
-            errors.invalid_text(&Path::Root("message"), "", format!("can have at most {MAX_MESSAGE} characters"));
+        if text(&self.message).len() > MAX_MESSAGE_BYTES {
+            errors.invalid_text(&Path::Root("message"), "", format!("can have at most {MAX_MESSAGE_BYTES} characters"));
         }
     }
 

@@ -61,7 +61,7 @@ impl Field {
 
 static METADATA: &[Field] = &[Field::text("metadata.name"), Field::text("metadata.namespace")];
 
-/// Returns the value at a path of names with dots between them, or `absent`.
+/// Returns the value at a dotted path, or `absent`.
 pub(crate) fn at(object: &Value, path: &str, absent: &str) -> String {
     let found = path.split('.').try_fold(object, |value, name| value.get(name));
     match found {

@@ -23,8 +23,8 @@ pub(super) fn with_zero_times(object: &Value) -> Option<Value> {
     changed.then_some(object)
 }
 
-/// Turns an error of serde, such as `invalid type: string "a", expected i32`, into Go's words.
-pub(super) fn misread(resource: &Resource, error: &str) -> Status {
+/// Converts a serde error, such as `invalid type: string "a", expected i32`, to Go's wording.
+pub(super) fn decode_error(resource: &Resource, error: &str) -> Status {
     let words = error.strip_prefix("invalid type: ").and_then(|rest| rest.split_once(", expected "));
     let Some((found, expected)) = words else { return cannot_be_handled(resource, &format!("json: {error}")) };
     let found = match found.split_whitespace().next().unwrap_or_default() {

@@ -1,4 +1,4 @@
-//! Metadata: the checks for that of every object, and the fields that an update keeps.
+//! Object metadata: validation for all kinds, and the fields that an update preserves.
 
 use crate::ObjectMeta;
 use crate::field::{Errors, IMMUTABLE, METADATA, Path, list, shown, text};
@@ -14,7 +14,7 @@ pub(super) const LABEL_SELECTOR: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.La
 /// A function that validates the names of a kind.
 pub(crate) type NameCheck = fn(&str) -> Vec<String>;
 
-/// Returns whether an object is being deleted and neither a finalizer nor a grace period holds it.
+/// Returns whether an object is being deleted and neither a finalizer nor a grace period blocks its removal.
 pub(super) fn is_released(meta: &ObjectMeta) -> bool {
     meta.deletion_timestamp.is_some()
         && meta.finalizers.as_ref().is_none_or(Vec::is_empty)
@@ -231,7 +231,8 @@ fn validate_owners(owners: &[OwnerReference], errors: &mut Errors) {
             let this = format!("{}/{}", owner.kind, owner.name);
             if let Some(first) = &controller {
                 let why = format!(
-                    "Only one reference can have Controller set to true. Found \"true\" in references for {first} and {this}"
+                    "Only one reference can have Controller set to true. Found \"true\" in references for {first} and \
+                     {this}"
                 );
                 errors.invalid(&path, shown(&owners), &why);
             } else {

@@ -7,9 +7,9 @@
 //!
 //! The rules of a kind are in one of two places:
 //!
-//! - **Rows of `facts/rules.tsv`**, which [`rules`] applies to plain JSON, are for rules about single fields: a default,
-//!   a range, a list of values, immutability. They compile no code for the kind, so a new kind starts there. A row can
-//!   name a function for a rule that the table cannot express.
+//! - **Rows of `facts/rules.tsv`**, which [`rules`] applies to plain JSON, are for rules about single fields: a
+//!   default, a range, a list of values, immutability. They compile no code for the kind, so a new kind starts there. A
+//!   row can name a function for a rule that the table cannot express.
 //! - **A module that implements [`Kind`]** on the Rust type is for kinds whose rules mostly relate several fields, such
 //!   as Pod and Service, or that are written very often, such as Lease and Event. The defaults of the trait are the
 //!   rules for metadata alone.
@@ -22,7 +22,7 @@
 //! **Invariant:** a pod spec keeps its stored form until a client changes it, so that a new default restarts no pod
 //! (`new_defaults_leave_stored_templates_alone`).
 //!
-//! **Invariant:** every field of pods, Services and workloads acts, is refused or causes a warning
+//! **Invariant:** every field of pods, Services and workloads takes effect, is refused or causes a warning
 //! (`no_field_is_silently_ignored`).
 
 mod amounts;
@@ -67,7 +67,7 @@ use crate::status::Status;
 use crate::table::{Column, age};
 use crate::{ObjectExt, QuantityText, Timestamp, names, with_every_kind};
 use fields::Field;
-use go_forms::{misread, with_zero_times, without_empty_names};
+use go_forms::{decode_error, with_zero_times, without_empty_names};
 use meta::NameCheck;
 use serde::Serialize;
 use serde_json::Value;
@@ -247,7 +247,7 @@ pub fn prepare_update(
     }
 }
 
-/// Does the same as [`prepare_create`] and appends the object to `out` as JSON: type, metadata without a version, rest.
+/// Like [`prepare_create`], and appends the object to `out` as JSON: type, metadata without a version, then the rest.
 ///
 /// # Errors
 /// The same as those of [`prepare_create`].
@@ -258,20 +258,20 @@ pub fn create_document(resource: &Resource, object: &Value, out: &mut Vec<u8>) -
     }
 }
 
-/// An update of an object whose present state is given as JSON.
+/// An update of an object whose current state is given as JSON.
 pub struct Update<'a> {
     /// The new state of the object.
     pub new: &'a Value,
-    /// The present state of the object, as JSON.
+    /// The current state of the object, as JSON.
     pub old: &'a [u8],
     /// The subresource that the request addresses.
     pub subresource: Option<Subresource>,
-    /// A check of the object's present metadata, which runs before any other.
+    /// A check of the object's current metadata, which runs before any other.
     pub check: &'a dyn Fn(&ObjectMeta) -> Result<(), Status>,
 }
 
-/// Does the same as [`prepare_update`], and appends the object to `out` as JSON: type, metadata without a version, then
-/// the rest. Returns whether the object is being deleted and no finalizer or grace period in its metadata holds it.
+/// Like [`prepare_update`], and appends the object to `out` as JSON: type, metadata without a version, then the rest.
+/// Returns whether the object is being deleted and no finalizer or grace period in its metadata blocks its removal.
 ///
 /// # Errors
 /// The same as those of [`prepare_update`], and those of the check.
@@ -450,7 +450,7 @@ fn read<T: Kind>(resource: &Resource, object: &Value) -> Result<T, Status> {
         Ok(object) => object,
         Err(error) => {
             let read = with_zero_times(object).and_then(|object| T::from_value(&object).ok());
-            read.ok_or_else(|| misread(resource, &error.to_string()))?
+            read.ok_or_else(|| decode_error(resource, &error.to_string()))?
         }
     };
     let mut wrong = None;
@@ -476,7 +476,7 @@ fn write<T: Kind>(resource: &Resource, mut object: T, out: &mut Vec<u8>) {
     object.metadata_mut().resource_version = None;
     let start = out.len();
     object.write_document("", out);
-    // Few objects have an empty name, and the others are spared the conversion.
+    // Few objects have an empty name, so the others skip the conversion.
     if str::from_utf8(&out[start..]).is_ok_and(|json| json.contains(r#"{"name":""}"#)) {
         out.truncate(start);
         crate::document::write_value(resource, &without_empty_names(object.to_value()), out);
@@ -494,7 +494,7 @@ fn differs<S: PartialEq + Serialize>(new: &S, old: &S, type_name: &str) -> bool 
 }
 
 fn as_written(value: &impl Serialize, type_name: &str) -> Value {
-    // By way of text, for which `codec` has compiled the serializer already.
+    // Converts via text, for which `codec` has already compiled the serializer.
     let value = serde_json::to_vec(value).and_then(|json| Value::from_json(&json)).unwrap_or_default();
     let decoded = schema::find(type_name).and_then(|ty| schema::decode(ty, value.clone()).ok());
     decoded.map_or(value, |decoded| decoded.value)

@@ -61,7 +61,7 @@ impl Kind for Node {
     }
 
     fn validate(&self, errors: &mut Errors) {
-        validate_both(self, errors);
+        validate_common(self, errors);
         let spec = self.spec.clone().unwrap_or_default();
         let (cidrs, path) = (list(&spec.pod_cidrs), SPEC.child("podCIDRs"));
         let mut seen = BTreeSet::new();
@@ -83,7 +83,7 @@ impl Kind for Node {
     }
 
     fn validate_update(&self, old: &Self, errors: &mut Errors) {
-        validate_both(self, errors);
+        validate_common(self, errors);
         let (spec, before) = (self.spec.clone().unwrap_or_default(), old.spec.clone().unwrap_or_default());
         let status = self.status.clone().unwrap_or_default();
         let mut seen = BTreeSet::new();
@@ -157,7 +157,7 @@ fn roles(labels: &BTreeMap<String, String>) -> String {
     roles.into_iter().collect::<Vec<_>>().join(",")
 }
 
-fn validate_both(node: &Node, errors: &mut Errors) {
+fn validate_common(node: &Node, errors: &mut Errors) {
     let status = node.status.clone().unwrap_or_default();
     for (name, amounts) in [("capacity", &status.capacity), ("allocatable", &status.allocatable)] {
         for (resource, amount) in amounts.iter().flatten() {

@@ -1,10 +1,10 @@
 //! Ratcheting: an update is refused only for errors that the stored object does not have already.
 //!
 //! Validation gets stricter over time, and objects that an earlier release accepted still have to be relabelled, scaled
-//! and released from finalizers. So if an update has errors, the same validation runs for an update that changes nothing,
-//! and the errors of that run are subtracted. No rule needs to know since when it exists.
+//! and have their finalizers removed. If an update has errors, the same validation therefore runs for an update that
+//! changes nothing, and the errors of that run are subtracted. No rule needs to know when it was introduced.
 //!
-//! **Invariant:** a stored object that is invalid by now can be updated (`stored_objects_outlive_stricter_rules`).
+//! **Invariant:** a stored object that has become invalid can be updated (`stored_objects_outlive_stricter_rules`).
 
 use super::rules::at;
 use super::{as_written, template_path};

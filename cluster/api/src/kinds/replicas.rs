@@ -29,7 +29,7 @@ pub(super) fn fill_template(template: &mut PodTemplateSpec) {
     pod::fill_spec(template.spec.get_or_insert_default());
 }
 
-/// Validates the selector of an object for its own pods. The messages say deployment for all kinds, as upstream's.
+/// Validates a workload's pod selector. As upstream, the messages say "deployment" for all kinds.
 pub(super) fn validate_own_selector(selector: &LabelSelector, errors: &mut Errors) {
     let path = SPEC.child("selector");
     if *selector == LabelSelector::default() {
@@ -78,7 +78,7 @@ fn validate_counts(
     terminating: Option<i32>,
     errors: &mut Errors,
 ) {
-    const WHY: &str = "cannot be greater than status.replicas";
+    const MESSAGE: &str = "cannot be greater than status.replicas";
     errors.non_negative(&STATUS.child("replicas"), replicas);
     let parts = [("fullyLabeledReplicas", labeled), ("readyReplicas", ready), ("availableReplicas", available)];
     for (name, count) in parts {
@@ -88,7 +88,7 @@ fn validate_counts(
     errors.non_negative(&STATUS.child("terminatingReplicas"), terminating.unwrap_or_default());
     for (name, count) in parts {
         if count > replicas {
-            errors.invalid(&STATUS.child(name), count, WHY);
+            errors.invalid(&STATUS.child(name), count, MESSAGE);
         }
     }
     if available > ready {

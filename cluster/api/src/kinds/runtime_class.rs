@@ -1,4 +1,4 @@
-//! RuntimeClasses: other ways to run containers, such as in virtual machines.
+//! RuntimeClasses: alternative container runtime configurations, such as virtual machines.
 
 use super::Kind;
 use super::amounts;

@@ -59,17 +59,17 @@ fn template() -> Value {
 
 /// Returns a minimal object of every kind.
 pub(super) fn minimal() -> Vec<Value> {
-    let of_table = rules::kinds().into_iter().map(|(group, kind)| rules::tests::least(group, kind));
+    let of_table = rules::kinds().into_iter().map(|(group, kind)| rules::tests::minimal_object(group, kind));
     typed().into_iter().chain(of_table).collect()
 }
 
 /// Returns a minimal object of every kind that has a type.
 fn typed() -> Vec<Value> {
-    ROWS.iter().filter(|row| row.typed.is_some()).map(|row| least(row.kind)).collect()
+    ROWS.iter().filter(|row| row.typed.is_some()).map(|row| minimal_object(row.kind)).collect()
 }
 
-/// Returns the fields besides `metadata` that an object of a kind cannot do without, or that its tests need.
-fn particulars(kind: &str) -> Value {
+/// Returns the fields besides `metadata` that a kind requires, or that its tests need.
+fn required_fields(kind: &str) -> Value {
     let selector = json!({"matchLabels": {"app": "a"}});
     match kind {
         "Endpoints" => json!({"subsets": [{"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80}]}]}),
@@ -93,19 +93,19 @@ fn particulars(kind: &str) -> Value {
 }
 
 /// Returns a minimal object of a kind.
-pub(super) fn least(kind: &str) -> Value {
+pub(super) fn minimal_object(kind: &str) -> Value {
     let resource = resource(kind);
     let mut object = json!({"apiVersion": resource.api_version(), "kind": kind, "metadata": {"name": "a"}});
     if resource.namespaced {
         object["metadata"]["namespace"] = "ns".into();
     }
-    let Value::Object(particulars) = particulars(kind) else { unreachable!("particulars are an object") };
-    object.as_object_mut().unwrap().extend(particulars);
+    let Value::Object(required_fields) = required_fields(kind) else { unreachable!("particulars are an object") };
+    object.as_object_mut().unwrap().extend(required_fields);
     object
 }
 
 #[test]
-fn the_least_of_every_kind_is_valid() {
+fn minimal_object_of_every_kind_is_valid() {
     for object in minimal() {
         assert_eq!(wrong(create(&object)), "ok", "{object}");
     }
@@ -127,8 +127,8 @@ fn an_update_without_a_change_changes_nothing() {
         if resource(object["kind"].as_str().unwrap()).subresources.contains(&Subresource::Status) {
             assert_eq!(change(&stored, Some(Subresource::Status), |_| {}).unwrap(), stored, "{object}");
         }
-        // Posting the original object again changes nothing, although it lacks what the server filled in. Only the selector
-        // of a Job is chosen once, so that an update needs it.
+        // Posting the original object again changes nothing, although it lacks the server's defaults. The exception is
+        // a Job, whose selector is generated once and must be present in an update.
         if object["kind"] == "Job" {
             continue;
         }
@@ -152,7 +152,7 @@ fn a_row_has_a_cell_for_every_column() {
 
 #[test]
 fn metadata_is_checked() {
-    let mut object = least("ConfigMap");
+    let mut object = minimal_object("ConfigMap");
     object["metadata"] = json!({
         "name": "a",
         "namespace": "ns",
@@ -185,7 +185,7 @@ fn metadata_is_checked() {
 
 #[test]
 fn an_update_keeps_and_guards_identity() {
-    let mut stored = create(&least("ConfigMap")).unwrap();
+    let mut stored = create(&minimal_object("ConfigMap")).unwrap();
     stored["metadata"]["uid"] = "u1".into();
     stored["metadata"]["creationTimestamp"] = "2026-01-01T00:00:00Z".into();
     stored["metadata"]["deletionTimestamp"] = "2026-01-02T00:00:00Z".into();
@@ -209,7 +209,7 @@ fn an_update_keeps_and_guards_identity() {
 
 #[test]
 fn wrong_types_are_bad_requests() {
-    let mut object = least("Deployment");
+    let mut object = minimal_object("Deployment");
     object["spec"]["replicas"] = "x".into();
     check(
         create(&object),
@@ -217,7 +217,7 @@ fn wrong_types_are_bad_requests() {
             r#"400 Deployment in version "v1" cannot be handled as a Deployment: json: cannot unmarshal string into Go value of type int32"#
         ]],
     );
-    let mut object = least("Pod");
+    let mut object = minimal_object("Pod");
     object["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "1x"}});
     check(
         create(&object),
@@ -230,7 +230,7 @@ fn wrong_types_are_bad_requests() {
 
 #[test]
 fn times_keep_their_form() {
-    let mut object = least("Lease");
+    let mut object = minimal_object("Lease");
     object["spec"] = json!({"renewTime": "2026-01-01T00:00:00.000000Z", "acquireTime": "2026-01-01T00:00:00.120000Z"});
     object["metadata"]["creationTimestamp"] = "2026-01-01T00:00:00Z".into();
     let stored = create(&object).unwrap();
@@ -262,7 +262,7 @@ fn the_types_of_comparisons_are_known() {
 
 #[test]
 fn unknown_fields_are_dropped_and_quantities_made_canonical() {
-    let mut object = least("Node");
+    let mut object = minimal_object("Node");
     object["unknown"] = 1.into();
     object["status"]["capacity"]["memory"] = "1024Ki".into();
     let stored = create(&object).unwrap();
@@ -273,7 +273,7 @@ fn unknown_fields_are_dropped_and_quantities_made_canonical() {
 
 #[test]
 fn deployments_have_defaults_and_count_changes_of_spec_and_annotations() {
-    let stored = create(&least("Deployment")).unwrap();
+    let stored = create(&minimal_object("Deployment")).unwrap();
     check_json(
         &stored["spec"],
         expect![[r#"
@@ -339,7 +339,7 @@ fn deployments_have_defaults_and_count_changes_of_spec_and_annotations() {
 
 #[test]
 fn deployments_are_checked() {
-    let mut object = least("Deployment");
+    let mut object = minimal_object("Deployment");
     object["spec"]["replicas"] = (-1).into();
     object["spec"]["strategy"] = json!({"rollingUpdate": {"maxSurge": 0, "maxUnavailable": "0%"}});
     object["spec"]["template"]["metadata"]["labels"]["app"] = "b".into();
@@ -354,7 +354,7 @@ fn deployments_are_checked() {
             spec.strategy.rollingUpdate.maxUnavailable: Invalid value: "0%": may not be 0 when `maxSurge` is 0
             spec.progressDeadlineSeconds: Invalid value: 600: must be greater than minReadySeconds"#]],
     );
-    object = least("Deployment");
+    object = minimal_object("Deployment");
     object["spec"]["strategy"] =
         json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "x", "maxUnavailable": "101%"}});
     object["spec"].as_object_mut().unwrap().remove("selector");
@@ -366,7 +366,7 @@ fn deployments_are_checked() {
             spec.strategy.rollingUpdate.maxSurge: Invalid value: "x": a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')
             spec.strategy.rollingUpdate.maxUnavailable: Invalid value: "101%": must not be greater than 100%"#]],
     );
-    let stored = create(&least("Deployment")).unwrap();
+    let stored = create(&minimal_object("Deployment")).unwrap();
     check(
         change(&stored, None, |new| {
             new["spec"]["selector"]["matchLabels"] = json!({"app": "b"});
@@ -387,7 +387,7 @@ fn deployments_are_checked() {
 
 #[test]
 fn replication_controllers_take_selector_and_labels_from_their_template() {
-    let stored = create(&least("ReplicationController")).unwrap();
+    let stored = create(&minimal_object("ReplicationController")).unwrap();
     assert_eq!(stored["spec"]["selector"], json!({"app": "a"}));
     assert_eq!(stored["metadata"]["labels"], json!({"app": "a"}));
     check(
@@ -402,7 +402,7 @@ fn replication_controllers_take_selector_and_labels_from_their_template() {
 
 #[test]
 fn scale_reads_and_sets_replicas() {
-    let mut stored = create(&least("Deployment")).unwrap();
+    let mut stored = create(&minimal_object("Deployment")).unwrap();
     stored["status"]["replicas"] = 2.into();
     stored["metadata"]["resourceVersion"] = "7".into();
     let resource = resource("Deployment");
@@ -468,7 +468,7 @@ fn fields_are_selected_by_label_and_unknown_labels_refused() {
 
 #[test]
 fn namespaces_carry_their_name_and_finalizer() {
-    let stored = create(&least("Namespace")).unwrap();
+    let stored = create(&minimal_object("Namespace")).unwrap();
     check_json(
         &stored,
         expect![[r#"
@@ -505,14 +505,15 @@ fn namespaces_carry_their_name_and_finalizer() {
 
 #[test]
 fn nodes_get_their_network_once_and_taints_are_unique() {
-    let stored = create(&least("Node")).unwrap();
+    let stored = create(&minimal_object("Node")).unwrap();
     let networked = change(&stored, None, |new| new["spec"]["podCIDR"] = "10.1.0.0/24".into()).unwrap();
     assert_eq!(networked["spec"]["podCIDRs"], json!(["10.1.0.0/24"]));
     check(
         change(&networked, None, |new| {
             new["spec"]["podCIDR"] = "10.2.0.0/24".into();
             new["spec"]["podCIDRs"] = json!(["10.2.0.0/24"]);
-            new["spec"]["taints"] = json!([{"key": "k", "effect": "NoExecute"}, {"key": "k", "effect": "NoExecute"}, {"key": "k", "effect": "x"}]);
+            new["spec"]["taints"] = json!([{"key": "k", "effect": "NoExecute"}, {"key": "k", "effect": "NoExecute"},
+                {"key": "k", "effect": "x"}]);
         }),
         expect![[r#"
             metadata.taints[1]: Duplicate value: {"effect":"NoExecute","key":"k"}: taints must be unique by key and effect pair
@@ -532,8 +533,8 @@ fn nodes_get_their_network_once_and_taints_are_unique() {
 }
 
 #[test]
-fn data_is_checked_and_frozen() {
-    let mut object = least("ConfigMap");
+fn data_is_validated_and_can_be_immutable() {
+    let mut object = minimal_object("ConfigMap");
     object["data"] = json!({"a/b": "x", "k": "x"});
     object["binaryData"] = json!({"k": "eA=="});
     check(
@@ -544,7 +545,7 @@ fn data_is_checked_and_frozen() {
     );
     object["data"] = json!({"x": "x".repeat(2_000_000)});
     check(create(&object), expect!["[]: Too long: may not be more than 1048576 bytes"]);
-    object = least("ConfigMap");
+    object = minimal_object("ConfigMap");
     object["immutable"] = true.into();
     object["data"] = json!({"k": "v"});
     let stored = create(&object).unwrap();
@@ -557,7 +558,7 @@ fn data_is_checked_and_frozen() {
             immutable: Forbidden: field is immutable when `immutable` is set
             data: Forbidden: field is immutable when `immutable` is set"]],
     );
-    let secret = create(&least("Secret")).unwrap();
+    let secret = create(&minimal_object("Secret")).unwrap();
     assert_eq!((&secret["data"], &secret["type"]), (&json!({"k": "dg=="}), &json!("Opaque")));
     check(
         change(&secret, None, |new| new["type"] = "kubernetes.io/tls".into()),
@@ -570,7 +571,7 @@ fn data_is_checked_and_frozen() {
 
 #[test]
 fn services_have_defaults() {
-    let stored = create(&least("Service")).unwrap();
+    let stored = create(&minimal_object("Service")).unwrap();
     check_json(
         &stored["spec"],
         expect![[r#"
@@ -591,7 +592,7 @@ fn services_have_defaults() {
               "type": "ClusterIP"
             }"#]],
     );
-    let mut object = least("Service");
+    let mut object = minimal_object("Service");
     object["spec"]["type"] = "LoadBalancer".into();
     object["spec"]["sessionAffinity"] = "ClientIP".into();
     let stored = create(&object).unwrap();
@@ -602,11 +603,12 @@ fn services_have_defaults() {
 
 #[test]
 fn services_are_checked() {
-    let mut object = least("Service");
+    let mut object = minimal_object("Service");
     object["metadata"]["name"] = "1a".into();
     object["spec"]["clusterIP"] = "10.96.0.300".into();
     object["spec"]["externalIPs"] = json!(["127.0.0.1"]);
-    object["spec"]["ports"] = json!([{"port": 80, "nodePort": 30000}, {"port": 80, "name": "a", "protocol": "X"}, {"port": 0, "name": "a", "targetPort": "no--name"}]);
+    object["spec"]["ports"] = json!([{"port": 80, "nodePort": 30000}, {"port": 80, "name": "a", "protocol": "X"},
+        {"port": 0, "name": "a", "targetPort": "no--name"}]);
     check(
         create(&object),
         expect![[r#"
@@ -620,7 +622,7 @@ fn services_are_checked() {
             spec.clusterIPs[0]: Invalid value: "10.96.0.300": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)
             spec.externalIPs[0]: Invalid value: "127.0.0.1": may not be in the loopback range (127.0.0.0/8, ::1/128)"#]],
     );
-    object = least("Service");
+    object = minimal_object("Service");
     object["spec"] = json!({"type": "ExternalName"});
     check(create(&object), expect!["spec.externalName: Required value"]);
     object["spec"] = json!({});
@@ -630,8 +632,8 @@ fn services_are_checked() {
 }
 
 #[test]
-fn services_keep_what_was_allocated() {
-    let mut object = least("Service");
+fn services_keep_allocated_ips_and_ports() {
+    let mut object = minimal_object("Service");
     object["spec"]["type"] = "NodePort".into();
     let mut stored = create(&object).unwrap();
     stored["spec"]["clusterIP"] = "10.96.0.7".into();
@@ -656,7 +658,7 @@ fn services_keep_what_was_allocated() {
 
 #[test]
 fn slices_have_one_type_of_address_and_a_bound() {
-    let stored = create(&least("EndpointSlice")).unwrap();
+    let stored = create(&minimal_object("EndpointSlice")).unwrap();
     assert_eq!(stored["ports"][0], json!({"name": "", "port": 80, "protocol": "TCP"}));
     let changed = change(&stored, None, |new| new["endpoints"][0]["conditions"]["ready"] = true.into()).unwrap();
     assert_eq!(changed["metadata"]["generation"], 2);
@@ -684,7 +686,7 @@ fn slices_have_one_type_of_address_and_a_bound() {
         change(&stored, None, |new| new["endpoints"] = many.into()),
         expect!["endpoints: Too many: 1001: must have at most 1000 items"],
     );
-    let mut endpoints = least("Endpoints");
+    let mut endpoints = minimal_object("Endpoints");
     endpoints["subsets"] = json!([{}, {"addresses": [{"ip": "x"}], "ports": [{"port": 1}, {"port": 2, "name": "b"}]}]);
     check(
         create(&endpoints),
@@ -696,8 +698,8 @@ fn slices_have_one_type_of_address_and_a_bound() {
 }
 
 #[test]
-fn addresses_have_canonical_names_and_an_owner_for_good() {
-    let mut object = least("IPAddress");
+fn ip_addresses_have_canonical_names_and_an_immutable_parent() {
+    let mut object = minimal_object("IPAddress");
     object["metadata"]["name"] = "FD00::1".into();
     object.as_object_mut().unwrap().remove("spec");
     check(
@@ -706,7 +708,7 @@ fn addresses_have_canonical_names_and_an_owner_for_good() {
             metadata.name: Invalid value: "FD00::1": must be a canonical format IP address
             spec.parentRef: Required value"#]],
     );
-    let stored = create(&least("IPAddress")).unwrap();
+    let stored = create(&minimal_object("IPAddress")).unwrap();
     check(
         change(&stored, None, |new| new["spec"]["parentRef"]["name"] = "b".into()),
         expect![[
@@ -717,7 +719,7 @@ fn addresses_have_canonical_names_and_an_owner_for_good() {
 
 #[test]
 fn budgets_classes_leases_and_events_are_checked() {
-    let mut object = least("PodDisruptionBudget");
+    let mut object = minimal_object("PodDisruptionBudget");
     object["spec"] = json!({"minAvailable": -1, "maxUnavailable": "200%"});
     check(
         create(&object),
@@ -726,7 +728,7 @@ fn budgets_classes_leases_and_events_are_checked() {
             spec.minAvailable: Invalid value: -1: must be greater than or equal to 0
             spec.maxUnavailable: Invalid value: "200%": must not be greater than 100%"#]],
     );
-    object = least("PriorityClass");
+    object = minimal_object("PriorityClass");
     object["value"] = 1_000_000_001.into();
     check(create(&object), expect!["value: Forbidden: maximum allowed value of a user defined priority is 1000000000"]);
     object["metadata"]["name"] = "system-node-critical".into();
@@ -736,12 +738,12 @@ fn budgets_classes_leases_and_events_are_checked() {
             "metadata.name: Forbidden: priority class names with 'system-' prefix are reserved for system use only. error: value of system-node-critical PriorityClass must be 2000001000"
         ],
     );
-    let stored = create(&least("PriorityClass")).unwrap();
+    let stored = create(&minimal_object("PriorityClass")).unwrap();
     check(
         change(&stored, None, |new| new["value"] = 8.into()),
         expect!["value: Forbidden: may not be changed in an update."],
     );
-    object = least("Lease");
+    object = minimal_object("Lease");
     object["spec"] = json!({"leaseDurationSeconds": 0, "leaseTransitions": -1});
     check(
         create(&object),
@@ -749,7 +751,7 @@ fn budgets_classes_leases_and_events_are_checked() {
             spec.leaseDurationSeconds: Invalid value: 0: must be greater than 0
             spec.leaseTransitions: Invalid value: -1: must be greater than or equal to 0"]],
     );
-    object = least("Event");
+    object = minimal_object("Event");
     object["involvedObject"]["namespace"] = "other".into();
     check(
         create(&object),
@@ -771,23 +773,24 @@ fn rows_are_those_of_kubectl() {
             .join(" | ")
     };
     let mut lines: Vec<String> = typed().iter().map(|object| shown(&create(object).unwrap())).collect();
-    let mut service = create(&least("Service")).unwrap();
+    let mut service = create(&minimal_object("Service")).unwrap();
     service["spec"] = json!({"type": "LoadBalancer", "clusterIPs": ["10.0.0.9"], "externalIPs": ["1.2.3.4"],
-        "selector": {"a": "b"}, "ports": [{"port": 80, "nodePort": 30080, "protocol": "TCP"}, {"port": 53, "protocol": "UDP"}]});
+        "selector": {"a": "b"}, "ports": [{"port": 80, "nodePort": 30080, "protocol": "TCP"},
+        {"port": 53, "protocol": "UDP"}]});
     service["status"] = json!({"loadBalancer": {"ingress": [{"hostname": "lb"}]}});
     lines.push(shown(&service));
-    let mut slice = create(&least("EndpointSlice")).unwrap();
+    let mut slice = create(&minimal_object("EndpointSlice")).unwrap();
     slice["endpoints"] = json!([{"addresses": ["10.0.0.1"]}, {"addresses": ["10.0.0.2"]}, {"addresses": ["10.0.0.3"]},
         {"addresses": ["10.0.0.4"]}, {"addresses": ["10.0.0.5"]}]);
     lines.push(shown(&slice));
-    let mut node = create(&least("Node")).unwrap();
+    let mut node = create(&minimal_object("Node")).unwrap();
     node["metadata"]["labels"] = json!({"node-role.kubernetes.io/worker": "", "node-role.kubernetes.io/edge": ""});
     node["spec"]["unschedulable"] = true.into();
     node["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}]);
     node["status"]["addresses"] = json!([{"type": "InternalIP", "address": "10.9.0.1"}]);
     node["status"]["nodeInfo"]["kubeletVersion"] = "v1.35.0".into();
     lines.push(shown(&node));
-    let mut event = create(&least("Event")).unwrap();
+    let mut event = create(&minimal_object("Event")).unwrap();
     event["lastTimestamp"] = "2026-01-01T00:59:00Z".into();
     event["firstTimestamp"] = "2026-01-01T00:50:00Z".into();
     event["involvedObject"] = json!({"kind": "Pod", "name": "p"});
@@ -831,13 +834,14 @@ fn in_order(object: &Value) -> String {
 }
 
 #[test]
-fn documents_say_what_values_say() {
+fn documents_match_values() {
     let status = json!({"phase": "Running", "podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}], "hostIP": "10.0.0.2",
         "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2024-01-02T03:04:05Z"}]});
     let mut subjects = minimal();
     let mut pod = subjects.iter().find(|object| object["kind"] == "Pod").unwrap().clone();
     pod["metadata"]["labels"] = json!({"b": "1", "a": "2"});
-    pod["spec"] = json!({"nodeName": "n", "containers": [{"name": "c", "image": "nginx", "env": [{"name": "A", "value": "b\n"}],
+    pod["spec"] = json!({"nodeName": "n", "containers": [{"name": "c", "image": "nginx",
+        "env": [{"name": "A", "value": "b\n"}],
         "resources": {"limits": {"memory": "1Gi", "cpu": "1"}, "requests": {"cpu": "100m"}},
         "livenessProbe": {"httpGet": {"port": 80}}, "ports": [{"containerPort": 80, "hostPort": 81}]}]});
     subjects.push(pod);

@@ -7,7 +7,7 @@
 //!
 //! Only the decoding of requests and the encoding of responses know these versions.
 //!
-//! **Invariant:** what a client writes in a version is what it reads in that version (`nothing_is_lost_on_the_way`).
+//! **Invariant:** an object written in a version reads back unchanged in that version (`conversion_round_trips`).
 
 use crate::field::Errors;
 use crate::resource::{Resource, Source};
@@ -106,7 +106,7 @@ impl Version {
         if rest.is_empty() { stored.to_owned() } else { format!("{stored}.{rest}") }
     }
 
-    /// Checks what this version alone asks of an object. It and its `old` state are in the stored version.
+    /// Runs the validation that is specific to this version. The object and its `old` state are in the stored version.
     ///
     /// # Errors
     /// 422 with the validation errors.
@@ -135,14 +135,14 @@ fn rename<'a>(map: &mut Map<String, Value>, names: impl Iterator<Item = (&'a str
     }
 }
 
-/// Annotations in which version 1 of autoscalers keeps what it has no fields for: as JSON, in the form of version 2.
+/// Annotations in which version 1 of autoscalers keeps the fields that it lacks: as JSON, in the form of version 2.
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const CURRENT_METRICS: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
 const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
 const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
 
 /// The part of an autoscaler, the field in it, and the annotation that stands for the field.
-const KEPT: [(&str, &str, &str); 4] = [
+const ANNOTATED_FIELDS: [(&str, &str, &str); 4] = [
     ("spec", "metrics", METRICS),
     ("spec", "behavior", BEHAVIOR),
     ("status", "currentMetrics", CURRENT_METRICS),
@@ -154,7 +154,7 @@ fn is_cpu(metric: &Value) -> bool {
 }
 
 fn scaler_to_stored(map: &mut Map<String, Value>) {
-    for (part, field, annotation) in KEPT {
+    for (part, field, annotation) in ANNOTATED_FIELDS {
         let annotations = map.get_mut("metadata").and_then(|metadata| metadata.get_mut("annotations"));
         let kept = annotations.and_then(Value::as_object_mut).and_then(|annotations| annotations.remove(annotation));
         let kept = kept.as_ref().and_then(Value::as_str).and_then(|text| serde_json::from_str(text).ok());
@@ -195,7 +195,7 @@ fn scaler_to_served(map: &mut Map<String, Value>) {
     if let (Some(percent), Some(Value::Object(status))) = (current, map.get_mut("status")) {
         status.insert("currentCPUUtilizationPercentage".to_owned(), percent);
     }
-    for (part, field, annotation) in KEPT {
+    for (part, field, annotation) in ANNOTATED_FIELDS {
         let kept = map.get_mut(part).and_then(Value::as_object_mut).and_then(|part| part.remove(field));
         let is_empty = |value: &Value| value.is_null() || value.as_array().is_some_and(Vec::is_empty);
         let Some(kept) = kept.filter(|value| !is_empty(value)) else { continue };
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_on_the_way() {
+    fn conversion_round_trips() {
         let event = json!({
             "apiVersion": "events.k8s.io/v1", "kind": "Event", "metadata": {"name": "e", "namespace": "ns"},
             "eventTime": "2026-01-01T00:00:00.000000Z", "reportingController": "a.io/c", "reportingInstance": "c-1",
@@ -227,7 +227,8 @@ mod tests {
             "regarding": {"kind": "Pod", "name": "p", "namespace": "ns"},
         });
         let scaler = json!({
-            "apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "a", "namespace": "ns"},
+            "apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler",
+            "metadata": {"name": "a", "namespace": "ns"},
             "spec": {"maxReplicas": 5, "minReplicas": 2, "targetCPUUtilizationPercentage": 70,
                 "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}},
         });
@@ -255,7 +256,8 @@ mod tests {
             "resource": {"name": "memory", "target": {"type": "AverageValue", "averageValue": "1Gi"}}});
         let cpu = json!({"type": "Resource",
             "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}});
-        let stored = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "a"},
+        let stored = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+            "metadata": {"name": "a"},
             "spec": {"maxReplicas": 3, "metrics": [cpu, memory], "scaleTargetRef": {"kind": "K", "name": "n"}}});
         let served = version.to_served(stored.clone());
         assert_eq!(served["spec"]["targetCPUUtilizationPercentage"], 50);

@@ -40,7 +40,7 @@ const NO_BANDWIDTH: &str = "ignored by Seaworthy's pod network; only a CNI plugi
 const NO_APP_ARMOR: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
 const NO_SECCOMP: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
 
-/// Limit on the warnings for one object. Each becomes a header, and some clients accept only 100 of those.
+/// Maximum number of warnings for one object. Each becomes a header, and some clients accept only 100 of those.
 const MAX_WARNINGS: usize = 32;
 
 /// Returns the warning for every request for this kind.
@@ -52,7 +52,7 @@ pub fn on_any_request(resource: &Resource) -> Option<&'static str> {
 /// Returns a sentence for users about a kind whose objects are stored without any effect, or `None` for other kinds.
 pub fn stored_only(resource: &Resource) -> Option<String> {
     let has_effect = match resource.names() {
-        // Quotas measure them, and nobody provides what they claim.
+        // Quotas count them, but no driver provides the devices.
         ("resource.k8s.io", "ResourceClaim") => false,
         // The API server reads them without a type.
         ("", "LimitRange") => true,
@@ -194,12 +194,14 @@ fn of_pod(spec: &PodSpec, metadata: &ObjectMeta, path: &Path<'_>, meta_path: &Pa
         }
     }
     let aliases = spec.host_aliases.iter().flatten().map(|alias| alias.ip.as_str());
-    twice(aliases, |i, ip| {
+    for_each_duplicate(aliases, |i, ip| {
         warnings.push(format!("{}: duplicate ip {ip:?}", path.child("hostAliases").index(i).child("ip")))
     });
     let secrets: Vec<&str> = spec.image_pull_secrets.iter().flatten().map(|secret| secret.name.as_str()).collect();
     let secret = |i| path.child("imagePullSecrets").index(i).child("name").to_string();
-    twice(secrets.iter().copied(), |i, name| warnings.push(format!("{}: duplicate name {name:?}", secret(i))));
+    for_each_duplicate(secrets.iter().copied(), |i, name| {
+        warnings.push(format!("{}: duplicate name {name:?}", secret(i)));
+    });
     for (i, _) in secrets.iter().enumerate().filter(|(_, name)| name.is_empty()) {
         warnings.push(format!("{}: invalid empty name \"\"", secret(i)));
     }
@@ -229,7 +231,7 @@ fn of_pod(spec: &PodSpec, metadata: &ObjectMeta, path: &Path<'_>, meta_path: &Pa
 }
 
 /// Calls `show` for each name that was in the list before.
-fn twice<'a>(names: impl Iterator<Item = &'a str>, mut show: impl FnMut(usize, &str)) {
+fn for_each_duplicate<'a>(names: impl Iterator<Item = &'a str>, mut show: impl FnMut(usize, &str)) {
     let mut seen = BTreeSet::new();
     for (i, name) in names.enumerate() {
         if !seen.insert(name) {
@@ -284,7 +286,7 @@ fn of_ports(spec: &PodSpec, path: &Path<'_>, warnings: &mut Vec<String>) {
             let protocol = if text(&port.protocol).is_empty() { "TCP" } else { text(&port.protocol) };
             let others = ports.entry((port.container_port, protocol)).or_default();
             for (other, before) in &*others {
-                if let Some(how) = clash(port, before) {
+                if let Some(how) = port_conflict(port, before) {
                     warnings.push(format!("{path}: {how} port definition with {other}"));
                 }
             }
@@ -293,8 +295,8 @@ fn of_ports(spec: &PodSpec, path: &Path<'_>, warnings: &mut Vec<String>) {
             match names.get(name) {
                 _ if name.is_empty() => {}
                 Some(other) => of_names.push(format!(
-                    "{path}: duplicate port name {name:?} with {other}, services and probes that select ports by name will \
-                     use {other}"
+                    "{path}: duplicate port name {name:?} with {other}, services and probes that select ports by name \
+                     will use {other}"
                 )),
                 None => {
                     names.insert(name, path);
@@ -305,8 +307,8 @@ fn of_ports(spec: &PodSpec, path: &Path<'_>, warnings: &mut Vec<String>) {
     warnings.append(&mut of_names);
 }
 
-/// Returns in which way two definitions of the same port conflict.
-fn clash(port: &ContainerPort, before: &ContainerPort) -> Option<&'static str> {
+/// Returns how two definitions of the same port conflict.
+fn port_conflict(port: &ContainerPort, before: &ContainerPort) -> Option<&'static str> {
     let host = |port: &ContainerPort| port.host_port.unwrap_or_default();
     let (ip, other) = (text(&port.host_ip), text(&before.host_ip));
     if (ip, host(port)) == (other, host(before)) {
@@ -377,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_services_that_count_for_nothing_are_told() {
+    fn ignored_service_fields_cause_warnings() {
         let spec = json!({"clusterIP": "None", "sessionAffinity": "ClientIP", "externalName": "a.b"});
         check(
             ("", "Service"),

@@ -6,11 +6,12 @@ use json_patch::{Patch, PatchErrorKind, PatchOperation};
 use mark::sometimes;
 use serde_json::Value;
 
-/// Limit on operations in a patch. Upstream's.
+/// Maximum number of operations in a patch, as upstream.
 pub const MAX_OPERATIONS: usize = 10_000;
 
-/// Limit on how often a patch may cause the depth of the whole object to be measured. Between two measurements, an
-/// upper bound grows with the most that each operation can add. Only patches that nest on purpose need more than a few.
+/// Maximum number of times that a patch may cause the depth of the whole object to be measured. Between two
+/// measurements, an upper bound grows by the maximum that each operation can add. Only deliberately nesting patches
+/// need more than a few.
 const MAX_MEASUREMENTS: usize = 100;
 
 /// The reason why a JSON Patch does not apply.
@@ -18,7 +19,7 @@ const MAX_MEASUREMENTS: usize = 100;
 pub struct JsonPatchError {
     /// The response for the client.
     pub status: Status,
-    /// The `path` of the operation that failed because the object has no such place.
+    /// The `path` of the operation that failed because the path does not exist.
     pub missing_path: Option<String>,
 }
 
@@ -49,7 +50,7 @@ pub fn apply(mut object: Value, patch: Value, max_bytes: usize) -> Result<Value,
     let Patch(operations) = operations.map_err(|error| unprocessable(&error.to_string()))?;
     let mut bounds = Bounds { depth: depth(&object), measurements: 0, copied: 0 };
     for operation in operations {
-        if is_absent_as_tested(&object, &operation) {
+        if tests_absent_field(&object, &operation) {
             continue;
         }
         bounds.before(&object, &operation, max_bytes)?;
@@ -69,8 +70,8 @@ fn undecodable(found: &str, list: &str) -> Status {
     Status::bad_request(format!("error decoding patch: {why}"))
 }
 
-/// Allows what upstream allows beyond RFC 6902, because clients and webhooks rely on it: `replace` creates a field that is
-/// absent, and a missing `value` is null.
+/// Applies upstream's extensions of RFC 6902, because clients and webhooks rely on them: `replace` creates a field that
+/// is absent, and a missing `value` is null.
 fn lenient(mut operation: Value) -> Value {
     let last = operation["path"].as_str().and_then(|path| path.rsplit_once('/')).map(|(_, last)| last);
     let names_field = last.is_some_and(|last| last != "-" && last.parse::<usize>().is_err());
@@ -85,7 +86,7 @@ fn lenient(mut operation: Value) -> Value {
 
 /// Returns whether an operation tests an absent field for null, which succeeds if the field's parent exists, as
 /// upstream. Clients such as kube-rs use this test to make sure that they are the first to add a finalizer.
-fn is_absent_as_tested(object: &Value, operation: &PatchOperation) -> bool {
+fn tests_absent_field(object: &Value, operation: &PatchOperation) -> bool {
     let PatchOperation::Test(test) = operation else { return false };
     let path = test.path.as_str();
     let parent = path.rsplit_once('/').and_then(|(parent, _)| object.pointer(parent));

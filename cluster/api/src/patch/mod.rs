@@ -48,7 +48,7 @@ impl PatchKind {
     }
 }
 
-/// Applies a patch to an object. `max_bytes` limits what a JSON Patch may copy; use the size limit of a body.
+/// Applies a patch to an object. `max_bytes` limits the bytes that a JSON Patch may copy; use the size limit of a body.
 ///
 /// # Errors
 /// The patch is invalid or does not fit the object: a `Status` for the client.

@@ -98,7 +98,7 @@ pub(super) fn apply(ty: &Type, object: Value, patch: Value) -> Result<Value, Str
     merge_object(object, patch, &ty.kind).map(Value::Object)
 }
 
-/// The way in which a field is merged: the kind of its value, and the patch strategy of its type.
+/// How a field is merged: the kind of its value, and the patch strategy of its type.
 struct Rule<'a> {
     kind: &'a Kind,
     merge: bool,
@@ -322,7 +322,7 @@ fn of_objects(before: &[Value], patch: &[Value]) -> Result<bool, StrategicError>
     Ok(first == "map")
 }
 
-/// Applies the `$patch` directives in elements. Returns what remains of the old list, and of the patch.
+/// Applies the `$patch` directives in elements. Returns the remainders of the old list and of the patch.
 fn apply_directives(
     mut before: Vec<Value>,
     patch: Vec<Value>,

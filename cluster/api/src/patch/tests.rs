@@ -62,7 +62,7 @@ fn lists_of_objects_are_merged_by_their_key() {
 }
 
 #[test]
-fn what_is_new_stands_first_unless_the_patch_gives_an_order() {
+fn new_elements_come_first_unless_the_patch_sets_an_order() {
     list("a b", "c", None, expect!["c a b"]);
     list("a b", "c", Some("a b c"), expect!["a b c"]);
     list("a b", "c", Some("b c a"), expect!["b c a"]);
@@ -140,7 +140,7 @@ fn lists_without_a_strategy_are_replaced() {
 }
 
 #[test]
-fn lists_of_texts_are_merged_and_deleted_from() {
+fn string_lists_support_merge_and_delete() {
     let object = r#"{"metadata":{"finalizers":["a","b","c"]}}"#;
     let finalizers = |patch: &str, expect| check("core.v1.Pod", object, &format!(r#"{{"metadata":{patch}}}"#), expect);
     finalizers(r#"{"finalizers":["b","d"]}"#, expect![[r#"{"metadata":{"finalizers":["a","b","d","c"]}}"#]]);
@@ -165,7 +165,7 @@ fn lists_of_texts_are_merged_and_deleted_from() {
 }
 
 #[test]
-fn retain_keys_clears_what_is_not_named() {
+fn retain_keys_clears_unlisted_fields() {
     check(
         "apps.v1.DeploymentSpec",
         r#"{"strategy":{"type":"RollingUpdate","rollingUpdate":{"maxSurge":1}}}"#,
@@ -210,7 +210,7 @@ fn ports_are_merged_by_number_and_conditions_by_type() {
 }
 
 #[test]
-fn directives_of_what_was_not_there_leave_no_trace() {
+fn directives_in_new_values_are_stripped() {
     check(
         "core.v1.Pod",
         "{}",
@@ -220,7 +220,7 @@ fn directives_of_what_was_not_there_leave_no_trace() {
 }
 
 #[test]
-fn wrong_patches_are_told_as_upstream_tells_them() {
+fn invalid_patches_get_upstreams_errors() {
     let pod = r#"{"spec":{"containers":[{"name":"a"}],"nodeSelector":{"a":"b"}}}"#;
     let spec = |patch: &str, expect| check("core.v1.Pod", pod, &format!(r#"{{"spec":{patch}}}"#), expect);
     check("core.v1.Pod", pod, "[]", expect!["400 invalid JSON document"]);
@@ -266,7 +266,7 @@ fn json_merge_patches_follow_the_rfc() {
 }
 
 #[test]
-fn json_patches_change_what_they_point_at() {
+fn json_patches_apply_at_their_paths() {
     let json = |object, patch| patched(PatchKind::Json, "core.v1.Pod", object, patch);
     assert_eq!(
         json(r#"{"a":[1,2]}"#, r#"[{"op":"add","path":"/a/-","value":3},{"op":"remove","path":"/a/0"}]"#),
@@ -286,7 +286,7 @@ fn json_patches_change_what_they_point_at() {
 }
 
 #[test]
-fn a_json_patch_finds_absent_what_is_tested_for_null() {
+fn json_patch_test_for_null_matches_an_absent_field() {
     let add = r#"{"op": "add", "path": "/metadata/finalizers", "value": ["a"]}"#;
     let patched = |object: Value, path: &str| {
         let patch = format!(r#"[{{"op": "test", "path": "{path}", "value": null}}, {add}]"#);
@@ -301,7 +301,7 @@ fn a_json_patch_finds_absent_what_is_tested_for_null() {
 }
 
 #[test]
-fn a_json_patch_cannot_blow_an_object_up() {
+fn json_patch_growth_is_bounded() {
     let ty = crate::schema::find("io.k8s.api.core.v1.Pod").expect("known");
     let run = |patch: Vec<Value>| apply(PatchKind::Json, ty, json!({"a": {"b": 1}, "x": {}}), patch.into(), 1 << 16);
     let nothing = json!({"op": "test", "path": "/a/b", "value": 1});
@@ -339,8 +339,9 @@ fn tree() -> impl Strategy<Value = Value> {
         "a|b|delete|replace|merge".prop_map(Value::from)
     ];
     leaf.prop_recursive(5, 40, 4, |inner| {
-        let name = "spec|metadata|labels|containers|ports|name|containerPort|finalizers|volumes|emptyDir|\\$patch|\\$retainKeys|\
-                    \\$setElementOrder/containers|\\$setElementOrder/finalizers|\\$deleteFromPrimitiveList/finalizers";
+        let name = "spec|metadata|labels|containers|ports|name|containerPort|finalizers|volumes|emptyDir|\\$patch|\\\
+                    $retainKeys|\\$setElementOrder/containers|\\$setElementOrder/finalizers|\\\
+                    $deleteFromPrimitiveList/finalizers";
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
             prop::collection::btree_map(name, inner, 0..4).prop_map(|map| Value::Object(map.into_iter().collect())),
@@ -368,9 +369,12 @@ proptest! {
 
     #[test]
     fn json_patches_never_panic(object in tree(), operations in prop::collection::vec(
-        ("add|remove|replace|move|copy|test", "(/(a|b|0|1|-|spec|name|~0|~1)){0,3}", "(/(a|b|0|spec)){0,2}", tree()), 0..5)) {
+        ("add|remove|replace|move|copy|test", "(/(a|b|0|1|-|spec|name|~0|~1)){0,3}", "(/(a|b|0|spec)){0,2}", tree()),
+            0..5)) {
         let ty = crate::schema::find("io.k8s.api.core.v1.Pod").expect("known");
-        let one = |(op, path, from, value): (String, String, String, Value)| json!({"op": op, "path": path, "from": from, "value": value});
+        let one = |(op, path, from, value): (String, String, String, Value)| {
+            json!({"op": op, "path": path, "from": from, "value": value})
+        };
         let _ = apply(PatchKind::Json, ty, object, operations.into_iter().map(one).collect(), 1_000);
     }
 

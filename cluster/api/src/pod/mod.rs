@@ -13,7 +13,7 @@ pub(crate) use resources::{has_pod_level_resources, is_pod_level_resource};
 
 use crate::core::v1::{Container, Pod, PodSpec};
 
-/// Annotation of a mirror pod, with which the API shows a static pod: one that a kubelet read from a file.
+/// Annotation of a mirror pod, which represents a static pod in the API: one that a kubelet read from a file.
 pub const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// Returns whether a pod is a mirror pod.

@@ -56,8 +56,8 @@ pub fn limits(spec: &PodSpec, status: Option<&PodStatus>) -> Amounts {
     total
 }
 
-/// Returns the most that the containers of a pod have at once, if each has the amounts that `of` returns. Either all
-/// regular containers run with the sidecars, or one init container with the sidecars that started before it (KEP-753).
+/// Returns the peak amounts of a pod's containers, if each has the amounts that `of` returns. Either all regular
+/// containers run with the sidecars, or one init container with the sidecars that started before it (KEP-753).
 pub fn aggregate(spec: &PodSpec, of: &dyn Fn(&Container) -> Amounts) -> Amounts {
     let (mut running, mut peak) = (Amounts::new(), Amounts::new());
     for container in spec.init_containers.iter().flatten() {

@@ -20,8 +20,8 @@ use std::sync::{LazyLock, OnceLock};
 /// Go's zero time, 0001-01-01, in microseconds since 1970. It is encoded as an empty message.
 const ZERO_TIME_US: i64 = -62_135_596_800_000_000;
 
-/// Appends the message for compact JSON, which must not come from a client: its depth is not limited. Unknown fields are
-/// dropped, and values that do not fit their type become zero.
+/// Appends the message for compact JSON, which must not come from a client: its depth is not limited. Unknown fields
+/// are dropped, and values that do not fit their type become zero.
 ///
 /// # Errors
 /// The JSON is malformed.
@@ -29,7 +29,7 @@ pub fn transcode(ty: &Type, json: &[u8], out: &mut Vec<u8>) -> Result<(), Protob
     Ok(Encoder { json: Scanner(json), out, spans: Vec::with_capacity(128) }.content(&ty.kind)?)
 }
 
-/// Does the same as [`transcode`] for a parsed value.
+/// Like [`transcode`], for a parsed value.
 pub fn encode(ty: &Type, value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     transcode(ty, value.to_string().as_bytes(), &mut out).expect("serde_json writes compact JSON");

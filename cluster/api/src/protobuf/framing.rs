@@ -13,7 +13,7 @@ const TAIL: &[u8] = b"\x1a\x00\x22\x00";
 /// The package of the types that belong to no group, such as Status.
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
 
-/// A kind that has a form in protobuf.
+/// A kind that has a protobuf encoding.
 #[derive(Clone, Debug)]
 pub struct MessageKind {
     api_version: String,
@@ -23,7 +23,7 @@ pub struct MessageKind {
 }
 
 impl MessageKind {
-    /// Finds a kind. Tables, metrics and custom kinds have no form in protobuf.
+    /// Finds a kind. Tables, metrics and custom kinds have no protobuf encoding.
     pub fn find(api_version: &str, kind: &str) -> Option<Self> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         let find = |package: &str| schema::find(&[package, kind].join("."));

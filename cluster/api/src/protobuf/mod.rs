@@ -193,14 +193,14 @@ impl Decoder {
             Kind::String => wire::text(bytes, name).map(Value::String),
             Kind::Bytes => Ok(Value::String(STANDARD.encode(bytes))),
             Kind::Quantity => {
-                let text = first(bytes, 1)?.map_or(Ok("0".to_owned()), |part| part.text(name))?;
+                let text = last_field(bytes, 1)?.map_or(Ok("0".to_owned()), |part| part.text(name))?;
                 Ok(Value::String(if text.is_empty() { "0".to_owned() } else { text }))
             }
             Kind::Time | Kind::MicroTime => time(bytes, name, *kind == Kind::MicroTime),
             Kind::IntOrString => int_or_string(bytes, name),
             Kind::Raw | Kind::FieldsV1 => raw(bytes, name),
             Kind::Duration => {
-                let nanos = first(bytes, 1)?.map_or(Ok(0), |part| part.number(name))?;
+                let nanos = last_field(bytes, 1)?.map_or(Ok(0), |part| part.number(name))?;
                 Ok(Value::String(format!("{}ns", nanos.cast_signed())))
             }
             Kind::List(element) => {
@@ -349,7 +349,7 @@ fn scalar(kind: &Kind, number: u64) -> Value {
 }
 
 /// Returns the last field with this number, as protobuf requires.
-fn first(bytes: &[u8], wanted: u32) -> Result<Option<Part<'_>>, ProtobufError> {
+fn last_field(bytes: &[u8], wanted: u32) -> Result<Option<Part<'_>>, ProtobufError> {
     let mut found = None;
     for part in Reader::new(bytes) {
         let (number, part) = part?;
@@ -364,7 +364,7 @@ fn time(bytes: &[u8], name: &str, micro: bool) -> Result<Value, ProtobufError> {
     if bytes.is_empty() {
         return Ok(Value::Null);
     }
-    let number = |wanted| first(bytes, wanted)?.map_or(Ok(0), |part| part.number(name));
+    let number = |wanted| last_field(bytes, wanted)?.map_or(Ok(0), |part| part.number(name));
     let (seconds, nanos) = (number(1)?.cast_signed(), (number(2)? as u32).cast_signed());
     let wrong = || ProtobufError::Value(format!("time out of range in field {name}"));
     // Upstream writes the zero time as an empty message, and reads no other message as zero.
@@ -373,14 +373,14 @@ fn time(bytes: &[u8], name: &str, micro: bool) -> Result<Value, ProtobufError> {
 }
 
 fn int_or_string(bytes: &[u8], name: &str) -> Result<Value, ProtobufError> {
-    if first(bytes, 1)?.map_or(Ok(0), |part| part.number(name))? == 1 {
-        return first(bytes, 3)?.map_or(Ok(String::new()), |part| part.text(name)).map(Value::String);
+    if last_field(bytes, 1)?.map_or(Ok(0), |part| part.number(name))? == 1 {
+        return last_field(bytes, 3)?.map_or(Ok(String::new()), |part| part.text(name)).map(Value::String);
     }
-    Ok(scalar(&Kind::Int32, first(bytes, 2)?.map_or(Ok(0), |part| part.number(name))?))
+    Ok(scalar(&Kind::Int32, last_field(bytes, 2)?.map_or(Ok(0), |part| part.number(name))?))
 }
 
 fn raw(bytes: &[u8], name: &str) -> Result<Value, ProtobufError> {
-    let json = first(bytes, 1)?.map_or(Ok(&[] as &[u8]), |part| part.bytes(name))?;
+    let json = last_field(bytes, 1)?.map_or(Ok(&[] as &[u8]), |part| part.bytes(name))?;
     if json.is_empty() {
         return Ok(Value::Null);
     }

@@ -5,7 +5,7 @@ use super::ProtobufError;
 use memchr::memchr2;
 use std::borrow::Cow;
 
-/// The JSON is cut short or damaged.
+/// The JSON is truncated or damaged.
 #[derive(Debug)]
 pub(super) struct Malformed;
 

@@ -51,9 +51,9 @@ fn full(kind: &Kind, depth: usize, next: &mut i32) -> Value {
 fn reads_bytes_made_by_hand() {
     // k8s\0, typeMeta {v1, DeleteOptions},
     // raw {gracePeriodSeconds 30, preconditions {uid "u"}, propagationPolicy "Orphan"}.
-    let bytes = hex(
-        "6b387300 0a13 0a02 7631 120d 44656c6574654f7074696f6e73 120f 08 1e 12 03 0a01 75 22 06 4f727068616e 1a00 2200",
-    );
+    let bytes =
+        hex("6b387300 0a13 0a02 7631 120d 44656c6574654f7074696f6e73 120f 08 1e 12 03 0a01 75 22 06 4f727068616e \
+             1a00 2200");
     check(
         "apimachinery.pkg.apis.meta.v1.DeleteOptions",
         &bytes,
@@ -90,7 +90,7 @@ fn inlined_members_quantities_and_times_are_where_upstream_has_them() {
 }
 
 #[test]
-fn every_served_kind_survives_the_way_there_and_back() {
+fn every_served_kind_round_trips() {
     let mut names: Vec<&str> =
         crate::resource::Kinds::built_in().stored().map(|resource| &*resource.type_name).collect();
     names.extend([
@@ -123,7 +123,7 @@ fn every_served_kind_survives_the_way_there_and_back() {
 }
 
 #[test]
-fn what_is_no_message_is_refused() {
+fn malformed_message_is_rejected() {
     let pod = "api.core.v1.Pod";
     let body = |raw: &[u8]| {
         let mut bytes = MAGIC.to_vec();
@@ -168,7 +168,11 @@ proptest! {
     }
 
     #[test]
-    fn reading_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200), at in 0..500_usize, with in any::<u8>()) {
+    fn reading_never_panics(
+        bytes in prop::collection::vec(any::<u8>(), 0..200),
+        at in 0..500_usize,
+        with in any::<u8>(),
+    ) {
         let pod = ty("api.core.v1.Pod");
         let _ = decode(pod, &bytes);
         let mut whole = MAGIC.to_vec();

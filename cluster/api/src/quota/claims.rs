@@ -1,4 +1,4 @@
-//! What claims use: storage of PersistentVolumeClaims, and devices of ResourceClaims.
+//! Quota usage of claims: storage of PersistentVolumeClaims, and devices of ResourceClaims.
 
 use crate::amounts::{Amounts, add, parse};
 use crate::core::v1::PersistentVolumeClaim;
@@ -7,24 +7,24 @@ use crate::quantity::Quantity;
 use crate::volume::storage_class;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Between the name of a StorageClass and the resource that is limited for it.
-const OF_STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
+/// Separator between the name of a StorageClass and the resource that is limited for it.
+const STORAGE_CLASS_INFIX: &str = ".storageclass.storage.k8s.io/";
 
-/// After the name of a DeviceClass: the number of its devices.
-const OF_DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
+/// Suffix that turns the name of a DeviceClass into the resource that counts its devices.
+const DEVICE_CLASS_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
 
-/// Number of devices that a request for all devices counts for: the most that a claim can get.
+/// Number of devices charged for a request for all devices: the maximum that a claim can get.
 const ALL_DEVICES: i64 = 32;
 
 /// Returns whether PersistentVolumeClaims use a resource, of one StorageClass or of all.
 pub(super) fn tracks_volumes(name: &str) -> bool {
-    let resource = name.rfind(OF_STORAGE_CLASS).map_or(name, |at| &name[at + OF_STORAGE_CLASS.len()..]);
+    let resource = name.rfind(STORAGE_CLASS_INFIX).map_or(name, |at| &name[at + STORAGE_CLASS_INFIX.len()..]);
     matches!(resource, "persistentvolumeclaims" | "requests.storage")
 }
 
 /// Returns whether ResourceClaims use a resource.
 pub(super) fn tracks_devices(name: &str) -> bool {
-    name.ends_with(OF_DEVICE_CLASS)
+    name.ends_with(DEVICE_CLASS_SUFFIX)
 }
 
 /// Returns the usage of a PersistentVolumeClaim.
@@ -36,14 +36,14 @@ pub(super) fn volume_usage(claim: &PersistentVolumeClaim) -> Amounts {
     for (name, amount) in resources.into_iter().filter_map(|(name, amount)| Some((name, amount?))) {
         usage.insert(name.to_owned(), amount);
         if let Some(class) = class {
-            usage.insert(format!("{class}{OF_STORAGE_CLASS}{name}"), amount);
+            usage.insert(format!("{class}{STORAGE_CLASS_INFIX}{name}"), amount);
         }
     }
     usage
 }
 
-/// Returns the storage that a claim asks for, or has been allocated if that is more: a shrunk request may have grown the
-/// volume already.
+/// Returns the storage that a claim requests, or its allocated storage if that is more: the volume may have grown
+/// before the request was reduced.
 fn storage(claim: &PersistentVolumeClaim) -> Option<Quantity> {
     let resources = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref());
     let asked = parse(resources.and_then(|resources| resources.requests.as_ref())).remove("storage")?;
@@ -76,7 +76,8 @@ pub(super) fn device_usage(claim: &ResourceClaim) -> Amounts {
             let before = most.entry(&one.device_class_name).or_default();
             *before = number.max(*before);
         }
-        let most = most.into_iter().map(|(class, number)| (format!("{class}{OF_DEVICE_CLASS}"), Quantity::of(number)));
+        let most =
+            most.into_iter().map(|(class, number)| (format!("{class}{DEVICE_CLASS_SUFFIX}"), Quantity::of(number)));
         add(&mut usage, &most.collect());
     }
     usage
@@ -86,7 +87,7 @@ fn devices(mode: Option<&str>, count: Option<i64>) -> i64 {
     match mode {
         Some("ExactCount") => count.unwrap_or_default(),
         Some("All") => ALL_DEVICES,
-        // Nobody can limit what only a newer version knows.
+        // An allocation mode from a newer version cannot be counted.
         _ => 0,
     }
 }

@@ -1,4 +1,4 @@
-//! What objects use of ResourceQuotas: the computation that admission and the quota controller share.
+//! The ResourceQuota usage of objects: the computation that admission and the quota controller share.
 //!
 //! ```text
 //! Pod, Service, ... ──▶ Footprint { usage, scopes } ──selects──▶ summed by resource ──▶ status.used
@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 /// Prefix of the resources that count the objects of a kind.
 const COUNT: &str = "count/";
 
-/// What an object uses, and what the scopes of quotas select it by.
+/// The usage of an object, and the properties by which quota scopes select it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
     /// Usage of each resource.
@@ -34,7 +34,7 @@ pub struct Footprint {
     scoped: Scoped,
 }
 
-/// The properties of an object that scopes are about.
+/// The properties of an object that scopes match on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Scoped {
     /// No scope selects the object.
@@ -46,7 +46,7 @@ enum Scoped {
 }
 
 impl Footprint {
-    /// Returns the footprint of a Pod at the time `now`. One that has ended uses only `count/pods`.
+    /// Returns the footprint of a Pod at the time `now`. A terminated pod uses only `count/pods`.
     pub fn of_pod(pod: &Pod, now: Timestamp) -> Self {
         Self { usage: pods::usage(pod, now), scoped: Scoped::Pod(pods::Traits::of(pod)) }
     }
@@ -110,7 +110,7 @@ impl Footprint {
     }
 }
 
-/// Compares a value as label selectors do: `NotIn` also selects what has none.
+/// Compares a value as label selectors do: `NotIn` also matches an absent value.
 fn has_value(value: Option<&str>, operator: &str, values: &[String]) -> bool {
     let listed = value.is_some_and(|value| values.iter().any(|one| one == value));
     match operator {
@@ -123,7 +123,7 @@ fn has_value(value: Option<&str>, operator: &str, values: &[String]) -> bool {
     }
 }
 
-/// Returns the number of node ports that a Service asks for. They may not be allocated yet.
+/// Returns the number of node ports that a Service requests. They may not be allocated yet.
 fn node_ports(spec: &ServiceSpec) -> i64 {
     let ports = spec.ports.as_deref().unwrap_or_default();
     let number = match spec.type_.as_deref() {

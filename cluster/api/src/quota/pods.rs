@@ -1,4 +1,4 @@
-//! What pods use, and what quotas require them to specify.
+//! The quota usage of pods, and the resources that quotas require them to specify.
 
 use crate::amounts::Amounts;
 use crate::core::v1::{Affinity, Pod, PodAffinityTerm, WeightedPodAffinityTerm};
@@ -17,10 +17,10 @@ const DEVICE_CLASS: &str = "deviceclass.resource.kubernetes.io/";
 /// Resources that every container must specify if a quota limits them. Upstream keeps this for compatibility.
 const REQUIRED: [&str; 6] = ["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
 
-/// The properties of a pod that scopes are about.
+/// The properties of a pod that scopes match on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Traits {
-    /// Whether the pod ends by itself, which the scope `Terminating` means.
+    /// Whether the pod has an active deadline, which the scope `Terminating` selects.
     pub(super) has_deadline: bool,
     pub(super) is_best_effort: bool,
     pub(super) crosses_namespaces: bool,
@@ -85,8 +85,8 @@ pub(super) fn usage(pod: &Pod, now: Timestamp) -> Amounts {
     usage
 }
 
-/// Returns when a pod no longer uses anything: the beginning of time if it has ended, and some time after its deletion if
-/// its node does not confirm that. Returns `None` as long as nothing ends it.
+/// Returns the time at which a pod stops counting against quotas: the earliest time if it has terminated, and some time
+/// after its deletion if its node does not confirm that. Returns `None` for an active pod.
 pub fn ends(pod: &Pod) -> Option<Timestamp> {
     if pod::is_terminal(pod) {
         return Some(Timestamp::MIN);

@@ -17,7 +17,7 @@ fn footprint(kind: &str, object: Value) -> Footprint {
     }
 }
 
-/// Checks what an object uses, as `resource=amount`.
+/// Checks the usage of an object, as `resource=amount`.
 fn check(kind: &str, object: Value, expected: Expect) {
     let usage = footprint(kind, object).usage;
     let group = if kind == "ResourceClaim" { "resource.k8s.io" } else { "" };
@@ -52,7 +52,7 @@ fn every_resource_that_is_used_is_tracked() {
 }
 
 #[test]
-fn pods_use_the_most_that_their_containers_have_at_once() {
+fn pod_usage_is_the_peak_of_its_containers() {
     let init = |cpu: &str, sidecar: bool| {
         let mut container = container(json!({"cpu": cpu}), json!({}));
         if sidecar {
@@ -95,7 +95,7 @@ fn pods_use_the_most_that_their_containers_have_at_once() {
 }
 
 #[test]
-fn a_pod_that_has_ended_is_only_counted() {
+fn terminated_pod_uses_only_the_object_count() {
     let pod =
         |metadata: Value, status: Value| json!({"metadata": metadata, "spec": {"containers": []}, "status": status});
     check("Pod", pod(json!({}), json!({"phase": "Running"})), expect!["count/pods=1 pods=1"]);
@@ -129,7 +129,7 @@ fn a_pod_that_is_resized_uses_the_larger_amount() {
 }
 
 #[test]
-fn services_use_the_node_ports_that_they_ask_for() {
+fn services_use_their_requested_node_ports() {
     let ports = json!([{"port": 1}, {"port": 2, "nodePort": 30_000}]);
     let none = expect!["count/services=1 services=1 services.loadbalancers=0 services.nodeports=0"];
     check("Service", json!({"spec": {"type": "ClusterIP", "ports": ports}}), none);
@@ -154,7 +154,8 @@ fn claims_use_storage_and_devices_of_their_class() {
     );
     check(
         "PersistentVolumeClaim",
-        json!({"spec": {"resources": {"requests": {"storage": "1Gi"}}}, "status": {"allocatedResources": {"storage": "2Gi"}}}),
+        json!({"spec": {"resources": {"requests": {"storage": "1Gi"}}},
+            "status": {"allocatedResources": {"storage": "2Gi"}}}),
         expect!["count/persistentvolumeclaims=1 persistentvolumeclaims=1 requests.storage=2Gi"],
     );
     let exactly = json!({"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": 2});
@@ -230,7 +231,8 @@ fn scopes_select_by_deadline_quality_priority_and_affinity() {
         "activeDeadlineSeconds": 5,
         "priorityClassName": "high",
         "containers": [container(json!({"cpu": "1"}), json!({}))],
-        "affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "podAffinityTerm": term}]}},
+        "affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1,
+        "podAffinityTerm": term}]}},
     }});
     expect!["Terminating, NotBestEffort, PriorityClass, PriorityClass In high low, CrossNamespacePodAffinity"]
         .assert_eq(&selected("Pod", full, &all));

@@ -18,7 +18,7 @@ pub struct DecodeError {
     pub mistake: Mistake,
 }
 
-/// The way in which a value does not fit its type.
+/// How a value does not fit its type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mistake {
     /// It has another type, or is a number out of range. Both texts are in Go's words.
@@ -40,7 +40,7 @@ pub struct Decoded {
     pub unknown: Vec<String>,
 }
 
-/// Converts `value` to what upstream would store for an object of type `ty`. Idempotent.
+/// Converts `value` to the form that upstream would store for an object of type `ty`. Idempotent.
 ///
 /// # Errors
 /// A field has a value of the wrong type, which is the user's mistake; see [`super::cannot_be_handled`].
@@ -124,9 +124,9 @@ impl Decoder {
                 let fits = number.as_i64().is_some();
                 if fits { Ok(Value::Number(number)) } else { Err(self.wrong(kind, &format!("number {number}"))) }
             }
-            (Kind::Bytes, Value::String(text)) => base64_again(&text),
-            (Kind::Quantity, value) => quantity_again(&value),
-            (Kind::Time | Kind::MicroTime, Value::String(text)) => time_again(&text, *kind == Kind::MicroTime),
+            (Kind::Bytes, Value::String(text)) => normalize_base64(&text),
+            (Kind::Quantity, value) => normalize_quantity(&value),
+            (Kind::Time | Kind::MicroTime, Value::String(text)) => normalize_time(&text, *kind == Kind::MicroTime),
             (Kind::Time | Kind::MicroTime, value) => Err(plain(form(&value), "string")),
             (Kind::IntOrString, value) => int_or_string(value),
             (Kind::Object(id), Value::Object(map)) => self.object(id.get(), map),
@@ -257,7 +257,7 @@ fn is_empty(kind: &Kind, value: &Value) -> bool {
     }
 }
 
-pub(super) fn base64_again(text: &str) -> Result<Value, DecodeError> {
+pub(super) fn normalize_base64(text: &str) -> Result<Value, DecodeError> {
     let text: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     let bytes = STANDARD.decode(&text).map_err(|error| {
         let place = match error {
@@ -269,7 +269,7 @@ pub(super) fn base64_again(text: &str) -> Result<Value, DecodeError> {
     Ok(Value::String(STANDARD.encode(bytes)))
 }
 
-pub(super) fn quantity_again(value: &Value) -> Result<Value, DecodeError> {
+pub(super) fn normalize_quantity(value: &Value) -> Result<Value, DecodeError> {
     let text = match value {
         Value::String(text) => text.trim().to_owned(),
         other => other.to_string(),
@@ -306,7 +306,7 @@ const LAYOUT: [(&str, &str); 11] = [
     ("05", "00"),
 ];
 
-pub(super) fn time_again(text: &str, micro: bool) -> Result<Value, DecodeError> {
+pub(super) fn normalize_time(text: &str, micro: bool) -> Result<Value, DecodeError> {
     let layout = if micro { "2006-01-02T15:04:05.000000Z07:00" } else { "2006-01-02T15:04:05Z07:00" };
     let wrong = |rest: &str, part: &str| {
         let message = format!("parsing time {text:?} as {layout:?}: cannot parse {rest:?} as {part:?}");

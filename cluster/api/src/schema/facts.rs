@@ -86,8 +86,8 @@ fn empty(name: &'static str) -> Type {
     Type { name, kind: Kind::Raw, atomic: false, fields: Vec::new(), keeps_unknown: false }
 }
 
-/// Returns the type of custom objects. They have type and metadata as a ConfigMap has them, which is any object with nothing
-/// else that is required.
+/// Returns the type of custom objects. Its type and metadata fields are copied from ConfigMap, which has no other
+/// required fields.
 fn custom(types: &[Type], ids: &BTreeMap<&'static str, TypeId>) -> Type {
     let next = TypeId(u16::try_from(types.len()).expect("a few hundred types"));
     let like = &types[usize::from(ids["io.k8s.api.core.v1.ConfigMap"].0)];

@@ -6,16 +6,16 @@ use serde_json::{Map, Number, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Limit on the nesting of objects and lists. Upstream's parser allows 10,000, on a stack that grows. Stacks here have
+/// Maximum nesting depth of objects and lists. Upstream's parser allows 10,000, on a stack that grows. Stacks here have
 /// at least two megabytes, and recursive functions take up to a kilobyte per level in a debug build. No type of the API
 /// needs more than 30 levels.
 pub const MAX_DEPTH: usize = 120;
 
-/// Limit on reported duplicate fields. Upstream's limit on strict errors.
+/// Maximum number of reported duplicate fields, equal to upstream's limit on strict errors.
 pub(super) const MAX_STRICT_ERRORS: usize = 100;
 
-/// Limit on values in a body. A value of two bytes can take some hundred bytes as a struct with its zero values. No
-/// object that the store accepts has this many.
+/// Maximum number of values in a body. A value of two bytes can take a few hundred bytes as a struct with its zero
+/// values. No object that the store accepts has this many.
 pub const MAX_VALUES: usize = 200_000;
 
 /// Errors of bodies that are not JSON, or that exceed a limit.
@@ -83,12 +83,12 @@ pub fn strict_parse(bytes: &[u8], max_bytes: usize) -> Result<(Value, Vec<String
 const MAX_ORDERED_BYTES: usize = 64 << 10;
 
 /// Sorts the errors of [`strict_parse`] and [`super::decode`] by their place in the body, as upstream does.
-pub fn in_order_of_body(bytes: &[u8], told: &mut [String]) {
-    if told.len() < 2 || bytes.len() > MAX_ORDERED_BYTES {
+pub fn in_order_of_body(bytes: &[u8], errors: &mut [String]) {
+    if errors.len() < 2 || bytes.len() > MAX_ORDERED_BYTES {
         return;
     }
-    // For each error: how many fields with its path were met, and its place as a number of fields.
-    let mut order: BTreeMap<String, (u32, usize)> = told.iter().map(|text| (text.clone(), (0, usize::MAX))).collect();
+    // For each error: the number of fields seen with its path, and its position as a number of fields.
+    let mut order: BTreeMap<String, (u32, usize)> = errors.iter().map(|text| (text.clone(), (0, usize::MAX))).collect();
     let mut fields = 0;
     let mut note = |path: &str| {
         fields += 1;
@@ -102,7 +102,7 @@ pub fn in_order_of_body(bytes: &[u8], told: &mut [String]) {
     let mut seen = Seen { on_field: Some(&mut note), ..Seen::default() };
     // The result is known from the first parse.
     drop(Strict { seen: &mut seen, depth: 0 }.deserialize(&mut serde_json::Deserializer::from_slice(bytes)));
-    told.sort_by_key(|text| order.get(text).map(|(_, at)| *at));
+    errors.sort_by_key(|text| order.get(text).map(|(_, at)| *at));
 }
 
 /// Returns the nesting depth of objects and lists: 0 for a number, 1 for `{}`.
@@ -209,7 +209,7 @@ impl<'de> Visitor<'de> for Strict<'_, '_> {
         let depth = self.deeper()?;
         let length = self.seen.path.len();
         let mut map = Map::new();
-        let mut told = BTreeSet::new();
+        let mut errors = BTreeSet::new();
         while let Some(key) = access.next_key::<String>()? {
             if length > 0 {
                 self.seen.path.push('.');
@@ -218,7 +218,7 @@ impl<'de> Visitor<'de> for Strict<'_, '_> {
             if let Some(on_field) = &mut self.seen.on_field {
                 on_field(&self.seen.path);
             }
-            if map.contains_key(&key) && self.seen.duplicates.len() < MAX_STRICT_ERRORS && told.insert(key.clone()) {
+            if map.contains_key(&key) && self.seen.duplicates.len() < MAX_STRICT_ERRORS && errors.insert(key.clone()) {
                 self.seen.duplicates.push(format!("duplicate field {:?}", self.seen.path));
             }
             let value = access.next_value_seed(Strict { seen: self.seen, depth })?;

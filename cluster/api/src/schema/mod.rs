@@ -4,8 +4,8 @@
 //! bytes ──strict_parse──▶ Value, duplicate fields ──decode──▶ Value as upstream would write it, unknown fields
 //! ```
 //!
-//! The table is `facts/types.tsv`, which is read once; `facts/NOTICE` names its sources, and `facts/read_types.py` creates it.
-//! Upstream decodes JSON into Go structs. [`decode`] has the same effect, driven by the table.
+//! The table is `facts/types.tsv`, which is read once; `facts/NOTICE` names its sources, and `facts/read_types.py`
+//! creates it. Upstream decodes JSON into Go structs. [`decode`] has the same effect, driven by the table.
 
 mod decode;
 mod facts;
@@ -87,7 +87,7 @@ pub struct Field {
     pub kind: Kind,
     /// True if OpenAPI declares it as required.
     pub required: bool,
-    /// The way in which server-side apply merges its list.
+    /// How server-side apply merges its list.
     pub list_type: ListType,
     /// Fields that identify the elements of its list, for server-side apply.
     pub list_map_keys: Vec<&'static str>,
@@ -105,7 +105,7 @@ pub struct Field {
     pub default: Option<Value>,
     /// The values in OpenAPI, which can differ from those that validation allows.
     pub enums: Vec<&'static str>,
-    /// The way in which it is written if it is absent or zero.
+    /// How it is written if it is absent or zero.
     pub emit: Emit,
     /// Its number in protobuf. A field of an inlined message has several, outermost first; none if protobuf lacks it.
     pub number: Vec<u32>,
@@ -155,10 +155,10 @@ pub enum Kind {
     Map(Box<Kind>),
 }
 
-/// The way in which server-side apply merges a list.
+/// How server-side apply merges a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListType {
-    /// Replaced as a whole. Also the value for fields that are no lists.
+    /// Replaced as a whole. Also the value for fields that are not lists.
     Atomic,
     /// A set of distinct values.
     Set,
@@ -166,7 +166,7 @@ pub enum ListType {
     Map,
 }
 
-/// The way in which a field is written if it is absent or zero: Go's `omitempty` and pointers.
+/// How a field is written if it is absent or zero: Go's `omitempty` and pointers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Emit {
     /// Always written.

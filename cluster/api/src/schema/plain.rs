@@ -1,23 +1,24 @@
-//! Does the work of [`super::strict_parse`] and [`super::decode`] in one pass, for bodies without anything to report,
-//! which are almost all.
+//! A fast path that does the work of [`super::strict_parse`] and [`super::decode`] in one pass, for the common case of
+//! a body without errors or warnings.
 //!
-//! It gives up on anything unusual: a duplicate, an unknown field, a value of the wrong type. The two passes then
+//! It bails out on anything unusual: a duplicate, an unknown field, a value of the wrong type. The two passes then
 //! process the body again and write the messages.
 //!
-//! **Invariant:** the result equals that of the two passes (`one_pass_gives_what_two_give`).
+//! **Invariant:** the result equals that of the two passes (`single_pass_matches_two_passes`).
 
-use super::decode::{base64_again, emitted, quantity_again, time_again, zero};
+use super::decode::{emitted, normalize_base64, normalize_quantity, normalize_time, zero};
 use super::json::{MAX_DEPTH, MAX_VALUES, Seen, Strict};
 use super::{Emit, Field, Kind, Type};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 use std::fmt;
 
-/// Limit on fields of a type: the size of the bit set. The largest type has some forty; larger ones take two passes.
+/// Maximum number of fields in a type: the size of the bit set. The largest type has about 40; larger ones take two
+/// passes.
 const MAX_FIELDS: usize = 128;
 
-/// Converts the JSON of an object of type `ty` to what upstream would store. Returns `None` if that fails, or if there
-/// is anything to report.
+/// Converts the JSON of an object of type `ty` to the form that upstream would store. Returns `None` if that fails, or
+/// if there is anything to report.
 pub fn decode_plain(ty: &Type, bytes: &[u8]) -> Option<Value> {
     let mut seen = Seen::default();
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
@@ -34,7 +35,7 @@ struct Plain<'a, 'b> {
     depth: usize,
 }
 
-/// Returns the error with which this pass gives up.
+/// Returns the error that aborts this pass.
 fn unusual<E: Error>() -> E {
     E::custom("unusual")
 }
@@ -49,7 +50,7 @@ impl Plain<'_, '_> {
             Kind::Double => true,
             Kind::Int32 | Kind::IntOrString => number.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
             Kind::Int64 => number.as_i64().is_some(),
-            Kind::Quantity => return quantity_again(&Value::Number(number)).map(Some).map_err(E::custom),
+            Kind::Quantity => return normalize_quantity(&Value::Number(number)).map(Some).map_err(E::custom),
             Kind::String
             | Kind::Bytes
             | Kind::Bool
@@ -83,15 +84,15 @@ impl Plain<'_, '_> {
             return Err(unusual());
         }
         let mut found: Vec<(usize, Value)> = Vec::new();
-        let (mut told, mut present) = (0_u128, 0_u128);
+        let (mut seen_fields, mut present) = (0_u128, 0_u128);
         let (mut sorted, mut next) = (true, 0);
         while let Some(place) = access.next_key_seed(Place { ty, next })? {
             next = place + 1;
             let bit = 1_u128 << place;
-            if told & bit != 0 {
+            if seen_fields & bit != 0 {
                 return Err(unusual());
             }
-            told |= bit;
+            seen_fields |= bit;
             let field = &ty.fields[place];
             let Some(value) = access.next_value_seed(Plain { kind: &field.kind, seen: self.seen, depth })? else {
                 continue;
@@ -162,11 +163,11 @@ impl<'de> Visitor<'de> for Plain<'_, '_> {
     fn visit_str<E: Error>(self, text: &str) -> Result<Option<Value>, E> {
         let value = match self.kind {
             Kind::String | Kind::Duration | Kind::IntOrString => Ok(Value::String(text.to_owned())),
-            Kind::Bytes => base64_again(text),
-            Kind::Quantity => quantity_again(&Value::String(text.to_owned())),
+            Kind::Bytes => normalize_base64(text),
+            Kind::Quantity => normalize_quantity(&Value::String(text.to_owned())),
             Kind::Time if is_canonical_time(text, "") => Ok(Value::String(text.to_owned())),
             Kind::MicroTime if is_canonical_time(text, ".000000") => Ok(Value::String(text.to_owned())),
-            Kind::Time | Kind::MicroTime => time_again(text, *self.kind == Kind::MicroTime),
+            Kind::Time | Kind::MicroTime => normalize_time(text, *self.kind == Kind::MicroTime),
             Kind::Int32
             | Kind::Int64
             | Kind::Bool

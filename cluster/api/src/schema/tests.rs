@@ -61,7 +61,7 @@ fn the_facts_of_a_field_are_read() {
 }
 
 #[test]
-fn duplicate_and_unknown_fields_are_told_with_their_paths() {
+fn duplicate_and_unknown_fields_are_reported_with_their_paths() {
     check(
         "core.v1.ConfigMap",
         r#"{"metadata":{"name":"a","name":"b","labels":{"x":"1","x":"2","x":"3"}},"data":{"k":"v"},"foo":1}"#,
@@ -82,7 +82,7 @@ fn duplicate_and_unknown_fields_are_told_with_their_paths() {
 }
 
 #[test]
-fn what_is_wrong_is_told_in_the_order_of_the_body() {
+fn errors_are_reported_in_body_order() {
     let body = r#"{"zoo":1,"data":{"k":"v","k":"w"},"metadata":{"name":"a","bar":1,"labels":{"x":"1","x":"2"},"name":"b"},"ant":2}"#;
     let (value, mut told) = strict_parse(body.as_bytes(), 1 << 20).expect("JSON");
     told.extend(unknown_fields(ty("core.v1.ConfigMap"), &value));
@@ -121,7 +121,7 @@ fn values_are_written_as_upstream_writes_them() {
 }
 
 #[test]
-fn wrong_types_are_told_as_go_tells_them() {
+fn type_errors_match_go() {
     check("core.v1.Pod", "[]", expect!["json: cannot unmarshal array into Go value of type v1.Pod"]);
     check(
         "apps.v1.Deployment",
@@ -197,7 +197,7 @@ fn decoding_again_changes_nothing_and_typed_objects_read_it() {
 }
 
 #[test]
-fn what_is_no_json_or_too_much_of_it_is_refused() {
+fn malformed_or_oversized_json_is_rejected() {
     let error = |text: &str| strict_parse(text.as_bytes(), 10_000).expect_err(text);
     assert!(matches!(error("{"), ParseError::Truncated(_)));
     assert!(matches!(error("{} x"), ParseError::Syntax(_)));
@@ -253,7 +253,10 @@ fn podlike() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn parsing_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200), text in "[\\[\\]{}\",:a0-9.eE-]{0,60}") {
+    fn parsing_never_panics(
+        bytes in prop::collection::vec(any::<u8>(), 0..200),
+        text in "[\\[\\]{}\",:a0-9.eE-]{0,60}",
+    ) {
         let _ = strict_parse(&bytes, 1 << 20);
         if let Ok((value, _)) = strict_parse(text.as_bytes(), 1 << 20) {
             prop_assert_eq!(Some(value), serde_json::from_str(&text).ok());
@@ -261,7 +264,7 @@ proptest! {
     }
 
     #[test]
-    fn one_pass_gives_what_two_give(value in podlike()) {
+    fn single_pass_matches_two_passes(value in podlike()) {
         let told = check_one_pass(ty("core.v1.Pod"), &value.to_string());
         if let Ok(decoded) = decode(ty("core.v1.Pod"), value) {
             let again = decoded.value.to_string();

@@ -33,7 +33,7 @@ fn reads_every_form_and_writes_it_in_order_of_keys() {
 }
 
 #[test]
-fn says_what_is_wrong_as_upstream() {
+fn errors_match_upstream() {
     check(
         "x=a||y=b",
         expect![[
@@ -109,7 +109,7 @@ fn selector(equal: &str, expressions: &[(&str, &str, &[&str])]) -> LabelSelector
 }
 
 #[test]
-fn an_object_s_selector_matches_and_a_wrong_one_never_does() {
+fn valid_object_selector_matches_and_an_invalid_one_never_does() {
     let object = labels("x=a,y=b");
     assert!(matches(&LabelSelector::default(), &object));
     assert!(is_empty(&selector("", &[])));
@@ -152,7 +152,7 @@ fn values_of_fields_are_escaped() {
 
 proptest! {
     #[test]
-    fn never_panics_and_reads_what_it_writes(text in "[a-c=!(),<> \\\\in/.-]{0,30}|\\PC{0,30}") {
+    fn parsing_never_panics_and_round_trips(text in "[a-c=!(),<> \\\\in/.-]{0,30}|\\PC{0,30}") {
         if let Ok(labels) = Labels::parse(&text) {
             prop_assert_eq!(Labels::parse(&labels.to_string()), Ok(labels));
         }

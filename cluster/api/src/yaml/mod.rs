@@ -9,8 +9,8 @@
 //!
 //! A request body is converted to JSON first and a response to YAML last, so no code in between handles YAML.
 //!
-//! **Invariant:** a document that was written is read as the same value (`what_is_written_is_read_again`), and no
-//! document takes more memory than JSON with the same limits (`aliases_multiply_nothing_without_end`).
+//! **Invariant:** a document that was written is read as the same value (`written_documents_round_trip`), and no
+//! document takes more memory than JSON with the same limits (`alias_expansion_is_bounded`).
 //!
 //! **Difference:** a merge (`<<`) never replaces the mapping's own keys, wherever they are, as YAML specifies. In
 //! upstream's library, the last one wins.

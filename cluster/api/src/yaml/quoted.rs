@@ -2,8 +2,8 @@
 //!
 //! Spaces at the start of such a line have no meaning, so more can be added.
 
-/// The parser's error for such text, at the place where the text begins.
-pub(super) const TOLD: &str = "invalid indentation in quoted scalar";
+/// The parser's error for such text, reported at the position where the text begins.
+pub(super) const INDENTATION_ERROR: &str = "invalid indentation in quoted scalar";
 
 /// Returns the document with more indentation in the quoted text that begins at the character `start`. Returns `None`
 /// if it would have more than `max_bytes`.

@@ -11,10 +11,10 @@ use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// Limit on bytes that are parsed again after a repair of quoted text.
-const MAX_READ_AGAIN: usize = 16 << 20;
+/// Maximum number of bytes that are reparsed after repairs of quoted text.
+const MAX_REPARSE_BYTES: usize = 16 << 20;
 
-/// Limit on reported duplicate keys, the same as for JSON.
+/// Maximum number of reported duplicate keys, the same as for JSON.
 const MAX_DUPLICATES: usize = 100;
 
 /// Errors of bodies that are not YAML, or that exceed a limit.
@@ -45,7 +45,7 @@ impl From<YamlError> for Status {
     }
 }
 
-/// A key that a mapping has already.
+/// A duplicate key in a mapping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DuplicateKey {
     pub line: usize,
@@ -63,8 +63,8 @@ pub fn parse(bytes: &[u8], max_bytes: usize) -> Result<(Value, Option<String>), 
     Ok((value, (!lines.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {}", lines.join("\n  ")))))
 }
 
-/// Does the same as [`parse`] with another limit on the number of values, for lists of many objects. Returns
-/// the duplicate keys themselves.
+/// Like [`parse`] with another limit on the number of values, for lists of many objects. Returns the duplicate keys
+/// themselves.
 ///
 /// # Errors
 /// The same as those of [`parse`].
@@ -77,7 +77,7 @@ pub fn parse_within(
         return Err(YamlError::TooLarge { limit: max_bytes, of: "bytes" });
     }
     let mut text = text(bytes)?;
-    let mut left = MAX_READ_AGAIN;
+    let mut left = MAX_REPARSE_BYTES;
     loop {
         match read(&text, max_bytes, max_values) {
             Err(Failure::Outdented { start, .. })
@@ -103,13 +103,13 @@ enum Failure {
 }
 
 impl Failure {
-    /// Converts an error in `text`. As in Go, it leaves out what the parser was doing, and names no line after the last.
+    /// Converts an error in `text`. As in Go, it omits the parser's context, and names no line after the last.
     fn of(found: &ScanError, text: &str) -> Self {
         let without_context = found.info().strip_prefix("while parsing").and_then(|info| info.split_once(", "));
         let line = found.marker().line().min(text.lines().count().max(1));
         let error = at(line, without_context.map_or(found.info(), |(_, what)| what));
         let start = found.marker().index();
-        if found.info() == quoted::TOLD { Self::Outdented { start, error } } else { Self::Other(error) }
+        if found.info() == quoted::INDENTATION_ERROR { Self::Outdented { start, error } } else { Self::Other(error) }
     }
 }
 
@@ -135,8 +135,8 @@ fn read(text: &str, max_bytes: usize, max_values: usize) -> Result<(Value, Vec<D
                 let node = Node { value: reader.aliased(anchor)?, plain: false };
                 reader.take(node)?;
             }
-            Event::SequenceStart(anchor, _) => reader.open(anchor, Inside::Sequence(Vec::new()))?,
-            Event::MappingStart(anchor, _) => reader.open(anchor, Inside::Mapping(Mapping::default()))?,
+            Event::SequenceStart(anchor, _) => reader.open(anchor, Collection::Sequence(Vec::new()))?,
+            Event::MappingStart(anchor, _) => reader.open(anchor, Collection::Mapping(Mapping::default()))?,
             Event::SequenceEnd | Event::MappingEnd => reader.close()?,
             Event::DocumentEnd => break,
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentStart(_) => {}
@@ -188,10 +188,10 @@ struct Reader {
 struct Open {
     anchor: usize,
     line: usize,
-    inside: Inside,
+    inside: Collection,
 }
 
-enum Inside {
+enum Collection {
     Sequence(Vec<Value>),
     Mapping(Mapping),
 }
@@ -266,7 +266,7 @@ impl Reader {
         Ok(value)
     }
 
-    fn open(&mut self, anchor: usize, inside: Inside) -> Result<(), YamlError> {
+    fn open(&mut self, anchor: usize, inside: Collection) -> Result<(), YamlError> {
         if self.open.len() >= MAX_DEPTH {
             return Err(too_deep());
         }
@@ -278,8 +278,8 @@ impl Reader {
         let Some(Open { anchor, line, inside }) = self.open.pop() else { return Ok(()) };
         self.line = line;
         let value = match inside {
-            Inside::Sequence(items) => Value::Array(items),
-            Inside::Mapping(mapping) => Value::Object(mapping.merge(line)?),
+            Collection::Sequence(items) => Value::Array(items),
+            Collection::Mapping(mapping) => Value::Object(mapping.merge(line)?),
         };
         self.keep(anchor, &value)?;
         self.take(Node { value, plain: false })
@@ -295,8 +295,8 @@ impl Reader {
         let line = self.line;
         match self.open.last_mut().map(|open| &mut open.inside) {
             None => self.whole = Some(value),
-            Some(Inside::Sequence(items)) => items.push(value),
-            Some(Inside::Mapping(mapping)) => match mapping.key.take() {
+            Some(Collection::Sequence(items)) => items.push(value),
+            Some(Collection::Mapping(mapping)) => match mapping.key.take() {
                 None if plain && value == MERGE => mapping.key = Some(None),
                 None => mapping.key = Some(Some(key(value, line)?)),
                 Some(None) => mapping.merged.push(value),

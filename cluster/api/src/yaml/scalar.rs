@@ -77,9 +77,9 @@ fn is_float(text: &str) -> bool {
     has_any && digits(whole) && digits(fraction) && !exponent.is_empty() && digits(exponent)
 }
 
-/// Converts a float. Without a fraction it becomes an integer, as on upstream's way through JSON.
+/// Converts a float. Without a fraction it becomes an integer, as in upstream's conversion to JSON.
 fn float(value: f64) -> Option<Value> {
-    /// Up to here, every integer has a float of its own.
+    /// Up to this value, every integer is exactly representable as a float.
     const EXACT: f64 = 9_007_199_254_740_992.0;
     if value.fract() == 0.0 && value.abs() <= EXACT {
         return format!("{value:.0}").parse::<i64>().ok().map(Value::from);

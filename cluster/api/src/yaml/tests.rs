@@ -16,9 +16,10 @@ fn check(document: &str, expected: Expect) {
 }
 
 #[test]
-fn scalars_mean_what_upstreams_library_makes_of_them() {
+fn scalars_resolve_as_in_upstreams_library() {
     check(
-        "[yes, NO, on, y, ~, , 'yes', !!str 1, 0777, 0x1f, 0b11, -3, +4, 1_000, 1.5, 2.0, 1e3, .5, 08, 18446744073709551615]",
+        "[yes, NO, on, y, ~, , 'yes', !!str 1, 0777, 0x1f, 0b11, -3, +4, 1_000, 1.5, 2.0, 1e3, .5, 08, \
+         18446744073709551615]",
         expect!["error converting YAML to JSON: yaml: line 1: did not find expected node content"],
     );
     check(
@@ -31,8 +32,8 @@ fn scalars_mean_what_upstreams_library_makes_of_them() {
 #[test]
 fn a_manifest_with_comments_blocks_and_anchors_is_read() {
     check(
-        "# A comment.\n---\nkind: ConfigMap\nmetadata: &meta\n  name: a\n  labels: {app: \"web\"}\ndata:\n  1: x\n  text: |\n    \
-         one\n    two\n  folded: >-\n    a\n    b\nother:\n  <<: *meta\n  name: b\n---\nkind: Second\n",
+        "# A comment.\n---\nkind: ConfigMap\nmetadata: &meta\n  name: a\n  labels: {app: \"web\"}\ndata:\n  1: x\n  \
+         text: |\n    one\n    two\n  folded: >-\n    a\n    b\nother:\n  <<: *meta\n  name: b\n---\nkind: Second\n",
         expect![[
             r#"{"data":{"1":"x","folded":"a b","text":"one\ntwo\n"},"kind":"ConfigMap","metadata":{"labels":{"app":"web"},"name":"a"},"other":{"labels":{"app":"web"},"name":"b"}}"#
         ]],
@@ -64,7 +65,7 @@ fn quoted_text_may_end_below_its_key() {
 }
 
 #[test]
-fn keys_that_stand_twice_are_told_with_their_lines() {
+fn duplicate_keys_are_reported_with_their_lines() {
     check(
         "a: 1\nb:\n  c: 1\n  c: 2\na: 3\n",
         expect![[r#"
@@ -76,7 +77,7 @@ fn keys_that_stand_twice_are_told_with_their_lines() {
 }
 
 #[test]
-fn what_is_no_yaml_is_refused_with_its_line() {
+fn invalid_yaml_is_rejected_with_its_line() {
     check(
         "a: b: c",
         expect!["error converting YAML to JSON: yaml: line 1: mapping values are not allowed in this context"],
@@ -93,7 +94,7 @@ fn what_is_no_yaml_is_refused_with_its_line() {
 }
 
 #[test]
-fn aliases_multiply_nothing_without_end() {
+fn alias_expansion_is_bounded() {
     let mut laughs = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for level in 1..10 {
         let below = vec![format!("*a{}", level - 1); 10].join(", ");
@@ -108,10 +109,11 @@ fn aliases_multiply_nothing_without_end() {
 }
 
 #[test]
-fn documents_look_as_kubectls_users_know_them() {
+fn output_matches_kubectl() {
     let object = json!({
         "apiVersion": "v1",
-        "metadata": {"name": "a", "creationTimestamp": "2024-01-02T03:04:05Z", "labels": {}, "annotations": {"a/b": "true"}},
+        "metadata": {"name": "a", "creationTimestamp": "2024-01-02T03:04:05Z", "labels": {},
+        "annotations": {"a/b": "true"}},
         "spec": {
             "containers": [{"args": ["-c", "echo: hi", "it's #1"], "name": "c", "ports": [{"containerPort": 80}]}],
             "list": [[1, 2], []],
@@ -183,7 +185,7 @@ fn values() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_again(value in values()) {
+    fn written_documents_round_trip(value in values()) {
         let text = write(&value);
         prop_assert_eq!(parse(text.as_bytes(), LIMIT), Ok((value, None)), "{}", text);
     }

@@ -80,7 +80,7 @@ fn sequence(items: &[Value], indent: usize, out: &mut String) {
     }
 }
 
-/// Writes a value behind its key or dash. `indent` is that of any further lines.
+/// Writes a value after its key or dash. `indent` is that of any further lines.
 fn inline(value: &Value, indent: usize, out: &mut String) {
     match value {
         Value::String(string) => text(string, indent, out),

@@ -6,7 +6,7 @@ use api::{Timestamp, kinds};
 use serde_json::json;
 
 #[test]
-fn edits_get_the_answers_of_kubernetes() {
+fn edits_get_the_same_responses_as_in_kubernetes() {
     let mut wrong = Vec::new();
     for Case { line, valid, verb, path, value, answer } in cases() {
         let old = Some(create(&valid).unwrap()).filter(|_| verb != "create");

@@ -4,7 +4,7 @@ use api::resource::{Kinds, Subresource};
 use api::{Resource, Status, kinds, schema};
 use serde_json::{Value, json};
 
-/// One edit of a valid object, with the answer of Kubernetes.
+/// One edit of a valid object, with the response of Kubernetes.
 pub struct Case {
     pub line: &'static str,
     pub valid: Value,

@@ -1,4 +1,4 @@
-//! Walks the schemas of pods, Services and workloads, and checks what `effects.txt` says about each field.
+//! Walks the schemas of pods, Services and workloads, and checks each field against `effects.txt`.
 
 use crate::common::{causes, create, edited, resource, valid, warnings, yaml};
 use api::schema::{self, Field, Kind};

@@ -8,7 +8,7 @@ use std::process::Command;
 fn run(test: &str, script: &str, args: &[&str]) -> String {
     needs::programs(&["python3"]);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("facts").join(script);
-    let table = folder(test).join("table.tsv");
+    let table = test_dir(test).join("table.tsv");
     let done =
         Command::new("python3").arg(script).args(args).arg("--output").arg(&table).output().expect("python3 runs");
     if done.status.success() {
@@ -18,22 +18,22 @@ fn run(test: &str, script: &str, args: &[&str]) -> String {
     }
 }
 
-/// Returns the folder of a test, which exists.
-fn folder(test: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("facts").join(test);
-    std::fs::create_dir_all(&folder).expect("a folder for the test");
-    folder
+/// Creates and returns the directory of a test.
+fn test_dir(test: &str) -> PathBuf {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("facts").join(test);
+    std::fs::create_dir_all(&dir).expect("a folder for the test");
+    dir
 }
 
-/// Writes files into the folder of a test, and returns the folder.
+/// Writes files into the directory of a test, and returns the directory.
 fn files(test: &str, files: &[(&str, &str)]) -> String {
-    let folder = folder(test);
+    let dir = test_dir(test);
     for (name, text) in files {
-        let file = folder.join(name);
+        let file = dir.join(name);
         std::fs::create_dir_all(file.parent().expect("it is in the folder")).expect("a folder for the file");
         std::fs::write(file, text).expect("the file is written");
     }
-    folder.to_str().expect("the path is UTF-8").to_owned()
+    dir.to_str().expect("the path is UTF-8").to_owned()
 }
 
 fn check(table: &str, expected: Expect) {
@@ -157,10 +157,10 @@ fn reads_resources_from_discovery_documents() {
 
 #[test]
 #[ignore = "needs python3"]
-fn says_where_discovery_documents_come_from() {
-    let said = run("nothing", "read_resources.py", &["nowhere"]);
+fn error_names_the_source_of_discovery_documents() {
+    let output = run("nothing", "read_resources.py", &["nowhere"]);
     check(
-        &said,
+        &output,
         expect![[r#"
         read_resources.py: nowhere has no api__v1.json; --help says where the documents come from
     "#]],

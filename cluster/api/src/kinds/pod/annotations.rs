@@ -1,4 +1,4 @@
-//! The annotations of pods that Kubernetes gives a meaning.
+//! Well-known annotations of pods.
 
 use super::volumes::validate_relative;
 use crate::ObjectExt;
@@ -7,9 +7,9 @@ use crate::field::{Errors, METADATA, Path, list};
 use crate::pod::MIRROR;
 use std::collections::BTreeMap;
 
-/// With a container's name, the predecessor of its `appArmorProfile`.
+/// Prefix of the per-container annotation that preceded `appArmorProfile`.
 pub(in crate::kinds) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
-/// With a container's name, the predecessor of its `seccompProfile`.
+/// Prefix of the per-container annotation that preceded `seccompProfile`.
 pub(in crate::kinds) const SECCOMP: &str = "container.seccomp.security.alpha.kubernetes.io/";
 /// The predecessor of the pod's `seccompProfile`.
 pub(in crate::kinds) const POD_SECCOMP: &str = "seccomp.security.alpha.kubernetes.io/pod";
@@ -63,7 +63,7 @@ pub(super) fn validate_update(new: &Pod, old: &Pod, spec: &PodSpec, errors: &mut
     }
 }
 
-/// Copies the AppArmor profiles in a new pod's annotations to its containers, where nodes look for them.
+/// Copies the AppArmor profiles in a new pod's annotations to its containers, where nodes read them.
 pub(super) fn copy_app_armor(pod: &mut Pod) {
     let (Some(annotations), Some(spec)) = (&pod.metadata.annotations, &mut pod.spec) else { return };
     let shared = spec.security_context.as_ref().and_then(|context| context.app_armor_profile.as_ref());

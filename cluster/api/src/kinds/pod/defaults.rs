@@ -20,14 +20,14 @@ const MAX_IMAGE_BYTES: usize = 255;
 const TOKEN_SECONDS: i64 = 3600;
 
 /// Sets a string that is absent or empty.
-fn or_text(value: &mut Option<String>, default: &str) {
+fn default_text(value: &mut Option<String>, default: &str) {
     if text(value).is_empty() {
         *value = Some(default.to_owned());
     }
 }
 
 /// Sets a number that is absent or zero.
-fn or_number(value: &mut Option<i32>, default: i32) {
+fn default_number(value: &mut Option<i32>, default: i32) {
     if value.unwrap_or_default() == 0 {
         *value = Some(default);
     }
@@ -50,7 +50,7 @@ pub(super) fn fill_pod(pod: &mut Pod) {
         container.resources.get_or_insert_default();
         if host_network {
             for port in container.ports.iter_mut().flatten() {
-                or_number(&mut port.host_port, port.container_port);
+                default_number(&mut port.host_port, port.container_port);
             }
         }
     }
@@ -66,7 +66,7 @@ pub(super) fn raise_negative_grace(spec: &mut PodSpec) {
     }
 }
 
-/// Gives a pod with resources of its own the limits on huge pages that its containers need.
+/// Defaults the pod-level limits on huge pages from those of the containers.
 fn fill_huge_pages(spec: &mut PodSpec) {
     if spec.resources.as_ref().is_none_or(|own| own.limits.is_none() && own.requests.is_none()) {
         return;
@@ -135,9 +135,9 @@ fn fill_status(status: &mut PodStatus) {
 
 /// Sets the defaults of a pod's spec, also in templates, and drops the fields behind feature gates that are off.
 pub(in super::super) fn fill_spec(spec: &mut PodSpec) {
-    or_text(&mut spec.dns_policy, "ClusterFirst");
-    or_text(&mut spec.restart_policy, "Always");
-    or_text(&mut spec.scheduler_name, "default-scheduler");
+    default_text(&mut spec.dns_policy, "ClusterFirst");
+    default_text(&mut spec.restart_policy, "Always");
+    default_text(&mut spec.scheduler_name, "default-scheduler");
     spec.security_context.get_or_insert_with(PodSecurityContext::default);
     spec.termination_grace_period_seconds.get_or_insert(GRACE_SECONDS);
     for value in [
@@ -166,14 +166,14 @@ pub(in super::super) fn fill_spec(spec: &mut PodSpec) {
 
 fn fill_container(container: &mut Container) {
     let image = text(&container.image).to_owned();
-    or_text(&mut container.image_pull_policy, pull_policy(&image));
-    or_text(&mut container.termination_message_path, "/dev/termination-log");
-    or_text(&mut container.termination_message_policy, "File");
+    default_text(&mut container.image_pull_policy, pull_policy(&image));
+    default_text(&mut container.termination_message_path, "/dev/termination-log");
+    default_text(&mut container.termination_message_policy, "File");
     let resources = container.resources.get_or_insert_default();
     amounts::round(&mut resources.limits);
     amounts::round(&mut resources.requests);
     for port in container.ports.iter_mut().flatten() {
-        or_text(&mut port.protocol, "TCP");
+        default_text(&mut port.protocol, "TCP");
     }
     for probe in [&mut container.liveness_probe, &mut container.readiness_probe, &mut container.startup_probe] {
         probe.iter_mut().for_each(fill_probe);
@@ -189,7 +189,7 @@ fn fill_container(container: &mut Container) {
 fn fill_variable(variable: &mut EnvVar) {
     let Some(source) = &mut variable.value_from else { return };
     if let Some(field) = &mut source.field_ref {
-        or_text(&mut field.api_version, "v1");
+        default_text(&mut field.api_version, "v1");
     }
     if let Some(file) = &mut source.file_key_ref {
         file.optional.get_or_insert(false);
@@ -198,14 +198,14 @@ fn fill_variable(variable: &mut EnvVar) {
 
 fn fill_ephemeral(container: &mut EphemeralContainer) {
     let image = text(&container.image).to_owned();
-    or_text(&mut container.image_pull_policy, pull_policy(&image));
-    or_text(&mut container.termination_message_path, "/dev/termination-log");
-    or_text(&mut container.termination_message_policy, "File");
+    default_text(&mut container.image_pull_policy, pull_policy(&image));
+    default_text(&mut container.termination_message_path, "/dev/termination-log");
+    default_text(&mut container.termination_message_policy, "File");
     container.resources.get_or_insert_default();
     container.env.iter_mut().flatten().for_each(fill_variable);
 }
 
-/// Returns the default pull policy: `Always` for the tag `latest`, which moves and is implied without a tag or digest.
+/// Returns the default pull policy: `Always` for the mutable tag `latest`, which is implied without a tag or digest.
 fn pull_policy(image: &str) -> &'static str {
     let (name, digest) = image.split_once('@').map_or((image, false), |(name, _)| (name, true));
     let last = name.rsplit('/').next().unwrap_or_default();
@@ -222,13 +222,13 @@ fn pull_policy(image: &str) -> &'static str {
 }
 
 fn fill_probe(probe: &mut Probe) {
-    or_number(&mut probe.timeout_seconds, 1);
-    or_number(&mut probe.period_seconds, 10);
-    or_number(&mut probe.success_threshold, 1);
-    or_number(&mut probe.failure_threshold, 3);
+    default_number(&mut probe.timeout_seconds, 1);
+    default_number(&mut probe.period_seconds, 10);
+    default_number(&mut probe.success_threshold, 1);
+    default_number(&mut probe.failure_threshold, 3);
     if let Some(http) = &mut probe.http_get {
-        or_text(&mut http.path, "/");
-        or_text(&mut http.scheme, "HTTP");
+        default_text(&mut http.path, "/");
+        default_text(&mut http.scheme, "HTTP");
     }
     if let Some(grpc) = &mut probe.grpc {
         grpc.service.get_or_insert_default();
@@ -237,8 +237,8 @@ fn fill_probe(probe: &mut Probe) {
 
 fn fill_handler(handler: &mut LifecycleHandler) {
     if let Some(http) = &mut handler.http_get {
-        or_text(&mut http.path, "/");
-        or_text(&mut http.scheme, "HTTP");
+        default_text(&mut http.path, "/");
+        default_text(&mut http.scheme, "HTTP");
     }
 }
 
@@ -256,7 +256,7 @@ fn fill_volume(volume: &mut Volume) {
     if let Some(downward) = &mut volume.downward_api {
         downward.default_mode.get_or_insert(FILE_MODE);
         for field in downward.items.iter_mut().flatten().filter_map(|item| item.field_ref.as_mut()) {
-            or_text(&mut field.api_version, "v1");
+            default_text(&mut field.api_version, "v1");
         }
     }
     if let Some(host_path) = &mut volume.host_path {
@@ -264,7 +264,7 @@ fn fill_volume(volume: &mut Volume) {
     }
     if let Some(image) = &mut volume.image {
         let reference = text(&image.reference).to_owned();
-        or_text(&mut image.pull_policy, pull_policy(&reference));
+        default_text(&mut image.pull_policy, pull_policy(&reference));
     }
     if let Some(projected) = &mut volume.projected {
         projected.default_mode.get_or_insert(FILE_MODE);
@@ -275,7 +275,7 @@ fn fill_volume(volume: &mut Volume) {
             }
             for field in source.downward_api.iter_mut().flat_map(|downward| downward.items.iter_mut().flatten()) {
                 if let Some(field) = &mut field.field_ref {
-                    or_text(&mut field.api_version, "v1");
+                    default_text(&mut field.api_version, "v1");
                 }
             }
         }
@@ -288,22 +288,22 @@ fn fill_storage(volume: &mut Volume) {
         template.spec.volume_mode.get_or_insert_with(|| "Filesystem".to_owned());
     }
     if let Some(iscsi) = &mut volume.iscsi {
-        or_text(&mut iscsi.iscsi_interface, "default");
+        default_text(&mut iscsi.iscsi_interface, "default");
     }
     if let Some(rbd) = &mut volume.rbd {
-        or_text(&mut rbd.pool, "rbd");
-        or_text(&mut rbd.user, "admin");
-        or_text(&mut rbd.keyring, "/etc/ceph/keyring");
+        default_text(&mut rbd.pool, "rbd");
+        default_text(&mut rbd.user, "admin");
+        default_text(&mut rbd.keyring, "/etc/ceph/keyring");
     }
     if let Some(disk) = &mut volume.azure_disk {
-        or_text(&mut disk.caching_mode, "ReadWrite");
-        or_text(&mut disk.fs_type, "ext4");
-        or_text(&mut disk.kind, "Shared");
+        default_text(&mut disk.caching_mode, "ReadWrite");
+        default_text(&mut disk.fs_type, "ext4");
+        default_text(&mut disk.kind, "Shared");
         disk.read_only.get_or_insert(false);
     }
     if let Some(disk) = &mut volume.scale_io {
-        or_text(&mut disk.storage_mode, "ThinProvisioned");
-        or_text(&mut disk.fs_type, "xfs");
+        default_text(&mut disk.storage_mode, "ThinProvisioned");
+        default_text(&mut disk.fs_type, "xfs");
     }
 }
 

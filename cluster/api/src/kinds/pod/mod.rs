@@ -106,7 +106,7 @@ impl Kind for Pod {
     }
 
     fn on_resize(&mut self, old: &Self) {
-        resize::keep_the_rest(self, old);
+        resize::keep_other_fields(self, old);
         self.on_update(old);
     }
 
@@ -184,8 +184,8 @@ impl Kind for Pod {
     }
 }
 
-/// Returns whether two templates are equal once both have this release's defaults. A stored template keeps its form, but
-/// a copy that is written later gets all defaults.
+/// Returns whether two templates are equal once both have this release's defaults. A stored template keeps its form,
+/// but a copy that is written later gets all defaults.
 pub fn same_template(one: &PodTemplateSpec, other: &PodTemplateSpec) -> bool {
     let filled = |template: &PodTemplateSpec| {
         let mut spec = template.spec.clone();
@@ -228,8 +228,8 @@ fn visit_spec(spec: &mut PodSpec, visit: &mut dyn FnMut(&mut QuantityText)) {
 /// Binds a pod to the node that `binding` names, as `pods/binding` does. `now` is the time for the new condition.
 ///
 /// # Errors
-/// 400 or 422 for an invalid binding. 409 if the pod is already bound, being deleted, gated, or not the one that was
-/// meant; the scheduler then has to look at the pod again.
+/// 400 or 422 for an invalid binding. 409 if the pod is already bound, being deleted, gated, or does not match the
+/// binding's preconditions; the scheduler then has to re-read the pod.
 pub fn bind(resource: &Resource, pod: &Value, binding: &Value, now: Timestamp) -> Result<Value, Status> {
     let binding = Binding::from_value(binding).map_err(|error| Status::bad_request(error.to_string()))?;
     let mut pod = Pod::from_value(pod).map_err(Status::internal)?;

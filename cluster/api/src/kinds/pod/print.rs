@@ -22,7 +22,7 @@ pub(super) const COLUMNS: &[Column] = &[
 
 pub(super) fn cells(pod: &Pod, now: Timestamp) -> Vec<Value> {
     let (spec, status) = (pod.spec.clone().unwrap_or_default(), pod.status.clone().unwrap_or_default());
-    let shown = Shown::of(pod);
+    let shown = PodSummary::of(pod);
     let restarts = match shown.last_restart {
         Some(at) if shown.restarts != 0 => format!("{} ({} ago)", shown.restarts, age(Some(at), now)),
         Some(_) | None => shown.restarts.to_string(),
@@ -45,7 +45,7 @@ pub(super) fn cells(pod: &Pod, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-struct Shown {
+struct PodSummary {
     ready: usize,
     total: usize,
     reason: String,
@@ -73,7 +73,7 @@ fn has_condition(status: &PodStatus, kind: &str) -> bool {
     found.is_some_and(|condition| condition.status == "True")
 }
 
-/// Returns the reason why a container ended, or its signal or exit code if there is none.
+/// Returns the reason why a container terminated, or its signal or exit code if there is none.
 fn ended(state: &ContainerState) -> Option<String> {
     let ended = state.terminated.as_ref()?;
     let reason = text(&ended.reason);
@@ -86,7 +86,7 @@ fn ended(state: &ContainerState) -> Option<String> {
     })
 }
 
-impl Shown {
+impl PodSummary {
     fn of(pod: &Pod) -> Self {
         let (spec, status) = (pod.spec.clone().unwrap_or_default(), pod.status.clone().unwrap_or_default());
         let init = list(&spec.init_containers);

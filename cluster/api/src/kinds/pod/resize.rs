@@ -8,7 +8,7 @@ use crate::pod::{QosClass, is_mirror, is_sidecar};
 
 /// Keeps everything of the old pod except for the resources of its containers. If containers were added, removed or
 /// moved, the new spec stays, so that validation refuses it.
-pub(super) fn keep_the_rest(new: &mut Pod, old: &Pod) {
+pub(super) fn keep_other_fields(new: &mut Pod, old: &Pod) {
     let resource_version = new.metadata.resource_version.take();
     new.metadata = ObjectMeta { resource_version, ..old.metadata.clone() };
     let (Some(wanted), Some(before)) = (&new.spec, &old.spec) else { return };

@@ -94,7 +94,7 @@ fn validate_node_affinity(nodes: &NodeAffinity, path: &Path<'_>, errors: &mut Er
     for (i, term) in list(&nodes.preferred_during_scheduling_ignored_during_execution).iter().enumerate() {
         let path = all.index(i);
         validate_weight(term.weight, &path, errors);
-        // A value that no label can have just never matches, so it is allowed in a preference.
+        // An invalid label value never matches, so it is allowed in a preference.
         validate_node_term(&term.preference, false, &path.child("preference"), errors);
     }
 }

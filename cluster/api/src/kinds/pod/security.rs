@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// The kinds of profiles that confine a container.
 const PROFILES: [&str; 3] = ["Localhost", "RuntimeDefault", "Unconfined"];
 
-/// Length limit of the name of an AppArmor profile, that of a path.
+/// Maximum length of an AppArmor profile's name, the same as for a path.
 const MAX_PROFILE_BYTES: usize = 4095;
 
 /// Length limit of the name of a sysctl.
@@ -96,7 +96,7 @@ enum Namespace {
 fn namespace(name: &str) -> Option<Namespace> {
     const IPC: [&str; 10] =
         ["sem", "shmall", "shmmax", "shmmni", "shm_rmid_forced", "shm", "msgmax", "msgmnb", "msgmni", "msg"];
-    // The first separator decides which one separates.
+    // The first dot or slash determines the separator.
     let separator = name.find(['.', '/']).map_or('.', |at| if name.as_bytes()[at] == b'/' { '/' } else { '.' });
     let (first, rest) = name.split_once(separator)?;
     match first {

@@ -8,11 +8,11 @@ use crate::field::{Errors, Path, list, shown, text};
 use crate::names;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Limit on name servers, that of libc's resolver.
+/// Maximum number of name servers, as in libc's resolver.
 const MAX_NAMESERVERS: usize = 3;
-/// Limit on search domains, that of libc's resolver.
+/// Maximum number of search domains, as in libc's resolver.
 const MAX_SEARCHES: usize = 32;
-/// Length limit of all search domains with spaces between them, that of libc.
+/// Maximum length of the space-separated search domains, as in libc.
 const MAX_SEARCH_BYTES: usize = 2048;
 
 /// Validates a pod template.
@@ -75,7 +75,7 @@ pub(super) fn validate(spec: &PodSpec, is_pod: bool, path: &Path<'_>, errors: &m
     if let Some(policy) = &spec.preemption_policy {
         errors.one_of(&path.child("preemptionPolicy"), policy, &["PreemptLowerPriority", "Never"]);
     }
-    // Few pods have any of these fields, and the others are spared the conversion.
+    // Few pods have any of these fields, so the others skip the conversion.
     if spec.os.is_some()
         || spec.host_users.is_some()
         || spec.hostname_override.is_some()

@@ -1,6 +1,6 @@
 //! Tests of pods: defaults, validation, updates and table rows.
 
-use super::super::tests::{change, check, create, least, resource, wrong};
+use super::super::tests::{change, check, create, minimal_object, resource, wrong};
 use super::super::{Subresource, bind, row};
 use crate::Timestamp;
 use crate::status::Status;
@@ -9,13 +9,13 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 fn pod(spec: Value) -> Value {
-    let mut pod = least("Pod");
+    let mut pod = minimal_object("Pod");
     pod["spec"] = spec;
     pod
 }
 
 fn with(change: impl FnOnce(&mut Value)) -> Result<Value, Status> {
-    let mut pod = least("Pod");
+    let mut pod = minimal_object("Pod");
     change(&mut pod);
     create(&pod)
 }
@@ -26,7 +26,8 @@ fn every_default_of_a_full_pod_is_filled_in() {
         "hostNetwork": true,
         "serviceAccount": "robot",
         "nodeName": "",
-        "volumes": [{"name": "e"}, {"name": "s", "secret": {"secretName": "x"}}, {"name": "h", "hostPath": {"path": "/x"}},
+        "volumes": [{"name": "e"}, {"name": "s", "secret": {"secretName": "x"}},
+        {"name": "h", "hostPath": {"path": "/x"}},
             {"name": "p", "projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}}],
         "initContainers": [{"name": "i", "image": "reg:5000/a@sha256:0"}],
         "containers": [{
@@ -194,7 +195,7 @@ fn quality_of_service_follows_requests_and_limits() {
 }
 
 #[test]
-fn keys_of_labels_to_match_become_part_of_the_selectors() {
+fn match_label_keys_are_merged_into_selectors() {
     let stored = with(|pod| {
         pod["metadata"]["labels"] = json!({"v": "1"});
         pod["spec"]["topologySpreadConstraints"] = json!([{"maxSkew": 1, "topologyKey": "zone", "labelSelector": {},
@@ -218,7 +219,8 @@ fn containers_are_checked() {
         with(|pod| {
             pod["spec"]["containers"] = json!([
                 {"name": "A_b", "image": " x"},
-                {"name": "c", "ports": [{"containerPort": 0}, {"containerPort": 70000, "name": "8080", "protocol": "tcp"},
+                {"name": "c", "ports": [{"containerPort": 0},
+                {"containerPort": 70000, "name": "8080", "protocol": "tcp"},
                     {"containerPort": 1, "hostPort": 5}, {"containerPort": 2, "hostPort": 5}]},
                 {"name": "c", "image": "x", "imagePullPolicy": "Sometimes"},
             ]);
@@ -252,8 +254,10 @@ fn probes_hooks_and_environment_are_checked() {
                 json!({"exec": {}, "tcpSocket": {"port": 1}, "terminationGracePeriodSeconds": 1});
             container["startupProbe"] = json!({"periodSeconds": -1});
             container["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 31}}});
-            container["env"] = json!([{"name": ""}, {"name": "a=b", "value": "x", "valueFrom": {"fieldRef": {"fieldPath": "spec.x"}}},
-                {"name": "b", "valueFrom": {}}, {"name": "k", "valueFrom": {"secretKeyRef": {"name": "s", "key": ""}}}]);
+            container["env"] = json!([{"name": ""}, {"name": "a=b", "value": "x",
+                "valueFrom": {"fieldRef": {"fieldPath": "spec.x"}}},
+                {"name": "b", "valueFrom": {}},
+                {"name": "k", "valueFrom": {"secretKeyRef": {"name": "s", "key": ""}}}]);
         }),
         expect![[r#"
             spec.containers[0].env[0].name: Required value
@@ -302,7 +306,8 @@ fn resources_are_checked() {
 fn volumes_and_mounts_are_checked() {
     check(
         with(|pod| {
-            pod["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}, "hostPath": {"path": "/../x", "type": "Disk"}},
+            pod["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {},
+                "hostPath": {"path": "/../x", "type": "Disk"}},
                 {"name": "v", "secret": {"items": [{"key": "", "path": "../x", "mode": 512}]}}, {"emptyDir": {}}]);
             pod["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "none", "mountPath": "/a"},
                 {"name": "v", "mountPath": "/a", "subPath": "../b"}, {"name": "v", "mountPath": ""}]);
@@ -358,7 +363,7 @@ fn security_contexts_are_checked() {
 }
 
 #[test]
-fn sysctls_of_the_hosts_network_are_not_for_pods() {
+fn network_sysctls_are_rejected_with_host_network() {
     let of = |name: &str| {
         with(|pod| {
             pod["spec"]["hostNetwork"] = true.into();
@@ -381,18 +386,20 @@ fn sysctls_of_the_hosts_network_are_not_for_pods() {
 }
 
 #[test]
-fn scheduling_wishes_are_checked() {
+fn scheduling_constraints_are_checked() {
     check(
         with(|pod| {
             pod["spec"]["tolerations"] = json!([{"operator": "Equal"}, {"key": "k", "operator": "Exists", "value": "v"},
                 {"key": "k", "operator": "Is", "effect": "Never", "tolerationSeconds": 1}]);
-            pod["spec"]["topologySpreadConstraints"] = json!([{"maxSkew": 0, "topologyKey": "", "whenUnsatisfiable": "x"},
+            pod["spec"]["topologySpreadConstraints"] = json!([{"maxSkew": 0, "topologyKey": "",
+                "whenUnsatisfiable": "x"},
                 {"maxSkew": 1, "topologyKey": "z", "whenUnsatisfiable": "ScheduleAnyway", "minDomains": 1},
                 {"maxSkew": 1, "topologyKey": "z", "whenUnsatisfiable": "ScheduleAnyway", "matchLabelKeys": ["a"]}]);
             pod["spec"]["affinity"] = json!({
                 "nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [
                     {"matchExpressions": [{"key": "k", "operator": "In"}, {"key": "k", "operator": "Gt", "values": []},
-                        {"key": "k", "operator": "Maybe"}], "matchFields": [{"key": "x", "operator": "In", "values": ["a"]}]}]},
+                        {"key": "k", "operator": "Maybe"}],
+                        "matchFields": [{"key": "x", "operator": "In", "values": ["a"]}]}]},
                     "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 0, "preference": {}}]},
                 "podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": ""}]},
             });
@@ -435,9 +442,10 @@ fn only_a_few_fields_of_a_pod_may_change() {
     assert_eq!((&changed["metadata"]["generation"], &changed["status"]["phase"]), (&json!(2), &json!("Pending")));
     let labeled = change(&stored, None, |new| new["metadata"]["labels"] = json!({"a": "b"})).unwrap();
     assert_eq!(labeled["metadata"]["generation"], 1);
-    let allowed = "spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,\
-        `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
-        tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
+    let allowed = "spec: Forbidden: pod updates may not change fields other than \
+                   `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.\
+                   tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow \
+                   it to be set to 1 if it was previously negative)";
     assert_eq!(wrong(change(&stored, None, |new| new["spec"]["nodeName"] = "n".into())), allowed);
     assert_eq!(wrong(change(&stored, None, |new| new["spec"]["terminationGracePeriodSeconds"] = 1.into())), allowed);
     assert_eq!(wrong(change(&stored, None, |new| new["spec"]["hostNetwork"] = false.into())), "ok");
@@ -460,7 +468,7 @@ fn only_a_few_fields_of_a_pod_may_change() {
 }
 
 #[test]
-fn gates_hold_a_pod_back_and_can_only_go() {
+fn scheduling_gates_block_a_pod_and_can_only_be_removed() {
     let stored = with(|pod| pod["spec"]["schedulingGates"] = json!([{"name": "x.io/a"}])).unwrap();
     assert_eq!(stored["status"]["conditions"][0]["reason"], "SchedulingGated");
     check(
@@ -486,12 +494,13 @@ fn gates_hold_a_pod_back_and_can_only_go() {
 }
 
 #[test]
-fn status_may_not_undo_an_end_nor_touch_the_spec() {
+fn status_update_cannot_undo_termination_or_change_the_spec() {
     let stored = with(|pod| pod["spec"]["restartPolicy"] = "Never".into()).unwrap();
     let ended = change(&stored, Some(Subresource::Status), |new| {
         new["spec"]["nodeName"] = "n".into();
         new["status"] = json!({"phase": "Running", "podIP": "10.0.0.1", "containerStatuses":
-            [{"name": "c", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": {"terminated": {"exitCode": 1}}}]});
+            [{"name": "c", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+                "state": {"terminated": {"exitCode": 1}}}]});
     });
     let ended = ended.unwrap();
     assert!(ended["spec"].get("nodeName").is_none());
@@ -543,8 +552,11 @@ fn only_cpu_and_memory_are_resized() {
 #[test]
 fn a_pod_is_bound_once() {
     let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-    let stored = create(&least("Pod")).unwrap();
-    let to = |node: &str| json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "a"}, "target": {"kind": "Node", "name": node}});
+    let stored = create(&minimal_object("Pod")).unwrap();
+    let to = |node: &str| {
+        json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "a"},
+        "target": {"kind": "Node", "name": node}})
+    };
     let bound = bind(resource("Pod"), &stored, &to("n"), now).unwrap();
     assert_eq!(bound["spec"]["nodeName"], "n");
     assert_eq!(
@@ -593,7 +605,8 @@ fn check_row(init: &str, regular: &str, status: Value, deleted: bool, expected: 
             .map(|s| json!({"name": s["name"], "restartPolicy": sidecar(s["name"].as_str().unwrap())}))
             .collect()
     };
-    let mut pod = json!({"metadata": {"name": "p"}, "spec": {"initContainers": spec(&init), "containers": spec(&regular)}, "status": status});
+    let mut pod = json!({"metadata": {"name": "p"}, "spec": {"initContainers": spec(&init),
+        "containers": spec(&regular)}, "status": status});
     pod["status"]["initContainerStatuses"] = init.into();
     pod["status"]["containerStatuses"] = regular.into();
     if deleted {
@@ -605,7 +618,7 @@ fn check_row(init: &str, regular: &str, status: Value, deleted: bool, expected: 
 }
 
 #[test]
-fn the_row_says_how_far_a_pod_is() {
+fn table_row_summarizes_pod_status() {
     let running = || json!({"phase": "Running"});
     let pending = || json!({"phase": "Pending"});
     check_row("", "", pending(), false, expect!["0/0 Pending 0"]);
@@ -623,7 +636,8 @@ fn the_row_says_how_far_a_pod_is() {
     check_row("", "a:end-Completed-0", json!({"phase": "Succeeded"}), true, expect!["0/1 Completed 0"]);
     check_row("", "a:up", json!({"phase": "Running", "reason": "NodeLost"}), true, expect!["1/1 Unknown 0"]);
     check_row("", "", json!({"phase": "Failed", "reason": "Evicted"}), false, expect!["0/0 Evicted 0"]);
-    let gated = json!({"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False", "reason": "SchedulingGated"}]});
+    let gated = json!({"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False",
+        "reason": "SchedulingGated"}]});
     check_row("", "", gated, false, expect!["0/0 SchedulingGated 0"]);
 }
 
@@ -642,7 +656,8 @@ fn container() -> impl Strategy<Value = Value> {
     let image = prop_oneof![Just("a"), Just("a:latest"), Just("a:5000/b"), Just("a@sha256:1"), Just("a:1")];
     (image, probe.clone(), probe, resources, any::<bool>()).prop_map(|(image, live, ready, resources, port)| {
         let ports = if port { json!([{"containerPort": 80, "name": "web"}]) } else { Value::Null };
-        json!({"name": "c", "image": image, "livenessProbe": live, "readinessProbe": ready, "resources": resources, "ports": ports})
+        json!({"name": "c", "image": image, "livenessProbe": live, "readinessProbe": ready, "resources": resources,
+            "ports": ports})
     })
 }
 
@@ -654,7 +669,8 @@ proptest! {
         volume in prop_oneof![Just(json!({"name": "v"})), Just(json!({"name": "v", "configMap": {"name": "x"}}))],
         policy in prop_oneof![Just(""), Just("Always"), Just("Never")],
     ) {
-        let posted = pod(json!({"containers": [container], "hostNetwork": host_network, "volumes": [volume], "restartPolicy": policy}));
+        let posted = pod(json!({"containers": [container], "hostNetwork": host_network, "volumes": [volume],
+            "restartPolicy": policy}));
         let once = create(&posted).unwrap();
         prop_assert_eq!(&create(&once).unwrap(), &once);
         prop_assert_eq!(&change(&once, None, |_| {}).unwrap(), &once);

@@ -7,10 +7,11 @@ use crate::field::{Errors, Path, SPEC, STATUS, list, shown, text};
 use crate::names;
 use std::collections::BTreeSet;
 
-const MAY_CHANGE: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
-                          `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,\
-                          `spec.tolerations` (only additions to existing tolerations),\
-                          `spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
+const IMMUTABLE_SPEC_MESSAGE: &str = "pod updates may not change fields other than \
+                                      `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.\
+                                      activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
+                                      tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if \
+                                      it was previously negative)";
 
 /// Validates an update of the pod.
 pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
@@ -34,7 +35,7 @@ pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {
     if new_spec != old_spec {
         let munged = munge(new_spec, old_spec, errors);
         if differs(&munged, old_spec, "io.k8s.api.core.v1.PodSpec") {
-            errors.forbidden(&SPEC, MAY_CHANGE);
+            errors.forbidden(&SPEC, IMMUTABLE_SPEC_MESSAGE);
         }
     }
 }
@@ -90,7 +91,7 @@ fn validate_deadline(new: &PodSpec, old: &PodSpec, errors: &mut Errors) -> bool 
     }
 }
 
-/// Checks that tolerations were only added or changed in their time.
+/// Checks that tolerations were only added, or changed only in `tolerationSeconds`.
 fn validate_tolerations(new: &[Toleration], old: &[Toleration], errors: &mut Errors) {
     let path = SPEC.child("tolerations");
     let same = |old: &Toleration, new: &Toleration| {
@@ -132,7 +133,7 @@ fn munge(new: &PodSpec, old: &PodSpec, errors: &mut Errors) -> PodSpec {
         munged.termination_grace_period_seconds = old.termination_grace_period_seconds;
     }
     if !list(&old.scheduling_gates).is_empty() {
-        // While scheduling gates hold the pod back, its constraints may still become stricter.
+        // While scheduling gates block the pod, its constraints may still become stricter.
         let kept = old.node_selector.iter().flatten();
         let added = munged.node_selector.clone().unwrap_or_default();
         if kept.into_iter().any(|(key, value)| added.get(key) != Some(value)) {
@@ -253,7 +254,7 @@ fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Erro
     }
 }
 
-/// Checks that a container that has ended for good is not restarted.
+/// Checks that a container that has terminated permanently is not restarted.
 fn validate_restarts(
     new: &[ContainerStatus],
     old: &[ContainerStatus],

@@ -119,7 +119,7 @@ fn validate_source(volume: &Volume, path: &Path<'_>, errors: &mut Errors) {
 /// Checks the names that the claims of a pod's ephemeral volumes will have.
 pub(super) fn validate_claim_names(pod: &str, volumes: &[Volume], errors: &mut Errors) {
     let (path, mut created) = (SPEC.child("volumes"), BTreeSet::new());
-    // Cut, so that an overlong name is not copied for each volume.
+    // Truncated, so that an overlong name is not copied for each volume.
     let pod = &pod[..pod.floor_char_boundary(names::SUBDOMAIN_MAX)];
     for (i, volume) in volumes.iter().enumerate().filter(|(_, volume)| volume.ephemeral.is_some()) {
         let claim = format!("{pod}-{}", volume.name);

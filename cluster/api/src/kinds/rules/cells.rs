@@ -16,14 +16,14 @@ pub(super) struct Cell {
     absent: Value,
 }
 
-/// The way from a value to its cell.
+/// How a value is formatted as a cell.
 #[derive(Clone, Copy, Debug)]
 enum Show {
     /// The value itself. Several are joined with commas.
     Plain,
     /// The number of items.
     Count,
-    /// The time since then.
+    /// The time elapsed since a timestamp.
     Age,
     /// The time that a Job took, or has taken so far.
     JobDuration,
@@ -82,7 +82,7 @@ fn time(value: &Value) -> Option<Timestamp> {
     value.as_str()?.parse().ok()
 }
 
-/// Returns a number, or 0 if the value is none.
+/// Returns a number, or 0 if the value is not a number.
 pub(super) fn number(value: &Value) -> i64 {
     value.as_i64().unwrap_or_default()
 }

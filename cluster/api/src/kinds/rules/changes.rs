@@ -10,30 +10,30 @@ use serde_json::Value;
 pub(super) struct Change {
     /// The path of a single field.
     pub path: Vec<Step>,
-    pub how: How,
+    pub how: ChangeRule,
     pub message: String,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum How {
+pub(super) enum ChangeRule {
     /// The field does not change.
     Immutable,
-    /// Changes of the field are forbidden, except for those of these fields in it.
+    /// The field may not change, except in these subfields.
     Fixed(Vec<String>),
     Function(functions::Compare),
 }
 
 impl Change {
-    /// Checks the change. `is_corrected` tells whether the field at a path was invalid and is valid now. Such a field may
-    /// change inside a fixed one, because the object would otherwise stay invalid for good.
+    /// Checks the change. `is_corrected` returns whether the field at a path was invalid and is valid now. Such a field
+    /// may change inside a fixed one, because the object would otherwise stay invalid permanently.
     pub fn run(&self, new: &Value, old: &Value, is_corrected: &dyn Fn(&str) -> bool, errors: &mut Errors) {
         let (value, before) = (single(new, &self.path), single(old, &self.path));
         let message = if self.message.is_empty() { IMMUTABLE } else { &self.message };
         Place::root(new).all(&self.path, &mut |place| match &self.how {
-            How::Function(compare) => compare(new, old, errors),
-            How::Immutable | How::Fixed(_) if same(value, before) => {}
-            How::Immutable => errors.invalid(&place.path(), value, message),
-            How::Fixed(except) => {
+            ChangeRule::Function(compare) => compare(new, old, errors),
+            ChangeRule::Immutable | ChangeRule::Fixed(_) if same(value, before) => {}
+            ChangeRule::Immutable => errors.invalid(&place.path(), value, message),
+            ChangeRule::Fixed(except) => {
                 let is_allowed = |name: &String| {
                     except.contains(name)
                         || same(get(value, name), get(before, name))

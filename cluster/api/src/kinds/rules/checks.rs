@@ -16,7 +16,7 @@ pub(super) type CheckFunction = fn(&Place<'_>, &mut Errors);
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
     pub check: Check,
-    /// All of them have to hold.
+    /// Conditions that must all hold for the check to apply.
     pub when: Vec<Condition>,
     /// The reason for users. If it is empty, the check's own reason is given.
     pub message: String,
@@ -27,11 +27,11 @@ pub(super) struct Rule {
 pub(super) enum Check {
     /// The value is present and not empty.
     Required,
-    /// The conditions do not hold: they stand for a missing value.
+    /// The conditions do not hold. If they do, a value is reported as missing.
     Missing,
     /// The value is absent.
     Forbidden,
-    /// The value is absent, and is reported with the message otherwise. A text stands for the value in the report.
+    /// The value is absent. Otherwise it is reported as invalid, with this text, if any, shown in place of the value.
     Invalid(String),
     AtLeast(Bound),
     AtMost(Bound),
@@ -40,13 +40,13 @@ pub(super) enum Check {
     /// The string is one of these. With a message, that is given instead of the list.
     OneOf(Vec<String>),
     Format(Format),
-    /// The string has at most so many bytes.
+    /// The string has at most this many bytes.
     Bytes(usize),
-    /// The list has at most so many items.
+    /// The list has at most this many items.
     Items(usize),
     /// No two items of the list have the same value in this field, or are the same if the name is empty.
     Unique(String),
-    /// The list has no others beside this value.
+    /// If the list contains this value, it contains no others.
     Alone(String),
     /// The object has exactly one of these fields.
     ExactlyOne(Vec<&'static str>),
@@ -105,7 +105,7 @@ impl Rule {
                 }
             }
             Check::Unique(name) => refuse_duplicates(value, name, &path, errors),
-            limit if limit.is_kept(place) => {}
+            limit if limit.is_satisfied(place) => {}
             _ if !message.is_empty() => errors.invalid(&path, value, message),
             limit => limit.report(place, &path, errors),
         }
@@ -113,8 +113,8 @@ impl Rule {
 }
 
 impl Check {
-    /// Returns whether a value keeps to a limit.
-    fn is_kept(&self, place: &Place<'_>) -> bool {
+    /// Returns whether a value is within a limit.
+    fn is_satisfied(&self, place: &Place<'_>) -> bool {
         let value = place.value;
         let number = value.as_i64();
         match self {
@@ -129,7 +129,7 @@ impl Check {
         }
     }
 
-    /// Reports a value that does not keep to a limit, for rules without a message.
+    /// Reports a value that violates a limit, for rules without a message.
     fn report(&self, place: &Place<'_>, path: &Path<'_>, errors: &mut Errors) {
         let value = place.value;
         let limit = |bound: &Bound| bound.read(place).unwrap_or_default();
@@ -152,7 +152,7 @@ impl Check {
     }
 }
 
-/// Reports every item that is the same as one before it, in a field if that has a name.
+/// Reports every item that duplicates an earlier one. Compares the field `name`, or whole items if it is empty.
 fn refuse_duplicates(list: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
     let mut seen = BTreeSet::new();
     for (i, item) in items(list).iter().enumerate() {
@@ -256,7 +256,7 @@ fn host(value: &str) -> Vec<String> {
     if names::dns1123_subdomain(rest).is_empty() { Vec::new() } else { vec![names::wildcard_form()] }
 }
 
-/// Checks a name for which an address would be a mistake.
+/// Checks a DNS name that must not be an IP address.
 fn dns_name(value: &str) -> Vec<String> {
     if names::ip(value).is_empty() { vec!["must be a DNS name, not an IP address".to_owned()] } else { Vec::new() }
 }

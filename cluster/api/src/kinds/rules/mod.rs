@@ -6,11 +6,11 @@
 //!            schemas, at run time
 //! ```
 //!
-//! Most rules are general: a default, a limit, a list of values. What no general rule can say is a function that the
-//! table names; see [`functions`].
+//! Most rules are general: a default, a limit, a list of values. Anything else is a function that the table names; see
+//! [`functions`].
 //!
-//! **Invariant:** every path in the table exists in the type table (`paths_of_rules_exist`), and defaulting is idempotent
-//! (`defaults_are_idempotent`).
+//! **Invariant:** every path in the table exists in the type table (`paths_of_rules_exist`), and defaulting is
+//! idempotent (`defaults_are_idempotent`).
 
 mod cells;
 mod changes;
@@ -37,7 +37,7 @@ use crate::status::Status;
 use crate::table::Column;
 use crate::{Timestamp, document, names, schema};
 use cells::Cell;
-use changes::{Change, How};
+use changes::{Change, ChangeRule};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -49,7 +49,7 @@ const TABLE: &str = include_str!("../../../facts/rules.tsv");
 /// The rules of a kind.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// True if storing its objects is all that Kubernetes itself does with the kind.
+    /// True if Kubernetes itself only stores objects of this kind.
     pub(super) is_data: bool,
     name: NameCheck,
     /// The fields whose changes increase the generation. Without any, the kind has no generation.
@@ -60,7 +60,7 @@ pub struct Rules {
     gated: Vec<Vec<Step>>,
     /// True if an update of `status` cannot change metadata, either.
     status_keeps_metadata: bool,
-    defaults: Vec<Filling>,
+    defaults: Vec<FieldDefault>,
     prepare: Vec<functions::Prepare>,
     /// Checks of new objects only.
     create_checks: Tree<checks::Rule>,
@@ -101,7 +101,7 @@ impl Default for Rules {
 
 /// A default for the fields at a path.
 #[derive(Clone, Debug)]
-struct Filling {
+struct FieldDefault {
     path: Vec<Step>,
     when: Vec<Condition>,
     with: With,
@@ -151,7 +151,7 @@ impl Label {
 /// Fields of every kind that selectors can use.
 const METADATA_LABELS: [&str; 2] = ["metadata.name", "metadata.namespace"];
 
-/// Returns the rules of a kind. One that the table lacks has only those for metadata.
+/// Returns the rules of a kind. A kind that is not in the table has only the rules for metadata.
 pub(super) fn of(resource: &Resource) -> &'static Rules {
     static OTHERS: OnceLock<Rules> = OnceLock::new();
     find(&resource.group, &resource.kind).unwrap_or_else(|| OTHERS.get_or_init(Rules::default))
@@ -210,9 +210,9 @@ impl Rules {
         checked(resource, object, errors)
     }
 
-    /// Prepares an update for the store: copies from `stored` what the caller may not change, increases the generation and
-    /// validates. `subresource` is the one that the request addresses. A change of `scale` counts as one of the object
-    /// itself.
+    /// Prepares an update for the store: copies from `stored` the fields that the caller may not change, increases the
+    /// generation and validates. `subresource` is the one that the request addresses. A change of `scale` counts as one
+    /// of the object itself.
     ///
     /// # Errors
     /// 400 if the body is not an object of the kind, 422 with the validation errors, 500 if `stored` cannot be read.
@@ -304,7 +304,7 @@ impl Rules {
         }
     }
 
-    /// Does the same as [`Rules::prepare_create`] and appends the object to `out`; see [`super::create_document`].
+    /// Like [`Rules::prepare_create`], and appends the object to `out`; see [`super::create_document`].
     ///
     /// # Errors
     /// The same as those of [`Rules::prepare_create`].
@@ -314,7 +314,7 @@ impl Rules {
         Ok(())
     }
 
-    /// Does the same as [`Rules::prepare_update`] and appends the object to `out`; see [`super::update_document`].
+    /// Like [`Rules::prepare_update`], and appends the object to `out`; see [`super::update_document`].
     ///
     /// # Errors
     /// The same as those of [`Rules::prepare_update`], and those of the check.
@@ -381,7 +381,7 @@ impl Rules {
         });
     }
 
-    /// Adds a column with the source of its cells. One with the name `Name` replaces that of names.
+    /// Adds a column with the source of its cells. A column called `Name` replaces the default name column.
     fn add_column(&mut self, column: Column, cell: Cell) {
         if column.name == Column::names().name {
             self.cells[0] = cell;
@@ -410,7 +410,7 @@ impl Rules {
     }
 }
 
-impl Filling {
+impl FieldDefault {
     /// Sets the default wherever it is missing.
     fn set(&self, object: &mut Value) {
         let mut pointers = Vec::new();

@@ -1,4 +1,4 @@
-//! Lets kinds with a type use parts of the table, for rare fields and for those that they share with kinds in the table.
+//! Lets typed kinds use parts of the table, for rare fields and for fields that they share with kinds in the table.
 
 use super::walk::Place;
 use super::{Rules, table};
@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 
 /// Validates a value by the rows of a part.
 pub(in crate::kinds) fn check(part: &str, value: &impl Serialize, path: &Path<'_>, errors: &mut Errors) {
-    // By way of text, for which `codec` has compiled the serializer already.
+    // Converts via text, for which `codec` has already compiled the serializer.
     let value = serde_json::to_vec(value).and_then(|json| Value::from_json(&json)).unwrap_or_default();
     rules(part).checks.visit(&Place::at(&value, *path), &mut |rule, place| rule.run(place, errors));
 }

@@ -1,4 +1,4 @@
-//! How tables show what is not a single field.
+//! Formatters for table cells that are computed from more than a single field.
 
 use super::cells::number;
 use super::functions::{class, of_bound};
@@ -7,10 +7,10 @@ use crate::SignedDuration;
 use crate::table::human_duration;
 use serde_json::Value;
 
-/// Returns the text of a cell for the value that it is about.
+/// A function that formats a value as the text of a cell.
 pub(super) type Text = fn(&Value) -> String;
 
-/// Returns the function with a name.
+/// Returns the formatter with this name.
 pub(super) fn text(name: &str) -> Option<Text> {
     Some(match name {
         "text" => |value| plain(value).into_owned(),
@@ -157,7 +157,7 @@ fn parameters(reference: &Value) -> String {
     format!("{}{dot}{group}/{}", plain(get(reference, "kind")), plain(get(reference, "name")))
 }
 
-/// Lists the present and wanted values of an autoscaler's metrics, two at most.
+/// Lists the current and target values of an autoscaler's metrics, two at most.
 fn metrics(autoscaler: &Value) -> String {
     const MAX: usize = 2;
     let (specs, statuses) = (items(at(autoscaler, "spec.metrics")), items(at(autoscaler, "status.currentMetrics")));
@@ -211,7 +211,7 @@ fn of_kind(subjects: &Value, kind: &str) -> String {
     subjects.map(name).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns how far a request for a certificate is.
+/// Returns the state of a certificate request.
 fn certificate(request: &Value) -> String {
     let conditions = items(at(request, "status.conditions"));
     let has = |name: &str| conditions.iter().any(|condition| get(condition, "type") == name);

@@ -3,7 +3,7 @@
 use super::cells::Cell;
 use super::checks::{self, Bound, Check, Rule};
 use super::walk::{Condition, Reference, Step, Test, steps};
-use super::{Change, Filling, How, Label, Rules, Warning, With, functions};
+use super::{Change, ChangeRule, FieldDefault, Label, Rules, Warning, With, functions};
 use crate::table::Column;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ pub(super) struct Row {
     pub path: Vec<Step>,
     pub rule: &'static str,
     pub value: &'static str,
-    /// The fields that the conditions are about, and what they ask of them.
+    /// The conditions, each with the path of a field and the test for it.
     pub when: Vec<(Vec<Step>, Test)>,
     /// The text of the conditions, which columns use for another purpose.
     pub absent: &'static str,
@@ -148,11 +148,11 @@ impl Rules {
             "default" | "nonzero" => {
                 let value = serde_json::from_str(row.value).map_err(|error| error.to_string())?;
                 let with = if row.rule == "default" { With::Value(value) } else { With::Nonzero(value) };
-                self.defaults.push(Filling { path: row.path.clone(), when, with });
+                self.defaults.push(FieldDefault { path: row.path.clone(), when, with });
             }
             "fill" => {
                 let with = With::Function(functions::fill(row.value).ok_or_else(unknown)?);
-                self.defaults.push(Filling { path: row.path.clone(), when, with });
+                self.defaults.push(FieldDefault { path: row.path.clone(), when, with });
             }
             "prepare" => self.prepare.push(functions::prepare(row.value).ok_or_else(unknown)?),
             "warn" if row.value.is_empty() => self.warnings.add(&row.path, (when, Warning::Message(row.message))),
@@ -161,7 +161,7 @@ impl Rules {
                 self.warnings.add(&row.path, (when, Warning::Function(function)));
             }
             "immutable" | "fixed" | "compare" => {
-                let change = Change { path: row.path.clone(), how: how(row)?, message: row.message.to_owned() };
+                let change = Change { path: row.path.clone(), how: change_rule(row)?, message: row.message.to_owned() };
                 if is_status { &mut self.status_changes } else { &mut self.changes }.push(change);
             }
             "field" => self.fields.push(Label::parse(row.value, &row.path)),
@@ -185,12 +185,12 @@ impl Rules {
     }
 }
 
-/// Returns what a row asks of changes.
-fn how(row: &Row) -> Result<How, String> {
+/// Returns the change rule of a row.
+fn change_rule(row: &Row) -> Result<ChangeRule, String> {
     Ok(match row.rule {
-        "immutable" => How::Immutable,
-        "fixed" => How::Fixed(row.value.split('|').map(str::to_owned).collect()),
-        _ => How::Function(functions::compare(row.value).ok_or_else(|| unknown(row))?),
+        "immutable" => ChangeRule::Immutable,
+        "fixed" => ChangeRule::Fixed(row.value.split('|').map(str::to_owned).collect()),
+        _ => ChangeRule::Function(functions::compare(row.value).ok_or_else(|| unknown(row))?),
     })
 }
 

@@ -1,5 +1,5 @@
-//! Tests of all kinds in the table: valid minimal objects with their defaults, upstream's errors, fields that updates keep,
-//! and paths that exist.
+//! Tests of all kinds in the table: valid minimal objects with their defaults, upstream's errors, fields that updates
+//! keep, and paths that exist.
 
 use super::super::{ROWS, tests::wrong};
 use super::walk::steps;
@@ -27,8 +27,8 @@ fn rule() -> Value {
     json!({"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]})
 }
 
-/// Returns the fields besides `metadata` that an object of a kind cannot do without.
-fn particulars(kind: &str) -> Value {
+/// Returns the required fields of a kind, besides `metadata`.
+fn required_fields(kind: &str) -> Value {
     let selector = json!({"matchLabels": {"app": "a"}});
     let mut once = pods();
     once["spec"]["restartPolicy"] = "Never".into();
@@ -100,15 +100,15 @@ fn particulars(kind: &str) -> Value {
 }
 
 /// Returns a minimal object of a kind.
-pub(in super::super) fn least(group: &str, kind: &str) -> Value {
+pub(in super::super) fn minimal_object(group: &str, kind: &str) -> Value {
     let resource = resource(group, kind);
     let mut object =
         json!({"apiVersion": resource.api_version(), "kind": kind, "metadata": {"name": "a", "uid": "u1"}});
     if resource.namespaced {
         object["metadata"]["namespace"] = "ns".into();
     }
-    let Value::Object(particulars) = particulars(kind) else { unreachable!("particulars are an object") };
-    object.as_object_mut().unwrap().extend(particulars);
+    let Value::Object(required_fields) = required_fields(kind) else { unreachable!("particulars are an object") };
+    object.as_object_mut().unwrap().extend(required_fields);
     object
 }
 
@@ -155,7 +155,7 @@ fn added(given: &Value, object: &Value, path: &str, lines: &mut Vec<String>) {
 fn check_defaults(kinds: &[(&'static str, &'static str)], expected: Expect) {
     let mut lines = Vec::new();
     for (group, kind) in kinds {
-        let object = least(group, kind);
+        let object = minimal_object(group, kind);
         lines.push(format!("{kind}:"));
         added(&object, &create(&object).unwrap(), "", &mut lines);
     }
@@ -465,12 +465,12 @@ fn every_stored_kind_has_rules_in_one_place() {
     assert_eq!(without, [("events.k8s.io", "Event")]);
 }
 
-/// Compares what is wrong with minimal objects of which a part is replaced.
+/// Checks the errors for minimal objects in which one part is replaced.
 #[expect(clippy::needless_pass_by_value, reason = "expect![] makes a value")]
-fn check_wrong(cases: &[(&'static str, &'static str, &str, Value)], expected: Expect) {
+fn check_invalid(cases: &[(&'static str, &'static str, &str, Value)], expected: Expect) {
     let mut lines = Vec::new();
     for (group, kind, pointer, value) in cases {
-        let mut object = least(group, kind);
+        let mut object = minimal_object(group, kind);
         set(&mut object, pointer, value.clone());
         lines.push(format!("{kind} {pointer}\n{}", wrong(create(&object))));
     }
@@ -478,14 +478,15 @@ fn check_wrong(cases: &[(&'static str, &'static str, &str, Value)], expected: Ex
 }
 
 #[test]
-fn wrong_workloads_are_refused_as_upstream_refuses_them() {
+fn invalid_workloads_get_upstreams_errors() {
     let template =
         json!({"metadata": {"labels": {"app": "b"}}, "spec": {"containers": [], "activeDeadlineSeconds": 1}});
     let sets = json!({"replicas": -1, "podManagementPolicy": "x", "template": template,
-        "updateStrategy": {"type": "OnDelete", "rollingUpdate": {}}, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "x"}});
+        "updateStrategy": {"type": "OnDelete", "rollingUpdate": {}},
+        "persistentVolumeClaimRetentionPolicy": {"whenScaled": "x"}});
     let daemons = json!({"selector": {"matchLabels": {"app": "a"}}, "template": pods(),
         "updateStrategy": {"rollingUpdate": {"maxSurge": "101%", "maxUnavailable": "x"}}});
-    let mut indexed = least("batch", "Job")["spec"].clone();
+    let mut indexed = minimal_object("batch", "Job")["spec"].clone();
     indexed["completionMode"] = "Indexed".into();
     indexed["completions"] = 3.into();
     indexed["managedBy"] = "me".into();
@@ -498,7 +499,7 @@ fn wrong_workloads_are_refused_as_upstream_refuses_them() {
     let plain = json!({"parallelism": -1, "maxFailedIndexes": 1, "podReplacementPolicy": "x", "template": pods()});
     let cron = json!({"schedule": "0 24 * * *", "timeZone": "Mars/..", "concurrencyPolicy": "x",
         "jobTemplate": {"spec": {"manualSelector": true, "template": pods()}}});
-    check_wrong(
+    check_invalid(
         &[
             ("apps", "StatefulSet", "/metadata/name", "a.b".into()),
             ("apps", "StatefulSet", "/spec", sets),
@@ -571,8 +572,9 @@ fn wrong_workloads_are_refused_as_upstream_refuses_them() {
 }
 
 #[test]
-fn wrong_volumes_and_quotas_are_refused_as_upstream_refuses_them() {
-    let claim = json!({"accessModes": ["ReadWriteOncePod", "ReadWriteOnce", "x"], "resources": {"requests": {"storage": "0"}},
+fn invalid_volumes_and_quotas_get_upstreams_errors() {
+    let claim = json!({"accessModes": ["ReadWriteOncePod", "ReadWriteOnce", "x"],
+        "resources": {"requests": {"storage": "0"}},
         "dataSource": {"kind": "x", "name": ""}, "volumeMode": "x"});
     let volume = json!({"capacity": {"cpu": "1"}, "local": {"path": "/"}, "csi": {"driver": ""},
         "persistentVolumeReclaimPolicy": "x"});
@@ -582,9 +584,10 @@ fn wrong_volumes_and_quotas_are_refused_as_upstream_refuses_them() {
         {"type": "Pod"},
         {"type": "PersistentVolumeClaim"},
     ]);
-    let quota = json!({"hard": {"pods": "1.5", "storage": "-1", "secrets": "1"}, "scopes": ["BestEffort", "NotBestEffort", "x"],
+    let quota = json!({"hard": {"pods": "1.5", "storage": "-1", "secrets": "1"},
+        "scopes": ["BestEffort", "NotBestEffort", "x"],
         "scopeSelector": {"matchExpressions": [{"scopeName": "BestEffort", "operator": "In"}]}});
-    check_wrong(
+    check_invalid(
         &[
             ("", "PersistentVolumeClaim", "/spec", claim),
             ("", "PersistentVolumeClaim", "/spec", json!({})),
@@ -653,11 +656,13 @@ fn wrong_volumes_and_quotas_are_refused_as_upstream_refuses_them() {
 }
 
 #[test]
-fn wrong_networks_roles_and_scalers_are_refused_as_upstream_refuses_them() {
-    let ingress = json!({"defaultBackend": {"service": {"name": "a", "port": {}}}, "tls": [{"hosts": ["a*"]}], "rules": [
+fn invalid_networks_roles_and_autoscalers_get_upstreams_errors() {
+    let ingress = json!({"defaultBackend": {"service": {"name": "a", "port": {}}}, "tls": [{"hosts": ["a*"]}],
+        "rules": [
         {"host": "10.0.0.1", "http": {"paths": [{"path": "a//b", "pathType": "Exact", "backend": {}}, {"path": "/"}]}},
     ]});
-    let policy = json!({"podSelector": {}, "policyTypes": ["x"], "ingress": [{"ports": [{"port": 9, "endPort": 8}, {"endPort": 1},
+    let policy = json!({"podSelector": {}, "policyTypes": ["x"],
+        "ingress": [{"ports": [{"port": 9, "endPort": 8}, {"endPort": 1},
         {"port": "a_b", "endPort": 1}], "from": [{}, {"podSelector": {}, "ipBlock": {"cidr": "10.0.0.0/8",
         "except": ["10.1.0.0/16", "11.0.0.0/16", "10.0.0.0/8", "x"]}}]}]});
     let metrics = json!([
@@ -665,13 +670,15 @@ fn wrong_networks_roles_and_scalers_are_refused_as_upstream_refuses_them() {
         {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization"}},
             "pods": {"metric": {"name": "a"}, "target": {"type": "AverageValue", "averageValue": "0"}}},
     ]);
-    let scaler = json!({"minReplicas": 5, "maxReplicas": 3, "scaleTargetRef": {"kind": "", "name": "a/b"}, "metrics": metrics,
-        "behavior": {"scaleUp": {"selectPolicy": "x", "policies": [{"type": "x", "value": 0, "periodSeconds": 1801}]}}});
+    let scaler = json!({"minReplicas": 5, "maxReplicas": 3, "scaleTargetRef": {"kind": "", "name": "a/b"},
+        "metrics": metrics,
+        "behavior": {"scaleUp": {"selectPolicy": "x", "policies": [{"type": "x", "value": 0,
+        "periodSeconds": 1801}]}}});
     let rules = json!([{"verbs": null}, {"verbs": ["get"], "nonResourceURLs": ["/a"], "resources": ["pods"]},
         {"verbs": ["get"], "apiGroups": [""], "resources": ["a", "b"], "resourceNames": ["c"]}]);
     let subjects =
         json!([{"kind": "User", "name": ""}, {"kind": "ServiceAccount", "name": "A", "apiGroup": "x"}, {"kind": "x"}]);
-    check_wrong(
+    check_invalid(
         &[
             ("networking.k8s.io", "Ingress", "/spec", ingress),
             ("networking.k8s.io", "Ingress", "/spec", json!({})),
@@ -779,8 +786,9 @@ fn wrong_networks_roles_and_scalers_are_refused_as_upstream_refuses_them() {
 }
 
 #[test]
-fn other_wrong_objects_are_refused_as_upstream_refuses_them() {
-    let mut hook = least("admissionregistration.k8s.io", "MutatingWebhookConfiguration")["webhooks"][0].clone();
+fn other_invalid_objects_get_upstreams_errors() {
+    let mut hook =
+        minimal_object("admissionregistration.k8s.io", "MutatingWebhookConfiguration")["webhooks"][0].clone();
     hook["name"] = "a.b".into();
     hook["clientConfig"] = json!({"url": "http://a@/?b#c"});
     hook["sideEffects"] = "Some".into();
@@ -791,7 +799,7 @@ fn other_wrong_objects_are_refused_as_upstream_refuses_them() {
         {"subjects": null, "nonResourceRules": [{"verbs": ["*", "get"], "nonResourceURLs": null}]},
     ]});
     let request = json!({"request": "", "signerName": "a/b", "usages": ["x", "any", "any"], "expirationSeconds": 1});
-    check_wrong(
+    check_invalid(
         &[
             ("admissionregistration.k8s.io", "MutatingWebhookConfiguration", "/webhooks", json!([hook, hook])),
             (
@@ -917,12 +925,12 @@ fn other_wrong_objects_are_refused_as_upstream_refuses_them() {
     );
 }
 
-/// Compares what updates of minimal objects answer. Each sets a value, in the object or in its status.
+/// Checks the results of updates to minimal objects. Each sets a value, in the object or in its status.
 #[expect(clippy::needless_pass_by_value, reason = "expect![] makes a value")]
 fn check_updates(cases: &[(&'static str, &'static str, &str, Value)], expected: Expect) {
     let mut lines = Vec::new();
     for (group, kind, pointer, value) in cases {
-        let stored = create(&least(group, kind)).unwrap();
+        let stored = create(&minimal_object(group, kind)).unwrap();
         let subresource = pointer.starts_with("/status").then_some(Subresource::Status);
         let updated = change(&stored, subresource, |new| set(new, pointer, value.clone()));
         let said = match &updated {
@@ -935,7 +943,7 @@ fn check_updates(cases: &[(&'static str, &'static str, &str, Value)], expected: 
 }
 
 #[test]
-fn updates_change_what_upstream_lets_them_change() {
+fn mutable_fields_match_upstream() {
     let second = json!(["10.0.0.0/24", "fd00::/108"]);
     check_updates(
         &[
@@ -995,7 +1003,7 @@ fn updates_change_what_upstream_lets_them_change() {
 
 #[test]
 fn a_suspended_job_can_be_placed_elsewhere() {
-    let mut job = least("batch", "Job");
+    let mut job = minimal_object("batch", "Job");
     job["spec"]["suspend"] = true.into();
     let stored = create(&job).unwrap();
     let place = |new: &mut Value| {
@@ -1009,7 +1017,7 @@ fn a_suspended_job_can_be_placed_elsewhere() {
 
 #[test]
 fn a_bound_claim_can_grow_and_not_shrink_below_its_volume() {
-    let mut stored = create(&least("", "PersistentVolumeClaim")).unwrap();
+    let mut stored = create(&minimal_object("", "PersistentVolumeClaim")).unwrap();
     stored["status"] = json!({"phase": "Bound", "capacity": {"storage": "1Gi"}});
     let resize =
         |size: &str| change(&stored, None, |new| new["spec"]["resources"]["requests"]["storage"] = size.into());
@@ -1020,7 +1028,7 @@ fn a_bound_claim_can_grow_and_not_shrink_below_its_volume() {
 
 #[test]
 fn daemon_sets_count_the_changes_of_their_template() {
-    let stored = create(&least("apps", "DaemonSet")).unwrap();
+    let stored = create(&minimal_object("apps", "DaemonSet")).unwrap();
     let image = |new: &mut Value| new["spec"]["template"]["spec"]["containers"][0]["image"] = "b".into();
     let changed = change(&stored, None, image).unwrap();
     assert_eq!(changed["metadata"]["annotations"]["deprecated.daemonset.template.generation"], "2");
@@ -1036,7 +1044,7 @@ fn a_guarded_status_is_updated_without_metadata() {
     for ((group, kind), kept) in
         [(("networking.k8s.io", "ServiceCIDR"), true), (("networking.k8s.io", "Ingress"), false)]
     {
-        let stored = create(&least(group, kind)).unwrap();
+        let stored = create(&minimal_object(group, kind)).unwrap();
         let changed = change(&stored, Some(Subresource::Status), label).unwrap();
         assert_eq!(changed["metadata"].get("labels").is_none(), kept, "{kind}");
     }
@@ -1044,12 +1052,13 @@ fn a_guarded_status_is_updated_without_metadata() {
 
 /// Returns an object with a status, for its table row.
 fn in_use(group: &'static str, kind: &'static str) -> Value {
-    let mut object = create(&least(group, kind)).unwrap();
+    let mut object = create(&minimal_object(group, kind)).unwrap();
     object["metadata"]["creationTimestamp"] = "1970-01-01T00:00:00Z".into();
     let status = match kind {
         "StatefulSet" => json!({"replicas": 1, "readyReplicas": 1}),
         "Job" => {
-            json!({"startTime": "1970-01-01T00:00:10Z", "succeeded": 1, "conditions": [{"type": "Complete", "status": "True"}]})
+            json!({"startTime": "1970-01-01T00:00:10Z", "succeeded": 1,
+                "conditions": [{"type": "Complete", "status": "True"}]})
         }
         "CronJob" => json!({"active": [{}], "lastScheduleTime": "1970-01-01T00:00:00Z"}),
         "PersistentVolumeClaim" => {
@@ -1067,7 +1076,7 @@ fn in_use(group: &'static str, kind: &'static str) -> Value {
 }
 
 #[test]
-fn tables_show_what_upstream_shows() {
+fn table_rows_match_upstream() {
     let now = Timestamp::from_second(60).unwrap();
     let mut lines = Vec::new();
     for (group, kind) in kinds() {
@@ -1128,13 +1137,13 @@ fn selectors_find_jobs_volumes_and_slices_by_their_fields() {
 }
 
 #[test]
-fn creators_are_warned_as_upstream_warns_them() {
-    let mut claim = least("", "PersistentVolumeClaim");
+fn create_warnings_match_upstream() {
+    let mut claim = minimal_object("", "PersistentVolumeClaim");
     claim["spec"]["resources"]["requests"]["storage"] = "1500m".into();
     claim["metadata"]["annotations"] = json!({"volume.beta.kubernetes.io/storage-class": "a"});
-    let mut ingress = least("networking.k8s.io", "Ingress");
+    let mut ingress = minimal_object("networking.k8s.io", "Ingress");
     ingress["metadata"]["annotations"] = json!({"kubernetes.io/ingress.class": "a"});
-    let mut job = least("batch", "Job");
+    let mut job = minimal_object("batch", "Job");
     job["metadata"]["name"] = "a.b".into();
     job["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = (-1).into();
     let warnings =
@@ -1149,21 +1158,21 @@ fn creators_are_warned_as_upstream_warns_them() {
 
 #[test]
 fn the_url_of_a_webhook_is_parsed_as_go_parses_it() {
-    let mut object = least("admissionregistration.k8s.io", "MutatingWebhookConfiguration");
+    let mut object = minimal_object("admissionregistration.k8s.io", "MutatingWebhookConfiguration");
     object["webhooks"][0]["clientConfig"] = json!({"url": "https://a.test:x"});
     assert!(create(&object).unwrap_err().message.contains(r#"invalid port ":x" after host"#));
 }
 
 #[test]
 fn a_pem_block_without_an_end_is_not_a_request() {
-    let mut object = least("certificates.k8s.io", "CertificateSigningRequest");
+    let mut object = minimal_object("certificates.k8s.io", "CertificateSigningRequest");
     object["spec"]["request"] = STANDARD.encode("-----BEGIN CERTIFICATE REQUEST-----\n").into();
     assert!(create(&object).unwrap_err().message.ends_with("PEM block type must be CERTIFICATE REQUEST"));
 }
 
 #[test]
 fn the_errors_of_an_object_are_limited() {
-    let mut object = least("", "PodTemplate");
+    let mut object = minimal_object("", "PodTemplate");
     object["metadata"]["labels"] = (0..10_000).map(|i| (format!("-{i}"), "")).collect();
     let bytes = create(&object).unwrap_err().message.len();
     assert_eq!(bytes / crate::status::MAX_ERROR_BYTES, 1);

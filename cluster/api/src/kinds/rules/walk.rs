@@ -1,4 +1,4 @@
-//! The way from an object to the values that a rule is about, and the conditions under which the rule holds.
+//! Traversal from an object to the values that a rule applies to, and the conditions under which it applies.
 
 use crate::field::Path;
 use serde_json::Value;
@@ -7,7 +7,7 @@ use std::borrow::Cow;
 /// The value of fields that are absent.
 pub(super) static NULL: Value = Value::Null;
 
-/// A step from a value to those in it.
+/// A path step from a value to its children.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// A field of an object.
@@ -33,7 +33,7 @@ pub(super) fn steps(path: &str) -> Vec<Step> {
     steps
 }
 
-/// A value in an object, with the values around it.
+/// A location in an object: a value with its ancestors.
 pub(super) struct Place<'a> {
     /// The value, which is null if the field is absent.
     pub value: &'a Value,
@@ -47,7 +47,7 @@ impl<'a> Place<'a> {
         Self { value: object, path: None, parent: None }
     }
 
-    /// Returns the place of a value whose surroundings are unknown.
+    /// Returns the place of a value whose ancestors are unknown.
     pub fn at(value: &'a Value, path: Path<'a>) -> Self {
         Self { value, path: Some(path), parent: None }
     }
@@ -63,7 +63,7 @@ impl<'a> Place<'a> {
         Place { value: get(self.value, name), path: Some(path), parent: Some(self) }
     }
 
-    /// Returns the value around this one, some levels up.
+    /// Returns the ancestor that is `levels` levels up.
     fn above(&self, levels: usize) -> &Value {
         let mut place = self;
         for _ in 0..levels {
@@ -72,13 +72,13 @@ impl<'a> Place<'a> {
         place.value
     }
 
-    /// Returns a field of the closest value around this one that has it, or null.
+    /// Returns a field of the closest ancestor that has it, or null.
     pub fn around(&self, name: &str) -> &Value {
         let mut parents = std::iter::successors(self.parent, |place| place.parent);
         parents.find_map(|place| place.value.get(name)).unwrap_or(&NULL)
     }
 
-    /// Returns the object that the place is in.
+    /// Returns the root object.
     pub fn object(&self) -> &Value {
         self.parent.map_or(self.value, Place::object)
     }
@@ -142,12 +142,12 @@ pub(super) fn get<'a>(value: &'a Value, name: &str) -> &'a Value {
     value.get(name).unwrap_or(&NULL)
 }
 
-/// Returns the value at a path of names with dots between them, or null.
+/// Returns the value at a dotted path, or null.
 pub(in crate::kinds) fn at<'a>(value: &'a Value, path: &str) -> &'a Value {
     path.split('.').fold(value, get)
 }
 
-/// Returns a string as it is and other plain values as JSON has them. Absent values and empty lists are empty.
+/// Returns a string unchanged, and other scalars in JSON notation. Absent values and empty lists are empty.
 pub(in crate::kinds) fn plain(value: &Value) -> Cow<'_, str> {
     match value {
         Value::Null => "".into(),
@@ -162,12 +162,12 @@ pub(super) fn is_empty(value: &Value) -> bool {
     plain(value).is_empty()
 }
 
-/// Returns the items of a list, or none if the value is no list.
+/// Returns the items of a list, or none if the value is not a list.
 pub(in crate::kinds) fn items(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Returns whether two values are equal if absent ones and empty lists are the same.
+/// Returns whether two values are equal, treating absent values and empty lists as the same.
 pub(super) fn same(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Object(a), Value::Object(b)) => {
@@ -182,7 +182,7 @@ pub(super) fn same(a: &Value, b: &Value) -> bool {
     }
 }
 
-/// Another field that a rule refers to. Items that both have in their paths are the same ones.
+/// Another field that a rule refers to. Where both paths share a list, they refer to the same item.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Reference {
     levels: usize,
@@ -219,11 +219,11 @@ pub(super) struct Condition {
 /// The requirement of a condition for a field.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Test {
-    /// It has one of these values; an absent one reads as empty.
+    /// The field has one of these values; an absent field reads as empty.
     Any(Vec<String>),
-    /// It has none of these values.
+    /// The field has none of these values.
     None(Vec<String>),
-    /// It is a number above this one.
+    /// The field is a number greater than this one.
     Above(i64),
 }
 
@@ -239,8 +239,8 @@ impl Condition {
     }
 }
 
-/// Rules by the places that they are about. They run in the order in which they were added, but for all rules of an item
-/// before those of the next one.
+/// Rules, indexed by the paths that they apply to. They run in insertion order, except that all rules for one item run
+/// before those for the next.
 #[derive(Clone, Debug)]
 pub(super) struct Tree<T> {
     branches: Vec<Branch<T>>,

@@ -20,7 +20,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Default time for which a client stays with its endpoint, in seconds: three hours.
+/// Default session affinity timeout, in seconds: three hours.
 const AFFINITY_SECONDS: i32 = 10_800;
 /// Value of `clusterIP` for a headless Service.
 const NONE: &str = "None";
@@ -87,7 +87,7 @@ impl Kind for Service {
 
     fn validate_update(&self, old: &Self, errors: &mut Errors) {
         if let (Some(spec), Some(before)) = (&self.spec, &old.spec) {
-            validation::validate_kept(spec, before, errors);
+            validation::validate_immutable_fields(spec, before, errors);
         }
         self.validate(errors);
     }

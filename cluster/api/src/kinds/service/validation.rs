@@ -9,8 +9,8 @@ use crate::{ObjectExt, names};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Longest time for which a client may stay with its endpoint, in seconds: a day.
-const AFFINITY_MAX_SECONDS: i32 = 86_400;
+/// Maximum session affinity timeout, in seconds: a day.
+const MAX_AFFINITY_SECONDS: i32 = 86_400;
 
 const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
 
@@ -123,14 +123,14 @@ fn validate_affinity(spec: &ServiceSpec, errors: &mut Errors) {
     match (text(&spec.session_affinity), &spec.session_affinity_config) {
         (NONE, Some(_)) => errors.forbidden(&path, "must not be set when session affinity is None"),
         ("ClientIP", config) => {
-            const WHY: &str = "when session affinity type is ClientIP";
+            const MESSAGE: &str = "when session affinity type is ClientIP";
             let client = config.as_ref().and_then(|config| config.client_ip.as_ref());
             let seconds = client.and_then(|client| client.timeout_seconds);
             let timeout = path.child("clientIP.timeoutSeconds");
             match seconds {
-                None => errors.required(&timeout, WHY),
-                Some(seconds) if !(1..=AFFINITY_MAX_SECONDS).contains(&seconds) => {
-                    let why = format!("must be greater than 0 and less than {AFFINITY_MAX_SECONDS}");
+                None => errors.required(&timeout, MESSAGE),
+                Some(seconds) if !(1..=MAX_AFFINITY_SECONDS).contains(&seconds) => {
+                    let why = format!("must be greater than 0 and less than {MAX_AFFINITY_SECONDS}");
                     errors.invalid(&timeout, seconds, &why);
                 }
                 Some(_) => {}
@@ -194,7 +194,7 @@ fn validate_cluster_ips(spec: &ServiceSpec, errors: &mut Errors) {
 
 /// Validates an address that has to be reachable from other machines.
 pub(in super::super) fn validate_reachable_ip(ip: &str, path: &Path<'_>, errors: &mut Errors) {
-    // A socket takes `::ffff:127.0.0.1` for 127.0.0.1.
+    // A socket treats `::ffff:127.0.0.1` as 127.0.0.1.
     let Ok(address) = ip.parse::<IpAddr>().map(|address| address.to_canonical()) else {
         errors.each(path, ip, names::ip(ip));
         return;
@@ -222,13 +222,13 @@ pub(in super::super) fn validate_reachable_ip(ip: &str, path: &Path<'_>, errors:
 }
 
 fn validate_load_balancer(spec: &ServiceSpec, errors: &mut Errors) {
-    const ONLY: &str = "may only be used when `type` is 'LoadBalancer'";
+    const MESSAGE_LB_ONLY: &str = "may only be used when `type` is 'LoadBalancer'";
     let is_one = text(&spec.type_) == "LoadBalancer";
     let ranges = list(&spec.load_balancer_source_ranges);
     // The capital letter is upstream's.
     let path = SPEC.child("LoadBalancerSourceRanges");
     if !ranges.is_empty() && !is_one {
-        errors.forbidden(&path, ONLY);
+        errors.forbidden(&path, MESSAGE_LB_ONLY);
     }
     for (i, range) in ranges.iter().enumerate() {
         if names::cidr(range.trim()).is_none() {
@@ -237,12 +237,12 @@ fn validate_load_balancer(spec: &ServiceSpec, errors: &mut Errors) {
         }
     }
     if spec.allocate_load_balancer_node_ports.is_some() && !is_one {
-        errors.forbidden(&SPEC.child("allocateLoadBalancerNodePorts"), ONLY);
+        errors.forbidden(&SPEC.child("allocateLoadBalancerNodePorts"), MESSAGE_LB_ONLY);
     }
     if let Some(class) = &spec.load_balancer_class {
         let path = SPEC.child("loadBalancerClass");
         if !is_one {
-            errors.forbidden(&path, ONLY);
+            errors.forbidden(&path, MESSAGE_LB_ONLY);
         } else {
             errors.each(&path, class, names::qualified_name(class));
         }
@@ -278,7 +278,7 @@ fn validate_traffic(spec: &ServiceSpec, errors: &mut Errors) {
     }
 }
 
-pub(super) fn validate_kept(new: &ServiceSpec, old: &ServiceSpec, errors: &mut Errors) {
+pub(super) fn validate_immutable_fields(new: &ServiceSpec, old: &ServiceSpec, errors: &mut Errors) {
     if needs_cluster_ip(old) && needs_cluster_ip(new) && !(is_headless(old) && is_headless(new)) {
         for (name, unset, new, old) in [
             ("clusterIPs", "primary clusterIP can not be unset", list(&new.cluster_ips), list(&old.cluster_ips)),

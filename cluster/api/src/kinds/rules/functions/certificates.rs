@@ -7,12 +7,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-/// Conditions that stay once they are there.
+/// Conditions that cannot be removed once set.
 const FINAL: [&str; 3] = ["Approved", "Denied", "Failed"];
-/// Those among them that only the subresource `approval` adds.
+/// The final conditions that only the subresource `approval` adds.
 const DECISIONS: [&str; 2] = ["Approved", "Denied"];
 
-/// Checks that a request for a certificate is one, in PEM. Its signature is left to the signer.
+/// Checks that the value is a certificate request in PEM. The signer verifies its signature.
 pub(super) fn request(place: &Place<'_>, errors: &mut Errors) {
     let bytes = STANDARD.decode(&*plain(place.value)).unwrap_or_default();
     if !pem::parse_many(bytes).unwrap_or_default().iter().any(|block| block.tag() == "CERTIFICATE REQUEST") {
@@ -40,7 +40,7 @@ pub(super) fn signer(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Keeps what a request for a certificate asks for. Only its subresources change later.
+/// Preserves the spec of a certificate request. After creation, only its subresources change.
 pub(super) fn prepare(new: &mut Value, old: Option<&Value>) {
     if let Some(old) = old {
         new["spec"] = get(old, "spec").clone();
@@ -77,7 +77,7 @@ pub(super) fn certificate(place: &Place<'_>, errors: &mut Errors) {
     errors.invalid_text(&place.path(), "<certificate data>", &why);
 }
 
-/// Checks that what was decided and issued stays.
+/// Checks that final conditions and an issued certificate are preserved.
 pub(super) fn compare(new: &Value, old: &Value, errors: &mut Errors) {
     let (new, old) = (get(new, "status"), get(old, "status"));
     let conditions = STATUS.child("conditions");
@@ -92,7 +92,7 @@ pub(super) fn compare(new: &Value, old: &Value, errors: &mut Errors) {
     }
 }
 
-/// Keeps the decisions in a status that is written without the right to decide, and refuses new ones.
+/// Preserves the decisions in a status that is not written through `approval`, and rejects new ones.
 pub(in super::super) fn keep_decisions(status: &mut Value, old: &Value, errors: &mut Errors) {
     let path: Path<'_> = STATUS.child("conditions");
     for kind in DECISIONS {

@@ -7,10 +7,10 @@ use crate::field::{Errors, IMMUTABLE, STATUS};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The conditions that end a Job, each with the one that announces it.
-const ENDS: [[&str; 2]; 2] = [["Complete", "SuccessCriteriaMet"], ["Failed", "FailureTarget"]];
+/// The terminal conditions of a Job, each with the interim condition that precedes it.
+const TERMINAL_CONDITIONS: [[&str; 2]; 2] = [["Complete", "SuccessCriteriaMet"], ["Failed", "FailureTarget"]];
 
-/// Checks that a status agrees with itself and with the spec.
+/// Checks that a status is consistent internally and with the spec.
 pub(super) fn check(place: &Place<'_>, errors: &mut Errors) {
     let (status, spec) = (place.value, get(place.object(), "spec"));
     let mut uncounted = BTreeSet::new();
@@ -45,12 +45,12 @@ fn holds(status: &Value, kind: &str) -> bool {
 
 fn check_conditions(status: &Value, errors: &mut Errors) {
     let path = STATUS.child("conditions");
-    for [end, announcement] in ENDS {
+    for [end, announcement] in TERMINAL_CONDITIONS {
         if holds(status, end) && !holds(status, announcement) {
             errors.invalid_omitted(&path, &format!("cannot set {end}=True without {announcement}=True"));
         }
     }
-    if ENDS.iter().all(|kinds| kinds.iter().any(|kind| holds(status, kind))) {
+    if TERMINAL_CONDITIONS.iter().all(|kinds| kinds.iter().any(|kind| holds(status, kind))) {
         errors.invalid_omitted(&path, "cannot set conditions of both success and failure");
     }
     let (path, end) = (STATUS.child("completionTime"), get(status, "completionTime"));
@@ -84,10 +84,10 @@ fn check_indexes(status: &Value, spec: &Value, errors: &mut Errors) {
     }
 }
 
-/// Checks that a status takes back no result.
+/// Checks that a status update reverts no result.
 pub(super) fn compare(new: &Value, old: &Value, errors: &mut Errors) {
     let (spec, new, old) = (get(new, "spec"), get(new, "status"), get(old, "status"));
-    for kind in ENDS.as_flattened().iter().filter(|kind| holds(old, kind) && !holds(new, kind)) {
+    for kind in TERMINAL_CONDITIONS.as_flattened().iter().filter(|kind| holds(old, kind) && !holds(new, kind)) {
         errors.invalid_omitted(&STATUS.child("conditions"), &format!("cannot disable the {kind}=True condition"));
     }
     // An indexed Job that is scaled down loses the successes of its highest indexes.

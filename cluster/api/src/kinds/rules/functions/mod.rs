@@ -1,4 +1,4 @@
-//! Functions for what no general rule can say. The table refers to them by name.
+//! Functions for checks that no general rule can express. The table refers to them by name.
 
 mod certificates;
 mod job_status;

@@ -70,7 +70,7 @@ pub(super) fn policy_port(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Returns whether a network is a part of another one, and smaller.
+/// Returns whether a network is a strict subnet of another.
 fn is_within(inner: IpNet, outer: IpNet) -> bool {
     outer.contains(&inner) && inner.prefix_len() > outer.prefix_len()
 }
@@ -111,7 +111,7 @@ pub(super) fn compare_cidrs(new: &Value, old: &Value, errors: &mut Errors) {
     }
 }
 
-/// Warns about a network with bits after its prefix, which may have been meant as a single address.
+/// Warns about a CIDR with host bits set, which may have been meant as a single address.
 pub(super) fn warn_cidr(place: &Place<'_>, warnings: &mut Vec<String>) {
     if let Some(cidr) = names::cidr(plain(place.value).trim()).filter(|cidr| *cidr != cidr.trunc()) {
         let (path, network, single) = (place.path(), cidr.trunc(), IpNet::from(cidr.addr()));

@@ -5,7 +5,7 @@ use super::super::walk::{Place, at, get, items, plain};
 use crate::field::Errors;
 use crate::webhook;
 
-/// Checks that a metric of an autoscaler has the source that its type says, and no other.
+/// Checks that a metric of an autoscaler has only the source that matches its type.
 pub(super) fn metric_source(place: &Place<'_>, errors: &mut Errors) {
     const SOURCES: [(&str, &str); 5] = [
         ("Object", "object"),

@@ -73,7 +73,7 @@ pub(super) fn limit(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Checks that the amounts of a resource are in their order.
+/// Checks that the amounts of a resource are correctly ordered.
 fn compare_amounts(limit: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
     let of = |field: &str| amount(get(get(limit, field), name));
     // A smaller and a larger amount, the field that the error is about, and the amount that it shows.
@@ -191,8 +191,8 @@ pub(super) fn scopes(place: &Place<'_>, errors: &mut Errors) {
 fn requirement_of_scope(requirement: &Value, scope: &str, path: &Path<'_>, errors: &mut Errors) {
     let (operator, values) = (plain(get(requirement, "operator")), get(requirement, "values"));
     if !matches!(scope, "PriorityClass" | "VolumeAttributesClass") && is_scope(scope) && operator != "Exists" {
-        let why = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, \
-                   ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or \
+        let why = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, \
+                   ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or \
                    ResourceQuotaScopeCrossNamespacePodAffinity";
         errors.invalid_text(&path.child("operator"), &operator, why);
     }

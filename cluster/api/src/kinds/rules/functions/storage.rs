@@ -9,7 +9,7 @@ use crate::{Resource, Timestamp, names};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Fields of a volume's spec that say where it is.
+/// The source fields of a volume's spec.
 const SOURCES: [&str; 22] = [
     "hostPath",
     "gcePersistentDisk",
@@ -40,10 +40,10 @@ const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
 const PHASE_TIME: &str = "lastPhaseTransitionTime";
 
-/// Limit on the parameters of a class, keys and values, in bytes.
-const PARAMETERS_MAX_BYTES: usize = 256 * 1024;
-/// Limit on the number of a class's parameters.
-const PARAMETERS_MAX: usize = 512;
+/// Maximum total size of a class's parameter keys and values, in bytes.
+const MAX_PARAMETERS_BYTES: usize = 256 * 1024;
+/// Maximum number of a class's parameters.
+const MAX_PARAMETERS: usize = 512;
 
 /// Records that a new volume is pending since its creation.
 pub(super) fn prepare_volume(volume: &mut Value, old: Option<&Value>) {
@@ -121,7 +121,7 @@ pub(super) fn not_negative(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Checks the kind of the object without a group that a claim gets its data from.
+/// Checks the kind of a claim's data source if it has no API group.
 pub(super) fn data_source(place: &Place<'_>, errors: &mut Errors) {
     let kind = get(place.value, "kind");
     if !place.value.is_null() && kind != "PersistentVolumeClaim" {
@@ -186,7 +186,7 @@ pub(super) fn capacity(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Checks that a volume is in one place.
+/// Checks that a volume has exactly one source.
 pub(super) fn source(place: &Place<'_>, errors: &mut Errors) {
     let path = place.path();
     let mut given = SOURCES.iter().filter(|name| !get(place.value, name).is_null());
@@ -205,7 +205,7 @@ pub(super) fn node_selector(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Checks that a volume stays in its place.
+/// Checks that a volume's source and location do not change.
 pub(super) fn compare_volumes(new: &Value, old: &Value, errors: &mut Errors) {
     let (new, old) = (get(new, "spec"), get(old, "spec"));
     let moved = SOURCES.iter().any(|name| {
@@ -232,7 +232,7 @@ pub(super) fn compare_volumes(new: &Value, old: &Value, errors: &mut Errors) {
     }
 }
 
-/// Checks that a claim changes only where a bound one can grow.
+/// Checks that a claim is immutable, except for the expansion of a bound one.
 pub(super) fn compare_claims(new: &Value, old: &Value, errors: &mut Errors) {
     let (spec, before) = (get(new, "spec"), get(old, "spec"));
     let (mut now, mut then) = (spec.clone(), before.clone());
@@ -280,20 +280,20 @@ pub(super) fn compare_claims(new: &Value, old: &Value, errors: &mut Errors) {
 /// Validates the parameters of a class.
 pub(super) fn parameters(place: &Place<'_>, errors: &mut Errors) {
     let Some(parameters) = place.value.as_object() else { return };
-    if parameters.len() > PARAMETERS_MAX {
-        errors.too_long(&place.path(), PARAMETERS_MAX);
+    if parameters.len() > MAX_PARAMETERS {
+        errors.too_long(&place.path(), MAX_PARAMETERS);
         return;
     }
     if parameters.contains_key("") {
         errors.invalid_text(&place.path(), "", "field can not be empty.");
     }
     let bytes: usize = parameters.iter().map(|(key, value)| key.len() + plain(value).len()).sum();
-    if bytes > PARAMETERS_MAX_BYTES {
-        errors.too_long(&place.path(), PARAMETERS_MAX_BYTES);
+    if bytes > MAX_PARAMETERS_BYTES {
+        errors.too_long(&place.path(), MAX_PARAMETERS_BYTES);
     }
 }
 
-/// Checks that the drivers that a node keeps stay as they are, except for their limits on volumes.
+/// Checks that a node's existing drivers do not change, except for their volume limits.
 pub(super) fn compare_drivers(new: &Value, old: &Value, errors: &mut Errors) {
     let drivers = |object| items(at(object, "spec.drivers"));
     for driver in drivers(new) {
@@ -306,7 +306,7 @@ pub(super) fn compare_drivers(new: &Value, old: &Value, errors: &mut Errors) {
     }
 }
 
-/// Warns about amounts of storage that are no whole number of bytes.
+/// Warns about amounts of storage that are not a whole number of bytes.
 pub(super) fn warn_storage(place: &Place<'_>, warnings: &mut Vec<String>) {
     for name in ["requests", "limits"] {
         let storage = get(get(place.value, name), "storage");

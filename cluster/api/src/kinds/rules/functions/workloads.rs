@@ -32,8 +32,8 @@ pub(super) fn fill_template(value: &mut Value) {
     }
 }
 
-/// Gives a new Job the selector and labels for its own pods, unless the user asked to do that. A Job without labels has
-/// those of its template.
+/// Generates the selector and pod labels of a new Job, unless it has a manual selector. A Job without labels gets those
+/// of its template.
 pub(super) fn prepare_job(job: &mut Value, old: Option<&Value>) {
     if old.is_none() && *at(job, "spec.manualSelector") != true {
         let (name, uid) = (at(job, "metadata.name").clone(), at(job, "metadata.uid").clone());
@@ -168,7 +168,7 @@ pub(super) fn domain_path(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Checks the exit codes of a rule for failed pods, and the container that they are of.
+/// Checks the exit codes and container name of a pod failure rule.
 pub(super) fn exit_codes(place: &Place<'_>, errors: &mut Errors) {
     let path = place.path();
     let container = get(place.value, "containerName");
@@ -198,7 +198,7 @@ pub(super) fn exit_codes(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Checks that a rule for failed pods is either about exit codes or about conditions.
+/// Checks that a pod failure rule matches either exit codes or conditions.
 pub(super) fn failure_rule(place: &Place<'_>, errors: &mut Errors) {
     let (codes, conditions) = (get(place.value, "onExitCodes"), get(place.value, "onPodConditions"));
     match (codes.is_null(), is_empty(conditions)) {
@@ -212,7 +212,7 @@ pub(super) fn failure_rule(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
-/// Checks the indexes and their number in a rule for the success of an indexed Job.
+/// Checks the indexes and count in a success policy rule of an indexed Job.
 pub(super) fn success_rule(place: &Place<'_>, errors: &mut Errors) {
     let (path, indexes, count) =
         (place.path(), get(place.value, "succeededIndexes"), get(place.value, "succeededCount").as_i64());
