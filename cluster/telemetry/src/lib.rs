@@ -5,7 +5,7 @@
 //! state, read at each scrape ─┘
 //! ```
 //!
-//! There is no global registry, because one process can run many components. A component that nobody can scrape, as
+//! There is no global registry, because one process can run many components. A component without a metrics endpoint, as
 //! in a trial, has a disabled one. No decision depends on a metric.
 //!
 //! **Invariant:** a metric in a registry has a bounded number of series (`a_metric_has_a_bounded_number_of_series`).

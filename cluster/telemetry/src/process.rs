@@ -2,12 +2,12 @@
 
 use crate::{Kind, Text};
 
-/// Limit of a file in `/proc`. `/proc/stat` grows with the number of processors.
+/// Maximum size of a file in `/proc`. `/proc/stat` grows with the number of processors.
 const MAX_BYTES: usize = 1 << 20;
 /// `USER_HZ`, the unit of times in `/proc` on all supported architectures.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Adds `process_*`. Leaves out values that the system does not provide.
+/// Adds `process_*`. Omits values that the system does not provide.
 pub async fn write(text: &mut Text) {
     let (stat, status) = (read("/proc/self/stat").await, read("/proc/self/status").await);
     if let Some((cpu, started)) = times(&stat, &read("/proc/stat").await) {
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_follow_a_name_with_any_characters() {
+    fn times_are_parsed_after_any_process_name() {
         let stat = "7 (a) b) S 1 7 7 0 -1 4194304 81 0 0 0 200 50 9 9 20 0 1 0 1250 2990080 224";
         assert_eq!(times(stat, "cpu 1 2\nbtime 1000\n"), Some((2.5, 1012.5)));
         assert_eq!(times("", ""), None);

@@ -1,4 +1,4 @@
-//! Metrics that are updated when something happens.
+//! Metrics that are updated by events.
 
 use crate::{Histogram, Kind, Text};
 use rt::time::Instant;
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Limit of one metric's series. Labels such as the addresses of servers change slowly, but without end.
+/// Maximum number of series per metric. Labels such as server addresses change slowly, but are unbounded.
 const MAX_SERIES: usize = 500;
 
 /// The definition of a metric with `N` labels.
@@ -58,7 +58,7 @@ struct Series {
     histogram: Histogram,
 }
 
-/// A measurement that ends when it is dropped.
+/// A timer that records its elapsed time when it is dropped.
 #[must_use]
 pub struct Timer<'a, const N: usize> {
     registry: &'a Registry,
@@ -114,7 +114,7 @@ impl Registry {
         let (_, all) = families.entry(metric.name).or_insert((*metric, Vec::new()));
         let found = all.binary_search_by(|series| series.labels().cmp(labels.iter().copied()));
         let index = found.unwrap_or_else(|mut index| {
-            // Prometheus copes with a reset, and only the series in use come back.
+            // Prometheus handles a reset, and only the series in use reappear.
             if all.len() == MAX_SERIES {
                 all.clear();
                 index = 0;

@@ -22,7 +22,7 @@ pub struct Text(String);
 pub struct Family<'a> {
     text: &'a mut Text,
     name: &'a str,
-    /// Type and help, until the first sample: a metric without samples is left out.
+    /// Type and help, held until the first sample: a metric without samples is omitted.
     head: Option<(Kind, &'a str)>,
 }
 
