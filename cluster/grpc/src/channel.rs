@@ -9,7 +9,7 @@ use prost::Message;
 use rt::net::Duplex;
 use rt::task::{AbortOnDrop, BoxFuture};
 
-/// HTTP/2 flow control window. The listing of a full node fits without a pause.
+/// HTTP/2 flow control window. The listing of a full node fits without stalling.
 const WINDOW_BYTES: u32 = 1 << 20;
 
 /// A connection to a gRPC server. The caller sets all timeouts.
@@ -38,7 +38,7 @@ impl Channel {
         Ok(Self { sender, driver, options })
     }
 
-    /// Returns whether the connection has ended, so that a call would send nothing.
+    /// Returns whether the connection is closed, so that a call would send nothing.
     pub fn is_closed(&self) -> bool {
         self.driver.is_finished()
     }
@@ -71,9 +71,9 @@ impl Requests {
 }
 
 /// The handle that starts calls on a connection, and the task that drives it.
-type Driven = (SendRequest<Bytes>, AbortOnDrop<()>);
+type ConnectionParts = (SendRequest<Bytes>, AbortOnDrop<()>);
 
-pub(crate) fn handshake(stream: Box<dyn Duplex>) -> BoxFuture<'static, Result<Driven, h2::Error>> {
+pub(crate) fn handshake(stream: Box<dyn Duplex>) -> BoxFuture<'static, Result<ConnectionParts, h2::Error>> {
     Box::pin(async move {
         let mut settings = h2::client::Builder::new();
         settings.initial_window_size(WINDOW_BYTES).initial_connection_window_size(4 * WINDOW_BYTES);

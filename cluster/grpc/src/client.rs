@@ -14,11 +14,11 @@ use tokio::sync::Mutex;
 
 /// Maximum size of a response, as in the upstream kubelet.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
-/// Time limit for connecting. A process that takes longer to accept a connection hangs.
-const DIAL_LIMIT: Duration = Duration::from_secs(5);
-/// Backoff after the first failed attempt to connect. It doubles up to the longest. Both are upstream's.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(3);
+/// Time limit for connecting. A process that takes longer to accept a connection is considered hung.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Backoff after the first failed attempt to connect. It doubles up to the maximum. Both values are upstream's.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(3);
 /// Largest value of a `grpc-timeout` header.
 const MAX_TIMEOUT_MS: u128 = 99_999_999;
 
@@ -33,20 +33,20 @@ pub struct Client {
 
 #[derive(Default)]
 struct Connection {
-    open: Option<Open>,
+    open: Option<OpenConnection>,
     /// Number of the latest connection, from 1.
     number: u64,
-    pause: Option<Pause>,
+    backoff: Option<Backoff>,
 }
 
-struct Open {
+struct OpenConnection {
     number: u64,
     sender: SendRequest<Bytes>,
     driver: AbortOnDrop<()>,
 }
 
 /// A backoff after a failed attempt to connect, and the error that caused it.
-struct Pause {
+struct Backoff {
     until: Instant,
     length: Duration,
     error: String,
@@ -130,24 +130,24 @@ impl Client {
             return Ok((open.number, open.sender.clone()));
         }
         connection.open = None;
-        if let Some(pause) = &connection.pause
-            && Instant::now() < pause.until
+        if let Some(backoff) = &connection.backoff
+            && Instant::now() < backoff.until
         {
-            return Err(CallError::Unanswered(pause.error.clone()));
+            return Err(CallError::Unanswered(backoff.error.clone()));
         }
         match self.dial().await {
             Ok((sender, driver)) => {
                 connection.number += 1;
-                connection.pause = None;
+                connection.backoff = None;
                 let number = connection.number;
-                connection.open = Some(Open { number, sender: sender.clone(), driver });
+                connection.open = Some(OpenConnection { number, sender: sender.clone(), driver });
                 Ok((number, sender))
             }
             Err(error) => {
-                let before = connection.pause.take();
-                let length = before.map_or(FIRST_PAUSE, |pause| (pause.length * 2).min(LONGEST_PAUSE));
+                let before = connection.backoff.take();
+                let length = before.map_or(INITIAL_BACKOFF, |backoff| (backoff.length * 2).min(MAX_BACKOFF));
                 let error = format!("cannot connect to {} at {}: {error}", self.peer, self.socket);
-                connection.pause = Some(Pause { until: Instant::now() + length, length, error: error.clone() });
+                connection.backoff = Some(Backoff { until: Instant::now() + length, length, error: error.clone() });
                 Err(CallError::Unanswered(error))
             }
         }
@@ -158,7 +158,7 @@ impl Client {
             let stream = UnixStream::connect(&self.socket).await.map_err(|error| error.to_string())?;
             channel::handshake(Box::new(stream)).await.map_err(|error| error.to_string())
         };
-        timeout(DIAL_LIMIT, connected).await.unwrap_or_else(|_| Err("connecting timed out".to_owned()))
+        timeout(DIAL_TIMEOUT, connected).await.unwrap_or_else(|_| Err("connecting timed out".to_owned()))
     }
 
     async fn forget(&self, number: u64) {

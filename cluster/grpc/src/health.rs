@@ -53,11 +53,11 @@ struct HealthCheckResponse {
     status: i32,
 }
 
-/// Asks for the health of a service over a new connection. An empty name stands for the whole server. The caller sets
-/// the timeout.
+/// Queries the health of a service over a new connection. An empty name means the whole server. The caller sets the
+/// timeout.
 ///
 /// # Errors
-/// The reason why the server gave no status.
+/// The reason why the server returned no status.
 pub fn check(
     stream: Box<dyn Duplex>,
     authority: &str,
@@ -72,7 +72,8 @@ pub fn check(
         let response = tokio::select! {
             biased;
             response = &mut response => response,
-            // The end of the connection ends the call too: with the response if that just came, or with the error.
+            // When the connection closes, the call completes too: with the response if it has arrived, or with the
+            // error.
             _ = connection => response.await,
         };
         Ok(wire::decode::<HealthCheckResponse>(response?)?.status())
@@ -105,7 +106,7 @@ pub fn serve(stream: Box<dyn Duplex>, idle: Duration, lookup: Lookup<'_>) -> Box
     })
 }
 
-/// Returns the health that a request asks for, or a gRPC status code.
+/// Returns the health of the requested service, or a gRPC status code.
 async fn handle(request: Request<RecvStream>, lookup: &Lookup<'_>) -> Result<ServingStatus, u32> {
     if request.uri().path().strip_prefix('/') != Some(METHOD) {
         return Err(code::UNIMPLEMENTED);

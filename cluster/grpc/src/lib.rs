@@ -37,9 +37,9 @@ pub mod code {
 
     /// Returns the name of a code as programs in Go print it.
     pub fn name(code: u32) -> &'static str {
-        const NAMES: &str = "OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists PermissionDenied \
-                             ResourceExhausted FailedPrecondition Aborted OutOfRange Unimplemented Internal Unavailable \
-                             DataLoss Unauthenticated";
+        const NAMES: &str = "OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists \
+                             PermissionDenied ResourceExhausted FailedPrecondition Aborted OutOfRange Unimplemented \
+                             Internal Unavailable DataLoss Unauthenticated";
         NAMES.split(' ').nth(code as usize).unwrap_or("Unknown")
     }
 }
@@ -47,10 +47,10 @@ pub mod code {
 /// The reason why a call has no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The server did not answer, so the outcome is unknown.
+    /// The server did not respond, so the outcome is unknown.
     #[error("{0}")]
     Unanswered(String),
-    /// The server answered with an error.
+    /// The server responded with an error.
     #[error("{message}")]
     Status {
         /// gRPC status code.

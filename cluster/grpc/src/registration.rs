@@ -1,7 +1,7 @@
 //! A gRPC server for a service with a single method, whose response is empty or an error.
 //!
-//! Many device plug-ins send the path of the socket as their `:authority`, which the crate `h2` refuses. With one method,
-//! the headers of a request do not matter, so this server skips them. Source: RFC 9113.
+//! Many device plug-ins send the path of the socket as their `:authority`, which the crate `h2` rejects. With one
+//! method, the headers of a request do not matter, so this server skips them. Source: RFC 9113.
 
 use crate::wire;
 use bytes::BytesMut;
@@ -15,9 +15,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Lifetime of a connection. A client that needs another call connects again.
 const LIFETIME: Duration = Duration::from_secs(60);
-/// Limit of all that a client sends, which is HTTP/2's initial window. A registration has a few hundred bytes.
+/// Maximum number of bytes that a client may send: HTTP/2's initial window. A registration has a few hundred bytes.
 const MAX_BYTES: u16 = 65_535;
-/// Length of the text with which a client begins.
+/// Length of the HTTP/2 client connection preface.
 const PREFACE_BYTES: usize = 24;
 /// Longest value of a header whose length fits into one byte.
 const MAX_VALUE_BYTES: usize = 126;
@@ -93,7 +93,7 @@ fn response(id: u32, outcome: &Result<(), String>) -> Vec<u8> {
     [frame(HEADERS, END_HEADERS, id, &head), message, frame(HEADERS, END_HEADERS | END_STREAM, id, &trailers)].concat()
 }
 
-/// Encodes a header without compression. The value is cut, and loses the characters that would have to be escaped.
+/// Encodes a header without compression. Truncates the value, and drops characters that would have to be escaped.
 fn header(name: &str, value: &str) -> Vec<u8> {
     let text = |text: &str| {
         let plain: Vec<u8> =
@@ -114,7 +114,7 @@ mod tests {
     use crate::{CallError, call};
 
     #[test]
-    fn a_client_learns_whether_it_was_registered() {
+    fn client_receives_the_registration_result() {
         rt::task::block_on(async {
             let (near, far) = tokio::io::duplex(1000);
             let register = |name: String| if name == "gpu" { Ok(()) } else { Err(format!("{name} is invalid")) };

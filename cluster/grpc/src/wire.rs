@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_cut_where_they_end() {
+    fn messages_are_split_at_their_boundaries() {
         let (first, second) = (encode(&"one".to_owned()), encode(&"two".to_owned()));
         let all = [first, second].concat();
         let mut bytes = BytesMut::from(&all[..all.len() - 1]);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_is_refused_before_it_comes() {
+    fn oversized_message_is_rejected_by_its_prefix() {
         let mut bytes = BytesMut::from(&[0, 0xff, 0, 0, 0][..]);
         assert!(take_message(&mut bytes, 100).is_err());
     }
