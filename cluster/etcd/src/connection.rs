@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use store::{ClientError, Event, RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 
-/// A way to reach members of etcd.
+/// Opens connections to members of etcd.
 pub trait Dialer: Debug + Send + Sync {
     /// Connects to the member at `host:port`.
     fn dial<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, Result<Arc<dyn Connection>, ClientError>>;
@@ -24,7 +24,7 @@ pub trait Connection: Send + Sync {
     /// Grants a lease and returns its ID.
     fn grant(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>>;
 
-    /// Returns the seconds that a lease has left, or -1 if it has ended.
+    /// Returns the seconds that a lease has left, or -1 if it has expired.
     fn time_to_live(&self, lease: i64) -> BoxFuture<'_, Result<i64, ClientError>>;
 
     /// Discards the history of all keys before `revision`.
@@ -43,7 +43,7 @@ pub trait Watch: Send {
     fn next(&mut self) -> BoxFuture<'_, Result<Update, ClientError>>;
 }
 
-/// Asks a watch for [`Update::Progress`]. etcd ignores the request while the watch is catching up.
+/// Requests [`Update::Progress`] from a watch. etcd ignores the request while the watch is catching up.
 pub type Progress = Box<dyn FnMut() + Send>;
 
 /// A message of a watch.
@@ -55,7 +55,7 @@ pub enum Update {
     Progress(i64),
 }
 
-/// A member's description of itself.
+/// The status that a member reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberStatus {
     pub version: String,

@@ -4,8 +4,8 @@ use store::server::Refusal;
 use store::{ClientError, MAX_TXN_OPS};
 
 /// The cause and the remedy while etcd's alarm `NOSPACE` is raised.
-pub(crate) const FULL: &str = "etcd is out of space; run `etcdctl compact`, `etcdctl defrag` and `etcdctl alarm disarm`, \
-    or raise its --quota-backend-bytes before the last step";
+pub(crate) const FULL: &str = "etcd is out of space; run `etcdctl compact`, `etcdctl defrag` and `etcdctl alarm \
+                               disarm`, or raise its --quota-backend-bytes before the last step";
 
 /// The reason why etcd cannot be used, as a sentence for the operator. Only [`Self::Request`] is worth a retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,26 +23,27 @@ pub enum Error {
     #[error("a restore into this --etcd-prefix has not finished; repeat `seaworthy snapshot restore`")]
     Unfinished,
     #[error(
-        "the cluster in etcd has store format {0}, which this version cannot read; run the version of the other servers"
+        "the cluster in etcd has store format {0}, which this version cannot read; run the version of the other \
+         servers"
     )]
     Format(u8),
     #[error(
-        "the cluster of this data directory is not in etcd; check --etcd-endpoints and --etcd-prefix. If it was restored, \
-         join it with an empty directory. If its keys were deleted, run `seaworthy snapshot restore`"
+        "the cluster of this data directory is not in etcd; check --etcd-endpoints and --etcd-prefix. If it was \
+         restored, join it with an empty directory. If its keys were deleted, run `seaworthy snapshot restore`"
     )]
     Missing,
     #[error(
-        "etcd holds a cluster with another certificate authority; join it with --join and its token, or choose another \
-         --etcd-prefix"
+        "etcd holds a cluster with another certificate authority; join it with --join and its token, or choose \
+         another --etcd-prefix"
     )]
     OtherAuthority,
     #[error("{}", Refusal::Removed)]
     Removed,
     /// etcd no longer has the state that this server saw at the revision.
     #[error(
-        "etcd has gone back in time: it lacks writes up to revision {0}, which clients have seen. Stop all servers, and run \
-         `seaworthy snapshot restore` with an empty --etcd-prefix. Or restore etcd with `etcdutl snapshot restore \
-         --bump-revision 1000000000 --mark-compacted`, and then restart all servers and agents"
+        "etcd has gone back in time: it lacks writes up to revision {0}, which clients have seen. Stop all servers, \
+         and run `seaworthy snapshot restore` with an empty --etcd-prefix. Or restore etcd with `etcdutl snapshot \
+         restore --bump-revision 1000000000 --mark-compacted`, and then restart all servers and agents"
     )]
     WentBack(i64),
     #[error("the server has been shut down")]
@@ -50,7 +51,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns whether the data in etcd rules this server out, so that it should not be restarted automatically.
+    /// Returns whether the data in etcd is incompatible with this server, so that it should not restart automatically.
     pub fn is_refusal(&self) -> bool {
         !matches!(self, Self::Request(_) | Self::Version(_) | Self::TooFewOperations | Self::Shutdown)
     }

@@ -1,7 +1,7 @@
 //! The state that a server's tasks share, and `trait Store` on it.
 
 use crate::error::{FULL, unavailable};
-use crate::keyspace::{Keyspace, SILENCE};
+use crate::keyspace::{Keyspace, MEMBER_TIMEOUT};
 use crate::records::{self, Identity};
 use crate::{Config, Error, MemberStatus, ServerConfig};
 use rt::task::BoxFuture;
@@ -14,10 +14,10 @@ use store::roster::{Roster, random_id};
 use store::{ClientError, Format, RefusedKind, RequestOp, Store, TxnRequest, TxnResponse};
 use tokio::sync::{Notify, oneshot};
 
-/// Time for which a request waits for a session. A change to another member takes less.
+/// Time for which a request waits for a session. Failing over to another member takes less.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time limit of a read: enough to give up one member and ask another.
+/// Time limit of a read: enough to time out on one member and retry on another.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster's keys in etcd, with a copy in memory. Clones share it, and may outlive their [`crate::Mirror`].
@@ -111,7 +111,7 @@ impl EtcdStore {
         self.0.changed.notify_waiters();
     }
 
-    /// Waits for the beginning of a session or the end of the store, until `find` returns a value.
+    /// Waits until `find` returns a value. Rechecks whenever a session starts or the store stops.
     pub(crate) async fn until<T>(&self, find: impl Fn(&State) -> Option<T>) -> T {
         loop {
             let changed = self.0.changed.notified();
@@ -122,7 +122,7 @@ impl EtcdStore {
         }
     }
 
-    /// Returns the keyspace of the session, and waits a moment if there is none.
+    /// Returns the keyspace of the session, waiting briefly if there is none.
     pub(crate) async fn keyspace(&self) -> Result<Arc<Keyspace>, ClientError> {
         if self.state().keyspace.is_none() {
             let settled = self.until(|state| (state.keyspace.is_some() || state.stopped.is_some()).then_some(()));
@@ -149,7 +149,7 @@ impl EtcdStore {
         reached.await.map_err(|_| unavailable(&self.state().problem))
     }
 
-    /// Does the same as [`Store::tree`], also while the server is joining.
+    /// Like [`Store::tree`], but also works while the server is joining.
     pub(crate) async fn read(&self) -> Result<Tree, ClientError> {
         let read = async {
             loop {
@@ -166,7 +166,7 @@ impl EtcdStore {
         timeout(READ_TIMEOUT, read).await.unwrap_or_else(|_| Err(unavailable("etcd did not confirm a read in time")))
     }
 
-    /// Does the same as [`Store::txn`], also while the server is joining.
+    /// Like [`Store::txn`], but also works while the server is joining.
     pub(crate) async fn write(&self, txn: TxnRequest) -> Result<TxnResponse, ClientError> {
         let keyspace = self.keyspace().await?;
         let puts = txn.success.iter().any(|operation| matches!(operation, RequestOp::Put(_)));
@@ -175,8 +175,8 @@ impl EtcdStore {
         }
         let response = keyspace.txn(txn).await?;
         if response.succeeded {
-            // Only saves work: the client's next write is decided over the local tree.
-            drop(timeout(SILENCE, self.reach(response.header.revision)).await);
+            // Only an optimization: the client's next write is computed from the local tree.
+            drop(timeout(MEMBER_TIMEOUT, self.reach(response.header.revision)).await);
         }
         Ok(response)
     }

@@ -14,9 +14,9 @@ use store::{
     TxnRequest, TxnResponse,
 };
 
-/// Time after which a silent member is given up. It exceeds an election of etcd, and leaves time to renew a Lease through
-/// another member.
-pub(crate) const SILENCE: Duration = Duration::from_secs(3);
+/// Time after which an unresponsive member is abandoned. It exceeds an etcd election, and leaves time to renew a Lease
+/// through another member.
+pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time limit of a write, as in the embedded store's client.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ pub(crate) struct Keyspace {
 impl Keyspace {
     /// Connects to a member, and checks its version and limits.
     pub(crate) async fn open(config: &Config, endpoint: &str) -> Result<Self, Error> {
-        let connection = within(SILENCE, config.dialer.dial(endpoint)).await?;
+        let connection = within(MEMBER_TIMEOUT, config.dialer.dial(endpoint)).await?;
         let keyspace =
             Self { endpoint: endpoint.to_owned(), connection, prefix: config.prefix.clone(), offset: 0, marked_at: 0 };
         let MemberStatus { version, .. } = keyspace.status().await?;
@@ -45,7 +45,7 @@ impl Keyspace {
             return Err(Error::Version(format!("{version} at {endpoint}")));
         }
         let longest = records::txn(vec![records::changed_at((MARKER, Bytes::new()), 0); MAX_TXN_OPS], Vec::new());
-        match within(SILENCE, keyspace.txn(longest)).await {
+        match within(MEMBER_TIMEOUT, keyspace.txn(longest)).await {
             Err(ClientError::Refused(RefusedKind::InvalidArgument(why))) if why.contains("operations") => {
                 Err(Error::TooFewOperations)
             }
@@ -73,29 +73,29 @@ impl Keyspace {
     }
 
     pub(crate) async fn status(&self) -> Result<MemberStatus, ClientError> {
-        within(SILENCE, self.connection.status()).await
+        within(MEMBER_TIMEOUT, self.connection.status()).await
     }
 
-    /// Waits until the member has applied every write that was acknowledged before this call, without relying on a read.
+    /// Waits until the member has applied every write acknowledged before this call, without relying on a read.
     pub(crate) async fn catch_up(&self) -> Result<(), ClientError> {
-        // A deletion goes through etcd's log. That of an absent key changes nothing, and works while etcd is full.
+        // A deletion goes through etcd's log. Deleting an absent key changes nothing, and works while etcd is full.
         self.txn(records::txn(Vec::new(), vec![records::delete((ABSENT, Bytes::new()))])).await.map(drop)
     }
 
     /// Returns the current revision, by a linearizable read.
     pub(crate) async fn revision(&self) -> Result<i64, ClientError> {
         let request = RangeRequest { key: MARKER, count_only: true, ..RangeRequest::default() };
-        Ok(self.range(request, SILENCE).await?.header.revision)
+        Ok(self.range(request, MEMBER_TIMEOUT).await?.header.revision)
     }
 
     /// Reads one key at `revision`, or now if that is 0.
     pub(crate) async fn get(&self, key: Bytes, revision: i64) -> Result<RangeResponse, ClientError> {
-        self.range(RangeRequest { key, revision, ..RangeRequest::default() }, SILENCE).await
+        self.range(RangeRequest { key, revision, ..RangeRequest::default() }, MEMBER_TIMEOUT).await
     }
 
     /// Returns the number of keys at `revision`.
     pub(crate) async fn count(&self, revision: i64) -> Result<u64, ClientError> {
-        Ok(self.range(RangeRequest { count_only: true, ..all(revision) }, SILENCE).await?.count.unsigned_abs())
+        Ok(self.range(RangeRequest { count_only: true, ..all(revision) }, MEMBER_TIMEOUT).await?.count.unsigned_abs())
     }
 
     /// Returns all keys at `revision`.
@@ -104,11 +104,11 @@ impl Keyspace {
         loop {
             let key = keys.last().map_or(ALL.0, |last| [&last.key[..], b"\0"].concat().into());
             let page = self.range(RangeRequest { key, limit, ..all(revision) }, PAGE_TIMEOUT);
-            // A large page takes long, but a member that is gone must not.
+            // A large page may take long, but a dead member must be detected quickly.
             let page = tokio::select! {
                 biased;
                 page = page => page?,
-                error = self.until_silent() => return Err(error),
+                error = self.until_unresponsive() => return Err(error),
             };
             keys.extend(page.kvs);
             if !page.more {
@@ -117,9 +117,9 @@ impl Keyspace {
         }
     }
 
-    async fn until_silent(&self) -> ClientError {
+    async fn until_unresponsive(&self) -> ClientError {
         loop {
-            rt::time::sleep(SILENCE).await;
+            rt::time::sleep(MEMBER_TIMEOUT).await;
             if let Err(error) = self.status().await {
                 return error;
             }
@@ -139,7 +139,7 @@ impl Keyspace {
         if !txn.success.iter().chain(&txn.failure).all(stays_inside) {
             return Err(RefusedKind::InvalidArgument("a key must begin with a slash".to_owned()).into());
         }
-        // Without room for the marker, the transaction's own comparisons tell this cluster from any other.
+        // Without room for the marker, the transaction's own comparisons distinguish this cluster from any other.
         if txn.compare.len() < MAX_TXN_OPS {
             txn.compare.push(records::changed_at((MARKER, Bytes::new()), self.marked_at + self.offset));
         }
@@ -167,7 +167,7 @@ impl Keyspace {
     }
 
     pub(crate) async fn time_to_live(&self, lease: i64) -> Result<i64, ClientError> {
-        within(SILENCE, self.connection.time_to_live(lease)).await
+        within(MEMBER_TIMEOUT, self.connection.time_to_live(lease)).await
     }
 
     /// Compacts all of etcd, not only this prefix.
@@ -178,7 +178,7 @@ impl Keyspace {
     pub(crate) async fn watch(&self, revision: i64) -> Result<OpenWatch, ClientError> {
         let (mut first, mut end) = ALL;
         self.add_prefix([&mut first, &mut end]);
-        within(SILENCE, self.connection.watch((first, end), self.etcd_revision(revision))).await
+        within(MEMBER_TIMEOUT, self.connection.watch((first, end), self.etcd_revision(revision))).await
     }
 
     /// Returns the next update of a watch of this keyspace.
@@ -216,7 +216,7 @@ pub(crate) fn failure_at(endpoint: &str, error: &Error) -> ClientError {
     unavailable(format!("cannot use etcd at {endpoint}: {error}; check etcd's health and the --etcd flags"))
 }
 
-/// Returns whether an operation changes only keys of [`ALL`]. Others would belong to a longer prefix, and to another user.
+/// Returns whether an operation changes only keys of [`ALL`]. Other keys would belong to another user's longer prefix.
 fn stays_inside(operation: &RequestOp) -> bool {
     match operation {
         RequestOp::Range(_) => true,

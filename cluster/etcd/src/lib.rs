@@ -6,8 +6,8 @@
 //!              local tree ◀── session: listing, one watch ──┘
 //! ```
 //!
-//! A session uses one connection to one member. It begins by checking that etcd still has the history which the tree was
-//! built from, and any error ends it. A read asks etcd for its revision, and waits until the watch has reached it.
+//! A session uses one connection to one member. It begins by checking that etcd still has the history which the tree
+//! was built from, and any error ends it. A read fetches etcd's revision, and waits until the watch has reached it.
 //!
 //! **Invariant:** a tree from `Store::tree` has every write that was acknowledged before the call
 //! (`reads_are_linearizable_beside_other_users`).

@@ -11,19 +11,19 @@ use std::time::Duration;
 use store::roster::MemberAddress;
 use store::{ClientError, RefusedKind, Store};
 
-/// Age of etcd's history from which the log warns that nobody compacts it.
-const WARN_AFTER: Duration = Duration::from_secs(6 * 3600);
+/// Age of etcd's history at which a warning about missing compaction is logged.
+const UNCOMPACTED_WARNING_AGE: Duration = Duration::from_secs(6 * 3600);
 
 /// Time for which a shutdown tries to remove the heartbeat, which otherwise expires.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The place of a cluster in an etcd.
+/// The location of a cluster's data in etcd.
 #[derive(Clone, Debug)]
 pub struct Config {
     pub dialer: Arc<dyn Dialer>,
     /// `host:port` of at least one member, in the order in which they are tried.
     pub endpoints: Vec<String>,
-    /// The beginning of all keys, without a slash at its end.
+    /// The prefix of all keys, without a trailing slash.
     pub prefix: String,
     /// Interval at which servers compact all of etcd, if they do.
     pub compaction_interval: Option<Duration>,
@@ -44,7 +44,7 @@ pub struct ServerConfig {
     pub may_found: bool,
 }
 
-/// The tasks that keep an [`EtcdStore`] current. Dropping it ends them at once, like a kill.
+/// The tasks that keep an [`EtcdStore`] current. Dropping it aborts them immediately, like a kill.
 pub struct Mirror {
     store: EtcdStore,
     registration: AbortOnDrop<()>,
@@ -68,12 +68,12 @@ impl Mirror {
     /// Waits until the server cannot continue, and returns the reason. Cancel safe.
     pub async fn stopped(&self) -> Error {
         let reason = self.store.until(|state| state.stopped.clone()).await;
-        // A restart must notice a fallen revision too.
+        // After a restart, the server must also detect that the revision has decreased.
         registration::remember_revision(&self.store).await;
         reason
     }
 
-    /// Tells the other servers that this one has stopped, and ends all requests.
+    /// Notifies the other servers that this one has stopped, and fails all requests.
     pub async fn shutdown(&self) {
         self.registration.abort();
         let farewell = records::delete((records::heartbeat(self.store.member()), Bytes::new()));
@@ -108,14 +108,14 @@ fn spawn<F: Future<Output = Error> + Send + 'static>(
     })
 }
 
-/// Compacts etcd at the revision of one interval ago. Without an interval, only checks that somebody else does.
+/// Compacts etcd at the revision of one interval ago. Without an interval, only checks that it is compacted externally.
 async fn compact(store: EtcdStore) -> Error {
     let interval = store.0.config.compaction_interval;
     let first = store.until(|state| state.keyspace.as_ref().map(|_| state.tree.revision())).await;
     let mut has_failed = false;
     loop {
         let revision = store.latest().revision();
-        sleep(interval.unwrap_or(WARN_AFTER)).await;
+        sleep(interval.unwrap_or(UNCOMPACTED_WARNING_AGE)).await;
         let Ok(keyspace) = store.keyspace().await else { continue };
         if interval.is_some() {
             let failure = match keyspace.compact(revision).await {
@@ -128,8 +128,8 @@ async fn compact(store: EtcdStore) -> Error {
             store.state().compaction_problem = failure.filter(|_| has_failed_before);
         } else if keyspace.get(MARKER, first).await.is_ok() {
             tracing::warn!(
-                "etcd has not been compacted since this server started, and will fill up; set --etcd-compaction-interval, \
-                 or etcd's --auto-compaction-retention"
+                "etcd has not been compacted since this server started, and will fill up; set \
+                 --etcd-compaction-interval, or etcd's --auto-compaction-retention"
             );
         }
     }

@@ -32,7 +32,7 @@ pub(crate) struct Marker {
     pub(crate) complete: bool,
 }
 
-/// The servers of a cluster, running or not. Rotations of keys wait for each.
+/// The servers of a cluster, running or not. Key rotations wait for all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Servers {
     pub(crate) roster: Roster,
@@ -40,7 +40,7 @@ pub(crate) struct Servers {
     pub(crate) authority: String,
 }
 
-/// A data directory's memory of its cluster in etcd. Numbers are 0 until they are known.
+/// The identity of a server and its cluster, as saved in its data directory. Numbers are 0 until they are known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     pub cluster: u64,

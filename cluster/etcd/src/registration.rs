@@ -9,12 +9,12 @@ use std::time::Duration;
 use store::server::MembershipError;
 use store::{ClientError, Store};
 
-/// A heartbeat outlives one that is missed.
-const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
+/// Interval between heartbeats. The TTL tolerates one missed heartbeat.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 const HEARTBEAT_TTL_SECONDS: i64 = 12;
 
-/// Pause between attempts to join.
-const RETRY: Duration = Duration::from_millis(200);
+/// Interval between attempts to join.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Joins the roster, and then writes heartbeats.
 pub(crate) async fn run(store: EtcdStore) -> Error {
@@ -26,16 +26,16 @@ pub(crate) async fn run(store: EtcdStore) -> Error {
                 if std::mem::replace(&mut store.state().problem, problem.clone()) != problem {
                     tracing::warn!("{problem}");
                 }
-                sleep(RETRY).await;
+                sleep(RETRY_INTERVAL).await;
             }
             Err(error) => return error,
         }
     }
     loop {
-        if let Err(error) = beat(&store).await {
+        if let Err(error) = send_heartbeat(&store).await {
             tracing::debug!(%error, "cannot write the heartbeat");
         }
-        sleep(HEARTBEAT_EVERY).await;
+        sleep(HEARTBEAT_INTERVAL).await;
         remember_revision(&store).await;
     }
 }
@@ -60,7 +60,7 @@ async fn join(store: &EtcdStore) -> Result<(), Error> {
     session::follow_roster(&mut state)
 }
 
-async fn beat(store: &EtcdStore) -> Result<(), ClientError> {
+async fn send_heartbeat(store: &EtcdStore) -> Result<(), ClientError> {
     let put = records::put(records::heartbeat(store.member()), &(), store.lease(HEARTBEAT_TTL_SECONDS).await?);
     store.txn(records::txn(Vec::new(), vec![put])).await.map(drop)
 }

@@ -1,9 +1,9 @@
-//! Sessions with one member of etcd after another. They feed the tree and confirm reads.
+//! Successive sessions, each with one member of etcd. They feed the tree and confirm reads.
 
 use crate::connection::{Progress, Update, Watch};
 use crate::error::{FULL, unavailable};
 use crate::handle::State;
-use crate::keyspace::{Keyspace, SILENCE, failure_at};
+use crate::keyspace::{Keyspace, MEMBER_TIMEOUT, failure_at};
 use crate::records::{self, ALL, MARKER, Marker, SERVERS, Servers};
 use crate::{Error, EtcdStore, version};
 use bytes::Bytes;
@@ -17,28 +17,28 @@ use store::roster::{Roster, random_id};
 use store::{ClientError, KeyValue, RefusedKind, Store};
 
 /// Interval between checks of an idle member and its watch.
-const PROBE_EVERY: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Pause before a request for progress is repeated. etcd lets watches catch up every 100 ms.
-const PROGRESS_RETRY: Duration = Duration::from_millis(25);
+/// Delay before a request for progress is repeated. etcd lets watches catch up every 100 ms.
+const PROGRESS_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Backoff between sessions. The longest is a fraction of etcd's election.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(400);
+/// Backoff between sessions. The maximum is a fraction of an etcd election.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(400);
 
 /// Runs sessions until the server cannot continue.
 pub(crate) async fn run(store: EtcdStore) -> Error {
-    let (mut pause, mut logged) = (FIRST_PAUSE, BTreeMap::new());
+    let (mut pause, mut logged) = (INITIAL_BACKOFF, BTreeMap::new());
     loop {
         for endpoint in &store.0.config.endpoints {
             let Err(error) = session(&store, endpoint).await;
-            // One unsuitable member does not stop a server that runs.
+            // One unsuitable member does not stop a running server.
             if error.is_refusal() || (store.joining().is_some() && !matches!(error, Error::Request(_))) {
                 return error;
             }
             if store.state().keyspace.is_some() {
                 mark::sometimes!("session with etcd ends");
-                (pause, logged) = (FIRST_PAUSE, BTreeMap::new());
+                (pause, logged) = (INITIAL_BACKOFF, BTreeMap::new());
             }
             let problem = Error::from(failure_at(endpoint, &error)).to_string();
             if logged.insert(endpoint, problem.clone()).as_ref() != Some(&problem) {
@@ -46,7 +46,7 @@ pub(crate) async fn run(store: EtcdStore) -> Error {
             }
             store.state().end_session(problem);
             sleep(pause).await;
-            pause = (2 * pause).min(LONGEST_PAUSE);
+            pause = (2 * pause).min(MAX_BACKOFF);
         }
     }
 }
@@ -76,7 +76,7 @@ async fn session(store: &EtcdStore, endpoint: &str) -> Result<Infallible, Error>
     }
 }
 
-/// Compares etcd with what this server knows, and returns the revision from which to watch.
+/// Compares etcd with this server's state, and returns the revision from which to watch.
 async fn resume(store: &EtcdStore, keyspace: &mut Keyspace) -> Result<i64, Error> {
     identify(store, keyspace).await?;
     synchronize(store, keyspace).await
@@ -106,7 +106,7 @@ async fn identify(store: &EtcdStore, keyspace: &mut Keyspace) -> Result<(), Erro
     }
 }
 
-/// Makes the tree one from which a watch can continue, and returns its revision.
+/// Brings the tree to a state from which a watch can resume, and returns its revision.
 async fn synchronize(store: &EtcdStore, keyspace: &Keyspace) -> Result<i64, Error> {
     let (old, remembered) = (store.latest(), store.state().identity.revision);
     let (seen, revision) = (old.revision().max(remembered), keyspace.revision().await?);
@@ -162,7 +162,7 @@ fn apply(state: &mut State, update: Update) -> Result<(), Error> {
         Update::Progress(_) => {}
         Update::Events(mut events) => {
             events.retain(|event| event.kv.mod_revision > before);
-            // Nodes must not learn of a wiped prefix, or they would stop all pods.
+            // Nodes must not observe a wiped prefix, or they would stop all pods.
             if events.iter().any(|event| event.kv.key == MARKER) {
                 return Err(Error::Missing);
             }
@@ -178,7 +178,7 @@ fn apply(state: &mut State, update: Update) -> Result<(), Error> {
     Ok(())
 }
 
-/// Takes over the tree's roster, once the server has joined.
+/// Adopts the tree's roster, once the server has joined.
 pub(crate) fn follow_roster(state: &mut State) -> Result<(), Error> {
     if let Some(roster) = &mut state.roster {
         *roster = Arc::new(Servers::of(&state.tree)?.roster);
@@ -187,38 +187,38 @@ pub(crate) fn follow_roster(state: &mut State) -> Result<(), Error> {
     Ok(())
 }
 
-/// Confirms all queued reads with one request. Rounds without reads notice a silent member or a stalled watch.
+/// Confirms all queued reads with one request. Rounds without reads detect an unresponsive member or a stalled watch.
 async fn confirm_reads(store: &EtcdStore, keyspace: &Keyspace, mut progress: Progress) -> Result<Infallible, Error> {
     let local = || store.state().tree.revision();
     loop {
         let (mut seen, reads) = (local(), std::mem::take(&mut store.state().reads));
         let revision = keyspace.revision().await?;
         if revision < seen {
-            // The next session tells a stale member from a restored etcd.
+            // The next session distinguishes a stale member from a restored etcd.
             return Err(unavailable("its revision has fallen").into());
         }
         let mut advanced = Instant::now();
         while local() < revision {
             if local() > seen {
                 (seen, advanced) = (local(), Instant::now());
-            } else if advanced.elapsed() > SILENCE {
+            } else if advanced.elapsed() > MEMBER_TIMEOUT {
                 return Err(unavailable("the watch has stalled").into());
             }
             // The missing revisions may have changed only keys of other users.
             mark::sometimes!("read waits for the watch of etcd");
             progress();
-            timeout(PROGRESS_RETRY, store.reach(revision)).await.unwrap_or(Ok(()))?;
+            timeout(PROGRESS_RETRY_INTERVAL, store.reach(revision)).await.unwrap_or(Ok(()))?;
         }
         for read in reads {
             let _ = read.send(());
         }
-        let _ = timeout(PROBE_EVERY, store.0.read_queued.notified()).await;
+        let _ = timeout(PROBE_INTERVAL, store.0.read_queued.notified()).await;
     }
 }
 
 async fn poll_status(store: &EtcdStore, keyspace: &Keyspace) -> Result<Infallible, Error> {
     loop {
-        sleep(PROBE_EVERY).await;
+        sleep(PROBE_INTERVAL).await;
         update_status(store, keyspace).await?;
     }
 }

@@ -92,7 +92,7 @@ async fn import(keyspace: &Keyspace, state: &StateMachine) -> Result<(), Error> 
     keys.sort_by_key(|kv| kv.lease);
     let mut rest = &keys[..];
     while let Some(first) = rest.first() {
-        // Each batch gets a new lease, because a short one could end during the restore.
+        // Each batch gets a new lease, because a short one could expire during the restore.
         let lease = match state.leases().get(first.lease) {
             Some(lease) => keyspace.grant(lease.ttl_s).await?,
             None => 0,

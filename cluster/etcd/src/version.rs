@@ -3,8 +3,8 @@
 //! Requested progress notifications could overtake events (etcd#15220) or never come (etcd#17557) before 3.4.31 and
 //! 3.5.13. A watch at the compacted revision could lose a deletion before 3.4.36 and 3.5.18 (etcd#18089, etcd#19179).
 //!
-//! Later versions could still answer a linearizable read from an old state (etcd#20418). That is rare, so they only cause
-//! a warning.
+//! Later versions could still serve a linearizable read from an old state (etcd#20418). That is rare, so they only
+//! cause a warning.
 
 use semver::Version;
 

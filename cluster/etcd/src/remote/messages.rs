@@ -1,5 +1,5 @@
-//! The fields that we use of etcd's `rpc.proto` and `kv.proto`. A `oneof` is written as optional fields, and a request with
-//! one number as that number: both have the same encoding.
+//! The subset of etcd's `rpc.proto` and `kv.proto` that is used here. A `oneof` is written as optional fields, and a
+//! request with one number as that number: both have the same encoding.
 
 use bytes::Bytes;
 use store::{CompareResult, CompareTarget, EventKind};

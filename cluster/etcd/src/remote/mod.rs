@@ -17,7 +17,7 @@ use store::{ClientError, MAX_REQUEST_BYTES, RangeRequest, RangeResponse, Refused
 /// Size limit of a response, the same as in etcd's own client: a watch that catches up gets 1,000 revisions at once.
 const MAX_RESPONSE_BYTES: usize = i32::MAX as usize;
 
-/// Makes a member without a leader refuse requests and end watches, instead of falling silent.
+/// Makes a member without a leader reject requests and cancel watches, instead of hanging.
 const REQUIRE_LEADER: (&str, &str) = ("hasleader", "true");
 
 const STATUS: &str = "etcdserverpb.Maintenance/Status";
@@ -132,14 +132,14 @@ async fn call<R: Message + Default>(channel: &Channel, method: &str, request: im
     }
     channel.call(method, &request).await.map_err(|error| match error {
         CallError::Status { code: PERMISSION_DENIED, .. } => {
-            unavailable(format!("permission denied: {}", needs(method)))
+            unavailable(format!("permission denied: {}", required_permission(method)))
         }
         error => classify(error),
     })
 }
 
 /// Returns the permission that etcd's user needs for a method, as a remedy.
-fn needs(method: &str) -> &'static str {
+fn required_permission(method: &str) -> &'static str {
     match method {
         STATUS => {
             "etcd 3.6.0 to 3.6.11 give their status only to the role root; upgrade etcd, or grant its user that role"
@@ -156,8 +156,8 @@ fn convert<A, B: From<A>>(items: Vec<A>) -> Vec<B> {
     items.into_iter().map(B::from).collect()
 }
 
-/// Tells the errors after which a write certainly had no effect from all others. etcd's own client knows them by their
-/// text, too.
+/// Distinguishes the errors after which a write certainly had no effect from all others. etcd's own client also matches
+/// them by their text.
 fn classify(error: CallError) -> ClientError {
     let CallError::Status { code, message } = error else { return ClientError::Unknown(error.to_string()) };
     match message.trim_start_matches("etcdserver: ") {

@@ -70,7 +70,7 @@ impl Etcd {
         Ok(self.other.range(request).await?.kvs)
     }
 
-    /// Returns settings that lead through a proxy, and the proxy's target. Setting it ends all connections.
+    /// Returns settings that connect through a proxy, and the proxy's target. Setting it closes all connections.
     pub async fn proxied(&self) -> (Config, Live<Option<String>>) {
         let (listener, target) =
             (TcpListener::bind("127.0.0.1:0").await.unwrap(), Live::new(Some(self.config.endpoints[0].clone())));

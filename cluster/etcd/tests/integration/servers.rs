@@ -25,7 +25,7 @@ fn reads_are_linearizable_beside_other_users() {
 }
 
 #[test]
-fn a_server_that_was_away_resumes_its_watch_or_lists_again() {
+fn disconnected_server_resumes_its_watch_or_relists() {
     run(async |etcd| {
         let (config, target) = etcd.proxied().await;
         let mirror = join(&config, "a").await;
@@ -120,7 +120,7 @@ fn only_servers_of_the_cluster_join_it() {
         for (server, expected) in [
             (knowing(Identity { member: 2, ..Identity::default() }), Error::Removed),
             (knowing(Identity { cluster: 7, ..Identity::default() }), Error::Missing),
-            (knowing(Identity { revision: FAR, ..Identity::default() }), Error::WentBack(FAR)),
+            (knowing(Identity { revision: FAR_REVISION, ..Identity::default() }), Error::WentBack(FAR_REVISION)),
             (ServerConfig { authorities: vec!["other".to_owned()], ..server("c") }, Error::OtherAuthority),
         ] {
             assert_eq!(Mirror::start(etcd.config.clone(), server).stopped().await, expected);
@@ -134,10 +134,11 @@ fn only_servers_of_the_cluster_join_it() {
 }
 
 /// A revision that no etcd reaches.
-const FAR: i64 = 1 << 50;
+const FAR_REVISION: i64 = 1 << 50;
 
 async fn restore(config: &Config, cluster: u64, state: &StateMachine) -> Result<i64, Error> {
-    etcd::restore(config, state, Roster { cluster, next_id: 1, ..Roster::default() }, "ca".to_owned(), FAR).await
+    etcd::restore(config, state, Roster { cluster, next_id: 1, ..Roster::default() }, "ca".to_owned(), FAR_REVISION)
+        .await
 }
 
 #[test]
@@ -161,7 +162,7 @@ fn an_interrupted_restore_is_refused_and_can_be_repeated() {
         let mirror = join(&etcd.config, "a").await;
         let store = mirror.store();
         let restored = store.latest().get(b"/000").unwrap().mod_revision;
-        assert!(restored > FAR);
+        assert!(restored > FAR_REVISION);
         for (key, revision, expected) in
             [("/000", 9, false), ("/000", restored, true), ("/new", 9, false), ("/new", 0, true)]
         {
