@@ -1,7 +1,7 @@
-//! Finds work that a leader has overlooked: what a newly elected one would do at once with the same caches.
+//! Finds work that a leader has missed: the writes that a newly elected leader would plan from the same caches.
 //!
-//! Components act on changes alone and never resync, so a change that wakes nobody is lost until the next one. Trials ask for
-//! audits; a production server makes none.
+//! Components react only to changes and never resync, so a change that queues no key has no effect until the next
+//! change. Audits run only in trials, not in production.
 
 use crate::batching::Batching;
 use crate::cache::Caches;
@@ -21,15 +21,15 @@ pub struct Overlooked {
     /// Name of the controller or scheduler.
     pub component: &'static str,
     pub key: String,
-    /// The first thing to do, such as `delete pods default/a`.
+    /// The first pending action, such as `delete pods default/a`.
     pub work: String,
     /// The object that the work would write, if it is a controller's.
     pub target: Option<Target>,
-    /// Time until a timer brings up the key anyway, if one does.
+    /// Time until a timer requeues the key, if one is set.
     pub due_in: Option<Duration>,
 }
 
-/// An object to write, and how much the caches know of it.
+/// An object to write, and the revision at which it is cached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     pub resource: Arc<Resource>,
@@ -47,8 +47,8 @@ impl Target {
     }
 }
 
-/// Returns the keys for which `fresh`, a controller without any state, plans a write although `queue` is not about to hand
-/// them out. All changes in `caches` must have reached the queue.
+/// Returns the keys for which `fresh`, a newly created controller, plans a write although they are not due in `queue`.
+/// All changes in `caches` must have reached the queue.
 pub(crate) fn overlooked(
     fresh: &mut dyn Controller,
     caches: &Caches,

@@ -3,7 +3,7 @@
 use rt::random::Random;
 use std::time::Duration;
 
-/// Backoff with exponential waits. Half of each wait is random, so that clients that failed together do not retry
+/// Exponential backoff with jitter. Half of each delay is random, so that clients that failed together do not retry
 /// together.
 #[derive(Clone, Debug)]
 pub struct Backoff {
@@ -25,7 +25,7 @@ impl Backoff {
         wait / 2 + random.jitter(wait / 2)
     }
 
-    /// Starts again from the base wait, after a success.
+    /// Resets the delay to its base value. Called after a success.
     pub fn reset(&mut self) {
         self.failures = 0;
     }
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_wait_is_chance() {
+    fn half_of_a_delay_is_jitter() {
         let mut random = Random::from_seed(1);
         for _ in 0..100 {
             let mut backoff = Backoff::new(Duration::from_millis(8), Duration::from_secs(1));

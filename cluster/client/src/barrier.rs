@@ -1,8 +1,8 @@
 //! The barrier: performs a write until its outcome is definite, and determines what the caches must contain before its
 //! key is reconciled again.
 //!
-//! - A create names its object. After an unknown outcome the same create is repeated until it succeeds, is refused, or
-//!   finds its name taken by an object of the same owner. The repetition begins a new round, so that the earlier attempt
+//! - A create names its object. After an unknown outcome the same create is retried until it succeeds, is refused, or
+//!   finds its name taken by an object of the same owner. The retry begins a new round, so that the earlier attempt
 //!   cannot apply after any later write.
 //! - An update or patch with an unknown outcome is not repeated. Instead the object is read from the API server, and
 //!   its key is reconciled again once the cache has that version.
@@ -25,15 +25,15 @@ use rt::random::Random;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// First wait before a write with an unknown outcome is repeated or checked.
-const REPEAT_BASE: Duration = Duration::from_millis(100);
-/// Longest such wait. Its key is blocked in the meantime.
-const REPEAT_LIMIT: Duration = Duration::from_secs(5);
+/// Initial delay before a write with an unknown outcome is retried or checked.
+const BASE_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Maximum delay between retries. The write's key is blocked in the meantime.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Condition on the caches after a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Seen {
-    /// They have everything of a kind up to a revision.
+    /// The cache of a kind is complete up to a revision.
     Revision(Arc<Resource>, i64),
     /// An object is deleted or has a deletion timestamp.
     Gone {
@@ -78,10 +78,10 @@ pub(crate) struct Barrier {
 
 impl Barrier {
     pub(crate) fn new(client: Client, rounds: Arc<Rounds>, following: Following, random: Random) -> Self {
-        Self { client, rounds, following, random, backoff: Backoff::new(REPEAT_BASE, REPEAT_LIMIT) }
+        Self { client, rounds, following, random, backoff: Backoff::new(BASE_RETRY_DELAY, MAX_RETRY_DELAY) }
     }
 
-    /// Returns a barrier with a backoff of its own, for a write that may overlap with others.
+    /// Returns a barrier with its own backoff, for a write that may overlap with others.
     pub(crate) fn fork(&mut self) -> Self {
         let random = Random::from_seed(self.random.next_u64());
         Self::new(self.client.clone(), Arc::clone(&self.rounds), self.following.clone(), random)
@@ -190,7 +190,7 @@ impl Barrier {
         Ok(Done { again: true, ..done(write, version(&metadata)) })
     }
 
-    /// Performs a write that applies only to the version or object that the plan knew.
+    /// Performs a write that applies only to the version or UID that the plan was based on.
     async fn change(&mut self, write: &Write) -> Result<Done, Failure> {
         let error = match self.client.perform_in(self.rounds.current(), write).await {
             Ok(written) => return Ok(done(write, written.resource_version)),
@@ -229,7 +229,7 @@ impl Barrier {
         }
     }
 
-    /// Reads the present object, or `None` if there is none. Repeats the request until an API server answers.
+    /// Reads the current object, or `None` if there is none. Retries until an API server responds.
     async fn read(&mut self, write: &Write) -> Result<Option<ObjectMeta>, Failure> {
         loop {
             match self.client.get_metadata(&write.resource, &write.namespace, &write.name).await {

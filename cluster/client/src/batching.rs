@@ -1,10 +1,11 @@
 //! Batches the changes of keys that are expensive to reconcile.
 //!
-//! A controller computes a plan from all objects of its key. If each of a ReplicaSet's n pods caused a plan, a rollout would
-//! read n² pods and write n statuses. So each plan begins a batch period in proportion to the objects that it has read, and
-//! changes wait for its end. The first change after a quiet time does not wait, and neither do timers and retries.
+//! A controller computes a plan from all objects of its key. If each of a ReplicaSet's n pods caused a plan, a rollout
+//! would read n² pods and write n statuses. So each plan starts a batch period proportional to the number of objects
+//! that it read, and changes are delayed until the period ends. The first change after an idle period is not delayed,
+//! and neither are timers and retries.
 //!
-//! The cost is counted and not timed, so that trials behave as production does.
+//! The cost is measured in reads, not in time, so that trials behave like production.
 
 use crate::controller::Key;
 use std::collections::BTreeMap;
@@ -12,12 +13,13 @@ use std::time::Duration;
 
 /// Number of objects that a plan may read without a batch period. Reading them costs less than one request.
 const FREE_READS: usize = 64;
-/// Further free reads for each independent write. A plan that creates hundreds of pods is a batch already.
+/// Additional free reads for each independent write. A plan that creates hundreds of pods is already a batch.
 const READS_PER_WRITE: usize = 100;
-/// Period for each further object. A plan takes microseconds for one, so a busy key uses a few percent of a core.
+/// Period added for each further object. A plan takes microseconds per object, so a busy key uses a few percent of a
+/// core.
 const PERIOD_PER_READ: Duration = Duration::from_micros(250);
-/// Longest period. Kubernetes' Job controller and kube-proxy always batch for this long.
-const LONGEST_PERIOD: Duration = Duration::from_secs(1);
+/// Maximum period. Kubernetes' Job controller and kube-proxy always batch for this long.
+const MAX_PERIOD: Duration = Duration::from_secs(1);
 
 /// The batch periods of a controller's keys.
 #[derive(Default)]
@@ -31,12 +33,12 @@ impl Batching {
     pub(crate) fn begin(&mut self, key: &Key, reads: usize, writes: usize, now: Duration) {
         if now >= self.next_sweep {
             self.ends.retain(|_, end| *end > now);
-            self.next_sweep = now + LONGEST_PERIOD;
+            self.next_sweep = now + MAX_PERIOD;
         }
-        let (free, per_read) = rt::knob("batch period", (FREE_READS, PERIOD_PER_READ), (0, LONGEST_PERIOD / 20));
+        let (free, per_read) = rt::knob("batch period", (FREE_READS, PERIOD_PER_READ), (0, MAX_PERIOD / 20));
         let charged = u32::try_from(reads.saturating_sub(free + writes * READS_PER_WRITE)).unwrap_or(u32::MAX);
         if charged > 0 {
-            self.ends.insert(key.clone(), now + (per_read * charged).min(LONGEST_PERIOD));
+            self.ends.insert(key.clone(), now + (per_read * charged).min(MAX_PERIOD));
         }
     }
 
@@ -50,7 +52,7 @@ impl Batching {
 mod tests {
     use super::*;
 
-    /// Returns the number of plans for a key of which one object changes in each millisecond, until all have.
+    /// Returns the number of plans for a key whose objects each change once, one per millisecond.
     fn plans(objects: usize, writes: usize) -> usize {
         let (mut batching, key, mut plans) = (Batching::default(), Key::new("", "a"), 0);
         for now in (0..).map(Duration::from_millis).take(objects) {
@@ -76,8 +78,8 @@ mod tests {
     fn a_period_is_bounded_and_then_forgotten() {
         let (mut batching, key) = (Batching::default(), Key::new("", "a"));
         batching.begin(&key, usize::MAX, 0, Duration::ZERO);
-        assert_eq!(batching.end(&key), LONGEST_PERIOD);
-        batching.begin(&Key::new("", "b"), 0, 0, LONGEST_PERIOD);
+        assert_eq!(batching.end(&key), MAX_PERIOD);
+        batching.begin(&Key::new("", "b"), 0, 0, MAX_PERIOD);
         assert!(batching.ends.is_empty());
     }
 }

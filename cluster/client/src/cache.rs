@@ -87,12 +87,12 @@ impl<T: Object> Store<T> {
 
     /// Adds an object, replacing any of the same name. Returns the replaced one.
     pub fn put(&mut self, object: Arc<T>) -> Option<Arc<T>> {
-        self.objects.put(Arc::new(object)).map(|old| own_type::<T>(&old).clone())
+        self.objects.put(Arc::new(object)).map(|old| downcast::<T>(&old).clone())
     }
 
     /// Removes an object and returns it.
     pub fn remove(&mut self, namespace: &str, name: &str) -> Option<Arc<T>> {
-        self.objects.remove(&id_of(namespace, name)).map(|old| own_type::<T>(&old).clone())
+        self.objects.remove(&id_of(namespace, name)).map(|old| downcast::<T>(&old).clone())
     }
 
     /// Records that the store is complete up to `revision`.
@@ -102,7 +102,7 @@ impl<T: Object> Store<T> {
 
     /// Returns the objects in order of namespace and name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<T>> {
-        self.objects.all().map(own_type)
+        self.objects.all().map(downcast)
     }
 }
 
@@ -132,30 +132,31 @@ impl Caches {
 
     /// Returns an object. `namespace` is empty for cluster-scoped objects.
     pub fn get<T: Object>(&self, namespace: &str, name: &str) -> Option<&Arc<T>> {
-        self.find(&kind_of::<T>(), namespace, name).map(own_type)
+        self.find(&kind_of::<T>(), namespace, name).map(downcast)
     }
 
     /// Returns all objects of a kind, in order of namespace and name.
     pub fn all<T: Object>(&self) -> impl Iterator<Item = &Arc<T>> {
-        self.some(&kind_of::<T>(), Objects::all).map(own_type)
+        self.some(&kind_of::<T>(), Objects::all).map(downcast)
     }
 
     /// Returns the objects of a kind in one namespace, in order of name.
     pub fn list<T: Object>(&self, namespace: &str) -> impl Iterator<Item = &Arc<T>> {
-        self.some_of(&kind_of::<T>(), Objects::list, namespace).map(own_type)
+        self.some_of(&kind_of::<T>(), Objects::list, namespace).map(downcast)
     }
 
     /// Returns the objects of a kind whose controller has this UID, in order of namespace and name.
     pub fn controlled<T: Object>(&self, owner_uid: &str) -> impl Iterator<Item = &Arc<T>> {
-        self.some_of(&kind_of::<T>(), Objects::controlled, owner_uid).map(own_type)
+        self.some_of(&kind_of::<T>(), Objects::controlled, owner_uid).map(downcast)
     }
 
     /// Returns the pods that are bound to a node, in order of namespace and name.
     pub fn pods_on(&self, node: &str) -> impl Iterator<Item = &Arc<Pod>> {
-        self.some_of(&kind_of::<Pod>(), Objects::bound, node).map(own_type)
+        self.some_of(&kind_of::<Pod>(), Objects::bound, node).map(downcast)
     }
 
-    /// Returns the pods of a namespace that have all of these labels, in order of name. Reads only those with the rarest label.
+    /// Returns the pods of a namespace that have all of these labels, in order of name. Reads only the pods with the
+    /// rarest label.
     pub fn pods_with(
         &self,
         namespace: &str,
@@ -167,7 +168,7 @@ impl Caches {
             Some(rarest) => self.some_of(&kind, Objects::labelled, &rarest),
             None => self.some_of(&kind, Objects::list, namespace),
         };
-        pods.map(own_type::<Pod>)
+        pods.map(downcast::<Pod>)
             .filter(move |pod| labels.clone().all(|(key, value)| pod.labels().get(key) == Some(value)))
     }
 
@@ -207,7 +208,7 @@ impl Caches {
     /// Returns the objects of a kind in one namespace that have no controller, in order of name. A controller may adopt
     /// them.
     pub fn orphans<T: Object>(&self, namespace: &str) -> impl Iterator<Item = &Arc<T>> {
-        self.some_of(&kind_of::<T>(), Objects::orphans, namespace).map(own_type)
+        self.some_of(&kind_of::<T>(), Objects::orphans, namespace).map(downcast)
     }
 
     /// Returns the revision up to which the cache of a kind is complete, or 0 if the kind is not followed.
@@ -248,8 +249,8 @@ impl Caches {
         Kinds::with_custom(definitions.map(|definition| definition.resources().into_iter().map(Arc::new)))
     }
 
-    /// Returns the kinds that keep the caches from showing every object that existed at `revision`, of those for which
-    /// `matches` returns true. An old cache of definitions counts too, because it can hide a whole kind.
+    /// Returns the kinds selected by `matches` whose caches may lack an object that existed at `revision`. A stale
+    /// cache of definitions is included, because it can hide a whole kind.
     pub fn behind(&self, revision: i64, matches: impl Fn(&Resource) -> bool) -> Vec<Arc<Resource>> {
         let followed = self.resources().filter(|it| matches(it) || it.is::<CustomResourceDefinition>());
         let old = followed.filter(|it| self.revision(it) < revision).cloned();
@@ -263,7 +264,7 @@ impl Caches {
         self.resources().find(|resource| resource.names() == (group, kind))
     }
 
-    /// Stops keeping a kind.
+    /// Removes the cache of a kind.
     pub(crate) fn forget(&mut self, kind: &KindKey) {
         Arc::make_mut(&mut self.kinds).remove(kind);
     }
@@ -339,7 +340,7 @@ fn kind_of<T: Object>() -> KindKey {
 }
 
 /// Returns the object with its type.
-fn own_type<T: Object>(held: &Erased) -> &Arc<T> {
+fn downcast<T: Object>(held: &Erased) -> &Arc<T> {
     typed(&**held).expect("a kind is kept under its own type")
 }
 

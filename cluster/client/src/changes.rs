@@ -1,7 +1,7 @@
 //! Pending changes of a subscriber, at most one per object, however often it changed.
 //!
-//! **Invariant:** applying all changes that a subscriber took to its earlier state gives the content of the cache, and
-//! it never sees an object turn into a different one of the same name (`coalesces_to_what_is_there`).
+//! **Invariant:** applying the changes that a subscriber took to its earlier state gives the content of the cache, and
+//! an object that is replaced under the same name is never reported as an update (`coalesces_to_the_cache_contents`).
 
 use crate::cache::Id;
 use crate::held::{Erased, Held, typed};
@@ -23,7 +23,7 @@ pub struct Change {
     pub name: Arc<str>,
     old: State,
     new: State,
-    /// The last object of this name that came and went in between. A controller may have created or read it.
+    /// The last object of this name that was added and removed in between. A controller may have created or read it.
     passed: State,
 }
 
@@ -71,9 +71,9 @@ struct Entry {
     resource: Arc<Resource>,
     /// Last state that the subscriber has taken.
     taken: State,
-    /// Present state in the cache.
+    /// Current state in the cache.
     latest: State,
-    /// Last state of an object that is neither of those two.
+    /// Last state of an intermediate object that is neither `taken` nor `latest`.
     passed: State,
 }
 
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn coalesces_to_what_is_there() {
+    fn coalesces_to_the_cache_contents() {
         check(
             "b1u a2u a3u | a4u a5u",
             expect![[r#"
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_came_and_went_is_reported() {
+    fn a_short_lived_object_is_reported() {
         check(
             "a1u a2u a-",
             expect![[r#"

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_has_its_readable_objects() {
+    fn a_list_skips_unreadable_objects() {
         assert_eq!(list(LIST).unwrap(), r#"a]"}, b at 7, Some("next")"#);
         assert_eq!(list("{\"items\":[]}\n").unwrap(), " at 0, None");
     }

@@ -61,7 +61,7 @@ pub trait Controller: Send + 'static {
     /// reconciled again after its backoff.
     fn refused(&mut self, _key: &Key, _write: &Write, _status: &Status) {}
 
-    /// Takes the results of the reads of the last plan for `key`.
+    /// Receives the results of the reads that the last plan for `key` requested.
     fn answered(&mut self, _key: &Key, _answers: Answers) {}
 
     /// Resets the controller at the beginning of a term of leadership, because state from the last term may be long
@@ -111,7 +111,7 @@ pub struct Watch {
 enum Watched {
     /// One kind, with a function that makes informers follow it.
     Kind(Arc<Resource>, fn(&mut Informers)),
-    /// Every kind that the cluster has at the time and for which the function returns true.
+    /// Every currently served kind for which the function returns true.
     Every(fn(&Resource) -> bool),
 }
 
@@ -135,7 +135,7 @@ impl Watch {
         Self::new(Watched::Kind(Arc::clone(T::resource()), Informers::follow::<T>), Box::new(keys))
     }
 
-    /// Watches the metadata of all kinds for which `matches` returns true, also of those that are added while the
+    /// Watches the metadata of all kinds for which `matches` returns true, including kinds that are added while the
     /// controller runs.
     pub fn every(
         matches: fn(&Resource) -> bool,
@@ -183,7 +183,7 @@ impl Watch {
         }
     }
 
-    /// Makes `informers` follow what it watches.
+    /// Registers the watched kinds with `informers`.
     pub fn follow(&self, informers: &mut Informers) {
         match &self.watched {
             Watched::Kind(_, follow) => follow(informers),

@@ -10,7 +10,7 @@
 //! lost ──▶ all of it is dropped at once
 //! ```
 //!
-//! The caches are [trimmed](crate::Informers::trim), and the changes of a key with many objects are reconciled in batches.
+//! The caches are [trimmed](crate::Informers::trim), and the changes of a key with many objects are batched.
 //!
 //! **Invariant:** a process performs a controller's writes only while it believes that it leads (the client of the term
 //! ensures that), and marks each of them before and after (`mark::effect`).
@@ -45,14 +45,14 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Limit of keys of one controller that are worked on at once. Kubernetes' controllers have 5 or more workers each.
-const IN_FLIGHT: usize = 8;
-/// Limit of keys that are reconciled before other tasks get their turn.
-const BURST: usize = 64;
-/// Time that a plan waits for caches to catch up. It occupies a place that other keys need too.
-const CATCH_UP: Duration = Duration::from_secs(2);
-/// Shortest delay of a requeue, so that a plan that asks for none does not cause a busy loop.
-const SHORTEST_DELAY: Duration = Duration::from_millis(1);
+/// Maximum number of keys in progress per controller. Kubernetes' controllers have 5 or more workers each.
+const MAX_IN_FLIGHT: usize = 8;
+/// Maximum number of keys that are reconciled before yielding to other tasks.
+const MAX_BURST: usize = 64;
+/// Maximum time that a plan waits for caches to catch up. While it waits, it occupies a slot that other keys need.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Minimum requeue delay, so that a delay of zero does not cause a busy loop.
+const MIN_REQUEUE_DELAY: Duration = Duration::from_millis(1);
 
 /// Configuration for running controllers.
 #[derive(Clone)]
@@ -63,9 +63,9 @@ pub struct DriverConfig {
     pub host: String,
     /// Handle for observing and stopping the driver.
     pub view: Arc<DriverHandle>,
-    /// Creates the controllers anew for an audit, in the same order. By default there are none, and audits find nothing.
+    /// Creates fresh controllers for an audit, in the same order. By default there are none, and audits find nothing.
     pub auditors: Arc<dyn Fn() -> Vec<Box<dyn Controller>> + Send + Sync>,
-    /// Setting this ends the current term, so that all keys are reconciled again after a change of the controllers' settings.
+    /// Setting this ends the current term, so that all keys are reconciled again when the controllers' settings change.
     pub reload: rt::Live<()>,
 }
 
@@ -206,7 +206,7 @@ async fn any_ended(tasks: &mut [AbortOnDrop<()>]) {
     .await;
 }
 
-/// Work of one controller.
+/// Queue state of one controller.
 #[derive(Default)]
 struct Work {
     queue: Queue,
@@ -229,7 +229,7 @@ impl Work {
     /// Records a plan for which `reads` objects were read.
     fn planned(&mut self, key: &Key, plan: &Plan, reads: usize, now: Duration) {
         let writes = plan.writes.iter().filter(|write| write.is_independent).count();
-        // Writes that a quota keeps refusing are no progress.
+        // Writes that a quota keeps refusing do not count as progress.
         self.batching.begin(key, reads, if self.queue.is_refused(key) { 0 } else { writes }, now);
         if plan.waiting.is_empty() {
             self.waiting.remove(key);
@@ -270,8 +270,8 @@ struct Settled {
 }
 
 impl Settled {
-    /// Takes in the result of a write, and returns what the caches have to show of it. Of several failures, the one with the
-    /// longest backoff decides.
+    /// Records the result of a write, and returns the cache conditions to wait for. If several writes fail, the failure
+    /// with the longest backoff wins.
     fn record(&mut self, controller: &str, write: &Write, result: Result<Done, Failure>) -> Vec<Seen> {
         let (outcome, seen) = match result {
             Ok(done) => (if done.again { Outcome::Again } else { self.outcome }, done.seen),
@@ -307,7 +307,7 @@ impl Worker {
         let wants = move |resource: &Resource| watches.iter().any(|watch| !watch.is_lookup() && watch.covers(resource));
         let mut subscription = self.following.subscribe_where(wants);
         lock(&self.work).subscription = Some(subscription.number);
-        let (sender, mut settled) = mpsc::channel::<Settled>(IN_FLIGHT);
+        let (sender, mut settled) = mpsc::channel::<Settled>(MAX_IN_FLIGHT);
         let mut performing: BTreeMap<Key, AbortOnDrop<()>> = BTreeMap::new();
         loop {
             let due = self.start_due(&mut subscription, &mut performing, &sender);
@@ -351,13 +351,14 @@ impl Worker {
         performing: &mut BTreeMap<Key, AbortOnDrop<()>>,
         sender: &mpsc::Sender<Settled>,
     ) -> Option<Instant> {
-        // Pending changes of an object merge. If a plan saw a state in between, no watch would report the end of that state.
+        // Pending changes of an object are coalesced. If a plan saw an intermediate state, no watch would report the
+        // end of that state.
         let (changes, caches) = subscription.drain();
         self.enqueue(&changes, &caches);
-        for _ in 0..BURST {
+        for _ in 0..MAX_BURST {
             let now = self.clock.now();
             let mut work = lock(&self.work);
-            if work.queue.running() >= IN_FLIGHT {
+            if work.queue.running() >= MAX_IN_FLIGHT {
                 return None;
             }
             let waited = now.monotonic.saturating_sub(work.queue.next_due().unwrap_or_default());
@@ -431,13 +432,13 @@ async fn perform(
     if !settled.stale {
         barrier.wait(&seen).await;
     }
-    // An informer that lists anew reports no change for an object that came and went in between.
+    // A relist reports no change for an object that was created and deleted in between.
     if whole && plan.writes.iter().any(|write| has_vanished(write, &following.caches())) {
         sometimes!("a created object is gone before its plan ends");
         settled.outcome = Outcome::Again;
     }
     // After a refused write, the key is reconciled again later anyway.
-    if whole && !plan.needs.is_empty() && timeout(CATCH_UP, following.catch_up(&plan.needs)).await.is_ok() {
+    if whole && !plan.needs.is_empty() && timeout(CATCH_UP_TIMEOUT, following.catch_up(&plan.needs)).await.is_ok() {
         settled.outcome = Outcome::Again;
     }
     if whole {
@@ -459,7 +460,7 @@ fn has_vanished(write: &Write, caches: &Caches) -> bool {
 
 /// Returns the outcome of a plan whose writes have all succeeded.
 fn after(plan: &Plan) -> Outcome {
-    Outcome::Done(plan.requeue_after.map(|after| after.max(SHORTEST_DELAY)))
+    Outcome::Done(plan.requeue_after.map(|after| after.max(MIN_REQUEUE_DELAY)))
 }
 
 async fn until(due: Option<Instant>) {

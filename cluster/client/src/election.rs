@@ -1,7 +1,7 @@
 //! Decisions of a candidate about a Lease: the pure part of [`crate::leader`], after client-go's `leaderelection`.
 //!
-//! Wall clock times are written into the Lease for people, and never compared. Another process's lease counts as held
-//! until its duration has passed *on this process's monotonic clock* since this process saw it change.
+//! Wall clock times in the Lease are informational and never compared. Another process's lease counts as held until its
+//! duration has passed *on this process's monotonic clock* since this process saw it change.
 
 use crate::fence::Fence;
 use crate::leader::LeaseConfig;
@@ -18,7 +18,7 @@ pub(crate) struct Observed {
     pub(crate) lease: Option<Lease>,
     /// Time of the monotonic clock at which this version was first seen.
     pub(crate) since: Duration,
-    /// The hosts whose processes are not waited for.
+    /// Hosts that are considered down. Their leases can be taken before they expire.
     pub(crate) gone_hosts: BTreeSet<String>,
 }
 
@@ -38,7 +38,7 @@ impl Observed {
 /// Next action of a candidate.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Action {
-    /// Creates the Lease, because nobody has led yet.
+    /// Creates the Lease, because there has been no leader yet.
     Create(Lease),
     /// Takes the expired Lease in a new epoch, if it has not changed since.
     Take(Lease),
@@ -62,7 +62,8 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
     let duration = seconds.map_or(config.timing.duration, Duration::from_secs);
     let until = observed.since + duration;
-    // This process no longer believes in a lease that it held before, and nobody else can hold it.
+    // A lease that this process held earlier can be retaken at once: that term is over, and no other process can hold
+    // it.
     if !config.sole && !holder.is_empty() && holder != config.identity && until > now {
         if !holder.rsplit_once('_').is_some_and(|(host, _)| observed.gone_hosts.contains(host)) {
             return Action::Wait(until - now);
@@ -160,12 +161,12 @@ mod tests {
     }
 
     #[test]
-    fn creates_what_is_not_there() {
+    fn creates_a_missing_lease() {
         check(&[(0, None)], 5, expect!["create 0"]);
     }
 
     #[test]
-    fn waits_for_its_duration_since_it_was_seen_to_change() {
+    fn waits_for_the_lease_duration_after_the_last_observed_change() {
         check(&[(100, Some(("you", "7")))], 100, expect!["wait 15 s"]);
         check(&[(100, Some(("you", "7"))), (114, Some(("you", "7")))], 114, expect!["wait 1 s"]);
         check(&[(100, Some(("you", "7"))), (115, Some(("you", "7")))], 115, expect!["take 5 from 7"]);
@@ -173,13 +174,13 @@ mod tests {
     }
 
     #[test]
-    fn takes_at_once_what_was_released_or_its_own() {
+    fn takes_a_released_or_own_lease_immediately() {
         check(&[(100, Some(("", "7")))], 100, expect!["take 5 from 7"]);
         check(&[(100, Some(("me", "7")))], 100, expect!["take 5 from 7"]);
     }
 
     #[test]
-    fn the_only_candidate_there_can_be_waits_for_nobody() {
+    fn a_sole_candidate_does_not_wait() {
         let observed = Observed { lease: Some(lease("you", "7", 4)), since: s(0), ..Observed::default() };
         let config = LeaseConfig { sole: true, ..config("me") };
         match decide(&observed, s(0), Timestamp::UNIX_EPOCH, &config, 0) {
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_that_is_used_up_is_passed_over() {
+    fn a_used_epoch_is_skipped() {
         let observed = Observed { lease: Some(lease("", "7", 4)), since: s(0), ..Observed::default() };
         match decide(&observed, s(0), Timestamp::UNIX_EPOCH, &config("me"), 64) {
             Action::Take(lease) => assert_eq!(transitions(&lease), 64),
@@ -208,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_keeps_the_epoch_and_a_release_names_nobody() {
+    fn a_renewal_keeps_the_epoch_and_a_release_clears_the_holder() {
         let now = Timestamp::from_nanosecond(1_234_567_891).expect("it is a time");
         let renewed = renewed(&lease("me", "7", 4), &config("me"), now);
         let fence = Fence { namespace: "kube-system".into(), name: "controllers".into(), transitions: 4 };
@@ -221,18 +222,18 @@ mod tests {
         assert_eq!(transitions(&released), 4);
     }
 
-    /// Simulates a leader that renews for a while and then stops, and a candidate that reads the Lease now and then.
-    /// Both clocks are wrong by up to 10 %, requests take time, and the leader may not learn that a renewal succeeded.
+    /// Simulates a leader that renews for a while and then stops, and a candidate that polls the Lease. Both clocks
+    /// drift by up to 10 %, requests take time, and the leader may not learn that a renewal succeeded.
     #[test]
-    fn a_belief_ends_before_another_begins() {
+    fn terms_of_leadership_never_overlap() {
         let mut random = Random::from_seed(5);
         let mut shortest = u64::MAX;
         for _ in 0..2000 {
             let config = config("other");
             let (leader_permille, other_permille) = (random.range(900..1101), random.range(900..1101));
             let clock = |true_ms: u64, permille: u64| Duration::from_micros(true_ms * permille);
-            // In true milliseconds: the time at which a renewal is sent, the times at which renewals are stored, and
-            // the end of the leader's belief.
+            // In real milliseconds: the time at which a renewal is sent, the times at which renewals are stored, and
+            // the leader's deadline.
             let (mut sent, mut stored, mut believed_until) = (0, Vec::new(), 0);
             for _ in 0..random.range(1..6) {
                 stored.push(sent + random.below(3000));

@@ -1,4 +1,4 @@
-//! Selection of one of several API servers: the last one that worked, until it fails, falls silent or leaves the
+//! Selects one of several API servers: the last one that worked, until it fails, stops responding or leaves the
 //! cluster.
 
 use crate::servers::Servers;
@@ -53,8 +53,8 @@ impl Endpoints {
         }
     }
 
-    /// Records that `endpoint` failed, and moves on to the next. If many requests fail on it together, only the first
-    /// one moves on: for the others it is no longer in use, and its successor must not be skipped.
+    /// Records that `endpoint` failed, and switches to the next. If many requests fail on it together, only the first
+    /// one switches, so that the next endpoint is not skipped.
     pub(crate) fn failed(&mut self, endpoint: usize) {
         if self.pools.front().is_some_and(|(current, _)| *current == endpoint) {
             self.pools.rotate_left(1);
@@ -87,18 +87,18 @@ mod tests {
     }
 
     #[test]
-    fn failures_at_the_same_time_move_on_once() {
+    fn concurrent_failures_switch_endpoints_once() {
         check("abc", "0 0 0", "b");
     }
 
     #[test]
-    fn goes_around() {
+    fn wraps_around() {
         check("abc", "0 1 2", "a");
         check("a", "0 0", "a");
     }
 
     #[test]
-    fn learned_addresses_come_and_go_and_given_ones_stay() {
+    fn learned_addresses_are_replaced_and_configured_ones_kept() {
         check("a", "bc", "a");
         check("a", "bc 0 bcd", "b");
         check("a", "bc 0 cd 1", "c");

@@ -7,7 +7,7 @@ use api::meta::v1;
 /// Error of a request.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
-    /// The API server answered with a failure.
+    /// The API server responded with a failure.
     #[error("{0}")]
     Status(Box<Status>),
     /// No API server received the request: it certainly had no effect.
@@ -16,18 +16,18 @@ pub enum Error {
     /// A write may have taken effect, or may still do so.
     #[error("the outcome of the request is unknown: {0}")]
     Unknown(String),
-    /// The answer does not conform to the API. A write may have taken effect.
+    /// The response does not conform to the API. A write may have taken effect.
     #[error("invalid response: {0}")]
     Malformed(String),
 }
 
-/// Returns whether a status code objects to the request itself; see [`Error::is_refusal`].
+/// Returns whether a status code rejects the request itself; see [`Error::is_refusal`].
 pub(crate) fn is_refusal(code: u16) -> bool {
     matches!(code, 400..500) && !matches!(code, 401 | 429)
 }
 
 impl Error {
-    /// Returns the Status with which the API server answered, if it did.
+    /// Returns the Status that the API server responded with, if any.
     pub fn status(&self) -> Option<&Status> {
         match self {
             Error::Status(status) => Some(status),
@@ -35,7 +35,7 @@ impl Error {
         }
     }
 
-    /// Returns the HTTP status code of the answer, or 0 if there was none.
+    /// Returns the HTTP status code of the response, or 0 if there was none.
     pub fn code(&self) -> u16 {
         self.status().map_or(0, |status| status.code)
     }
@@ -80,8 +80,8 @@ impl Error {
         causes.iter().any(|cause| cause.reason.as_deref() == Some(reason))
     }
 
-    /// Returns whether the request itself was refused, so that an earlier attempt of unknown outcome cannot succeed either.
-    /// Expired credentials and a busy server say nothing about such an attempt.
+    /// Returns whether the request itself was refused, so that an earlier attempt with an unknown outcome cannot
+    /// succeed either. Expired credentials and a busy server imply nothing about such an attempt.
     pub fn is_refusal(&self) -> bool {
         is_refusal(self.code())
     }
@@ -127,20 +127,20 @@ fn reason(code: u16, text: &str) -> &'static str {
     named.or_else(|| REASONS.iter().find(|(usual, _)| *usual == code)).map_or("", |(_, known)| known)
 }
 
-/// Returns the Status of a failed answer.
+/// Returns the Status of a failure response.
 pub(crate) fn status_of(code: u16, body: &[u8]) -> Status {
-    /// Limit of the bytes shown of a body that is not a Status.
-    const SHOWN: usize = 256;
+    /// Maximum number of bytes shown of a body that is not a Status.
+    const MAX_SHOWN_BYTES: usize = 256;
     match v1::Status::from_json(body) {
         Ok(status) => from_wire(code, status),
         Err(_) => {
-            let text = String::from_utf8_lossy(&body[..body.len().min(SHOWN)]).into_owned();
+            let text = String::from_utf8_lossy(&body[..body.len().min(MAX_SHOWN_BYTES)]).into_owned();
             Status::new(code, reason(code, ""), text)
         }
     }
 }
 
-/// Converts a Status from its API form. Its own code is used only if the answer's code does not indicate an error.
+/// Converts a Status from its API form. Its own code is used only if the HTTP code does not indicate an error.
 pub(crate) fn from_wire(code: u16, status: v1::Status) -> Status {
     let own = status.code.and_then(|code| u16::try_from(code).ok()).unwrap_or(500);
     let code = if code >= 400 { code } else { own };
@@ -182,13 +182,13 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_epoch_is_told_from_other_conflicts() {
+    fn a_stale_epoch_is_distinguished_from_other_conflicts() {
         let body = r#"{"reason":"Conflict","details":{"causes":[{"reason":"StaleFence"}]}}"#;
         check(409, body, expect![[r#"409 "Conflict" "" ["conflict", "stale"]"#]]);
     }
 
     #[test]
-    fn what_is_no_status_still_becomes_one() {
+    fn any_error_body_is_converted_to_a_status() {
         check(502, "bad gateway", expect![[r#"502 "" "bad gateway" []"#]]);
         check(404, "404 page not found", expect![[r#"404 "NotFound" "404 page not found" ["not found"]"#]]);
     }

@@ -2,10 +2,10 @@
 //!
 //! Many informers receive exactly the same line: those of several roles in one process, and those of many nodes in a
 //! trial or under `seaworthy up`. Equal lines give equal events, so an informer that reads a recently decoded line
-//! takes the same object. The cache is limited in count and size, whatever is watched.
+//! shares the same object. The number and size of cached lines are bounded.
 //!
-//! **Invariant:** an event is always that of its own line, whatever was read before
-//! (`equal_lines_share_and_others_do_not`).
+//! **Invariant:** the returned event always matches its line, regardless of earlier lines
+//! (`only_equal_lines_share_an_object`).
 
 use crate::codec::Codec;
 use crate::error::Error;
@@ -16,13 +16,13 @@ use bytes::Bytes;
 use rt::lock;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Limit of cached lines: enough for the second or so in which all informers read the same events, in a cluster of some
-/// size.
+/// Maximum number of cached lines: enough, in a large cluster, for the second or so in which all informers read the
+/// same events.
 const SLOTS: usize = 512;
 
 /// Longest line that is cached. An EndpointSlice with a hundred endpoints, which every node reads, takes half of it.
 /// Longer lines are rare, and not worth the memory.
-const LONGEST: usize = 64 << 10;
+const MAX_LINE_BYTES: usize = 64 << 10;
 
 /// A line and its decoded event.
 struct Entry {
@@ -39,7 +39,7 @@ static RECENT: Mutex<Vec<Option<Entry>>> = Mutex::new(Vec::new());
 /// # Errors
 /// Those of [`watch::decode`].
 pub(crate) fn decode(codec: &Arc<Codec>, line: &Bytes) -> Result<WatchEvent<Erased>, Error> {
-    if line.len() > LONGEST {
+    if line.len() > MAX_LINE_BYTES {
         return watch::decode(codec, line);
     }
     let place = usize::try_from(crc32c::crc32c(line)).unwrap_or(0) % SLOTS;
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_lines_share_and_others_do_not() {
+    fn only_equal_lines_share_an_object() {
         let codec = codec::of::<ConfigMap>();
         let first = object(decode(codec, &line("ADDED", "a", 1)));
         assert!(Arc::ptr_eq(&first, &object(decode(codec, &line("ADDED", "a", 1)))));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_news_of_an_object_is_read_each_time() {
+    fn only_added_and_modified_events_are_cached() {
         let codec = codec::of::<ConfigMap>();
         let gone = || object(decode(codec, &line("DELETED", "gone", 1)));
         assert!(!Arc::ptr_eq(&gone(), &gone()));

@@ -1,8 +1,8 @@
-//! Events (core/v1) for people. Repeated events are counted, and the events of a noisy object are limited. Delivery is
-//! best effort.
+//! Records Events (core/v1). Repeated events are counted, and the events of a noisy object are rate-limited. Delivery
+//! is best effort.
 //!
 //! ```text
-//! record() ──bounded, dropped when full──▶ Aggregator: create, count up, or nothing ──▶ API server, two attempts more
+//! record() ──bounded, dropped when full──▶ Aggregator: create, increment or drop ──▶ API server, two retries
 //! ```
 
 use crate::client::Client;
@@ -22,25 +22,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Limit of notes that wait to be sent: enough for a burst of a few thousand pods, which are bound faster than their
-/// events are written.
-const QUEUED: usize = 4096;
-/// Limit of distinct events, and of objects, that are remembered. Kubernetes' caches have the same size.
-const REMEMBERED: usize = 4096;
-/// Number of events that an object may have at once, as in Kubernetes.
+/// Maximum number of queued notes: enough for a burst of a few thousand pods, which are bound faster than their events
+/// are written.
+const MAX_QUEUED: usize = 4096;
+/// Maximum number of distinct events, and of objects, that are tracked. Kubernetes' caches have the same size.
+const MAX_TRACKED: usize = 4096;
+/// Burst size of the rate limit per object, as in Kubernetes.
 const BURST: u32 = 25;
 /// Time after which an object may have another event, as in Kubernetes.
-const REFILL: Duration = Duration::from_secs(300);
+const REFILL_INTERVAL: Duration = Duration::from_secs(300);
 /// Longest message that the API allows.
-const MESSAGE_LIMIT: usize = 1024;
+const MAX_MESSAGE_BYTES: usize = 1024;
 /// Longest part of an object's name that is used in its events' names: 253 less a dot and 20 digits.
-const NAME_LIMIT: usize = 232;
-/// Attempts after the first one.
+const MAX_NAME_BYTES: usize = 232;
+/// Number of attempts after the first one.
 const RETRIES: u32 = 2;
-/// Time limit of one attempt. Late events are of little use.
+/// Timeout of one attempt. Late events are of little use.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest wait between attempts. Half of it is random.
-const RETRY_WAIT: Duration = Duration::from_secs(2);
+/// Maximum delay between attempts. Half of it is random.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Handle for recording events. Clones share a queue.
 #[derive(Clone)]
@@ -48,23 +48,23 @@ pub struct Recorder {
     sender: mpsc::Sender<(Note, Arc<str>)>,
     component: Arc<str>,
     records_normal: bool,
-    /// Aborted with the last clone.
+    /// Aborted when the last clone is dropped.
     _task: Arc<AbortOnDrop<()>>,
 }
 
 impl Recorder {
     /// Creates a recorder for `component` on `host`.
     pub fn new(client: Client, component: &str, host: &str) -> Self {
-        let (sender, receiver) = mpsc::channel(rt::knob("queued events", QUEUED, 256));
+        let (sender, receiver) = mpsc::channel(rt::knob("queued events", MAX_QUEUED, 256));
         let random = rt::random::stream("recorder");
         let client = client.with_limits(ATTEMPT_TIMEOUT, 1);
         let records_normal = client.records_normal_events;
-        let sending = Sending { client, aggregator: Aggregator::new(host), clock: Clock::new(), random };
+        let sending = EventSender { client, aggregator: Aggregator::new(host), clock: Clock::new(), random };
         let task = rt::task::spawn("recorder", sending.run(receiver)).abort_on_drop();
         Self { sender, component: component.into(), records_normal, _task: Arc::new(task) }
     }
 
-    /// Creates a recorder for a component that finds the same things on many hosts. They all record one event for each.
+    /// Creates a recorder for a component that reports the same events from many hosts. Each is recorded only once.
     pub fn shared(client: Client, component: &str) -> Self {
         Self::new(client, component, "")
     }
@@ -84,14 +84,14 @@ impl Recorder {
     }
 }
 
-struct Sending {
+struct EventSender {
     client: Client,
     aggregator: Aggregator,
     clock: Clock,
     random: Random,
 }
 
-impl Sending {
+impl EventSender {
     async fn run(mut self, mut notes: mpsc::Receiver<(Note, Arc<str>)>) {
         while let Some((note, component)) = notes.recv().await {
             let now = self.clock.now();
@@ -103,7 +103,7 @@ impl Sending {
                         tracing::debug!(%error, event = event.metadata.name, "an event was refused");
                         break;
                     }
-                    Err(_) => rt::time::sleep(RETRY_WAIT / 2 + self.random.jitter(RETRY_WAIT / 2)).await,
+                    Err(_) => rt::time::sleep(MAX_RETRY_DELAY / 2 + self.random.jitter(MAX_RETRY_DELAY / 2)).await,
                 }
             }
         }
@@ -121,7 +121,7 @@ impl Sending {
             }
         }
         match self.client.create(event).await {
-            // An earlier attempt created it, but its answer was lost; or another host did.
+            // An earlier attempt created it but the response was lost, or another host created it.
             Err(error) if error.is_already_exists() => Ok(()),
             other => other.map(|_| ()),
         }
@@ -141,7 +141,7 @@ struct Aggregator {
     host: String,
     /// Counts of events by a hash of their contents and source.
     counts: BTreeMap<u64, Count>,
-    /// Limits by component, and by the object's UID or names.
+    /// Token buckets by component, and by the object's UID or names.
     buckets: BTreeMap<(Arc<str>, String), Bucket>,
     uses: u64,
 }
@@ -174,8 +174,8 @@ impl Aggregator {
         }
         let hash = hash_of(note, component, &self.host);
         let used = self.uses;
-        if self.counts.len() >= REMEMBERED && !self.counts.contains_key(&hash) {
-            forget(&mut self.counts, |count| count.used);
+        if self.counts.len() >= MAX_TRACKED && !self.counts.contains_key(&hash) {
+            evict_oldest(&mut self.counts, |count| count.used);
         }
         let new = || Count {
             name: event_name(note, (!self.host.is_empty()).then_some(wall), hash),
@@ -192,7 +192,7 @@ impl Aggregator {
             metadata: ObjectMeta { name: Some(name), namespace: Some(namespace), ..ObjectMeta::default() },
             involved_object: note.regarding.clone(),
             reason: Some(note.reason.to_owned()),
-            message: Some(cut(&note.message, MESSAGE_LIMIT).to_owned()),
+            message: Some(truncate(&note.message, MAX_MESSAGE_BYTES).to_owned()),
             type_: Some(if note.warning { "Warning" } else { "Normal" }.to_owned()),
             source: Some(EventSource { component: Some(component.to_string()), host: Some(self.host.clone()) }),
             first_timestamp: Some(seconds(count.first)),
@@ -208,15 +208,15 @@ impl Aggregator {
     fn allows(&mut self, note: &Note, component: &Arc<str>, now: Duration) -> bool {
         let key = (component.clone(), object_of(note));
         let used = self.uses;
-        if self.buckets.len() >= REMEMBERED && !self.buckets.contains_key(&key) {
-            forget(&mut self.buckets, |bucket| bucket.used);
+        if self.buckets.len() >= MAX_TRACKED && !self.buckets.contains_key(&key) {
+            evict_oldest(&mut self.buckets, |bucket| bucket.used);
         }
         let bucket = self.buckets.entry(key).or_insert(Bucket { tokens: BURST, refilled: now, used });
         bucket.used = used;
-        let periods = now.saturating_sub(bucket.refilled).as_secs() / REFILL.as_secs();
+        let periods = now.saturating_sub(bucket.refilled).as_secs() / REFILL_INTERVAL.as_secs();
         let periods = u32::try_from(periods).unwrap_or(u32::MAX);
         bucket.tokens = bucket.tokens.saturating_add(periods).min(BURST);
-        bucket.refilled += REFILL.saturating_mul(periods);
+        bucket.refilled += REFILL_INTERVAL.saturating_mul(periods);
         if bucket.tokens == 0 {
             return false;
         }
@@ -225,8 +225,8 @@ impl Aggregator {
     }
 }
 
-/// Removes the half that was not used for the longest time, so that this is rarely needed.
-fn forget<K: Ord + Clone, V>(map: &mut BTreeMap<K, V>, used: impl Fn(&V) -> u64) {
+/// Evicts the least recently used half, so that eviction is rare.
+fn evict_oldest<K: Ord + Clone, V>(map: &mut BTreeMap<K, V>, used: impl Fn(&V) -> u64) {
     let mut uses: Vec<u64> = map.values().map(&used).collect();
     uses.sort_unstable();
     let middle = uses.get(uses.len() / 2).copied().unwrap_or_default();
@@ -251,14 +251,15 @@ fn hash_of(note: &Note, component: &str, host: &str) -> u64 {
 /// Returns the name of an event: `object.time`, as in Kubernetes, because kubectl sorts events of the same second by
 /// name. The hash distinguishes events of the same instant. A [shared](Recorder::shared) event has only the hash.
 fn event_name(note: &Note, first: Option<Timestamp>, hash: u64) -> String {
-    let name = cut(note.regarding.name.as_deref().unwrap_or_default(), NAME_LIMIT).trim_end_matches(['.', '-']);
+    let name =
+        truncate(note.regarding.name.as_deref().unwrap_or_default(), MAX_NAME_BYTES).trim_end_matches(['.', '-']);
     let Some(first) = first else { return format!("{name}.{hash:016x}") };
     let unix_ns = u64::try_from(first.as_nanosecond()).unwrap_or_default();
     format!("{name}.{unix_ns:016x}{:04x}", hash & 0xffff)
 }
 
-/// Truncates `text` to at most `limit` bytes, at the end of a character.
-fn cut(text: &str, limit: usize) -> &str {
+/// Truncates `text` to at most `limit` bytes, at a character boundary.
+fn truncate(text: &str, limit: usize) -> &str {
     let mut end = text.len().min(limit);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -313,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_noisy_object_has_a_burst_and_then_one_at_a_time() {
+    fn a_noisy_object_is_rate_limited_after_a_burst() {
         let mut aggregator = Aggregator::new("host-1");
         let component: Arc<str> = "kubelet".into();
         let mut sent = |object: &str, at: u64, times: u32| {
@@ -329,18 +330,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn tracked_events_are_bounded() {
         let mut aggregator = Aggregator::new("host-1");
         let component: Arc<str> = "kubelet".into();
-        for n in 0..3 * REMEMBERED {
+        for n in 0..3 * MAX_TRACKED {
             let taken = aggregator.take(&note(&n.to_string(), "x"), &component, Duration::ZERO, Timestamp::UNIX_EPOCH);
             assert!(taken.is_some());
-            assert!(aggregator.counts.len() <= REMEMBERED && aggregator.buckets.len() <= REMEMBERED);
+            assert!(aggregator.counts.len() <= MAX_TRACKED && aggregator.buckets.len() <= MAX_TRACKED);
         }
     }
 
     #[test]
-    fn long_names_and_messages_are_cut() {
+    fn long_names_and_messages_are_truncated() {
         let mut aggregator = Aggregator::new("host-1");
         let event = aggregator
             .take(&note(&"n".repeat(253), &"ü".repeat(1000)), &"c".into(), Duration::ZERO, Timestamp::UNIX_EPOCH)

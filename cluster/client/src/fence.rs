@@ -1,4 +1,4 @@
-//! The epoch and the round that a leader's writes carry, and the belief without which it writes nothing.
+//! Fencing of a leader's writes: their epoch and round, and the deadline after which none are sent.
 
 use rt::time::Instant;
 use std::fmt;
@@ -35,8 +35,8 @@ impl Rounds {
         self.0.fetch_max(round.saturating_add(1), Ordering::Relaxed);
     }
 
-    /// Leaves a round that the API server has refused. If it is the current one, an earlier leader had the same epoch,
-    /// because the Lease was deleted. Doubling passes its rounds in a few steps.
+    /// Skips a round that the API server has refused. If it is the current one, an earlier leader had the same epoch,
+    /// because the Lease was deleted. Doubling overtakes that leader's rounds in a few steps.
     pub(crate) fn skip(&self, refused: u64) {
         if self.current() == refused {
             self.end(refused.saturating_mul(2));
@@ -45,11 +45,11 @@ impl Rounds {
 }
 
 /// Time until which this process believes that it leads.
-pub(crate) struct Belief {
+pub(crate) struct LeaderDeadline {
     until: Mutex<Instant>,
 }
 
-impl Belief {
+impl LeaderDeadline {
     pub(crate) fn holds(&self) -> bool {
         Instant::now() < self.until()
     }

@@ -1,7 +1,8 @@
-//! Notices within seconds that an API server has fallen silent, by the heartbeats that it streams.
+//! Detects within seconds that an API server is unresponsive, from the heartbeats that it streams.
 //!
-//! Requests and watches are cut short only at the moment at which a server falls silent. If all servers are silent, for example
-//! behind a very slow link, requests get their whole time. A server of an older release is left by their timeouts alone.
+//! Requests and watches are aborted only at the moment when a server's heartbeats stop. If all servers are silent, for
+//! example behind a very slow link, requests get their full timeout. With a server of an older release, only timeouts
+//! cause a failover.
 
 use crate::transport::Connection;
 use http::Request;
@@ -16,14 +17,14 @@ use std::time::Duration;
 
 const PATH: &str = "/seaworthy/heartbeats";
 
-/// Time without a heartbeat, of which there is one a second, until a server counts as silent. It is waited for in two parts,
-/// so that a process that was paused reads what has arrived meanwhile.
-const SILENT_AFTER: [Duration; 2] = [Duration::from_millis(2250), Duration::from_millis(250)];
-/// Pause before the stream is opened again.
-const AFTER_END: Duration = Duration::from_millis(200);
-const AFTER_FAILURE: Duration = Duration::from_secs(1);
-/// Pause after a refusal, as from a release that lacks the path.
-const AFTER_REFUSAL: Duration = Duration::from_secs(60);
+/// Time without a heartbeat after which a server counts as silent. Heartbeats are sent once a second. The wait has two
+/// parts, so that a process that was paused first reads any data that arrived in the meantime.
+const HEARTBEAT_TIMEOUT: [Duration; 2] = [Duration::from_millis(2250), Duration::from_millis(250)];
+/// Delay before the stream is reopened.
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
+const FAILURE_DELAY: Duration = Duration::from_secs(1);
+/// Delay after a refusal, for example by a release that lacks the path.
+const REFUSAL_DELAY: Duration = Duration::from_secs(60);
 
 /// The monitor of one server, which all clients of a process share.
 #[derive(Debug)]
@@ -67,7 +68,7 @@ pub(crate) async fn stopped(receiver: Option<&mut watch::Receiver<bool>>) {
     std::future::pending().await
 }
 
-/// Reads one stream of heartbeats to its end. Returns the pause before the next.
+/// Reads one stream of heartbeats to its end. Returns the delay before reconnecting.
 async fn listen(address: &str, tls: &ClientTls, is_silent: &watch::Sender<bool>) -> Duration {
     let open = async {
         let request = Request::get(PATH).header(HOST, address).body(Full::default()).ok()?;
@@ -84,33 +85,34 @@ async fn listen(address: &str, tls: &ClientTls, is_silent: &watch::Sender<bool>)
     };
     let (_connection, mut response) = match unless_silent(open).await {
         Some(Some(opened)) => opened,
-        // Requests notice a refused connection by themselves, and a server that stops still answers those in progress.
-        Some(None) => return AFTER_FAILURE,
+        // Requests detect a refused connection by themselves, and a server that shuts down still completes those in
+        // progress.
+        Some(None) => return FAILURE_DELAY,
         None => {
             set(true);
-            return AFTER_FAILURE;
+            return FAILURE_DELAY;
         }
     };
     if !response.status().is_success() {
         set(false);
-        return AFTER_REFUSAL;
+        return REFUSAL_DELAY;
     }
     while let Some(frame) = unless_silent(response.body_mut().frame()).await {
         if !matches!(frame, Some(Ok(_))) {
-            return AFTER_END;
+            return RECONNECT_DELAY;
         }
         set(false);
     }
     set(true);
-    AFTER_FAILURE
+    FAILURE_DELAY
 }
 
-/// Waits for `answer`, for [`SILENT_AFTER`] at most.
-async fn unless_silent<T>(answer: impl Future<Output = T>) -> Option<T> {
-    let mut answer = std::pin::pin!(answer);
-    for limit in SILENT_AFTER {
-        if let Ok(answer) = timeout(limit, &mut answer).await {
-            return Some(answer);
+/// Waits for `future`, for at most [`HEARTBEAT_TIMEOUT`].
+async fn unless_silent<T>(future: impl Future<Output = T>) -> Option<T> {
+    let mut future = std::pin::pin!(future);
+    for limit in HEARTBEAT_TIMEOUT {
+        if let Ok(output) = timeout(limit, &mut future).await {
+            return Some(output);
         }
     }
     None

@@ -1,6 +1,6 @@
-//! Type-erased objects, which lists, watches, caches and changes pass on.
+//! Type-erased objects, as used by lists, watches, caches and changes.
 //!
-//! No code between the API server's answer and a typed accessor depends on the type. That code, above all the
+//! No code between the API server's response and a typed accessor depends on the type. That code, especially the
 //! asynchronous part, is therefore compiled once in this crate, and not for every kind in every crate that uses it.
 
 use api::meta::v1::OwnerReference;
@@ -64,7 +64,7 @@ pub(crate) fn typed<T: Object>(held: &dyn Held) -> Option<&Arc<T>> {
     held.any().downcast_ref()
 }
 
-/// Returns the object itself, to which there must be no other reference.
+/// Unwraps the object. There must be no other reference to it.
 pub(crate) fn take<T: Object>(held: Erased) -> T {
     let any: Arc<dyn Any + Send + Sync> = held;
     let object = any.downcast::<Arc<T>>().ok().and_then(Arc::into_inner).and_then(Arc::into_inner);

@@ -2,14 +2,15 @@
 //!
 //! ```text
 //!         ┌── list, consistent, by pages ──▶ diff against the cache ──┐
-//! start ──┤        ▲ 410: the version is gone                         ├──▶ Caches, Subscriptions, those who wait
+//! start ──┤        ▲ 410: the version is gone                         ├──▶ Caches, Subscriptions, waiters
 //!         └────────┴── watch from the last version ──▶ each event ────┘
 //!                      ▲ end, broken, silent: again from there
 //! ```
 //!
-//! A server that lags cannot take a cache back in time; see [`crate::known`]. The cluster itself can go back, so an informer also
-//! lists again after a restore, if its version is too large, and if its server started after it last heard from one. Such a server
-//! may run on an older copy of the data, and have reached the informer's version by other changes.
+//! A lagging server cannot roll a cache back; see [`crate::known`]. The cluster itself can be rolled back, so an
+//! informer also relists after a restore, if its version is too large, and if its server started after the informer
+//! last received data. Such a server may run on an older copy of the data, and have reached the informer's version
+//! through other changes.
 
 use crate::backoff::Backoff;
 use crate::cache::Caches;
@@ -36,22 +37,22 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 /// Objects per page of a list, as in Kubernetes' informers.
-const PAGE: u32 = 500;
-/// Shortest duration of a watch. Up to as much is added at random, as in Kubernetes, so that watches do not all end
-/// together.
-const WATCH_S: u64 = 300;
-/// First wait after a failure.
-const RETRY_BASE: Duration = Duration::from_millis(200);
-/// Longest wait after a failure: waiting must not make a cache older than the lease of a node.
-const RETRY_LIMIT: Duration = Duration::from_secs(10);
+const PAGE_SIZE: u32 = 500;
+/// Minimum duration of a watch. It is randomly extended by up to 100 %, as in Kubernetes, so that watches do not all
+/// end together.
+const MIN_WATCH_SECONDS: u64 = 300;
+/// Initial delay after a failure.
+const BASE_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Maximum delay after a failure. It must not let a cache become older than the lease of a node.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Duration after which a watch counts as successful, and resets the backoff.
-const WORKED: Duration = Duration::from_secs(5);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(5);
 /// Time that a caller waits for a revision before the watch counts as lagging. Events take milliseconds, but if a field
 /// selector hides a change, only a bookmark reports its revision.
-const LAG_LIMIT: Duration = Duration::from_secs(20);
+const LAG_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Interval between requests for the revision that a watch has reached.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The informers of a process before they are started: one per kind, shared by all its controllers.
 pub struct Informers {
@@ -94,7 +95,8 @@ impl Informers {
         self.follow_codec(codec::of_resource(resource), "");
     }
 
-    /// Follows every kind for which `matches` returns true. Custom kinds are added by [`Following::follow_custom_kinds`].
+    /// Follows every kind for which `matches` returns true. Custom kinds are added by
+    /// [`Following::follow_custom_kinds`].
     pub fn follow_every(&mut self, matches: KindFilter) {
         Kinds::built_in().stored().filter(|kind| matches(kind)).for_each(|kind| self.follow_kind(kind));
         self.follow::<CustomResourceDefinition>();
@@ -108,9 +110,10 @@ impl Informers {
         self.kinds.insert(key, Followed { codec, field_selector });
     }
 
-    /// Saves memory by leaving out the parts of a pod's spec that only its kubelet reads. Containers keep their name, image,
-    /// ports, resources and restart policy, and only volumes with claims remain. Metadata and status stay whole, so such a pod
-    /// serves for patches and status updates. Events have only their [metadata](Caches::metadata).
+    /// Saves memory by dropping the parts of a pod's spec that only its kubelet reads. Containers keep their name,
+    /// image, ports, resources and restart policy, and only volumes with claims remain. Metadata and status are
+    /// unchanged, so a trimmed pod can be used for patches and status updates. Events keep only their
+    /// [metadata](Caches::metadata).
     pub fn trim(&mut self) {
         self.trims = true;
     }
@@ -135,7 +138,7 @@ impl Informers {
         });
         let following = Following { client, shared, informers: Arc::default() };
         for followed in kinds.values() {
-            // All of them first, so that none counts as synced before the others are known.
+            // Register all kinds first, so that the caches do not count as synced while some are missing.
             following.shared.known().add(&followed.codec);
         }
         let running = kinds.into_iter().map(|(key, followed)| (key, following.start(followed))).collect();
@@ -162,7 +165,7 @@ struct Requests {
     ask: Notify,
 }
 
-/// A running informer. It ends when this is dropped.
+/// A running informer, which stops when this is dropped.
 struct Running {
     requests: Arc<Requests>,
     _task: AbortOnDrop<()>,
@@ -183,14 +186,14 @@ pub struct Following {
     informers: Arc<Mutex<BTreeMap<KindKey, Running>>>,
 }
 
-/// Numbers that describe the state of the informers.
+/// Statistics of the informers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FollowingView {
     /// State of each followed kind, in order of group and kind.
     pub kinds: Vec<KindView>,
 }
 
-/// Numbers that describe the informer of one kind.
+/// Statistics of the informer of one kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KindView {
     pub resource: Arc<Resource>,
@@ -209,7 +212,7 @@ pub struct KindView {
 }
 
 impl Following {
-    /// Follows the custom kinds that the cached definitions establish, and stops following those that are gone or changed.
+    /// Follows the custom kinds that the cached definitions establish, and stops following deleted or changed ones.
     pub fn follow_custom_kinds(&self) {
         // Held throughout, so that two callers cannot undo each other's work.
         let mut informers = self.informers();
@@ -323,9 +326,8 @@ impl Following {
         })
     }
 
-    /// Waits until the cache of each of these kinds is complete up to a revision. Asks the API server for the present
-    /// revision of those that are behind, because the watch of a kind that does not change is silent until its next
-    /// bookmark.
+    /// Waits until the cache of each of these kinds is complete up to a revision. Requests the current revision of
+    /// those that are behind, because the watch of a kind that does not change is silent until its next bookmark.
     pub fn catch_up<'a>(&'a self, needs: &'a [(Arc<Resource>, i64)]) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             for (resource, revision) in needs {
@@ -339,7 +341,7 @@ impl Following {
                         requests.ask.notify_one();
                     }
                     // Asks again, because the API server itself may lag.
-                    if timeout(ASK_AGAIN, wait).await.is_ok() {
+                    if timeout(REVISION_POLL_INTERVAL, wait).await.is_ok() {
                         break;
                     }
                 }
@@ -349,7 +351,7 @@ impl Following {
 
     async fn wait(&self, resource: &Resource, wait: Option<oneshot::Receiver<()>>) {
         let Some(mut wait) = wait else { return };
-        while timeout(rt::knob("cache lag limit", LAG_LIMIT, Duration::from_secs(3)), &mut wait).await.is_err() {
+        while timeout(rt::knob("cache lag limit", LAG_TIMEOUT, Duration::from_secs(3)), &mut wait).await.is_err() {
             sometimes!("watch lags behind an own write");
             if let Some(requests) = self.requests(resource) {
                 requests.nudge.notify_one();
@@ -423,8 +425,9 @@ struct Informer {
     random: Random,
     backoff: Backoff,
     /// Time of the last list, or of the last data from a watch.
-    heard: Instant,
-    /// True if a server has found the cache's revision too large. Only a consistent list shows who is right.
+    last_received: Instant,
+    /// True if a server has rejected the cache's revision as too large. Only a consistent list shows which side is
+    /// stale.
     is_ahead: bool,
 }
 
@@ -434,9 +437,9 @@ enum Ended {
     Again,
     /// Watch again from the last version, after a backoff.
     Failed,
-    /// The last version has expired, or may be of another history: list again.
+    /// The last version has expired, or may belong to a different history: list again.
     Expired,
-    /// A caller needs the present revision: watch again from the last version, because a watch begins with a bookmark.
+    /// A caller needs the current revision: watch again from the last version, because a watch begins with a bookmark.
     Asked,
 }
 
@@ -444,7 +447,7 @@ impl Informer {
     fn new(client: Client, shared: Arc<InformerState>, requests: Arc<Requests>, followed: Followed) -> Self {
         let Followed { codec, field_selector } = followed;
         let random = rt::random::stream("informer");
-        let backoff = Backoff::new(RETRY_BASE, RETRY_LIMIT);
+        let backoff = Backoff::new(BASE_RETRY_DELAY, MAX_RETRY_DELAY);
         Self {
             client,
             shared,
@@ -453,7 +456,7 @@ impl Informer {
             field_selector,
             random,
             backoff,
-            heard: Instant::now(),
+            last_received: Instant::now(),
             is_ahead: false,
         }
     }
@@ -474,7 +477,7 @@ impl Informer {
         loop {
             match self.list_once().await {
                 Ok(()) => {
-                    (self.heard, self.is_ahead) = (Instant::now(), false);
+                    (self.last_received, self.is_ahead) = (Instant::now(), false);
                     self.backoff.reset();
                     self.watch().await;
                 }
@@ -510,7 +513,7 @@ impl Informer {
         let floor = self.shared.known().revision(&self.codec.resource);
         let mut options = ListOptions {
             field_selector: self.field_selector.clone(),
-            limit: rt::knob("list page size", PAGE, 7),
+            limit: rt::knob("list page size", PAGE_SIZE, 7),
             ..ListOptions::default()
         };
         if floor > 0 && !self.is_ahead {
@@ -536,11 +539,11 @@ impl Informer {
         loop {
             let began = Instant::now();
             let ended = self.watch_once().await;
-            if began.elapsed() >= WORKED {
+            if began.elapsed() >= BACKOFF_RESET_AFTER {
                 self.backoff.reset();
             }
             match ended {
-                Ended::Again if began.elapsed() >= WORKED => {}
+                Ended::Again if began.elapsed() >= BACKOFF_RESET_AFTER => {}
                 Ended::Asked => {}
                 Ended::Again | Ended::Failed => self.pause().await,
                 Ended::Expired => {
@@ -555,8 +558,12 @@ impl Informer {
         let options = WatchOptions {
             field_selector: self.field_selector.clone(),
             resource_version: self.shared.known().resume(&self.codec.resource).to_string(),
-            timeout_s: u32::try_from(self.random.range(rt::knob("watch timeout", WATCH_S..2 * WATCH_S, 15..30)))
-                .unwrap_or(u32::MAX),
+            timeout_s: u32::try_from(self.random.range(rt::knob(
+                "watch timeout",
+                MIN_WATCH_SECONDS..2 * MIN_WATCH_SECONDS,
+                15..30,
+            )))
+            .unwrap_or(u32::MAX),
             ..WatchOptions::default()
         };
         let mut stream = match self.client.watch_held(&self.codec, "", &options).await {
@@ -567,15 +574,15 @@ impl Informer {
             }
             Err(error) => return ended(&error),
         };
-        if stream.server_started_after(self.heard) {
+        if stream.server_started_after(self.last_received) {
             return Ended::Expired;
         }
         loop {
-            self.heard = stream.heard();
+            self.last_received = stream.last_received();
             let event = tokio::select! {
                 biased;
                 event = stream.next() => event,
-                () = self.requests.nudge.notified() => return self.leave(&stream),
+                () = self.requests.nudge.notified() => return self.fail_over(&stream),
                 () = self.requests.ask.notified() => return Ended::Asked,
             };
             match event {
@@ -589,7 +596,7 @@ impl Informer {
                 Some(Err(error)) => {
                     tracing::debug!(kind = %self.codec.resource.kind, %error, "a watch failed");
                     if error.status().is_none() {
-                        self.client.distrust(stream.endpoint());
+                        self.client.fail_over(stream.endpoint());
                     }
                     return ended(&error);
                 }
@@ -599,8 +606,8 @@ impl Informer {
     }
 
     /// Switches to another API server, because the watch of this one lags.
-    fn leave(&self, stream: &Events) -> Ended {
-        self.client.distrust(stream.endpoint());
+    fn fail_over(&self, stream: &Events) -> Ended {
+        self.client.fail_over(stream.endpoint());
         Ended::Failed
     }
 

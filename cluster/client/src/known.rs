@@ -1,11 +1,11 @@
-//! The state of informers and of those who wait for it: the pure part of [`crate::informer`].
+//! The state of informers and their waiters: the pure part of [`crate::informer`].
 //!
-//! The revisions of a kind's events never fall. Anything older than the cache therefore comes from an API server that
-//! lags, and is ignored. Several objects can change at the same revision. If a watch continues at revision `r` and
-//! there was no bookmark, it requests everything *from* `r` on, and skips events that it already had.
+//! The revisions of a kind's events never decrease. Anything older than the cache therefore comes from a lagging API
+//! server, and is ignored. Several objects can change at the same revision. If a watch resumes at revision `r` and
+//! there was no bookmark, it requests everything *from* `r` on, and skips duplicate events.
 //!
-//! **Invariant:** the revision of a kind never falls, and neither does the version of an object
-//! (`never_goes_back_in_time`), unless a list proves that the cluster itself went back ([`Known::rewind`]).
+//! **Invariant:** the revision of a kind never decreases, and neither does the version of an object
+//! (`never_goes_back_in_time`), unless a list proves that the cluster itself was rolled back ([`Known::rewind`]).
 
 use crate::cache::{Caches, Id};
 use crate::changes::{Change, Pending};
@@ -76,15 +76,15 @@ impl Known {
 
     /// Follows a kind.
     pub(crate) fn add(&mut self, codec: &Arc<Codec>) {
-        // Even before its first list, the caches have the kind, so that nobody takes it for absent.
+        // Add the kind to the caches before its first list, so that it is not mistaken for an absent kind.
         self.caches.objects_mut(codec);
         let (codec, revisions, leaving) = (Arc::clone(codec), BTreeMap::new(), BTreeMap::new());
         let key = codec.resource.key();
         self.kinds.insert(key, Kind { codec, tally: Tally::default(), complete: false, revisions, leaving });
     }
 
-    /// Stops following a kind, and wakes those who wait for it. Subscribers see its objects go: if the kind is followed again,
-    /// the first list cannot tell them what was deleted in between.
+    /// Stops following a kind, and wakes its waiters. Subscribers see its objects as deleted, because if the kind is
+    /// followed again, the first list cannot report the deletions in between.
     pub(crate) fn remove(&mut self, resource: &Arc<Resource>) {
         if let Some(kind) = self.kinds.get_mut(&resource.key()) {
             // Objects that leave the cache from now on may still exist.
@@ -126,8 +126,8 @@ impl Known {
         self.revision(resource) - i64::from(!complete)
     }
 
-    /// Returns whether a list proves that the cluster went back in time, and lets [`Self::replace`] accept it if so. An older list
-    /// proves it only if it is consistent, because any other may come from a server that lags.
+    /// Returns whether a list proves that the cluster was rolled back, and lets [`Self::replace`] accept it if so. An
+    /// older list proves this only if it is consistent, because any other may come from a lagging server.
     pub(crate) fn rewind(&mut self, resource: &Resource, list: &List<Erased>, is_consistent: bool) -> bool {
         let Some(kind) = self.kinds.get(&resource.key()).filter(|kind| kind.tally.synced) else { return false };
         if list.resource_version >= self.revision(resource) {
@@ -252,7 +252,7 @@ impl Known {
             subscriber.pending.push(resource, id, old.clone(), new.clone());
             subscriber.notify.notify_one();
         }
-        self.wake_leaving(resource, id);
+        self.wake_deletion_waiters(resource, id);
     }
 
     pub(crate) fn subscribe(&mut self, wants: Wants, notify: Arc<Notify>) -> u64 {
@@ -322,18 +322,18 @@ impl Known {
         metadata.is_none_or(|had| had.uid.as_deref() != Some(uid) || had.deletion_timestamp.is_some())
     }
 
-    /// Wakes callers that wait for a revision up to the present one.
+    /// Wakes callers that wait for a revision up to the current one.
     fn wake(&mut self, resource: &Resource) {
         let known = self.revision(resource);
         let Some(kind) = self.kinds.get_mut(&resource.key()) else { return };
         while let Some(first) = kind.revisions.first_entry().filter(|first| first.key().0 <= known) {
-            // The caller may no longer wait.
+            // The caller may have stopped waiting.
             let _ = first.remove().send(());
         }
     }
 
     /// Wakes callers that wait for the deletion of an object.
-    fn wake_leaving(&mut self, resource: &Resource, id: &Id) {
+    fn wake_deletion_waiters(&mut self, resource: &Resource, id: &Id) {
         let Some(kind) = self.kinds.get_mut(&resource.key()) else { return };
         if kind.leaving.is_empty() {
             return;
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_and_events_give_the_cache() {
+    fn a_list_and_events_fill_the_cache() {
         check(
             "list 5 a:3:u b:4:v
              put a:7:u
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_tells_what_was_missed() {
+    fn a_relist_reports_missed_changes() {
         check(
             "list 5 a:3:u b:4:v c:5:w
              list 9 a:3:u b:8:x",
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_than_the_cache_is_ignored() {
+    fn data_older_than_the_cache_is_ignored() {
         check(
             "list 5 a:3:u b:4:v
              put a:7:u
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_cut_within_a_revision_goes_on_in_it() {
+    fn a_watch_interrupted_within_a_revision_resumes_at_it() {
         check(
             "list 5
              put a:7:u
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_is_woken_by_what_it_waits_for() {
+    fn waiters_are_woken_when_their_condition_holds() {
         let mut known = new(0);
         let list = List { items: vec![map("a", 3, "u")], resource_version: 5, continue_token: None };
         replace(&mut known, list).expect("nothing is known");
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_is_terminating_is_going() {
+    fn a_terminating_object_counts_as_gone() {
         let mut known = new(0);
         let list = List { items: vec![map("a", 3, "u")], resource_version: 5, continue_token: None };
         replace(&mut known, list).expect("nothing is known");
@@ -568,7 +568,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscriber_hears_of_its_kinds_alone_and_of_what_was_there() {
+    fn a_subscriber_receives_only_its_kinds_including_existing_objects() {
         let mut known = new(0);
         let list = List { items: vec![map("a", 3, "u")], resource_version: 5, continue_token: None };
         replace(&mut known, list).expect("nothing is known");
@@ -628,7 +628,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deletion_of_a_custom_owner_is_known_until_its_last_dependent_goes() {
+    fn a_deleted_custom_owner_is_tracked_while_it_has_dependents() {
         let custom = Arc::new(Resource { group: "example.org".into(), ..Resource::clone(resource()) });
         let dependent = |text: &str, uid: &str| {
             let mut map = object(text);

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use rt::tls::{ClientTls, Pair};
 use serde_json::Value;
 
-/// Largest kubeconfig that is read; those of people with hundreds of clusters have a tenth of it.
+/// Maximum size of a kubeconfig. One with hundreds of clusters takes a tenth of this.
 const MAX_BYTES: usize = 4 << 20;
 
 /// Returns the client configuration for the current context. `read` reads a file that the kubeconfig names.
@@ -54,7 +54,7 @@ fn named<'a>(config: &'a Value, list: &str, name: &str) -> Result<&'a Value, Str
     entries.iter().find(|entry| entry["name"] == name).ok_or_else(|| format!("{list} has no {name:?}"))
 }
 
-/// Returns a file that is named, or contained in Base64 in the field with the suffix `-data`.
+/// Returns the contents of the file that `field` names, or the Base64 data in the field with the suffix `-data`.
 fn file(owner: &Value, field: &str, read: &dyn Fn(&str) -> Result<String, String>) -> Result<Option<String>, String> {
     if let Some(data) = owner[format!("{field}-data")].as_str() {
         let decoded = STANDARD.decode(data).map_err(|error| format!("{field}-data: {error}"))?;
@@ -72,8 +72,8 @@ mod tests {
         let authority = rt::tls::authority("test", validity()).expect("an authority").certificate;
         let data = STANDARD.encode(authority);
         let text = format!(
-            "current-context: a\ncontexts: [{{name: a, context: {{cluster: c, user: u}}}}]\nclusters:\n- name: c\n  cluster: {{server: \
-             '{server}', certificate-authority-data: {data}}}\nusers:\n- name: u\n  user: {user}\n"
+            "current-context: a\ncontexts: [{{name: a, context: {{cluster: c, user: u}}}}]\nclusters:\n- name: c\n  \
+             cluster: {{server: '{server}', certificate-authority-data: {data}}}\nusers:\n- name: u\n  user: {user}\n"
         );
         parse(text.as_bytes(), &|path| Err(path.to_owned())).map(|config| {
             format!("{} {}", config.endpoints.join(","), config.token.map_or_else(String::new, |Token(token)| token))
@@ -86,14 +86,14 @@ mod tests {
     }
 
     #[test]
-    fn the_current_context_says_where_and_who() {
+    fn the_current_context_selects_server_and_user() {
         assert_eq!(check("{token: t}", "https://10.0.0.1:6443"), Ok("10.0.0.1:6443 t".to_owned()));
         assert_eq!(check("{token: t}", "https://cluster.example/"), Ok("cluster.example:443 t".to_owned()));
         assert_eq!(check("{token: t}", "https://[::1]:6443"), Ok("[::1]:6443 t".to_owned()));
     }
 
     #[test]
-    fn what_cannot_be_used_is_told_with_its_remedy() {
+    fn errors_for_unusable_configs_suggest_a_fix() {
         let refused = check("{exec: {command: aws}}", "https://a").expect_err("it needs another program");
         assert!(refused.contains("use one with a token"), "{refused}");
         let refused = check("{token: t}", "http://a").expect_err("it is not secured");

@@ -3,18 +3,18 @@
 //! ```text
 //! candidate ──not held, or not changed for its duration──▶ take it, in a new epoch ──▶ lead() runs
 //!     ▲                                                                                  │ renewals every 2 s
-//!     └──────── lead() is dropped at once ◀── renewed by nobody for 10 s, or taken ◀─────┘
+//!     └──────── lead() is dropped at once ◀── not renewed for 10 s, or taken ◀───────────┘
 //! ```
 //!
-//! With a [`Takeover`], a candidate does not wait for a holder that is gone. If the holder is only cut off, both believe for
-//! a while that they lead, and the second invariant keeps that safe.
+//! With a [`Takeover`], a candidate does not wait for a holder that is down. If the holder is only partitioned, both
+//! processes act as leader for a while, and the second invariant keeps that safe.
 //!
-//! **Invariant:** otherwise, of two processes whose clocks run equally fast within 10 %, at most one believes that it
-//! leads. A belief lasts 10 s from *before* the request that renewed it; a candidate takes the lease only 15 s *after* it
-//! saw that renewal. (`a_belief_ends_before_another_begins`)
+//! **Invariant:** otherwise, of two processes whose clock rates differ by at most 10 %, at most one believes that it
+//! leads. Leadership lasts 10 s from *before* the request that renewed it; a candidate takes the lease only 15 s
+//! *after* it saw that renewal (`terms_of_leadership_never_overlap`).
 //!
-//! **Invariant:** a process writes nothing after its belief ends, and its writes still in flight are refused once the
-//! next leader is elected: the write that takes the Lease also raises the epoch.
+//! **Invariant:** a process writes nothing after its leadership expires, and its writes still in flight are refused
+//! once the next leader is elected: the write that takes the Lease also raises the epoch.
 
 mod session;
 
@@ -24,7 +24,7 @@ use crate::client::Client;
 use crate::clock::wall;
 use crate::election::{Action, Observed, decide, is_held, released, renewed, transitions};
 use crate::error::Error;
-use crate::fence::{Belief, Fence};
+use crate::fence::{Fence, LeaderDeadline};
 use crate::informer::Informers;
 use crate::wire::revision_of;
 use api::ObjectExt;
@@ -38,14 +38,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time limit of one request for the Lease. Several fit into the renew deadline.
+/// Timeout of one request for the Lease. Several fit into the renew deadline.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Attempts per request: only one, because each further attempt needs a new decision.
 const ATTEMPTS: u32 = 1;
-/// Time limit for releasing the Lease. The next leader can do without the release.
+/// Timeout for releasing the Lease. The next leader does not depend on the release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause after a failed attempt, in a [`Takeover`]. The store is probably electing its own leader.
-const TAKEOVER_RETRY: Duration = Duration::from_millis(200);
+/// Delay after a failed attempt during a [`Takeover`]. The store is probably electing its own leader.
+const TAKEOVER_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// `JitterFactor` of client-go, in tenths: candidates retry after 1 to 2.2 periods.
 const JITTER_TENTHS: u32 = 12;
 
@@ -59,10 +59,12 @@ pub struct LeaseConfig {
     /// Identity of this process. [`Elector::new`] adds a random part, so that each start of a process differs.
     pub identity: String,
     pub timing: LeaseTiming,
-    /// Lets this process take the Lease early. Set it only if the API server can refuse every effect of a deposed leader.
+    /// Lets this process take the Lease early. Set it only if the API server can reject every effect of a former
+    /// leader.
     pub takeover: Option<Live<Takeover>>,
     /// True if the previous holder of the lease is certainly gone and there is no other candidate, for example because
-    /// this process holds a lock. It then takes the lease without waiting, but only once: other candidates may come later.
+    /// this process holds a lock. It then takes the lease without waiting, but only once, because other candidates may
+    /// start later.
     pub sole: bool,
 }
 
@@ -71,7 +73,7 @@ pub struct LeaseConfig {
 pub struct LeaseTiming {
     /// Time for which a lease counts as held if it is not seen to change.
     pub duration: Duration,
-    /// Time for which a leader believes in a renewal.
+    /// Time for which a leader keeps leading after a renewal.
     pub renew_deadline: Duration,
     /// Interval at which a leader renews the Lease, and shortest one at which a candidate polls it.
     pub retry_period: Duration,
@@ -84,12 +86,12 @@ impl Default for LeaseTiming {
     }
 }
 
-/// What a server knows that lets its candidates take a Lease before it expires.
+/// Information that lets a server's candidates take a Lease before it expires.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Takeover {
     /// Replaces [`LeaseConfig::timing`].
     pub timing: LeaseTiming,
-    /// The [identities](LeaseConfig::identity) of the hosts that have stopped answering.
+    /// The [identities](LeaseConfig::identity) of the hosts that have stopped responding.
     pub silent_hosts: BTreeSet<String>,
 }
 
@@ -130,7 +132,7 @@ impl Term {
 
 /// A candidate for leadership.
 pub struct Elector {
-    /// Client for the Lease, with short time limits.
+    /// Client for the Lease, with short timeouts.
     client: Client,
     /// Client for the leader's own requests.
     unlimited: Client,
@@ -140,8 +142,8 @@ pub struct Elector {
     observed: Observed,
     /// Lowest epoch that the next term may have.
     floor: i32,
-    /// This process's host, whose earlier process it does not wait for. Cleared once it has led, so that two hosts with one name
-    /// do not take the Lease from each other for ever.
+    /// This process's host. A lease held by an earlier process on it is taken without waiting. Cleared after the first
+    /// term, so that two hosts with the same name do not keep taking the Lease from each other.
     host: Option<String>,
 }
 
@@ -149,7 +151,7 @@ pub struct Elector {
 pub(crate) struct HeldLease {
     lease: Lease,
     fence: Fence,
-    belief: Arc<Belief>,
+    belief: Arc<LeaderDeadline>,
     client: Client,
 }
 
@@ -183,11 +185,11 @@ impl Elector {
 
     /// Leads until `lead` completes or leadership is lost.
     pub(crate) fn hold<'a>(&'a mut self, held: HeldLease, lead: Lead<'a>) -> BoxFuture<'a, ()> {
-        Box::pin(self.holding(held, lead))
+        Box::pin(self.hold_inner(held, lead))
     }
 
-    async fn holding(&mut self, mut held: HeldLease, lead: Lead<'_>) {
-        let believing = Believing::begin(&self.config, &held);
+    async fn hold_inner(&mut self, mut held: HeldLease, lead: Lead<'_>) {
+        let believing = LeadershipGuard::begin(&self.config, &held);
         let term = Term {
             client: held.client.clone(),
             fence: held.fence.clone(),
@@ -210,10 +212,10 @@ impl Elector {
 
     /// Waits until this process leads.
     pub(crate) fn acquire(&mut self) -> BoxFuture<'_, HeldLease> {
-        Box::pin(self.acquiring())
+        Box::pin(self.acquire_inner())
     }
 
-    async fn acquiring(&mut self) -> HeldLease {
+    async fn acquire_inner(&mut self) -> HeldLease {
         let takeover = self.config.takeover.clone();
         let unchanging = Live::default();
         loop {
@@ -237,7 +239,7 @@ impl Elector {
             }
             let left = match decide(&self.observed, self.origin.elapsed(), wall(), &self.config, self.floor) {
                 _ if has_failed && !self.observed.gone_hosts.is_empty() => {
-                    TAKEOVER_RETRY + self.random.jitter(TAKEOVER_RETRY)
+                    TAKEOVER_RETRY_DELAY + self.random.jitter(TAKEOVER_RETRY_DELAY)
                 }
                 // client-go sleeps past the expiry, which leaves the cluster without a leader for up to 4.4 s more.
                 Action::Wait(left) => left,
@@ -251,7 +253,7 @@ impl Elector {
         }
     }
 
-    /// Takes in the present state of the [`Takeover`].
+    /// Applies the current state of the [`Takeover`].
     fn refresh(&mut self) {
         if let Some(Takeover { timing, mut silent_hosts }) = self.config.takeover.as_ref().map(Live::get) {
             silent_hosts.extend(self.host.clone());
@@ -266,7 +268,7 @@ impl Elector {
             Err(error) if error.is_not_found() => None,
             Err(error) => return Err(error),
         };
-        // Recorded only once the answer has arrived: noticing a change late only makes this process wait longer.
+        // Recorded only once the response has arrived: noticing a change late only makes this process wait longer.
         self.observed.see(read, self.origin.elapsed());
         let action = decide(&self.observed, self.origin.elapsed(), wall(), &self.config, self.floor);
         let (lease, create) = match action {
@@ -275,25 +277,25 @@ impl Elector {
             Action::Wait(_) => return Ok(None),
         };
         let fence = Fence { namespace: namespace.clone(), name: name.clone(), transitions: transitions(&lease) };
-        // The belief counts from before the request, because the API server may apply it at any time after that.
-        let belief = Arc::new(Belief::new(Instant::now() + self.config.timing.renew_deadline));
-        let client = self.client.with_belief(&fence, belief.clone());
+        // The deadline counts from before the request, because the API server may apply it at any time after that.
+        let belief = Arc::new(LeaderDeadline::new(Instant::now() + self.config.timing.renew_deadline));
+        let client = self.client.with_leader_deadline(&fence, belief.clone());
         let lease = if create { client.create(&lease).await? } else { client.update(&lease).await? };
         if !belief.holds() {
             sometimes!("election answered too late");
             return Ok(None);
         }
         self.observed.see(Some(lease.clone()), self.origin.elapsed());
-        let client = self.unlimited.with_belief(&fence, belief.clone());
+        let client = self.unlimited.with_leader_deadline(&fence, belief.clone());
         Ok(Some(HeldLease { lease, fence, belief, client }))
     }
 
     /// Renews the lease until leadership is lost.
     fn keep<'a>(&'a mut self, held: &'a mut HeldLease) -> BoxFuture<'a, ()> {
-        Box::pin(self.keeping(held))
+        Box::pin(self.keep_inner(held))
     }
 
-    async fn keeping(&mut self, held: &mut HeldLease) {
+    async fn keep_inner(&mut self, held: &mut HeldLease) {
         loop {
             self.refresh();
             let until = held.belief.until();
@@ -316,7 +318,7 @@ impl Elector {
 
     /// Renews the lease once, with as many attempts as needed. Returns the start time of the successful attempt.
     async fn renew(&mut self, held: &mut HeldLease) -> Result<Instant, Lost> {
-        let client = self.client.with_belief(&held.fence, held.belief.clone());
+        let client = self.client.with_leader_deadline(&held.fence, held.belief.clone());
         loop {
             let began = Instant::now();
             match client.update(&renewed(&held.lease, &self.config, wall())).await {
@@ -328,7 +330,8 @@ impl Elector {
                 Err(error) if error.is_stale_fence() => return Err(Lost),
                 Err(error) => tracing::debug!(lease = self.config.name, %error, "a renewal failed"),
             }
-            // Another process may have taken the Lease, or it has changed, perhaps by a renewal whose answer was lost.
+            // Another process may have taken the Lease, or it has changed, perhaps by a renewal whose response was
+            // lost.
             match client.get::<Lease>(&self.config.namespace, &self.config.name).await {
                 Ok(lease) => {
                     self.observed.see(Some(lease.clone()), self.origin.elapsed());
@@ -376,16 +379,16 @@ impl Elector {
     }
 }
 
-/// Guard for the time in which this process believes that it leads. The belief ends with it, also if the leader panics:
-/// from then on no clone of the term's client writes.
-struct Believing {
-    belief: Arc<Belief>,
+/// Guard for a term of leadership. Dropping it ends the term, even if the leader panics: from then on no clone of the
+/// term's client writes.
+struct LeadershipGuard {
+    belief: Arc<LeaderDeadline>,
     lease: String,
     identity: String,
     transitions: i64,
 }
 
-impl Believing {
+impl LeadershipGuard {
     fn begin(config: &LeaseConfig, held: &HeldLease) -> Self {
         let lease = format!("{}/{}", config.namespace, config.name);
         let (belief, transitions) = (held.belief.clone(), held.fence.transitions.into());
@@ -394,7 +397,7 @@ impl Believing {
     }
 }
 
-impl Drop for Believing {
+impl Drop for LeadershipGuard {
     fn drop(&mut self) {
         self.belief.set(Instant::now());
         mark::unelected(&self.lease, &self.identity, self.transitions);

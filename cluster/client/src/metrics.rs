@@ -5,7 +5,7 @@ use rt::time::Instant;
 use std::time::Duration;
 use telemetry::{Metric, Registry, exponential};
 
-// Components share a process here, so a label tells them apart.
+// Components share a process here, so a label distinguishes them.
 const REQUESTS: Metric<4> = Metric::counter(
     "rest_client_requests_total",
     &["code", "component", "host", "method"],

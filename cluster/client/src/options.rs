@@ -11,9 +11,9 @@ pub struct ListOptions {
     pub label_selector: String,
     /// For example `spec.nodeName=node-1`.
     pub field_selector: String,
-    /// Limit of objects in one answer; 0 for all.
+    /// Maximum number of objects in one response; 0 for all.
     pub limit: u32,
-    /// Token from the last answer, for requesting the next page.
+    /// Token from the last response, for requesting the next page.
     pub continue_token: String,
     /// Oldest version allowed, or the exact version, depending on `resource_version_match`. Empty for a consistent
     /// list.
@@ -38,7 +38,7 @@ pub struct WatchOptions {
 }
 
 /// Default duration of a watch in seconds: the shortest that Kubernetes uses.
-const WATCH_S: u32 = 300;
+const DEFAULT_WATCH_SECONDS: u32 = 300;
 /// Default idle timeout of a watch. Bookmarks come more often, so a connection that is silent for so long is dead.
 pub const WATCH_IDLE: Duration = Duration::from_secs(30);
 
@@ -49,7 +49,7 @@ impl Default for WatchOptions {
             label_selector: none(),
             field_selector: none(),
             resource_version: none(),
-            timeout_s: WATCH_S,
+            timeout_s: DEFAULT_WATCH_SECONDS,
             idle_timeout: WATCH_IDLE,
         }
     }
@@ -115,7 +115,7 @@ mod tests {
     use expect_test::expect;
 
     #[test]
-    fn a_query_escapes_values_and_leaves_out_what_is_empty() {
+    fn a_query_escapes_values_and_omits_empty_ones() {
         let options = ListOptions { field_selector: "spec.nodeName=a b".into(), limit: 500, ..ListOptions::default() };
         expect!["?fieldSelector=spec.nodeName%3Da%20b&limit=500"].assert_eq(&options.query());
         expect![""].assert_eq(&ListOptions::default().query());

@@ -11,8 +11,8 @@ use std::time::Duration;
 /// Work that a controller wants done for one key.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// Writes in order. The driver performs them one by one unless they are [independent](Write::independent), and starts
-    /// none after a failure.
+    /// Writes in order. The driver performs them one by one unless they are [independent](Write::independent), and
+    /// starts none after a failure.
     pub writes: Vec<Write>,
     /// Time after which to reconcile this key again, even if nothing changes.
     pub requeue_after: Option<Duration>,
@@ -22,7 +22,7 @@ pub struct Plan {
     /// Paths to get after the writes, for data that cannot be watched, such as metrics. The results go to
     /// [`Controller::answered`](crate::Controller::answered), and the key is reconciled again at once.
     pub reads: Vec<String>,
-    /// Reasons why nothing more happens now, for reports and debugging.
+    /// Reasons why the controller is waiting, for reports and debugging.
     pub waiting: Vec<Waiting>,
     /// Events about the writes of this plan. They are sent after the writes, as best effort, and not if a write fails:
     /// the next plan will report them again.

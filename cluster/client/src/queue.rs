@@ -8,16 +8,16 @@ use crate::controller::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// First wait after a failure, as in client-go's rate limiter for items.
-const FAILURE_BASE: Duration = Duration::from_millis(5);
-/// Longest wait after a failure. Kubernetes has 1000 s, which is too long for objects that must converge within
+/// Initial delay after a failure, as in client-go's per-item rate limiter.
+const BASE_FAILURE_DELAY: Duration = Duration::from_millis(5);
+/// Maximum delay after a failure. Kubernetes uses 1000 s, which is too long for objects that must converge within
 /// minutes.
-const FAILURE_LIMIT: Duration = Duration::from_secs(300);
-/// Longest wait while the API is out of order. Each change of an object causes another attempt, so an outage of seconds
-/// would otherwise reach the longest wait, although nothing is wrong with the object.
-const OUTAGE_LIMIT: Duration = Duration::from_secs(15);
-/// Longest wait after a conflict: another client changed the object, and the cache will have that change soon.
-const CONFLICT_LIMIT: Duration = Duration::from_secs(1);
+const MAX_FAILURE_DELAY: Duration = Duration::from_secs(300);
+/// Maximum delay while the API is unavailable. Each change of an object causes another attempt, so an outage of seconds
+/// would otherwise reach the maximum backoff, although nothing is wrong with the object.
+const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(15);
+/// Maximum delay after a conflict: another client changed the object, and the cache will have that change soon.
+const MAX_CONFLICT_DELAY: Duration = Duration::from_secs(1);
 
 /// Result of working on a key, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +28,7 @@ pub(crate) enum Outcome {
     Again,
     /// Another client changed the object before the plan's write.
     Conflict,
-    /// The API could not take the write, for a reason that has nothing to do with the object.
+    /// The API could not process the write, for a reason unrelated to the object.
     Outage,
     /// The write itself was refused.
     Failed,
@@ -56,18 +56,18 @@ struct Item {
 }
 
 impl Item {
-    /// Counts a failure, and returns the wait after it.
+    /// Counts a failure, and returns the backoff delay.
     fn back_off(&mut self, limit: Duration) -> Duration {
-        let wait = exponential(FAILURE_BASE, limit, self.failures);
+        let wait = exponential(BASE_FAILURE_DELAY, limit, self.failures);
         self.failures = self.failures.saturating_add(1);
         wait
     }
 
-    /// Counts a refusal, and returns the wait after it. Outages and changes of objects cause many attempts, which say nothing
-    /// about how long the cause of a refusal lasts, so the wait is at most as long as the cause has lasted.
+    /// Counts a refusal, and returns the backoff delay. Outages and object changes inflate the number of attempts, so
+    /// the delay is capped at the time since the first refusal.
     fn back_off_refused(&mut self, now: Duration) -> Duration {
         let lasted = now.saturating_sub(*self.refused_since.get_or_insert(now));
-        self.back_off(FAILURE_LIMIT.min(lasted + FAILURE_BASE))
+        self.back_off(MAX_FAILURE_DELAY.min(lasted + BASE_FAILURE_DELAY))
     }
 
     fn reset_backoff(&mut self) {
@@ -123,8 +123,8 @@ impl Queue {
                 item.reset_backoff();
                 Some(now)
             }
-            Outcome::Conflict => Some(now + item.back_off(CONFLICT_LIMIT)),
-            Outcome::Outage => Some(now + item.back_off(OUTAGE_LIMIT)),
+            Outcome::Conflict => Some(now + item.back_off(MAX_CONFLICT_DELAY)),
+            Outcome::Outage => Some(now + item.back_off(MAX_OUTAGE_DELAY)),
             Outcome::Failed => Some(now + item.back_off_refused(now)),
         };
         // Queues the key if it was added in the meantime.
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_come_once_and_in_order_of_time() {
+    fn keys_are_deduplicated_and_ordered_by_due_time() {
         check(
             "0:+b 1:+a 1:+b 2:! 3:!",
             expect![[r#"
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_added_while_it_is_worked_on_comes_again_afterwards() {
+    fn a_key_added_while_in_progress_is_requeued() {
         check(
             "0:+a 0:! 1:+a 2:! 3:a. 3:!",
             expect![[r#"
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn conflicts_come_back_soon() {
+    fn conflicts_are_retried_quickly() {
         let mut queue = Queue::default();
         let (key, mut now) = (Key::new("", "a"), Duration::ZERO);
         queue.add(key.clone(), now);
@@ -298,7 +298,7 @@ mod tests {
             assert_eq!(queue.pop(now), Some(key.clone()));
             queue.done(&key, Outcome::Conflict, now);
             let due = queue.next_due().expect("it comes back");
-            assert!(due - now <= CONFLICT_LIMIT);
+            assert!(due - now <= MAX_CONFLICT_DELAY);
             now = due;
         }
     }
@@ -311,7 +311,7 @@ mod tests {
             queue.pop(Duration::ZERO);
             queue.done(&key, Outcome::Outage, Duration::ZERO);
         }
-        assert_eq!(queue.next_due(), Some(OUTAGE_LIMIT));
+        assert_eq!(queue.next_due(), Some(MAX_OUTAGE_DELAY));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Warns of writes that the API server refuses as invalid or forbidden. Repeating such a write does not help, so without a warning
-//! its component would stall in silence.
+//! Logs warnings for writes that the API server refuses as invalid or forbidden. Retrying such a write does not help,
+//! so without a warning its component would stall silently.
 
 use crate::error::Error;
 use crate::request::ApiRequest;
@@ -12,10 +12,10 @@ use std::time::Duration;
 /// The `tracing` target of warnings about invalid writes. Any of them fails a trial (C81).
 pub const INVALID_WRITE: &str = "client::invalid";
 
-/// Shortest time between two warnings of one sort. A full quota can refuse many pods each second.
+/// Minimum interval between two warnings of one category. A full quota can refuse many pods each second.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Limit of warnings in that time. Webhooks choose the kinds that their refusals name.
-const MAX_SORTS: usize = 32;
+/// Maximum number of warnings per interval. Webhooks can name arbitrary kinds in their refusals.
+const MAX_CATEGORIES: usize = 32;
 /// Enough for the first causes of a refusal.
 const MAX_MESSAGE_BYTES: usize = 1024;
 
@@ -25,7 +25,7 @@ enum Refusal {
     Forbidden,
 }
 
-/// The times of a client's recent warnings, by sort: the refusal and the kind of object.
+/// The times of a client's recent warnings, by category: the refusal and the kind of object.
 #[derive(Default)]
 pub(crate) struct Refusals(Mutex<BTreeMap<(Refusal, String), Instant>>);
 
@@ -48,7 +48,7 @@ impl Refusals {
         let sort = (refusal, error.status()?.details.kind.clone().unwrap_or_default());
         let mut recent = lock(&self.0);
         recent.retain(|_, warned| now < *warned + INTERVAL);
-        if recent.len() >= MAX_SORTS || recent.contains_key(&sort) {
+        if recent.len() >= MAX_CATEGORIES || recent.contains_key(&sort) {
             return None;
         }
         recent.insert(sort, now);
@@ -58,7 +58,8 @@ impl Refusals {
 
 fn classify(error: &Error) -> Option<Refusal> {
     let status = error.status()?;
-    // By default webhooks deny with 400 and policies with 422. Only the message tells them from validation.
+    // By default webhooks deny with 400 and policies with 422. Only the message distinguishes them from validation
+    // errors.
     let is_denied = ["admission webhook ", "ValidatingAdmissionPolicy '"].iter().any(|it| status.message.contains(it));
     match status.code {
         // Every deletion of a namespace races with its controllers.
@@ -100,14 +101,14 @@ mod tests {
     }
 
     #[test]
-    fn warnings_are_bounded_and_one_sort_does_not_hide_another() {
+    fn warnings_are_rate_limited_per_category() {
         rt::task::block_on(async {
             let (refusals, start) = (Refusals::default(), Instant::now());
             let warns =
                 |code, kind: &str, now| refusals.admit(&refused(code, "", &json!({"kind": kind})), now).is_some();
             let writes = [(403, "pods"), (403, "pods"), (422, "pods"), (403, "jobs")];
             assert_eq!(writes.map(|(code, kind)| warns(code, kind, start)), [true, false, true, true]);
-            assert_eq!((0..100).filter(|kind: &u32| warns(403, &kind.to_string(), start)).count(), MAX_SORTS - 3);
+            assert_eq!((0..100).filter(|kind: &u32| warns(403, &kind.to_string(), start)).count(), MAX_CATEGORIES - 3);
             assert!(warns(403, "pods", start + INTERVAL));
         });
     }

@@ -33,7 +33,7 @@ impl ApiRequest {
 }
 
 /// Returns the request that performs a write.
-pub(crate) fn call_of(write: &Write) -> ApiRequest {
+pub(crate) fn request_for(write: &Write) -> ApiRequest {
     let path = |name: &str, subresource: Option<Subresource>| {
         let path = write.resource.path(&write.namespace, name);
         subresource.map_or(path.clone(), |subresource| path + "/" + subresource.name())
@@ -111,7 +111,7 @@ mod tests {
     use expect_test::{Expect, expect};
 
     fn check(write: &Write, expected: Expect) {
-        let call = call_of(write);
+        let call = request_for(write);
         let body = String::from_utf8_lossy(&call.body);
         let again = if call.repeatable { "again " } else { "" };
         expected.assert_eq(&format!("{again}{} {} {}\n{body}", call.method, call.path, call.content_type));

@@ -1,10 +1,10 @@
-//! The API servers of a cluster, as all clients of a process know them.
+//! The API servers of a cluster, shared by all clients of a process.
 //!
-//! Each restore starts a later *generation* of a cluster. Servers of an earlier one may return with the same certificates, so
-//! requests and responses carry the generation. A server refuses requests for another generation than its own, and clients
-//! ignore responses of an earlier one than they have seen.
+//! Each restore starts a new *generation* of a cluster. Servers of an earlier one may return with the same
+//! certificates, so requests and responses carry the generation. A server refuses requests for any generation but its
+//! own, and clients ignore responses from a generation older than the latest that they have seen.
 //!
-//! **Invariant:** a client never returns to an earlier generation (`an_earlier_generation_never_counts_again`).
+//! **Invariant:** a client never returns to an earlier generation (`an_earlier_generation_is_never_accepted_again`).
 
 use crate::client::{Client, ClientConfig};
 use crate::heartbeat::Monitor;
@@ -25,20 +25,20 @@ pub(crate) const GENERATION_HEADER: &str = "seaworthy-generation";
 /// Header of a watch with the milliseconds since its server started.
 pub(crate) const UPTIME_HEADER: &str = "seaworthy-uptime";
 
-/// Time limit of a request for the addresses, which a server holds for 5 s unless they change.
+/// Timeout of a long poll for the addresses. A server holds the request for 5 s unless they change.
 const POLL_TIMEOUT: Duration = Duration::from_secs(8);
-/// Pause after a change, because servers may disagree for a moment.
-const AFTER_CHANGE: Duration = Duration::from_millis(100);
-/// Pause before the next server is asked after a failure.
-const AFTER_FAILURE: Duration = Duration::from_secs(1);
-/// Pause after a refusal, as from servers of a release that lacks the path.
-const AFTER_REFUSAL: Duration = Duration::from_secs(5);
+/// Delay after a change, because servers may briefly disagree.
+const CHANGE_DELAY: Duration = Duration::from_millis(100);
+/// Delay before polling the next server after a failure.
+const FAILURE_DELAY: Duration = Duration::from_secs(1);
+/// Delay after a refusal, for example by a release that lacks the path.
+const REFUSAL_DELAY: Duration = Duration::from_secs(5);
 
 /// The addresses and the generation of a cluster's API servers. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Servers(Arc<Shared>);
 
-/// The facts that a process has learned from servers, and may keep for its next start.
+/// State that a process has learned from servers, and may persist for its next start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Learned {
     /// The latest generation seen; `None` before the first response.
@@ -74,8 +74,8 @@ impl Servers {
         Self::create(given, false)
     }
 
-    /// Creates servers whose generation changes only by [`set`](Self::set). A server's own components must not act on the cluster
-    /// that has superseded theirs.
+    /// Creates servers whose generation changes only by [`set`](Self::set). A server's own components must not act on
+    /// the cluster that has superseded theirs.
     pub fn pinned(given: Vec<String>) -> Self {
         Self::create(given, true)
     }
@@ -90,7 +90,7 @@ impl Servers {
         given.iter().chain(state.learned.addresses.iter().filter(|it| !given.contains(it))).cloned().collect()
     }
 
-    /// Returns everything that was learned.
+    /// Returns the learned generation and addresses.
     pub fn learned(&self) -> Learned {
         lock(&self.0.state).learned.clone()
     }
@@ -100,7 +100,7 @@ impl Servers {
         lock(&self.0.state).refused.take()
     }
 
-    /// Replaces everything that was learned.
+    /// Replaces the learned generation and addresses.
     pub fn set(&self, learned: Learned) {
         self.change(|state| state.learned.generation = learned.generation);
         self.set_addresses(learned.addresses);
@@ -119,15 +119,15 @@ impl Servers {
         self.until(move |state| state.learned != known)
     }
 
-    /// Completes once the cluster is found to have gone back in time after this call: it was restored, or its servers run on
-    /// older copies of their data. Anything derived from the versions of objects is then wrong.
+    /// Completes when a rollback of the cluster is detected after this call: it was restored, or its servers run on
+    /// older copies of their data. Anything derived from the versions of objects is then invalid.
     pub fn rewound(&self) -> BoxFuture<'static, ()> {
         let known = lock(&self.0.state).rewinds;
         self.until(move |state| state.rewinds != known)
     }
 
-    /// Keeps the learned addresses current, forever. Asks each server in turn, so that a later generation is found even while
-    /// servers of an earlier one work.
+    /// Keeps the learned addresses current, forever. Polls each server in turn, so that a later generation is found
+    /// even while servers of an earlier one are still running.
     pub fn follow(&self, config: ClientConfig) -> BoxFuture<'static, ()> {
         let (servers, client) = (self.clone(), Client::build(config, self, false).with_limits(POLL_TIMEOUT, 1));
         Box::pin(async move {
@@ -136,7 +136,7 @@ impl Servers {
                 let asked = client.pool();
                 let answer = client.read(format!("/seaworthy/servers?known={known:x}")).await;
                 if let Some((endpoint, _)) = asked {
-                    client.distrust(endpoint);
+                    client.fail_over(endpoint);
                 }
                 let pause = match answer {
                     Ok(body) => {
@@ -145,10 +145,10 @@ impl Servers {
                             tracing::debug!(?addresses, "learned the addresses of the API servers");
                             servers.set_addresses(addresses);
                         }
-                        AFTER_CHANGE
+                        CHANGE_DELAY
                     }
-                    Err(error) if matches!(error.code(), 400..500) => AFTER_REFUSAL,
-                    Err(_) => AFTER_FAILURE,
+                    Err(error) if matches!(error.code(), 400..500) => REFUSAL_DELAY,
+                    Err(_) => FAILURE_DELAY,
                 };
                 sleep(pause).await;
             }
@@ -161,13 +161,13 @@ impl Servers {
         self.until(move |state| state.restores != known)
     }
 
-    /// Records that an informer found objects or revisions that went back.
+    /// Records that an informer detected a rollback of objects or revisions.
     pub(crate) fn note_rewind(&self) {
         self.change(|state| state.rewinds += 1);
     }
 
-    /// Returns the sender on which all clients report timeouts at `address`. A client that only watches has no requests of its
-    /// own by which to notice that its server is gone.
+    /// Returns the sender on which all clients report timeouts at `address`. A client that only watches sends no
+    /// requests, so it cannot detect a dead server by itself.
     pub(crate) fn silence_of(&self, address: &str) -> Arc<SilenceSender> {
         let silences = &mut lock(&self.0.state).silences;
         silences.retain(|_, sender| Arc::strong_count(sender) > 1);
@@ -193,7 +193,7 @@ impl Servers {
         lock(&self.0.state).address_changes
     }
 
-    /// Takes in the generation of a response, and returns whether the response counts.
+    /// Records the generation of a response, and returns whether to accept the response.
     pub(crate) fn accept(&self, generation: u64) -> bool {
         let mut state = lock(&self.0.state);
         match state.learned.generation {
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_earlier_generation_never_counts_again() {
+    fn an_earlier_generation_is_never_accepted_again() {
         let servers = Servers::new(Vec::new());
         assert_eq!([3, 3, 0, 7, 3, 7].map(|it| servers.accept(it)), [true, true, false, true, false, true]);
         assert_eq!(lock(&servers.0.state).rewinds, 1);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pinned_generation_is_the_only_one() {
+    fn only_the_pinned_generation_is_accepted() {
         let servers = Servers::pinned(Vec::new());
         servers.set(Learned { generation: Some(3), addresses: Vec::new() });
         assert_eq!([0, 7, 3].map(|it| servers.accept(it)), [false, false, true]);

@@ -17,12 +17,12 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// Batch period for each endpoint. Updating a Service takes microseconds for each of its endpoints, however few have
 /// changed.
 const PERIOD_PER_ENDPOINT: Duration = Duration::from_micros(100);
-/// Number of endpoints at which the period is longest: one second, as kube-proxy's `minSyncPeriod`.
-const MOST_ENDPOINTS: u32 = 10_000;
+/// Number of endpoints at which the period reaches its maximum of one second, kube-proxy's `minSyncPeriod`.
+const MAX_COUNTED_ENDPOINTS: u32 = 10_000;
 
 /// EndpointSlices by Service, then by their own names.
 ///
-/// **Invariant:** it depends only on the last state of each slice (`a_slice_may_move_and_go`).
+/// **Invariant:** it depends only on the last state of each slice (`a_slice_can_change_service_and_be_deleted`).
 #[derive(Debug, Default)]
 pub struct Slices(BTreeMap<ServiceKey, BTreeMap<Arc<str>, Arc<EndpointSlice>>>);
 
@@ -50,7 +50,7 @@ impl Slices {
         [before, after].into_iter().flatten()
     }
 
-    /// Follows changes of Services and slices. Returns the Services that they concern.
+    /// Applies changes of Services and slices. Returns the affected Services.
     pub fn follow(&mut self, changes: &[Change]) -> BTreeSet<ServiceKey> {
         let services = changes.iter().flat_map(|change| [change.old::<Service>(), change.new::<Service>()]);
         let key = |service: Arc<Service>| (service.namespace().to_owned(), service.name().to_owned());
@@ -65,7 +65,7 @@ impl Slices {
     /// one takes only a few percent of a core.
     pub fn batch_period(&self, updated: &BTreeSet<ServiceKey>) -> Duration {
         let endpoints: usize = updated.iter().flat_map(|key| self.of(key)).map(|slice| slice.endpoints.len()).sum();
-        PERIOD_PER_ENDPOINT * u32::try_from(endpoints).unwrap_or(u32::MAX).min(MOST_ENDPOINTS)
+        PERIOD_PER_ENDPOINT * u32::try_from(endpoints).unwrap_or(u32::MAX).min(MAX_COUNTED_ENDPOINTS)
     }
 
     /// Returns the slices of a Service, in order of name.
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_may_move_and_go() {
+    fn a_slice_can_change_service_and_be_deleted() {
         let name: Arc<str> = "s".into();
         let (a, first) = slice_of("a", 0);
         let (b, moved) = slice_of("b", 0);

@@ -1,10 +1,10 @@
 //! Sends the writes of a plan: in order, except that [independent](Write::independent) ones overlap.
 //!
-//! A run of independent writes begins with one, and each success lets two more start. So a quota or a webhook that refuses
-//! them all costs one request, as with Kubernetes' slow start.
+//! A run of independent writes begins with one, and each success lets two more start. So a quota or a webhook that
+//! refuses them all costs one request, as with Kubernetes' slow start.
 //!
 //! **Invariant:** no write starts after a failure, and every write that has started is awaited
-//! (`a_failure_starts_nothing_more_and_abandons_nothing`).
+//! (`a_failure_stops_new_writes_and_awaits_started_ones`).
 
 use crate::write::Write;
 use futures::StreamExt;
@@ -13,19 +13,19 @@ use mark::sometimes;
 use std::mem::discriminant;
 use tokio::sync::Semaphore;
 
-/// Limit of writes that all plans together have in flight, besides one for each plan. It is half of a client's connections, so
-/// that slow creates leave some for other controllers and for the renewal of the Lease.
-const EXTRA_WRITES: usize = 32;
+/// Maximum number of writes in flight across all plans, in addition to one per plan. It is half of a client's
+/// connections, so that slow creates leave some for other controllers and for the renewal of the Lease.
+const MAX_EXTRA_WRITES: usize = 32;
 
 /// The limit on overlapping writes that the controllers of a leader share.
 pub(crate) struct SlowStart(Semaphore);
 
 impl SlowStart {
     pub(crate) fn new() -> Self {
-        Self(Semaphore::new(rt::knob("overlapping writes", EXTRA_WRITES, 1)))
+        Self(Semaphore::new(rt::knob("overlapping writes", MAX_EXTRA_WRITES, 1)))
     }
 
-    /// Calls `send` with the index of each write until one fails. Returns indexes and results in the order of completion.
+    /// Calls `send` with the index of each write until one fails. Returns indexes and results in completion order.
     pub(crate) async fn perform<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         writes: &[Write],
@@ -35,7 +35,7 @@ impl SlowStart {
         for run in writes.chunk_by(may_overlap) {
             let end = next + run.len();
             let (mut in_flight, mut permits) = (FuturesUnordered::new(), Vec::new());
-            for window in rt::knob("initial write window", 1, EXTRA_WRITES).. {
+            for window in rt::knob("initial write window", 1, MAX_EXTRA_WRITES).. {
                 while !has_failed && next < end && in_flight.len() < window {
                     if !in_flight.is_empty() {
                         let Ok(permit) = self.0.try_acquire() else { break };
@@ -71,8 +71,8 @@ mod tests {
     use std::cell::RefCell;
     use tokio::sync::oneshot;
 
-    /// Returns the number of writes in each round trip. `u` is an update; `c` is an independent create, `d` such a delete, and
-    /// `x` such a create that fails.
+    /// Returns the number of writes in each round trip. `u` is an update, `c` an independent create, `d` an independent
+    /// delete, and `x` an independent create that fails.
     fn round_trips(plan: &str) -> Vec<usize> {
         let write = |letter| match letter {
             'u' => Write::update(&Pod::default()),
@@ -87,10 +87,10 @@ mod tests {
             response.map(move |_| if plan.as_bytes()[index] == b'x' { Err(()) } else { Ok(()) })
         }));
         loop {
-            // `FuturesUnordered` may yield although it could go on.
+            // `FuturesUnordered` may yield even if it could make progress.
             if let Some(results) = (0..100).find_map(|_| performing.as_mut().now_or_never()) {
                 assert_eq!(results.len(), sizes.iter().sum::<usize>());
-                assert_eq!(slow_start.0.available_permits(), EXTRA_WRITES);
+                assert_eq!(slow_start.0.available_permits(), MAX_EXTRA_WRITES);
                 return sizes;
             }
             sizes.push(requests.borrow().len());
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_starts_nothing_more_and_abandons_nothing() {
+    fn a_failure_stops_new_writes_and_awaits_started_ones() {
         assert_eq!(round_trips("xccc"), [1]);
         assert_eq!(round_trips("cccxccccccu"), [1, 2, 4]);
     }

@@ -21,22 +21,23 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Time limit for connecting. A reachable host needs far less, and a dead one must not use up the time of a request.
+/// Timeout for connecting. A reachable host needs far less, and a dead one must not use up the request's timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after which an idle connection is closed, before servers or middleboxes drop it, which happens after minutes.
-const IDLE_LIMIT: Duration = Duration::from_secs(60);
-/// Number of idle connections that outlast a burst. Each takes a file descriptor in a server that may have thousands of nodes.
-/// A node writes a pod's status and its Events at the same time, so a single connection would cost a TLS handshake per pod.
-const LASTING_CONNECTIONS: usize = 2;
-/// Time without use after which the other connections of a burst are closed.
-const BURST_LIMIT: Duration = Duration::from_secs(1);
-/// Limit of concurrent exchanges per endpoint. Further ones would only wait in the server instead of here. As many
-/// connections may be idle, so that a burst does not pay for its TLS handshakes again and again.
-const CONNECTIONS: usize = 64;
-/// Longest body that is read. A page of 500 objects of the largest size is far shorter.
-const BODY_LIMIT: usize = 256 << 20;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Number of idle connections that are kept after a burst. Each takes a file descriptor in a server that may have
+/// thousands of nodes. A node writes a pod's status and its Events at the same time, so a single connection would cost
+/// a TLS handshake per pod.
+const KEPT_IDLE_CONNECTIONS: usize = 2;
+/// Idle timeout of the other connections of a burst.
+const BURST_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of concurrent requests per endpoint. Further ones would only queue in the server instead of here. As
+/// many connections may be idle, so that a burst does not repeat its TLS handshakes.
+const MAX_CONNECTIONS: usize = 64;
+/// Maximum size of a response body. A page of 500 objects of the largest size is far shorter.
+const MAX_BODY_BYTES: usize = 256 << 20;
 
-/// Answer of an API server.
+/// Response of an API server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub code: u16,
@@ -50,7 +51,7 @@ impl Answer {
     /// Returns the body.
     ///
     /// # Errors
-    /// `Status` if the server answered with a failure.
+    /// `Status` if the server responded with a failure.
     pub fn success(self) -> Result<Bytes, Error> {
         if self.code < 400 {
             return Ok(self.body);
@@ -59,7 +60,7 @@ impl Answer {
     }
 }
 
-/// Reason why there is no answer.
+/// Reason why there is no response.
 #[derive(Debug)]
 pub(crate) enum Failed {
     /// The request certainly had no effect.
@@ -92,7 +93,7 @@ impl Connection {
             Ok(Err(error)) => return Err(format!("{address}: {error}")),
             Err(elapsed) => return Err(format!("{address}: connecting {elapsed}")),
         };
-        // The cluster's authority also signs the certificates of nodes, for addresses of their choice.
+        // The cluster's CA also signs the certificates of nodes, for addresses of their choice.
         if let Some(node) = stream.peer_subject().filter(|it| it.organizations.iter().any(|it| it == "system:nodes")) {
             return Err(format!("{address}: the certificate is that of {}, not of an API server", node.common_name));
         }
@@ -101,15 +102,15 @@ impl Connection {
         let (sender, connection) =
             http1::handshake(rt::http::Io::new(stream)).await.map_err(|error| format!("{address}: {error}"))?;
         let drive = async move {
-            // The exchange in progress reports the error. If the connection is idle, its end does not matter.
+            // The request in progress reports the error. An error on an idle connection does not matter.
             let _ = connection.await;
         };
         let task = rt::task::spawn("client-connection", drive).abort_on_drop();
         Ok(Self { sender, _task: task, used: Instant::now() })
     }
 
-    /// Sends a request and waits for the head of the answer. `sent` is set once the server may have seen the request,
-    /// and is valid even if this future is dropped.
+    /// Sends a request and waits for the response headers. `sent` is set once the server may have seen the request, and
+    /// is valid even if this future is dropped.
     pub(crate) async fn send(
         &mut self,
         request: Request<Full<Bytes>>,
@@ -143,26 +144,26 @@ pub(crate) struct Pool {
     pub(crate) monitor: OnceLock<Arc<Monitor>>,
 }
 
-/// Sender of the time since which an endpoint has not answered.
+/// Sender of the time since which an endpoint has been unresponsive.
 pub(crate) type SilenceSender = watch::Sender<Option<Instant>>;
 
-/// The signs that an endpoint has stopped answering, for a request or a watch.
+/// Detects for a request or a watch that its endpoint has stopped responding.
 pub(crate) struct Silence {
     timeouts: watch::Receiver<Option<Instant>>,
     heartbeats: Option<watch::Receiver<bool>>,
 }
 
 impl Silence {
-    /// Completes when the heartbeats stop, or when a request sent after `heard`, the time of the last data from the endpoint,
-    /// has had no answer.
-    pub(crate) async fn since(&mut self, heard: Instant) {
+    /// Completes when the heartbeats stop, or when a request times out that was sent after `last_received`, the time of
+    /// the last data from the endpoint.
+    pub(crate) async fn since(&mut self, last_received: Instant) {
         let timed_out = async {
             while self.timeouts.changed().await.is_ok() {
-                if self.timeouts.borrow_and_update().is_some_and(|since| since >= heard) {
+                if self.timeouts.borrow_and_update().is_some_and(|since| since >= last_received) {
                     return;
                 }
             }
-            // The client was dropped, so nobody sends requests any more.
+            // The client was dropped, so there will be no more requests.
             std::future::pending().await
         };
         tokio::select! {
@@ -175,11 +176,11 @@ impl Silence {
 
 impl Pool {
     pub(crate) fn new(address: String, tls: ClientTls, silent: Arc<SilenceSender>) -> Self {
-        let (idle, permits) = (Arc::default(), Semaphore::new(CONNECTIONS));
+        let (idle, permits) = (Arc::default(), Semaphore::new(MAX_CONNECTIONS));
         Self { address, tls, idle, trimming: Mutex::default(), permits, silent, monitor: OnceLock::new() }
     }
 
-    /// Returns a receiver that reports when the endpoint stops answering.
+    /// Returns a receiver that reports when the endpoint stops responding.
     pub(crate) fn silence(&self) -> Silence {
         Silence { timeouts: self.silent.subscribe(), heartbeats: self.heartbeats() }
     }
@@ -188,10 +189,10 @@ impl Pool {
         self.monitor.get().map(|monitor| monitor.subscribe())
     }
 
-    /// Runs `attempt` for at most `limit`, and only as long as the endpoint's heartbeats go on.
+    /// Runs `attempt` for at most `limit`, and aborts it if the endpoint's heartbeats stop.
     ///
     /// # Errors
-    /// Returns why it was cut short.
+    /// Returns the reason why it was aborted.
     pub(crate) async fn within<T>(&self, limit: Duration, attempt: impl Future<Output = T>) -> Result<T, String> {
         let (asked, mut heartbeats) = (Instant::now(), self.heartbeats());
         tokio::select! {
@@ -206,8 +207,8 @@ impl Pool {
         }
     }
 
-    /// Records that a request sent at `asked` had no answer. Drops the idle connections, because they lead to the same
-    /// server.
+    /// Records that a request sent at `asked` got no response. Drops the idle connections, because they lead to the
+    /// same server.
     fn record_silence(&self, asked: Instant) {
         self.close_idle();
         self.silent.send_replace(Some(asked));
@@ -226,7 +227,7 @@ impl Pool {
         Connection::open(&self.address, &self.tls).await
     }
 
-    /// Sends a request and returns the whole answer, within `limit`.
+    /// Sends a request and returns the complete response, within `limit`.
     pub(crate) async fn exchange(&self, request: Request<Full<Bytes>>, limit: Duration) -> Result<Answer, Failed> {
         let mut sent = false;
         let result = self.within(limit, self.exchange_whole(request, &mut sent)).await;
@@ -255,10 +256,10 @@ impl Pool {
         let mut idle = self.lock();
         // A connection keeps the certificate that was refused, even after its renewal.
         let is_refused = response.code == 401 && !self.tls.is_plain();
-        if !is_refused && !connection.sender.is_closed() && idle.len() < CONNECTIONS {
+        if !is_refused && !connection.sender.is_closed() && idle.len() < MAX_CONNECTIONS {
             idle.push(connection);
         }
-        if idle.len() > LASTING_CONNECTIONS {
+        if idle.len() > KEPT_IDLE_CONNECTIONS {
             let mut trimming = rt::lock(&self.trimming);
             if trimming.as_ref().is_none_or(AbortOnDrop::is_finished) {
                 *trimming = Some(rt::task::spawn("client-pool", trim(Arc::clone(&self.idle))).abort_on_drop());
@@ -272,7 +273,7 @@ impl Pool {
         let mut idle = self.lock();
         idle.retain(|connection| {
             !connection.sender.is_closed()
-                && connection.used.elapsed() < rt::knob("idle connection timeout", IDLE_LIMIT, Duration::from_secs(1))
+                && connection.used.elapsed() < rt::knob("idle connection timeout", IDLE_TIMEOUT, Duration::from_secs(1))
         });
         idle.pop()
     }
@@ -282,12 +283,12 @@ impl Pool {
     }
 }
 
-/// Closes the connections that a burst has left, and ends when there are none.
+/// Closes the surplus connections of a burst, and returns when none are left.
 async fn trim(idle: Arc<Mutex<Vec<Connection>>>) {
-    while rt::lock(&idle).len() > LASTING_CONNECTIONS {
-        sleep(BURST_LIMIT / 2).await;
+    while rt::lock(&idle).len() > KEPT_IDLE_CONNECTIONS {
+        sleep(BURST_IDLE_TIMEOUT / 2).await;
         let mut idle = rt::lock(&idle);
-        while idle.len() > LASTING_CONNECTIONS && idle[0].used.elapsed() >= BURST_LIMIT {
+        while idle.len() > KEPT_IDLE_CONNECTIONS && idle[0].used.elapsed() >= BURST_IDLE_TIMEOUT {
             idle.remove(0);
         }
     }
@@ -298,12 +299,12 @@ pub(crate) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
     headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
-/// Reads the whole body of an answer.
+/// Reads the complete body of a response.
 pub(crate) async fn whole(response: Response<Incoming>) -> Result<Answer, Failed> {
     let (head, body) = response.into_parts();
     let retry_after = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
     let retry_after_s = retry_after.and_then(|seconds| seconds.trim().parse().ok());
     let body =
-        Limited::new(body, BODY_LIMIT).collect().await.map_err(|error| Failed::MaybeEffect(error.to_string()))?;
+        Limited::new(body, MAX_BODY_BYTES).collect().await.map_err(|error| Failed::MaybeEffect(error.to_string()))?;
     Ok(Answer { code: head.status.as_u16(), headers: head.headers, body: body.to_bytes(), retry_after_s })
 }

@@ -1,4 +1,4 @@
-//! Small pods for the informers that follow all pods of a cluster; see [`Informers::trim`](crate::Informers::trim).
+//! Trims pods for the informers that follow all pods of a cluster; see [`Informers::trim`](crate::Informers::trim).
 
 use crate::held::{Erased, Held, hold, typed};
 use api::ObjectExt;
@@ -7,8 +7,8 @@ use api::core::v1::{Container, Pod};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
-/// The trimmed pods of this process. Controllers and scheduler lead independently, so each has its own informers, but their
-/// caches point to the same pods.
+/// The trimmed pods of this process. The controllers and the scheduler are elected independently, so each has its own
+/// informers, but their caches share the same pods.
 static SHARED: Mutex<Shared> = Mutex::new(Shared { pods: BTreeMap::new(), sweep_at: 0 });
 
 struct Shared {
@@ -63,8 +63,8 @@ fn trim_container(container: Container) -> Container {
     Container { name, image, ports, resources, restart_policy, ..Container::default() }
 }
 
-/// Frees the room that the parser leaves for further items, which have up to kilobytes each. `shrink_to_fit` would let the
-/// allocator keep it.
+/// Frees the spare capacity that the parser leaves, which is up to kilobytes per item. With `shrink_to_fit` the
+/// allocator could keep it.
 fn shrink<T>(items: &mut Vec<T>) {
     if items.capacity() > items.len() {
         let mut exact = Vec::with_capacity(items.len());
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_fields_of_the_kubelet_go() {
+    fn only_kubelet_fields_are_removed() {
         let kept = json!({"name": "c", "image": "i", "ports": [{"containerPort": 80}], "restartPolicy": "Always",
             "resources": {"requests": {"cpu": "1"}}});
         let mut whole = kept.clone();
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_pods_are_held_once_and_no_longer_than_they_are_used() {
+    fn equal_pods_are_shared_and_freed_when_unused() {
         let on = |node: &str| decode("b", &json!({"containers": [], "nodeName": node}));
         let first = on("n1");
         assert!(Arc::ptr_eq(&first, &on("n1")) && !Arc::ptr_eq(&first, &on("n2")));

@@ -22,8 +22,8 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest event: an object of the largest size, with some margin.
-const EVENT_LIMIT: usize = 16 << 20;
+/// Maximum size of an event: an object of the largest size, with some margin.
+const MAX_EVENT_BYTES: usize = 16 << 20;
 
 /// The events of a watch, in order of version. Dropping it closes its connection.
 pub struct WatchStream<T> {
@@ -56,7 +56,7 @@ impl<T: Object> WatchStream<T> {
 }
 
 /// The next event, or the error that ends the watch.
-type Told = Result<WatchEvent<Erased>, Error>;
+type EventResult = Result<WatchEvent<Erased>, Error>;
 
 /// The next line, or the error that ends the watch.
 type Line = Result<Bytes, Error>;
@@ -78,8 +78,8 @@ impl Events {
     }
 
     /// Returns the time at which data last arrived.
-    pub(crate) fn heard(&self) -> Instant {
-        self.lines.heard
+    pub(crate) fn last_received(&self) -> Instant {
+        self.lines.last_received
     }
 
     /// Returns whether the server of a watch that has just begun was started after `then`.
@@ -89,7 +89,7 @@ impl Events {
 
     /// Returns the next event, as [`WatchStream::next`] does. Its object is shared with other watches that receive the
     /// same one.
-    pub(crate) async fn next(&mut self) -> Option<Told> {
+    pub(crate) async fn next(&mut self) -> Option<EventResult> {
         let line = self.lines.next_unboxed().await?;
         let event = line.and_then(|line| event_cache::decode(&self.codec, &line));
         // A line that cannot be decoded ends the watch.
@@ -98,18 +98,18 @@ impl Events {
     }
 }
 
-/// The lines of a long answer, such as a watch, on its own connection. Dropping it closes the connection.
+/// The lines of a streaming response, such as a watch, on its own connection. Dropping it closes the connection.
 pub struct Lines {
     connection: Connection,
     body: Incoming,
     buffer: BytesMut,
-    /// Length of the buffer's beginning that is known to contain no line end.
+    /// Length of the buffer prefix that is known to contain no newline.
     scanned: usize,
     idle_timeout: Duration,
     endpoint: usize,
     silence: Silence,
     /// Time at which data last arrived.
-    heard: Instant,
+    last_received: Instant,
     /// Age of the server's process when the response began.
     uptime: Option<Duration>,
     over: bool,
@@ -124,8 +124,19 @@ impl Lines {
         silence: Silence,
     ) -> Self {
         let uptime = number(response.headers(), UPTIME_HEADER).map(Duration::from_millis);
-        let (body, buffer, heard) = (response.into_body(), BytesMut::new(), Instant::now());
-        Self { connection, body, buffer, scanned: 0, idle_timeout, endpoint, silence, heard, uptime, over: false }
+        let (body, buffer, last_received) = (response.into_body(), BytesMut::new(), Instant::now());
+        Self {
+            connection,
+            body,
+            buffer,
+            scanned: 0,
+            idle_timeout,
+            endpoint,
+            silence,
+            last_received,
+            uptime,
+            over: false,
+        }
     }
 
     /// Returns the next line that is not empty, or `None` at the end. Cancel safe. Boxed, so that other crates do not
@@ -137,7 +148,7 @@ impl Lines {
         Box::pin(self.next_unboxed())
     }
 
-    /// Returns the next piece of a binary response, or `None` at the end. Use it instead of [`Self::next_line`].
+    /// Returns the next chunk of a binary response, or `None` at the end. Use it instead of [`Self::next_line`].
     ///
     /// # Errors
     /// `Unreachable` if the connection broke, or if no data came within the idle timeout.
@@ -165,7 +176,7 @@ impl Lines {
             let frame = tokio::select! {
                 biased;
                 frame = timeout(self.idle_timeout, self.body.frame()) => frame,
-                () = self.silence.since(self.heard) => {
+                () = self.silence.since(self.last_received) => {
                     sometimes!("watch left a server that no longer answers");
                     self.over = true;
                     return Some(Err(Error::Unreachable("the server of a watch stopped responding".to_owned())));
@@ -173,8 +184,8 @@ impl Lines {
             };
             let problem = match frame {
                 Ok(Some(Ok(frame))) => match frame.into_data() {
-                    Ok(data) if self.buffer.len() + data.len() <= EVENT_LIMIT => {
-                        self.heard = Instant::now();
+                    Ok(data) if self.buffer.len() + data.len() <= MAX_EVENT_BYTES => {
+                        self.last_received = Instant::now();
                         self.buffer.extend_from_slice(&data);
                         continue;
                     }

@@ -1,4 +1,4 @@
-//! Lists and events of watches, as decoded from the API server's answers.
+//! Lists and watch events, as decoded from the API server's responses.
 
 /// A list, or a page of it.
 #[derive(Clone, Debug, PartialEq)]

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// A single request that changes something.
+/// A single mutating request.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Write {
     pub resource: Arc<Resource>,
@@ -117,8 +117,7 @@ impl Write {
         Self::on_metadata(resource, &scale.metadata, verb)
     }
 
-    /// Replaces the conditions by which a request for a certificate is approved or denied, if it still has the version of
-    /// `request`.
+    /// Replaces the approval conditions of a CertificateSigningRequest if it still has the version of `request`.
     pub fn decide(request: &CertificateSigningRequest) -> Self {
         Self::on(request, Verb::Update { body: whole(request), subresource: Some(Subresource::Approval) })
     }
@@ -176,8 +175,8 @@ impl Write {
         Self::on(object, Verb::CreateSubresource { body: json(body), subresource })
     }
 
-    /// Lets the driver send this write together with adjacent independent writes of the same verb. Any subset of them may
-    /// take effect, in any order. They still follow the plan's earlier writes, and precede its later ones.
+    /// Lets the driver send this write together with adjacent independent writes of the same verb. Any subset of them
+    /// may take effect, in any order. They still follow the plan's earlier writes, and precede its later ones.
     pub fn independent(self) -> Self {
         Self { is_independent: true, ..self }
     }

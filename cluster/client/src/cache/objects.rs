@@ -26,7 +26,7 @@ pub(crate) struct Objects {
     pub(super) revision: i64,
 }
 
-/// Ids of objects by a value of theirs.
+/// Object ids, indexed by an attribute of the objects.
 #[derive(Clone, Default)]
 pub(super) struct Index(pub(super) OrdMap<Arc<str>, OrdSet<Id>>);
 
@@ -98,7 +98,7 @@ impl Objects {
         self.revision = self.revision.max(revision);
     }
 
-    /// Lowers the revision, before the objects are replaced by those of a cluster that went back in time.
+    /// Lowers the revision, before the objects are replaced by those of a cluster that was rolled back.
     pub(crate) fn rewind(&mut self, revision: i64) {
         self.revision = revision;
     }

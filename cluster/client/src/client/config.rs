@@ -4,8 +4,7 @@ use rt::tls::ClientTls;
 use std::fmt;
 use std::time::Duration;
 
-/// Time limit of an attempt. Kubernetes' clients allow more, but ours must notice a dead API server before leases
-/// expire.
+/// Timeout of one attempt. Kubernetes' clients allow more, but ours must detect a dead API server before leases expire.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Enough to try each of three API servers, and the first one again.
 const MAX_ATTEMPTS: u32 = 4;
@@ -21,11 +20,11 @@ pub struct ClientConfig {
     pub tls: ClientTls,
     /// Bearer token sent with each request, if any. Secret.
     pub token: Option<Token>,
-    /// User in whose name requests are made, as by `kubectl --as`. The client itself needs the right to do so.
+    /// User to impersonate, as with `kubectl --as`. The client itself needs permission to impersonate.
     pub impersonate: Option<String>,
-    /// Time limit of one attempt.
+    /// Timeout of one attempt.
     pub request_timeout: Duration,
-    /// Limit of attempts per request.
+    /// Maximum number of attempts per request.
     pub max_attempts: u32,
 }
 

@@ -1,12 +1,12 @@
-//! The typed API client, which sends each request to one of several API servers that works.
+//! The typed API client, which sends each request to one of several API servers and fails over between them.
 //!
 //! ```text
-//! get, list, create, perform ──▶ attempt at the current endpoint ──▶ answer
+//! get, list, create, perform ──▶ attempt at the current endpoint ──▶ response
 //!                                   ▲                     │ refused connection, silence, 503
 //!                                   └── wait, next one ◀──┘ (a write: only if it certainly had no effect)
 //! ```
 //!
-//! `verbs` has the typed requests, `send` their attempts, and `retry` the rules for repeating one.
+//! `verbs` has the typed requests, `send` sends them, and `retry` decides when to retry.
 
 mod config;
 mod retry;
@@ -18,7 +18,7 @@ pub use send::FENCE_HEADER;
 pub use verbs::Written;
 
 use crate::endpoints::Endpoints;
-use crate::fence::{Belief, Fence};
+use crate::fence::{Fence, LeaderDeadline};
 use crate::refusals::Refusals;
 use crate::request::JSON;
 use crate::servers::Servers;
@@ -60,8 +60,8 @@ struct Connections {
 #[derive(Clone)]
 struct Fenced {
     header: HeaderValue,
-    /// Belief to lead. Once it has expired, nothing is written any more.
-    belief: Option<Arc<Belief>>,
+    /// The deadline of this process's leadership. No writes are sent after it.
+    belief: Option<Arc<LeaderDeadline>>,
 }
 
 impl Client {
@@ -72,7 +72,7 @@ impl Client {
     }
 
     /// Creates a client that uses `servers` instead of the endpoints in its configuration. If there are several, it
-    /// leaves one whose heartbeats stop within 3 s.
+    /// fails over within 3 s when a server's heartbeats stop.
     pub fn with_servers(config: ClientConfig, servers: &Servers) -> Self {
         Self::build(config, servers, true)
     }
@@ -111,7 +111,7 @@ impl Client {
         &self.metrics
     }
 
-    /// Returns a clone whose answers contain `metadata.managedFields`.
+    /// Returns a clone whose responses contain `metadata.managedFields`.
     pub fn with_managed_fields(&self) -> Self {
         Self { accept: JSON, ..self.clone() }
     }
@@ -142,17 +142,17 @@ impl Client {
     }
 
     /// Returns a clone that can write only while this process believes that it leads.
-    pub(crate) fn with_belief(&self, fence: &Fence, belief: Arc<Belief>) -> Self {
+    pub(crate) fn with_leader_deadline(&self, fence: &Fence, belief: Arc<LeaderDeadline>) -> Self {
         self.fenced(fence, Some(belief))
     }
 
-    fn fenced(&self, fence: &Fence, belief: Option<Arc<Belief>>) -> Self {
+    fn fenced(&self, fence: &Fence, belief: Option<Arc<LeaderDeadline>>) -> Self {
         // Names of objects have no characters that are invalid in a header.
         let fence = HeaderValue::from_str(&fence.to_string()).ok().map(|header| Fenced { header, belief });
         Self { fence, ..self.clone() }
     }
 
-    /// Returns a clone with other limits.
+    /// Returns a clone with a different timeout and number of attempts.
     pub fn with_limits(&self, request_timeout: Duration, max_attempts: u32) -> Self {
         Self { request_timeout, max_attempts: max_attempts.max(1), ..self.clone() }
     }

@@ -1,4 +1,4 @@
-//! Decides whether a request is repeated, and waits between its attempts.
+//! Decides whether a request is retried, and waits between attempts.
 
 use super::Client;
 use crate::backoff::Backoff;
@@ -9,17 +9,17 @@ use http::Method;
 use rt::lock;
 use std::time::Duration;
 
-/// First wait between attempts. Short, because another API server is probably healthy.
-const RETRY_BASE: Duration = Duration::from_millis(50);
-/// Longest wait between attempts.
-const RETRY_LIMIT: Duration = Duration::from_secs(2);
-/// Longest `Retry-After` that the client waits for. If it is longer, the caller gets the answer instead.
-const RETRY_AFTER_LIMIT: Duration = Duration::from_secs(10);
+/// Initial delay between attempts. Short, because another API server is probably healthy.
+const BASE_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Maximum delay between attempts.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Maximum `Retry-After` that the client honors. A response with a longer one is returned to the caller.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// Consequence of an answer for the request.
-pub(super) enum Judged {
-    /// The answer is final.
-    Answered,
+/// Retry decision for a response.
+pub(super) enum RetryDecision {
+    /// The response is final.
+    Final,
     /// This API server cannot handle the request now. It had no effect, or may be repeated.
     Elsewhere,
     /// No API server can handle the request for a while, and it had no effect.
@@ -28,20 +28,20 @@ pub(super) enum Judged {
     Unknown,
 }
 
-pub(super) fn judge(answer: &Answer, call: &ApiRequest) -> Judged {
+pub(super) fn retry_decision(answer: &Answer, call: &ApiRequest) -> RetryDecision {
     match answer.code {
-        503 => Judged::Elsewhere,
-        // The server has asked the store's leader, so no other has this version either.
-        504 if Error::Status(Box::new(status_of(504, &answer.body))).is_too_large() => Judged::Answered,
-        504 if call.method == Method::GET || call.repeatable => Judged::Elsewhere,
-        504 => Judged::Unknown,
+        503 => RetryDecision::Elsewhere,
+        // The server has checked with the store's leader, so no other server has this version either.
+        504 if Error::Status(Box::new(status_of(504, &answer.body))).is_too_large() => RetryDecision::Final,
+        504 if call.method == Method::GET || call.repeatable => RetryDecision::Elsewhere,
+        504 => RetryDecision::Unknown,
         // An eviction refused by a PodDisruptionBudget is final: its caller decides when to retry.
-        429 if answer.retry_after_s.is_some() && !call.path.ends_with("/eviction") => Judged::Later,
-        _ => Judged::Answered,
+        429 if answer.retry_after_s.is_some() && !call.path.ends_with("/eviction") => RetryDecision::Later,
+        _ => RetryDecision::Final,
     }
 }
 
-/// State of the attempts at one request.
+/// Retry state of one request.
 pub(super) struct Retry<'a> {
     client: &'a Client,
     attempts: u32,
@@ -52,10 +52,10 @@ pub(super) struct Retry<'a> {
 
 impl<'a> Retry<'a> {
     pub(super) fn new(client: &'a Client) -> Self {
-        Self { client, attempts: 1, backoff: Backoff::new(RETRY_BASE, RETRY_LIMIT), dirty: false }
+        Self { client, attempts: 1, backoff: Backoff::new(BASE_RETRY_DELAY, MAX_RETRY_DELAY), dirty: false }
     }
 
-    /// Returns the last answer, unless it leaves open whether an attempt has taken effect or still will.
+    /// Returns the last response, or an error if an attempt may have taken effect or may still do so.
     pub(super) fn conclude(&self, answer: Answer) -> Result<Answer, Error> {
         if self.dirty && answer.code >= 400 && !is_refusal(answer.code) {
             return Err(Error::Unknown(status_of(answer.code, &answer.body).message));
@@ -63,17 +63,16 @@ impl<'a> Retry<'a> {
         Ok(answer)
     }
 
-    /// Does the same as [`wait`](Self::wait), but one server's `Retry-After` does not delay the first attempt at
-    /// another.
+    /// Like [`wait`](Self::wait), but one server's `Retry-After` does not delay the first attempt at another server.
     pub(super) async fn wait_elsewhere(&mut self, retry_after_s: Option<u32>) -> bool {
         let has_tried_all = self.attempts as usize >= self.client.servers().addresses().len();
         self.wait(retry_after_s.filter(|_| has_tried_all)).await
     }
 
-    /// Waits for the next attempt. Returns false if the limit of attempts is reached.
+    /// Waits for the next attempt. Returns false if no attempts are left.
     pub(super) async fn wait(&mut self, retry_after_s: Option<u32>) -> bool {
         let asked = retry_after_s.map_or(Duration::ZERO, |seconds| Duration::from_secs(seconds.into()));
-        if self.attempts >= self.client.max_attempts || asked > RETRY_AFTER_LIMIT {
+        if self.attempts >= self.client.max_attempts || asked > MAX_RETRY_AFTER {
             return false;
         }
         self.attempts += 1;

@@ -1,7 +1,7 @@
 //! Sends a request to the endpoint in use, and to the next one if that fails.
 
 use super::Client;
-use super::retry::{Judged, Retry, judge};
+use super::retry::{Retry, RetryDecision, retry_decision};
 use crate::error::{Error, status_of};
 use crate::metrics;
 use crate::request::{ApiRequest, JSON};
@@ -23,7 +23,7 @@ use std::time::Duration;
 pub const FENCE_HEADER: &str = "Seaworthy-Fence";
 
 impl Client {
-    /// Sends any request and returns the answer, whatever its status code.
+    /// Sends an arbitrary request and returns the response, regardless of its status code.
     ///
     /// # Errors
     /// Never returns `Status`.
@@ -37,8 +37,8 @@ impl Client {
         self.exchange(ApiRequest::new(method, path_and_query.to_owned(), content_type, body)).await
     }
 
-    /// Sends any request with headers of the caller's choice, which replace the client's own. Returns the answer,
-    /// whatever its status code.
+    /// Sends an arbitrary request with headers that override the client's own. Returns the response, regardless of its
+    /// status code.
     ///
     /// # Errors
     /// Never returns `Status`.
@@ -53,7 +53,7 @@ impl Client {
         self.exchange(ApiRequest { headers, ..request }).await
     }
 
-    /// Opens a long answer, such as a watch or a log that is followed, and returns its lines as they arrive.
+    /// Opens a streaming response, such as a watch or a followed log, and returns its lines as they arrive.
     ///
     /// # Errors
     /// `Status` if it was refused.
@@ -61,18 +61,18 @@ impl Client {
         Box::pin(self.open(path_and_query, idle_timeout))
     }
 
-    /// Switches to the next endpoint, because `endpoint` answers but is of no use. Existing connections to it stay
+    /// Switches to the next endpoint, because `endpoint` responds but is unusable. Existing connections to it stay
     /// open.
-    pub(crate) fn distrust(&self, endpoint: usize) {
+    pub(crate) fn fail_over(&self, endpoint: usize) {
         lock(&self.shared.endpoints).failed(endpoint);
     }
 
-    /// Sends a GET request and returns the body of the answer.
+    /// Sends a GET request and returns the response body.
     pub(crate) fn read(&self, path: String) -> BoxFuture<'_, Result<Bytes, Error>> {
         self.change(ApiRequest::new(Method::GET, path, JSON, Bytes::new()))
     }
 
-    /// Sends a request and returns the body of the answer, if it succeeds.
+    /// Sends a request and returns the response body, if it succeeds.
     pub(super) fn change(&self, call: ApiRequest) -> BoxFuture<'_, Result<Bytes, Error>> {
         Box::pin(async move {
             self.send(&call).await?.success().inspect_err(|error| {
@@ -83,12 +83,12 @@ impl Client {
         })
     }
 
-    /// Sends a request and returns the answer, whatever its status code.
+    /// Sends a request and returns the response, regardless of its status code.
     fn exchange(&self, call: ApiRequest) -> BoxFuture<'_, Result<Answer, Error>> {
         Box::pin(async move { self.send(&call).await })
     }
 
-    /// Sends a request, repeating it up to the limit of attempts.
+    /// Sends a request, retrying up to the maximum number of attempts.
     async fn send(&self, call: &ApiRequest) -> Result<Answer, Error> {
         let read = call.method == Method::GET;
         let mut retry = Retry::new(self);
@@ -103,40 +103,40 @@ impl Client {
             let code = answer.as_ref().ok().map(|answer| answer.code);
             metrics::attempted(&self.metrics, component, pool.address(), &call.method, code, began);
             match answer.and_then(|it| self.check_generation(&pool, it.code, &it.headers).map(|()| it)) {
-                Ok(answer) => match judge(&answer, call) {
-                    Judged::Answered => return retry.conclude(answer),
-                    Judged::Elsewhere => {
-                        self.distrust(endpoint);
+                Ok(answer) => match retry_decision(&answer, call) {
+                    RetryDecision::Final => return retry.conclude(answer),
+                    RetryDecision::Elsewhere => {
+                        self.fail_over(endpoint);
                         retry.dirty |= !read && answer.code == 504;
                         if !retry.wait_elsewhere(answer.retry_after_s).await {
                             return retry.conclude(answer);
                         }
                     }
-                    Judged::Later => {
+                    RetryDecision::Later => {
                         if !retry.wait(answer.retry_after_s).await {
                             return retry.conclude(answer);
                         }
                     }
-                    Judged::Unknown => {
-                        self.distrust(endpoint);
+                    RetryDecision::Unknown => {
+                        self.fail_over(endpoint);
                         sometimes!("write was answered by a timeout");
                         return Err(Error::Unknown(status_of(answer.code, &answer.body).message));
                     }
                 },
                 Err(Failed::MaybeEffect(why)) if !read && !call.repeatable => {
-                    self.distrust(endpoint);
+                    self.fail_over(endpoint);
                     sometimes!("write of unknown outcome");
                     return Err(Error::Unknown(why));
                 }
                 Err(Failed::NoEffect(why)) => {
-                    self.distrust(endpoint);
+                    self.fail_over(endpoint);
                     if !retry.wait(None).await {
                         // An earlier attempt at a repeatable write may have taken effect.
                         return Err(if retry.dirty { Error::Unknown(why) } else { Error::Unreachable(why) });
                     }
                 }
                 Err(Failed::MaybeEffect(why)) => {
-                    self.distrust(endpoint);
+                    self.fail_over(endpoint);
                     retry.dirty |= !read;
                     if !retry.wait(None).await {
                         return Err(if read { Error::Unreachable(why) } else { Error::Unknown(why) });
@@ -146,7 +146,7 @@ impl Client {
         }
     }
 
-    /// Opens a watch on its own connection, and returns once the head of the answer has arrived.
+    /// Opens a watch on its own connection, and returns once the response headers have arrived.
     async fn open(&self, path: &str, idle_timeout: Duration) -> Result<Lines, Error> {
         let call = ApiRequest::new(Method::GET, path.to_owned(), JSON, Bytes::new());
         let mut retry = Retry::new(self);
@@ -169,13 +169,13 @@ impl Client {
                 }
                 Ok(Ok(Err(answer))) => {
                     let status = Error::Status(Box::new(status_of(answer.code, &answer.body)));
-                    let repeats = match judge(&answer, &call) {
-                        Judged::Answered | Judged::Unknown => false,
-                        Judged::Elsewhere => {
-                            self.distrust(endpoint);
+                    let repeats = match retry_decision(&answer, &call) {
+                        RetryDecision::Final | RetryDecision::Unknown => false,
+                        RetryDecision::Elsewhere => {
+                            self.fail_over(endpoint);
                             retry.wait_elsewhere(answer.retry_after_s).await
                         }
-                        Judged::Later => retry.wait(answer.retry_after_s).await,
+                        RetryDecision::Later => retry.wait(answer.retry_after_s).await,
                     };
                     if !repeats {
                         return Err(status);
@@ -184,7 +184,7 @@ impl Client {
                 }
                 Ok(Err(Failed::NoEffect(why) | Failed::MaybeEffect(why))) | Err(why) => why,
             };
-            self.distrust(endpoint);
+            self.fail_over(endpoint);
             if !retry.wait(None).await {
                 return Err(Error::Unreachable(why));
             }
@@ -196,7 +196,7 @@ impl Client {
         lock(&self.shared.endpoints).current(self.servers())
     }
 
-    /// Refuses the response of a server on the other side of a restore. Releases without generations have the first.
+    /// Rejects a response from another generation of the cluster. Releases that send no generation count as the first.
     fn check_generation(&self, pool: &Pool, code: u16, headers: &HeaderMap) -> Result<(), Failed> {
         if self.servers().accept(number(headers, GENERATION_HEADER).unwrap_or(0)) {
             return Ok(());
@@ -241,7 +241,7 @@ impl Client {
             own.extend(call.headers.clone());
         }
         let body = Full::new(call.body.clone());
-        // This fails only for a name that no object can have.
+        // This fails only if the object's name is invalid.
         request.body(body).map_err(|error| Error::Unreachable(format!("invalid request: {error}")))
     }
 }

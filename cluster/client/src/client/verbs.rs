@@ -5,7 +5,7 @@ use crate::codec::{self, Codec, malformed};
 use crate::error::Error;
 use crate::held::{Erased, take};
 use crate::options::{DeleteOptions, ListOptions, WatchOptions};
-use crate::request::{ApiRequest, JSON, MERGE_PATCH, call_of, delete_body};
+use crate::request::{ApiRequest, JSON, MERGE_PATCH, delete_body, request_for};
 use crate::watch::{Events, WatchStream};
 use crate::wire::{List, revision_of};
 use crate::write::Write;
@@ -26,14 +26,14 @@ const ROUND_HEADER: &str = "seaworthy-round";
 /// Result of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// Version of the returned object; 0 if the answer is not an object.
+    /// Version of the returned object; 0 if the response is not an object.
     pub resource_version: i64,
-    /// Body of the answer.
+    /// Response body.
     pub body: Bytes,
 }
 
 impl Client {
-    /// Reads the present version of an object.
+    /// Reads the current version of an object.
     ///
     /// # Errors
     /// `Status` of code 404 if there is none.
@@ -41,7 +41,7 @@ impl Client {
         object(&self.read(T::resource().path(namespace, name)).await?)
     }
 
-    /// Reads the present metadata of an object of any kind.
+    /// Reads the current metadata of an object of any kind.
     ///
     /// # Errors
     /// `Status` of code 404 if there is none.
@@ -109,7 +109,7 @@ impl Client {
     ) -> Result<TokenRequest, Error> {
         let path = ServiceAccount::resource().path(namespace, name) + "/" + Subresource::Token.name();
         let call = ApiRequest::new(Method::POST, path, JSON, request.to_json().into());
-        // A surplus token does no harm.
+        // An extra token is harmless.
         TokenRequest::from_json(&self.change(ApiRequest { repeatable: true, ..call }).await?).map_err(malformed)
     }
 
@@ -157,12 +157,12 @@ impl Client {
     /// # Errors
     /// `Status` if it was refused, `Unreachable` if it had no effect; after any other error it may have taken effect.
     pub async fn perform(&self, write: &Write) -> Result<Written, Error> {
-        written(self.change(call_of(write)).await?)
+        written(self.change(request_for(write)).await?)
     }
 
-    /// Does the same as [`perform`](Self::perform), in one of the leader's [`Rounds`](crate::fence::Rounds).
+    /// Like [`perform`](Self::perform), but in one of the leader's [`Rounds`](crate::fence::Rounds).
     pub(crate) async fn perform_in(&self, round: u64, write: &Write) -> Result<Written, Error> {
-        let mut call = call_of(write);
+        let mut call = request_for(write);
         call.headers.insert(ROUND_HEADER, round.into());
         written(self.change(call).await?)
     }

@@ -1,4 +1,4 @@
-//! A leader's session: what there is to see of the leader's work during a term, and how to stop it.
+//! A leader's session: observing and stopping the leader's work during a term.
 //!
 //! ```text
 //! run ──▶ elected ──▶ lead(term) ──publish──▶ session ◀── view(), following()
@@ -71,9 +71,9 @@ impl<V> LeaderHandle<V> {
     /// Calls `lead` whenever this process becomes the leader, and polls the future that it returns until it completes
     /// or leadership is lost. Returns only after [`Self::stop`].
     ///
-    /// If leadership is lost, the future is dropped immediately, before the belief ends. It must therefore end all
-    /// tasks that it spawned when it is dropped. If it completes by itself, the Lease is released, and another process
-    /// may lead.
+    /// If leadership is lost, the future is dropped immediately, before the leader's deadline. It must therefore abort
+    /// all tasks that it spawned when it is dropped. If it completes by itself, the Lease is released, and another
+    /// process may lead.
     pub async fn run<F, Fut>(&self, client: Client, lease: LeaseConfig, mut lead: F)
     where
         F: FnMut(Term) -> Fut + Send,
@@ -89,7 +89,7 @@ impl<V> LeaderHandle<V> {
                 })
             };
             elector.hold(held, Box::new(lead)).await;
-            // Gives others a chance, and prevents a busy loop if `lead` fails at once.
+            // Gives other candidates a chance, and prevents a busy loop if `lead` fails at once.
             self.unless_stopped(elector.pause()).await;
         }
     }

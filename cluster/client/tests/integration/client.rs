@@ -45,7 +45,7 @@ fn every_verb_works_over_one_connection() {
 }
 
 #[test]
-fn two_connections_outlast_a_burst() {
+fn two_connections_are_kept_after_a_burst() {
     block_on(async {
         let api = Api::start().await;
         let client = api.client();
@@ -81,7 +81,7 @@ fn headers_of_the_caller_keep_all_their_values() {
 }
 
 #[test]
-fn goes_on_to_an_api_server_that_works_and_stays_there() {
+fn fails_over_to_a_working_api_server_and_stays_there() {
     block_on(async {
         let api = Api::start().await;
         let dead = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
@@ -96,7 +96,7 @@ fn goes_on_to_an_api_server_that_works_and_stays_there() {
 }
 
 #[test]
-fn with_no_api_server_nothing_had_an_effect() {
+fn a_write_without_a_reachable_server_has_no_effect() {
     block_on(async {
         let dead = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
         let client = Client::new(ClientConfig::new(vec![dead], "test"));
@@ -146,7 +146,7 @@ fn a_delete_that_names_a_uid_and_a_read_are_repeated() {
 }
 
 #[test]
-fn a_repeated_delete_that_nobody_confirms_has_an_unknown_outcome() {
+fn an_unconfirmed_repeated_delete_has_an_unknown_outcome() {
     block_on(async {
         let api = Api::start().await;
         let client = api.client().with_limits(Duration::from_secs(10), 2);
@@ -160,7 +160,7 @@ fn a_repeated_delete_that_nobody_confirms_has_an_unknown_outcome() {
 }
 
 #[test]
-fn whoever_is_told_to_wait_for_long_is_told_so_instead() {
+fn a_long_retry_after_is_returned_to_the_caller() {
     block_on(async {
         let api = Api::start().await;
         api.fault("GET", Fault::Answer(429, 3600));
@@ -170,7 +170,7 @@ fn whoever_is_told_to_wait_for_long_is_told_so_instead() {
 }
 
 #[test]
-fn watches_leave_a_server_that_does_not_answer_others() {
+fn watches_fail_over_when_other_requests_time_out() {
     block_on(async {
         let api = Api::start().await;
         let servers = client::Servers::new(vec![api.address.clone()]);
@@ -188,7 +188,7 @@ fn watches_leave_a_server_that_does_not_answer_others() {
 }
 
 #[test]
-fn an_older_epoch_is_told_that_it_is_over() {
+fn a_write_of_an_older_epoch_is_refused_as_stale() {
     block_on(async {
         let api = Api::start().await;
         let fence = |transitions| Fence { namespace: "kube-system".into(), name: "x".into(), transitions };
@@ -201,7 +201,7 @@ fn an_older_epoch_is_told_that_it_is_over() {
 }
 
 #[test]
-fn a_watch_tells_what_happens_and_breaks_when_it_is_silent() {
+fn a_watch_reports_events_and_times_out_when_idle() {
     block_on(async {
         let api = Api::start().await;
         let client = api.client();

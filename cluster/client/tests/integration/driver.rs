@@ -1,4 +1,4 @@
-//! The driver over real sockets: elections, the barrier, and writes whose answers are lost.
+//! The driver over real sockets: elections, the barrier, and writes whose responses are lost.
 
 use api::apps::v1::{ReplicaSet, ReplicaSetSpec};
 use api::coordination::v1::Lease;
@@ -132,7 +132,7 @@ fn a_delayed_watch_holds_its_keys_until_another_watch_wants_them() {
 }
 
 #[test]
-fn a_create_whose_answer_is_lost_makes_one_object() {
+fn a_create_whose_response_is_lost_makes_one_object() {
     block_on(async {
         let api = Api::start().await;
         for fault in [Fault::CutAfter, Fault::CutBefore, Fault::Hang, Fault::Answer(504, -1)] {
@@ -140,11 +140,11 @@ fn a_create_whose_answer_is_lost_makes_one_object() {
         }
         api.write("POST", SETS, &set(3));
         let refusals = Arc::default();
-        let (handle, _driver) = start(&api, "host-1", vec![Box::new(Remembering(Arc::clone(&refusals)))]);
+        let (handle, _driver) = start(&api, "host-1", vec![Box::new(RefusalRecorder(Arc::clone(&refusals)))]);
         until("three pods", || pods(&api) == 3).await;
         until("nothing to do", || is_idle(&handle)).await;
         assert!(refusals.lock().unwrap().is_empty(), "an own object is no refusal");
-        // The answer to the first create was lost. Its repetitions met the other faults, and finally the existing
+        // The response to the first create was lost. Its retries hit the other faults, and finally found the existing
         // object.
         assert_eq!(api.count(&format!("POST {PODS}")), 7);
         assert_eq!(api.state().rounds, [0, 1, 2, 3, 4, 4, 4]);
@@ -174,7 +174,7 @@ fn a_key_is_held_until_all_overlapping_writes_are_definite() {
 }
 
 #[test]
-fn a_leader_passes_the_rounds_of_an_earlier_one_with_the_same_epoch() {
+fn a_leader_skips_the_rounds_of_an_earlier_one_with_the_same_epoch() {
     block_on(async {
         let api = Api::start().await;
         api.state().least_round = 6;
@@ -186,7 +186,7 @@ fn a_leader_passes_the_rounds_of_an_earlier_one_with_the_same_epoch() {
 }
 
 #[test]
-fn a_delete_whose_answer_is_lost_is_done_once() {
+fn a_delete_whose_response_is_lost_is_done_once() {
     block_on(async {
         let api = Api::start().await;
         api.write("POST", SETS, &set(3));
@@ -250,9 +250,9 @@ fn an_object_that_is_deleted_before_the_cache_sees_it_is_created_again() {
 }
 
 /// Controller that collects the messages of its refused writes.
-struct Remembering(Arc<Mutex<Vec<String>>>);
+struct RefusalRecorder(Arc<Mutex<Vec<String>>>);
 
-impl Controller for Remembering {
+impl Controller for RefusalRecorder {
     fn name(&self) -> &'static str {
         "set-controller"
     }
@@ -268,13 +268,13 @@ impl Controller for Remembering {
 }
 
 #[test]
-fn a_refused_create_is_told_to_its_controller_and_tried_again() {
+fn a_refused_create_is_reported_to_its_controller_and_retried() {
     block_on(async {
         let api = Api::start().await;
         api.fault(&format!("POST {PODS}"), Fault::Answer(422, -1));
         api.write("POST", SETS, &set(2));
         let refusals = Arc::default();
-        let (_handle, _driver) = start(&api, "host-1", vec![Box::new(Remembering(Arc::clone(&refusals)))]);
+        let (_handle, _driver) = start(&api, "host-1", vec![Box::new(RefusalRecorder(Arc::clone(&refusals)))]);
         until("two pods", || pods(&api) == 2).await;
         assert_eq!(*refusals.lock().unwrap(), ["default/web: create pods default/web-0: a fault"]);
         // The plan stopped at its first write.
@@ -283,10 +283,10 @@ fn a_refused_create_is_told_to_its_controller_and_tried_again() {
 }
 
 #[test]
-fn what_was_seen_once_is_told_even_if_the_writes_that_it_led_to_meet_a_conflict() {
+fn one_time_events_are_sent_even_if_a_write_conflicts() {
     /// Reports only the first time that it saw a set, like a controller that keeps state.
-    struct Greeting(bool);
-    impl Controller for Greeting {
+    struct ReportOnce(bool);
+    impl Controller for ReportOnce {
         fn name(&self) -> &'static str {
             "set-controller"
         }
@@ -307,7 +307,7 @@ fn what_was_seen_once_is_told_even_if_the_writes_that_it_led_to_meet_a_conflict(
         let api = Api::start().await;
         api.fault(&format!("POST {PODS}"), Fault::Answer(409, -1));
         api.write("POST", SETS, &set(1));
-        let (_handle, _driver) = start(&api, "host-1", vec![Box::new(Greeting(false))]);
+        let (_handle, _driver) = start(&api, "host-1", vec![Box::new(ReportOnce(false))]);
         until("one pod", || pods(&api) == 1).await;
         assert_eq!(api.count(&format!("POST {PODS}")), 2, "the first write met the conflict");
         let told = |reason: &str| {
@@ -419,7 +419,7 @@ fn a_lease_that_was_deleted_gets_an_epoch_above_the_last() {
     });
 }
 
-/// Stops a leader whose Lease has been patched without its knowledge, and returns who holds the Lease afterwards.
+/// Stops a leader whose Lease was patched by another client, and returns the holder of the Lease afterwards.
 fn holder_after_stop(spec: serde_json::Value) -> String {
     block_on(async {
         let api = Api::start().await;

@@ -28,7 +28,7 @@ fn version(object: &Value) -> i64 {
 }
 
 /// Returns the changes up to the version `until`.
-async fn told(subscription: &mut Subscription, until: i64) -> Vec<String> {
+async fn changes_until(subscription: &mut Subscription, until: i64) -> Vec<String> {
     let seen = async { subscription.following().seen(api::resource::of::<ConfigMap>(), until).await };
     timeout(Duration::from_secs(15), seen).await.expect("the informer gets there");
     let text = |change: &Change| match (change.old::<ConfigMap>().is_some(), change.new::<ConfigMap>().is_some()) {
@@ -58,13 +58,13 @@ fn lists_by_pages_and_then_watches() {
         assert_eq!(subscription.next().await.len(), 1001);
         create(&api, "z");
         let last = delete(&api, "m0000");
-        assert_eq!(told(&mut subscription, last).await, ["+z", "-m0000"]);
+        assert_eq!(changes_until(&mut subscription, last).await, ["+z", "-m0000"]);
         assert_eq!(following.caches().all::<ConfigMap>().count(), 1001);
     });
 }
 
 #[test]
-fn goes_on_from_where_a_watch_ended() {
+fn resumes_where_a_watch_ended() {
     block_on(async {
         let api = Api::start().await;
         let mut informers = Informers::new(api.client());
@@ -73,19 +73,19 @@ fn goes_on_from_where_a_watch_ended() {
         following.synced().await;
         let mut subscription = following.subscribe();
         let last = create(&api, "a");
-        assert_eq!(told(&mut subscription, last).await, ["+a"]);
+        assert_eq!(changes_until(&mut subscription, last).await, ["+a"]);
         api.fault("watch=true", Fault::CutBefore);
         api.fault("watch=true", Fault::Answer(500, -1));
         api.cut_watches(false);
         create(&api, "b");
         let last = delete(&api, "a");
-        assert_eq!(told(&mut subscription, last).await, ["+b", "-a"]);
+        assert_eq!(changes_until(&mut subscription, last).await, ["+b", "-a"]);
         assert_eq!(following.view().kinds[0].lists, 1);
     });
 }
 
 #[test]
-fn lists_anew_when_its_version_is_gone_and_tells_the_difference() {
+fn relists_when_its_version_expires_and_reports_the_difference() {
     block_on(async {
         let api = Api::start().await;
         create(&api, "a");
@@ -106,9 +106,9 @@ fn lists_anew_when_its_version_is_gone_and_tells_the_difference() {
         api.cut_watches(true);
         api.state().held_back = None;
         let last = create(&api, "c");
-        let mut all = told(&mut subscription, last).await;
+        let mut all = changes_until(&mut subscription, last).await;
         while !all.contains(&"+c".to_owned()) {
-            all.extend(told(&mut subscription, last).await);
+            all.extend(changes_until(&mut subscription, last).await);
         }
         assert_eq!(all, ["-a", "-b", "+b", "+c"]);
         assert_eq!(following.view().kinds[0].lists, 2);
@@ -131,7 +131,7 @@ async fn check_rewind(second: &Api, leave: impl AsyncFnOnce(&mut Option<Api>, &S
     let mut informers = Informers::new(Client::with_servers(ClientConfig::new(Vec::new(), "test"), &servers));
     informers.follow::<ConfigMap>();
     let mut subscription = informers.start().subscribe();
-    assert_eq!(told(&mut subscription, 1).await, ["+a", "+b", "+c"]);
+    assert_eq!(changes_until(&mut subscription, 1).await, ["+a", "+b", "+c"]);
     let (rewound, mut first) = (servers.rewound(), Some(first));
     leave(&mut first, &servers).await;
     let changes = timeout(Duration::from_secs(30), async { tokio::join!(rewound, subscription.next()) });
@@ -139,7 +139,7 @@ async fn check_rewind(second: &Api, leave: impl AsyncFnOnce(&mut Option<Api>, &S
     let caches = subscription.following().caches();
     assert_eq!(caches.all::<ConfigMap>().map(|map| api::ObjectExt::name(&**map)).collect::<Vec<_>>(), expected);
     create(second, "z");
-    assert_eq!(told(&mut subscription, 1).await, ["+z"]);
+    assert_eq!(changes_until(&mut subscription, 1).await, ["+z"]);
 }
 
 #[test]
