@@ -1,6 +1,7 @@
-//! The cost of roles and quotas: the same requests, over HTTP and with a store on disk, to a server that allows everything and
-//! to one that asks its roles and has a quota in the namespace. Both store the same 10,000 bindings. Prints the ratios of their
-//! CPU times and of their times, and the time of a decision. The CPU time includes the client's.
+//! Measures the cost of RBAC and quotas. Sends the same requests, over HTTP and with a store on disk, to a server that
+//! allows everything and to one that checks roles and has a quota in the namespace. Both store the same 10,000
+//! bindings. Prints the ratios of their CPU times and elapsed times, and the time of one decision. The CPU time
+//! includes the client's.
 //!
 //! `cargo bench -p apiserver --bench access`
 #![expect(clippy::expect_used, reason = "a benchmark ends at the first failure")]
@@ -21,7 +22,7 @@ use store::server::{Member, MemberAddress, MemberConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const BINDINGS: usize = 10_000;
-/// Rounds, in which both servers take turns.
+/// Number of rounds. The two servers alternate in each.
 const ROUNDS: usize = 201;
 /// Requests of each kind in a round.
 const REQUESTS: usize = 48;
@@ -29,7 +30,8 @@ const REQUESTS: usize = 48;
 const CLIENTS: usize = 8;
 const MAPS: &str = "/api/v1/namespaces/shop/configmaps";
 
-/// Everybody is ann, who has a role in the namespace `shop`; the header `Admin` makes an administrator of her.
+/// Authenticates every request as ann, who has a role in the namespace `shop`. The header `Admin` makes her an
+/// administrator.
 struct Ann;
 
 impl Authenticator for Ann {
@@ -120,13 +122,13 @@ struct Cost {
     time: f64,
 }
 
-/// The moment at which some requests begin.
-struct Began {
+/// Start time of a measurement.
+struct Stopwatch {
     cpu: f64,
     at: Instant,
 }
 
-impl Began {
+impl Stopwatch {
     fn now() -> Self {
         Self { cpu: cpu_seconds(), at: Instant::now() }
     }
@@ -148,7 +150,7 @@ const ROWS: [&str; 6] =
 
 /// Sends a request for each of the ConfigMaps with these numbers.
 async fn send_all(client: &mut Client, method: &str, round: usize, numbers: Range<usize>) -> Cost {
-    let began = Began::now();
+    let began = Stopwatch::now();
     for number in numbers {
         let name = format!("m-{round}-{number}");
         let map = |letter: &str| json!({"metadata": {"name": name}, "data": {"text": letter.repeat(500)}});
@@ -171,7 +173,7 @@ async fn round(target: &mut Target, round: usize) -> [Cost; 6] {
     let deleted = send_all(client, "DELETE", round, 0..REQUESTS).await;
     let mean = |of: fn(&Cost) -> f64| [created, updated, deleted].iter().map(of).sum::<f64>() / 3.0;
     let written = Cost { cpu: mean(|cost| cost.cpu), time: mean(|cost| cost.time) };
-    let (began, share) = (Began::now(), REQUESTS / CLIENTS);
+    let (began, share) = (Stopwatch::now(), REQUESTS / CLIENTS);
     let clients = target.clients.iter_mut().enumerate();
     join_all(clients.map(|(index, client)| send_all(client, "POST", round, index * share..(index + 1) * share))).await;
     [read, written, created, updated, deleted, began.cost()]

@@ -1,5 +1,5 @@
-//! Endpoints of the Service `kubernetes`, which leads to every running API server. Each server keeps itself among them,
-//! as upstream's lease reconciler does.
+//! Endpoints of the Service `kubernetes`, which points to every running API server. Each server registers itself, as
+//! upstream's lease reconciler does.
 //!
 //! ```text
 //! renew own key (15 s) ─▶ read the keys of all servers ─▶ update Endpoints and EndpointSlice if they differ
@@ -35,47 +35,47 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Lifetime of a server's key after its last check, the same as upstream's.
 const TTL_SECONDS: i64 = 15;
 
-/// Pause after a check that failed; jittered.
-const RETRY: Duration = Duration::from_millis(500);
+/// Delay after a failed check; jittered.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Time limit for a server that stops to remove itself. Its key expires anyway.
+/// Timeout for a stopping server to remove itself. Its key expires anyway.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Namespace and name of the Service and of its endpoints.
 const SERVICE: (&str, &str) = ("default", "kubernetes");
 
-/// Keeps the server, which clients reach at `ip` and `port`, among the endpoints for ever.
+/// Keeps the server, which clients reach at `ip` and `port`, among the endpoints. Runs forever.
 pub async fn run(core: &Core, ip: Ipv4Addr, port: u16) {
     loop {
         let renewed = match renew(core, ip).await {
-            Ok(()) => settle(core, port).await,
+            Ok(()) => reconcile(core, port).await,
             Err(status) => Err(status),
         };
         let pause = match renewed {
             Ok(()) => INTERVAL,
             Err(status) => {
                 tracing::debug!(%status, "cannot update the endpoints of the Service kubernetes");
-                RETRY + core.random().jitter(RETRY)
+                RETRY_DELAY + core.random().jitter(RETRY_DELAY)
             }
         };
         sleep(pause).await;
     }
 }
 
-/// Removes a server that stops from the endpoints, unless that takes too long.
+/// Removes a stopping server from the endpoints, with a timeout.
 pub async fn withdraw(core: &Core, ip: Ipv4Addr, port: u16) {
     let leave = async {
         let mut change = PendingTxn::new();
         change.remove(keys::api_server(ip));
         core.store.txn(change.into_txn()).await.map_err(status)?;
-        settle(core, port).await
+        reconcile(core, port).await
     };
     if !matches!(timeout(WITHDRAW_TIMEOUT, leave).await, Ok(Ok(()))) {
         tracing::debug!("cannot remove this server from the endpoints of the Service kubernetes; its entry expires");
     }
 }
 
-/// Writes the server's key with a new lease, which nobody keeps alive. The old lease expires with nothing bound to it.
+/// Writes the server's key with a new lease, which is never renewed. The old lease expires with no key attached.
 async fn renew(core: &Core, ip: Ipv4Addr) -> Result<(), Status> {
     let lease = core.store.lease(TTL_SECONDS).await.map_err(status)?;
     let mut change = PendingTxn::new();
@@ -84,7 +84,7 @@ async fn renew(core: &Core, ip: Ipv4Addr) -> Result<(), Status> {
 }
 
 /// Updates the endpoints to match the keys.
-async fn settle(core: &Core, port: u16) -> Result<(), Status> {
+async fn reconcile(core: &Core, port: u16) -> Result<(), Status> {
     let tree = core.store.tree().await.map_err(status)?;
     for (target, wanted) in endpoints(&servers(&tree)?, port) {
         let Some(stored) = find(&tree, &target) else {
@@ -95,7 +95,7 @@ async fn settle(core: &Core, port: u16) -> Result<(), Status> {
         if covers(&object, &wanted) {
             continue;
         }
-        // Replace only the version that was read: another server may have been faster, and may know more.
+        // Replace only the version that was read: another server may have written a newer one.
         merge(&mut object, wanted);
         core.edit(&target, Edit::Replace(object), false, &Caller::server()).await?;
     }
@@ -110,7 +110,7 @@ fn servers(tree: &Tree) -> Result<BTreeSet<Ipv4Addr>, Status> {
     Ok(found.kvs.iter().filter_map(|kv| keys::parse_api_server(&kv.key)).collect())
 }
 
-/// Builds the Endpoints and the EndpointSlice that lead to these servers.
+/// Builds the Endpoints and the EndpointSlice for these servers.
 fn endpoints(servers: &BTreeSet<Ipv4Addr>, port: u16) -> [(Target, Value); 2] {
     let (namespace, name) = SERVICE;
     let target = |group, kind| Target::built_in(group, kind, namespace, name);
@@ -131,7 +131,7 @@ fn endpoints(servers: &BTreeSet<Ipv4Addr>, port: u16) -> [(Target, Value); 2] {
     [(target("", "Endpoints"), legacy), (target("discovery.k8s.io", "EndpointSlice"), slice)]
 }
 
-/// Returns whether an object has everything that is wanted. An absent list counts as an empty one.
+/// Returns whether an object contains all fields of `wanted`. An absent list counts as an empty one.
 fn covers(object: &Value, wanted: &Value) -> bool {
     match wanted {
         Value::Object(wanted) => wanted.iter().all(|(key, wanted)| covers(&object[key], wanted)),
@@ -140,7 +140,7 @@ fn covers(object: &Value, wanted: &Value) -> bool {
     }
 }
 
-/// Copies everything that is wanted into an object. Other fields, such as labels that others have set, stay.
+/// Copies the fields of `wanted` into an object. Keeps other fields, such as labels that users have set.
 fn merge(object: &mut Value, wanted: Value) {
     match wanted {
         Value::Object(wanted) => wanted.into_iter().for_each(|(key, wanted)| merge(&mut object[key], wanted)),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     /// Returns the addresses in the Endpoints and those in the slice.
-    async fn led_to(core: &Core) -> String {
+    async fn advertised(core: &Core) -> String {
         let tree = core.store.tree().await.unwrap();
         let mut shown = Vec::new();
         for (target, _) in endpoints(&BTreeSet::new(), 1) {
@@ -182,38 +182,38 @@ mod tests {
     }
 
     #[test]
-    fn every_server_is_led_to_until_its_key_ends() {
+    fn every_server_is_an_endpoint_until_its_key_expires() {
         block_on(async {
             let store = Arc::new(MemoryStore::new());
             let (one, two) = (server(&store).await, server(&store).await);
             renew(&one, ONE).await.unwrap();
-            settle(&one, 6_443).await.unwrap();
-            assert_eq!(led_to(&one).await, "10.0.0.1 10.0.0.1");
+            reconcile(&one, 6_443).await.unwrap();
+            assert_eq!(advertised(&one).await, "10.0.0.1 10.0.0.1");
             renew(&two, TWO).await.unwrap();
-            settle(&two, 6_443).await.unwrap();
-            assert_eq!(led_to(&one).await, "10.0.0.1,10.0.0.2 10.0.0.1,10.0.0.2");
+            reconcile(&two, 6_443).await.unwrap();
+            assert_eq!(advertised(&one).await, "10.0.0.1,10.0.0.2 10.0.0.1,10.0.0.2");
             // The same happens when its lease expires.
             let mut end = PendingTxn::new();
             end.remove(keys::api_server(TWO));
             one.store.txn(end.into_txn()).await.unwrap();
-            settle(&one, 6_443).await.unwrap();
-            assert_eq!(led_to(&one).await, "10.0.0.1 10.0.0.1");
+            reconcile(&one, 6_443).await.unwrap();
+            assert_eq!(advertised(&one).await, "10.0.0.1 10.0.0.1");
             withdraw(&one, ONE, 6_443).await;
-            assert_eq!(led_to(&one).await, " ");
+            assert_eq!(advertised(&one).await, " ");
         });
     }
 
     #[test]
-    fn nothing_is_written_that_is_there_already() {
+    fn unchanged_endpoints_are_not_written() {
         block_on(async {
             let core = server(&Arc::new(MemoryStore::new())).await;
             renew(&core, ONE).await.unwrap();
-            settle(&core, 6_443).await.unwrap();
+            reconcile(&core, 6_443).await.unwrap();
             let revision = core.store.latest().revision();
-            settle(&core, 6_443).await.unwrap();
+            reconcile(&core, 6_443).await.unwrap();
             assert_eq!(core.store.latest().revision(), revision);
             // Another port makes another endpoint.
-            settle(&core, 6_444).await.unwrap();
+            reconcile(&core, 6_444).await.unwrap();
             assert!(core.store.latest().revision() > revision);
         });
     }

@@ -19,13 +19,13 @@ pub struct Config {
     pub names: Vec<String>,
     /// All API servers of the cluster.
     pub servers: rt::Live<std::sync::Arc<ServerList>>,
-    /// Another IP to listen on, with the same port.
+    /// Additional IP to listen on, with the same port.
     pub listen_too: Option<Ipv4Addr>,
     /// TLS for clients' connections; none by default.
     pub tls: ServerTls,
     /// TLS for connections to the agents of nodes, with the certificate that identifies this server to them.
     pub agents: ClientTls,
-    /// Certificate of the authority that signs those of clients, in PEM. Aggregated API servers read it from a ConfigMap.
+    /// Certificate of the client CA, in PEM. Aggregated API servers read it from a ConfigMap.
     pub client_authority: rt::Live<String>,
     /// Allows pods to have addresses of 127.0.0.0/8. Otherwise nothing is forwarded there, because these are addresses
     /// of this server's own machine.
@@ -34,7 +34,7 @@ pub struct Config {
     pub tokens: TokenConfig,
     /// Keys that encrypt Secrets at rest; none by default.
     pub encryption: Encryption,
-    /// Outside provider of identities whose tokens are accepted, if there is one.
+    /// The OIDC provider whose tokens are accepted, if there is one.
     pub oidc: Option<OidcConfig>,
     /// The audit log, if there is one.
     pub audit: Option<AuditConfig>,
@@ -47,13 +47,14 @@ pub struct Config {
     pub ingress: bool,
     /// If false, the StorageClass `local-path` is deleted. Its volumes stay.
     pub local_storage: bool,
-    /// If false, as under envtest, new namespaces get no account `default`, and pods neither need an account nor get a token.
+    /// If false, as under envtest, new namespaces get no account `default`, and pods neither need an account nor get a
+    /// token.
     pub service_accounts: bool,
     /// First and last node port of Services; upstream's range by default.
     pub node_ports: (u16, u16),
     /// Approximate time between bookmarks for a watch that requested them.
     pub bookmark_interval: Duration,
-    /// Age at which the store's history is compacted at the latest; `None` leaves compaction to others.
+    /// Maximum age of the store's history; `None` disables compaction by this server.
     pub history: Option<Duration>,
     /// Lifetime of Events after their last change; an hour by default, as upstream.
     pub event_ttl: Duration,
@@ -62,8 +63,8 @@ pub struct Config {
     pub bootstrap: bool,
     /// Address of this server among the endpoints of the Service `kubernetes`; `None` leaves it out.
     pub advertise: Option<Ipv4Addr>,
-    /// Approximate number of requests that are answered at once, in all priority levels together. Long-running ones
-    /// such as watches do not count. The default is the sum of upstream's limits for reads and writes.
+    /// Approximate number of requests that are served concurrently, across all priority levels. Long-running ones such
+    /// as watches do not count. The default is the sum of upstream's limits for reads and writes.
     pub max_requests_in_flight: usize,
     /// Admission plugins that are off by default.
     pub admission_plugins: AdmissionPlugins,
@@ -74,16 +75,16 @@ pub struct Config {
     pub build: Build,
 }
 
-/// The API servers of a cluster, as clients are told.
+/// The API servers of a cluster, as published to clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerList {
-    /// Rises with each restore.
+    /// Increases with each restore.
     pub generation: u64,
     /// `host:port` of each server.
     pub addresses: Vec<String>,
 }
 
-/// The times for which a pod tolerates the loss of its node, unless it says otherwise.
+/// Default times for which a pod tolerates a node that is not ready or unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DefaultTolerations {
     pub not_ready_seconds: u32,
@@ -96,11 +97,11 @@ impl Default for DefaultTolerations {
     }
 }
 
-/// The admission plugins that are enabled besides those that always are.
+/// The optional admission plugins that are enabled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AdmissionPlugins {
-    /// `OwnerReferencesPermissionEnforcement`: only who may delete an object changes its owners, and only who may update
-    /// an owner's finalizers makes its deletion wait.
+    /// `OwnerReferencesPermissionEnforcement`: changing an object's owners requires permission to delete it, and
+    /// blocking an owner's deletion requires permission to update its finalizers.
     pub owner_references: bool,
     /// `DenyServiceExternalIPs`: no Service gets an external IP that it does not have already.
     pub deny_external_ips: bool,
@@ -119,7 +120,7 @@ impl AdmissionPlugins {
     }
 }
 
-/// Error for an admission plugin that does not exist, as a sentence for the operator.
+/// Error for an unknown admission plugin, with a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no admission plugin {0:?} to enable; {DENY_EXTERNAL_IPS} and {OWNER_REFERENCES} are off by default")]
 pub struct AdmissionPluginError(String);
@@ -152,7 +153,7 @@ const ALWAYS_ENABLED: [&str; 21] = [
 impl FromStr for AdmissionPlugins {
     type Err = AdmissionPluginError;
 
-    /// Reads names that are separated by commas.
+    /// Parses comma-separated names.
     fn from_str(text: &str) -> Result<Self, AdmissionPluginError> {
         let mut plugins = Self::default();
         for name in text.split(',').map(str::trim) {
@@ -228,7 +229,7 @@ impl Default for ServiceCidr {
     }
 }
 
-/// Error for a text that is not a usable range of cluster IPs, as a sentence for the operator.
+/// Error for an invalid range of cluster IPs, with a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0} is not a valid service CIDR: use a range such as 10.96.0.0/16, with a prefix of /12 to /24")]
 pub struct ServiceCidrError(String);
@@ -251,7 +252,7 @@ fn is_for_services(base: Ipv4Addr) -> bool {
 }
 
 impl ServiceCidr {
-    /// Returns the address of cluster DNS, the tenth as everywhere.
+    /// Returns the address of cluster DNS, by convention the tenth.
     pub fn dns(self) -> Ipv4Addr {
         self.at(10)
     }
@@ -272,7 +273,7 @@ impl ServiceCidr {
         place > 0 && place < self.size() - 1
     }
 
-    /// Returns the offset below which addresses are left to Services that choose their own. The bounds are upstream's.
+    /// Returns the offset below which addresses are reserved for static allocation. The bounds are upstream's.
     pub fn band(self) -> u32 {
         if self.size() < 32 { 1 } else { (self.size() / 16).clamp(16, 256) }
     }
@@ -312,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_leaves_out_its_ends() {
+    fn a_block_excludes_its_first_and_last_address() {
         let block = ServiceCidr { base: Ipv4Addr::new(10, 0, 0, 77), bits: 24 };
         assert_eq!((block.to_string(), block.size(), block.band()), ("10.0.0.0/24".to_owned(), 256, 16));
         let has = |last| block.has(Ipv4Addr::new(10, 0, 0, last));

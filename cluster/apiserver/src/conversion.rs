@@ -13,16 +13,16 @@ use crd::{Conversion, Version, Webhook};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Time limit of a call, the same as upstream's.
+/// Timeout of a call, the same as upstream's.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Size of the stored objects in one call, unless a single one is larger. Their converted forms may grow tenfold before
-/// they pass the limit on a response.
+/// Maximum size of the stored objects in one call, unless a single one is larger. Their converted forms may grow
+/// tenfold before they exceed the limit on a response.
 const BATCH_BYTES: usize = 1 << 20;
 
 impl Core {
-    /// Returns stored objects in the version of a target, with the defaults and without the unknown fields of the present
-    /// definition. Objects of built-in kinds stay as they are.
+    /// Returns stored objects in the version of a target, defaulted and pruned by the current definition. Objects of
+    /// built-in kinds are unchanged.
     ///
     /// # Errors
     /// 500 if they cannot be read or converted.
@@ -34,7 +34,7 @@ impl Core {
         Ok(items)
     }
 
-    /// Does the same as [`Self::present`] for one object.
+    /// Like [`Self::present`], but for one object.
     ///
     /// # Errors
     /// Those of [`Self::present`].
@@ -86,7 +86,7 @@ impl Core {
         if let Conversion::Webhook(webhook) = &kind.definition.conversion
             && is_foreign.contains(&true)
         {
-            let converted = self.ask_to_convert(kind, webhook, &objects, to).await;
+            let converted = self.call_webhook(kind, webhook, &objects, to).await;
             objects = converted.map_err(|message| Status::new(500, "", message))?;
         }
         for (object, _) in objects.iter_mut().zip(is_foreign).filter(|(_, is_foreign)| *is_foreign) {
@@ -95,7 +95,7 @@ impl Core {
         Ok(objects)
     }
 
-    async fn ask_to_convert(
+    async fn call_webhook(
         &self,
         kind: &CustomKind,
         hook: &Webhook,

@@ -22,7 +22,7 @@
 //! |---|---|
 //! | `server` | connections, and the dispatch of each request |
 //! | `bootstrap`, `advertise`, `reconcilers` | objects that the server writes itself |
-//! | `aggregation`, `connect` | requests that another server answers |
+//! | `aggregation`, `connect` | requests that are forwarded to another server |
 //! | `write`, `answer` | the verbs that write, and those that read |
 //! | `admission` | built-in plugins, webhooks and policies |
 //! | `conversion`, `backend` | calls to webhooks, agents, pods and services |

@@ -1,5 +1,5 @@
-//! The server's access to the rules for each kind: those of `api` for built-in kinds, and those of `crd` for definitions
-//! and their objects.
+//! The server's access to the rules for each kind: those of `api` for built-in kinds, and those of `crd` for
+//! definitions and their objects.
 
 use crate::catalog::custom::CustomVersion;
 use crate::request::route::Target;
@@ -53,7 +53,7 @@ pub fn row(target: &Target, object: &Value, now: Timestamp) -> Vec<Value> {
 }
 
 /// Returns whether the stored kind in `api` has all rules for a target, so that [`create_document`] and
-/// [`update_document`] serve for it.
+/// [`update_document`] can be used for it.
 pub fn has_only_built_in_rules(target: &Target) -> bool {
     target.custom.is_none()
         && !is_definition(target)
@@ -122,8 +122,8 @@ fn prepare_built_in(target: &Target, new: Value, old: Option<&Value>) -> Result<
     if errors.is_empty() { Ok(new) } else { Err(Status::invalid(resource, meta_text(&new, "name"), &errors)) }
 }
 
-/// Merges the equal owner references of an object that a client has sent. Returns warnings about those, and about fields
-/// that will be dropped.
+/// Removes duplicate owner references from an object that a client has sent. Returns warnings about those, and about
+/// fields that will be dropped.
 pub fn receive(target: &Target, object: &mut Value) -> Vec<String> {
     if target.subresource.is_some() {
         return Vec::new();
@@ -133,7 +133,7 @@ pub fn receive(target: &Target, object: &mut Value) -> Vec<String> {
     warnings
 }
 
-/// Returns warnings for a person who writes an object.
+/// Returns warnings for the user who writes an object.
 pub fn warnings(resource: &Resource, object: &Value) -> Vec<String> {
     kinds::on_write(resource, object)
 }
@@ -146,8 +146,8 @@ pub fn create_document(resource: &Resource, object: &Value, out: &mut Vec<u8>) -
     kinds::create_document(resource, object, out)
 }
 
-/// Appends a changed object to `out` as it is to be stored; see [`prepare`]. Returns whether nothing holds the
-/// object any more, so that it has to be removed.
+/// Appends a changed object to `out` as it is to be stored; see [`prepare`]. Returns whether its deletion is no longer
+/// blocked, so that it has to be removed.
 ///
 /// # Errors
 /// The status for an invalid object.
@@ -170,7 +170,7 @@ pub fn allows_unconditional_update(target: &Target) -> bool {
     target.custom.is_none() && kinds::allows_unconditional_update(&target.resource)
 }
 
-/// Returns a pod bound as the Binding says.
+/// Returns the pod with the Binding applied.
 ///
 /// # Errors
 /// 409 if the pod cannot be bound, 422 if the Binding is invalid.
@@ -189,7 +189,7 @@ pub fn scale(target: &Target, object: &Value) -> Result<Value, Status> {
     }
 }
 
-/// Does the same as [`scale`] for a Scale that is about to be changed, also if the object has no replicas yet.
+/// Like [`scale`], but for a Scale that is about to be changed. Succeeds even if the object has no replicas yet.
 ///
 /// # Errors
 /// Those of [`scale`].

@@ -9,13 +9,13 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Limit of the combinations of kind and code. Custom kinds come and go, and each leaves its counters behind.
+/// Maximum number of combinations of kind and code. The counters of deleted custom kinds are never removed.
 const MAX_COUNTERS: usize = 10_000;
 
 /// State of an API server at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApiServerView {
-    /// Number of answered requests, by kind and HTTP status code.
+    /// Number of completed requests, by kind and HTTP status code.
     pub requests: BTreeMap<(RequestKind, u16), u64>,
     /// Durations of requests, except long-running ones.
     pub durations: BTreeMap<RequestKind, Durations>,
@@ -55,7 +55,7 @@ struct Requests {
 }
 
 impl Counters {
-    /// Counts an answered request and its duration, of which it has `waited` for queues and webhooks.
+    /// Records a completed request and its duration, of which `waited` was spent in queues and webhooks.
     pub fn answered(&self, kind: RequestKind, code: u16, duration: Duration, waited: Duration) {
         let mut requests = lock(&self.requests);
         if requests.answered.len() >= MAX_COUNTERS {
@@ -74,7 +74,7 @@ impl Counters {
         *lock(&self.requests).terminations.entry(kind.clone()).or_default() += 1;
     }
 
-    /// Returns the number of all answered requests.
+    /// Returns the total number of completed requests.
     pub fn total(&self) -> u64 {
         lock(&self.requests).answered.values().sum()
     }

@@ -1,10 +1,10 @@
-//! Who sends a request: the order in which credentials are looked at.
+//! Authenticates a request by trying its credentials in this order:
 //!
 //! ```text
-//! client certificate ─▶ token of a service account ─▶ fixed tokens ─▶ token of the provider, bootstrap token ─▶ anonymous
+//! client certificate ─▶ service account token ─▶ static tokens ─▶ OIDC token, bootstrap token ─▶ anonymous
 //! ```
 //!
-//! A client learns only that its token is refused. The log says why, at level info, without the token.
+//! A client learns only that its token is refused. The reason is logged at level info, without the token.
 
 use crate::core::Core;
 use crate::identity::auth::{ConnectionInfo, User};
@@ -25,7 +25,7 @@ impl Core {
         self.check_machine(connection.subject).await?;
         let is_certified = connection.subject.is_some_and(|subject| !subject.common_name.is_empty());
         let token = bearer(connection).filter(|_| !is_certified);
-        if let Some(token) = token.filter(|token| self.is_of_account(token)) {
+        if let Some(token) = token.filter(|token| self.is_service_account_token(token)) {
             return self.known(token, connection.path).await;
         }
         if let Some(verified) = token.and_then(|token| self.authenticator.verify_remotely(token, connection)) {
@@ -47,8 +47,8 @@ impl Core {
         }
     }
 
-    /// Catches up with the other servers unless this one did so moments ago, because a token may have ended
-    /// meanwhile. What is no object, such as metrics, is served to known users all the same.
+    /// Catches up with the other servers unless this one did so recently, because a token may have been revoked
+    /// meanwhile. Non-resource paths, such as metrics, are still served to known users.
     ///
     /// # Errors
     /// 503 if there is still no connection.
@@ -74,11 +74,10 @@ impl Core {
         Err(Status::unauthorized())
     }
 
-    /// Returns the user that a token belongs to, unless it is one that the authenticator knows, and the audiences that the
-    /// token is for.
+    /// Returns the user and the audiences of a token. Does not cover the tokens that the authenticator knows.
     ///
     /// # Errors
-    /// The reason why it belongs to nobody.
+    /// The reason why the token is invalid.
     pub async fn user_of_token(&self, token: &str, wanted: &[String]) -> Result<(User, Vec<String>), TokenError> {
         let tokens = &self.config.tokens;
         let issuer = claimed_issuer(token);
@@ -105,8 +104,8 @@ impl Core {
         }
     }
 
-    /// Returns whether a token claims to be one of a service account of this cluster.
-    fn is_of_account(&self, token: &str) -> bool {
+    /// Returns whether a token claims to belong to a service account of this cluster.
+    fn is_service_account_token(&self, token: &str) -> bool {
         claimed_issuer(token)
             .is_some_and(|issuer| self.config.tokens.is_issuer(&issuer) || issuer == secret_token::ISSUER)
     }
@@ -114,21 +113,21 @@ impl Core {
     /// Returns the service account that a token belongs to, and the token's claims.
     ///
     /// # Errors
-    /// The reason why it belongs to none.
+    /// The reason why the token is invalid.
     pub async fn service_account(&self, token: &str, audiences: &[String]) -> Result<(User, Claims), TokenError> {
         let (tokens, now) = (&self.config.tokens, self.now());
         let claims = tokens.verify(token, audiences, now)?;
-        // Objects may be deleted for as long as clocks may differ.
+        // A deleted object stays valid for the allowed clock skew.
         let since = now.as_second() - tokens.leeway_seconds;
         let user = self.look_up(|tree| token::user(&claims, tree, &self.config.encryption, since)).await?;
         Ok((user, claims))
     }
 
-    /// Returns the user that `find` finds in the local tree or, since that may lack what another server has just stored, in a
-    /// current one.
+    /// Runs `find` on the local tree. If that fails, retries on a current tree, because the local one may lack a recent
+    /// write by another server.
     ///
     /// # Errors
-    /// Those of `find` over a current tree.
+    /// The error of `find` on a current tree.
     async fn look_up(&self, find: impl Fn(&Tree) -> Result<User, TokenError>) -> Result<User, TokenError> {
         if let Some(why) = self.store.joining() {
             return Err(TokenError::Unconfirmed(still_joining(&why)));
@@ -143,7 +142,7 @@ impl Core {
     /// Returns the service account that a token from a Secret belongs to.
     ///
     /// # Errors
-    /// The reason why it belongs to none, in upstream's words.
+    /// The reason why the token is invalid, in upstream's words.
     async fn account_of_secret(&self, token: &str) -> Result<User, TokenError> {
         let claims: secret_token::Claims = self.config.tokens.signed(token).ok_or(TokenError::Unknown)?;
         self.look_up(|tree| secret_token::user(&claims, token, tree, &self.config.encryption)).await

@@ -26,7 +26,7 @@ const EXTRA_PREFIX: &str = "impersonate-extra-";
 const ANONYMOUS: &str = "system:anonymous";
 const UNAUTHENTICATED: &str = "system:unauthenticated";
 
-/// Prefixes of the paths that hand out keys, which would outlast the right to impersonate.
+/// Prefixes of the paths that return keys, which would outlive the permission to impersonate.
 const KEY_PATHS: [&str; 2] = ["/seaworthy/join/", "/seaworthy/keys/keyring"];
 
 /// Returns the user whom the sender of a request impersonates, if there is one.
@@ -44,10 +44,10 @@ pub async fn impersonated(core: &Core, sender: &User, headers: &HeaderMap) -> Re
     Ok(Some(with_implied_groups(wanted)))
 }
 
-/// Checks that a path may be requested in another user's name.
+/// Checks that a path may be requested with impersonation.
 ///
 /// # Errors
-/// 403 if it hands out keys.
+/// 403 if the path returns keys.
 pub fn check_path(path: &str) -> Result<(), Status> {
     if KEY_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
         return Err(Status::new(403, "Forbidden", format!("{path} hands out keys, and allows no impersonation")));
@@ -63,7 +63,7 @@ pub fn remove(headers: &mut HeaderMap) {
     }
 }
 
-/// Returns the user whom the headers name; usually there is none.
+/// Returns the user named in the impersonation headers, if any.
 fn wanted(headers: &HeaderMap) -> Result<Option<User>, Status> {
     let all = |name: &str| -> Result<Vec<String>, Status> {
         let text = |value: &HeaderValue| {
@@ -113,7 +113,7 @@ fn attributes(wanted: &User) -> Vec<Attributes<'_>> {
     asked
 }
 
-/// Adds the groups that follow from a user's name.
+/// Adds the groups that a user's name implies.
 fn with_implied_groups(mut user: User) -> User {
     if user.groups.is_empty()
         && let Some((namespace, _)) = service_account(&user.name)
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn administrators_act_as_anybody() {
+    fn administrators_can_impersonate_any_user() {
         let masters = "system:masters";
         check(masters, &[], expect![[r#"eve  ["system:masters"] {}"#]]);
         check(masters, &["Impersonate-User: ann"], expect![[r#"ann  ["system:authenticated"] {}"#]]);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_else_does() {
+    fn other_users_cannot_impersonate() {
         check(
             "developers",
             &["Impersonate-User: ann"],

@@ -1,4 +1,4 @@
-//! Authentication, impersonation and access reviews. They apply the rules of `identity` to a tree that is new enough.
+//! Authentication, impersonation and access reviews. They apply the rules of `identity` to a sufficiently recent tree.
 
 pub mod bearer;
 pub mod impersonation;

@@ -1,4 +1,4 @@
-//! Shuts out machines that were revoked or have lost their node's name.
+//! Rejects machines that were revoked or whose node name was taken over.
 
 use crate::core::Core;
 use crate::identity::machines::{node_of, refusal};
@@ -7,27 +7,27 @@ use rt::time::sleep;
 use rt::tls::Subject;
 use std::time::Duration;
 
-/// Interval between checks of an open connection: as long as a revoked right may still count.
-const RECHECK: Duration = Duration::from_secs(2);
+/// Interval between checks of an open connection: the maximum time that a revoked permission stays valid.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Core {
-    /// Checks that a certificate still counts, if it is a node's.
+    /// Checks that a node's certificate is still valid. Ignores other certificates.
     ///
     /// # Errors
-    /// 401 if it does not, 503 if this server cannot find out.
+    /// 401 if it is not, 503 if this server cannot determine it.
     pub(crate) async fn check_machine(&self, subject: Option<&Subject>) -> Result<(), Status> {
         let Some(subject) = subject.filter(|subject| node_of(subject).is_some()) else { return Ok(()) };
         self.catch_up().await?;
         self.confirmed_refusal(subject).await?.map_or(Ok(()), |why| Err(Status::new(401, "Unauthorized", why)))
     }
 
-    /// Completes when a node's certificate no longer counts, and never for other clients.
-    pub(crate) async fn shut_out(&self, subject: Option<&Subject>) {
+    /// Completes when a node's certificate is no longer valid. Never completes for other clients.
+    pub(crate) async fn until_revoked(&self, subject: Option<&Subject>) {
         let Some(subject) = subject.filter(|subject| node_of(subject).is_some()) else {
             return std::future::pending().await;
         };
         loop {
-            sleep(RECHECK).await;
+            sleep(RECHECK_INTERVAL).await;
             if let Ok(Some(why)) = self.confirmed_refusal(subject).await {
                 tracing::debug!(why, "closing a node's connection");
                 return;

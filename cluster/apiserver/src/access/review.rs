@@ -1,8 +1,8 @@
-//! Reviews: questions about a user's identity and rights. Most clients ask about themselves. Nodes and components ask
-//! about others, whose requests they have to answer.
+//! Token and access reviews, which query a user's identity and permissions. Most clients query their own. Nodes and
+//! components query those of the users whose requests they serve.
 //!
 //! Reviews are in the table of resources, so that discovery and OpenAPI show them, but are never stored. The authorizer
-//! that decides on requests also answers reviews, so the two always agree.
+//! that decides on requests also evaluates reviews, so the two always agree.
 
 use crate::core::{Core, Refusal};
 use crate::identity::auth::{Attributes, User, UserRules};
@@ -22,10 +22,10 @@ use api::status::FieldError;
 use api::{Resource, Status};
 use serde_json::Value;
 
-/// Returns the review with its answer. `namespace` is that of its path.
+/// Returns the review with its status filled in. `namespace` is the one in the request path.
 ///
 /// # Errors
-/// 400 or 422 if the question is incomplete or invalid.
+/// 400 or 422 if the review is incomplete or invalid.
 pub async fn answer(
     core: &Core,
     user: &User,
@@ -37,7 +37,7 @@ pub async fn answer(
         "SelfSubjectReview" => {
             let mut review: SelfSubjectReview = read(question)?;
             review.metadata.creation_timestamp = Some(Time(core.now()));
-            review.status = Some(SelfSubjectReviewStatus { user_info: Some(who(user)) });
+            review.status = Some(SelfSubjectReviewStatus { user_info: Some(user_info(user)) });
             Ok(review.to_value())
         }
         "SelfSubjectAccessReview" => {
@@ -58,7 +58,7 @@ pub async fn answer(
         }
         "SubjectAccessReview" => {
             let mut asked: SubjectAccessReview = read(question)?;
-            asked.status = Some(of_subject(core, review, &asked.spec).await?);
+            asked.status = Some(review_subject(core, review, &asked.spec).await?);
             Ok(asked.to_value())
         }
         "LocalSubjectAccessReview" => {
@@ -70,7 +70,7 @@ pub async fn answer(
                 let error = FieldError::invalid(path, format!("{:?}", about.unwrap_or_default()), why);
                 return Err(Status::invalid(review, "", &[error]));
             }
-            asked.status = Some(of_subject(core, review, &asked.spec).await?);
+            asked.status = Some(review_subject(core, review, &asked.spec).await?);
             Ok(asked.to_value())
         }
         _ => {
@@ -86,8 +86,8 @@ pub async fn answer(
     }
 }
 
-/// Answers a question about the rights of another user.
-async fn of_subject(
+/// Evaluates a review of another user's permissions.
+async fn review_subject(
     core: &Core,
     review: &Resource,
     spec: &SubjectAccessReviewSpec,
@@ -100,7 +100,7 @@ async fn of_subject(
     access(core, &subject, spec.resource_attributes.as_ref(), spec.non_resource_attributes.as_ref()).await
 }
 
-fn who(user: &User) -> UserInfo {
+fn user_info(user: &User) -> UserInfo {
     let User { name, uid, groups, extra } = user.clone();
     let present = |text: String| (!text.is_empty()).then_some(text);
     UserInfo {
@@ -114,7 +114,7 @@ fn who(user: &User) -> UserInfo {
 /// Returns the user that a token belongs to.
 ///
 /// # Errors
-/// 503 if this server cannot find out at present.
+/// 503 if this server cannot currently determine it.
 async fn token(core: &Core, asked: &TokenReviewSpec) -> Result<TokenReviewStatus, Status> {
     core.catch_up().await?;
     let tokens = &core.config.tokens;
@@ -137,7 +137,7 @@ async fn token(core: &Core, asked: &TokenReviewSpec) -> Result<TokenReviewStatus
     if audiences.is_empty() {
         return Ok(refused(UNKNOWN.to_owned()));
     }
-    let user = Some(who(&user));
+    let user = Some(user_info(&user));
     Ok(TokenReviewStatus { authenticated: Some(true), user, audiences: Some(audiences), error: None })
 }
 

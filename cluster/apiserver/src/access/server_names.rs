@@ -1,7 +1,7 @@
 //! The names and addresses of API servers, which no node's certificate may have.
 //!
-//! One authority signs for servers and nodes, so that pods can verify both. Each server stores the names in its certificate. They
-//! stay after it has left, because kubeconfigs may still have them.
+//! One CA signs for servers and nodes, so that pods can verify both. Each server stores the names in its certificate.
+//! They remain after the server is removed, because kubeconfigs may still contain them.
 
 use crate::config::Config;
 use crate::storage::store::Store;
@@ -16,8 +16,8 @@ const KEYS: [&str; 2] = ["/seaworthy/server-names/", "/seaworthy/server-names0"]
 /// Domain of [`node_alias`].
 const ALIASES: &str = ".node.seaworthy.invalid";
 
-/// Pause between attempts to store the names, while the store has no leader or no room.
-const RETRY: Duration = Duration::from_millis(250);
+/// Delay between attempts to store the names, while the store has no leader or is full.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The names by which clients reach the API servers of a cluster.
 #[derive(Clone, Debug)]
@@ -32,14 +32,14 @@ impl ServerNames {
         Self(config.names.iter().map(String::as_str).chain(stored).chain(hosts).map(canonical).collect())
     }
 
-    /// Returns whether a certificate for `name` would pass for a server's, or for that of another node on a server's machine.
+    /// Returns whether a certificate for `name` could impersonate a server, or another node on a server's machine.
     pub fn reserves(&self, name: &str) -> bool {
         let name = canonical(name);
         name.ends_with(ALIASES) || self.0.iter().any(|own| covers(own, &name) || covers(&name, own))
     }
 }
 
-/// Returns the name that stands for the address in the certificate of a node that shares it with a server.
+/// Returns the alias that replaces the IP address in the certificate of a node that shares it with a server.
 pub fn node_alias(ip: IpAddr) -> String {
     format!("ip-{}-0{ALIASES}", ip.to_string().replace(['.', ':'], "-"))
 }
@@ -57,7 +57,7 @@ pub(crate) async fn publish(store: &dyn Store, names: &[String]) {
                 return;
             }
         }
-        rt::time::sleep(RETRY).await;
+        rt::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -68,7 +68,7 @@ fn canonical(name: &str) -> String {
     }
 }
 
-/// Takes any first label with a star for a wildcard, because OpenSSL accepts partial ones.
+/// Treats any first label that contains `*` as a wildcard, because OpenSSL accepts partial wildcards.
 fn covers(pattern: &str, name: &str) -> bool {
     let [(label, domain), (_, other)] = [pattern, name].map(|it| it.split_once('.').unwrap_or((it, "")));
     pattern == name || (label.contains('*') && domain == other)

@@ -1,4 +1,4 @@
-//! The steps that all writes share: what they depend on, their admission, and the value that they store.
+//! The steps that all writes share: their preconditions, their admission, and the value that they store.
 
 use crate::admission::caller::Caller;
 use crate::admission::dynamic::Review;
@@ -20,7 +20,7 @@ use store::mvcc::Tree;
 #[derive(Clone, Copy)]
 pub struct Attempt<'a> {
     pub core: &'a Core,
-    /// The state over which the write is decided.
+    /// The snapshot on which the write is decided.
     pub tree: &'a Tree,
     pub target: &'a Target,
     pub caller: &'a Caller<'a>,
@@ -28,7 +28,7 @@ pub struct Attempt<'a> {
 }
 
 impl<'a> Attempt<'a> {
-    /// Begins a transaction that depends on the rules under which it is decided. Also returns the review by webhooks and
+    /// Begins a transaction that is conditional on the current admission rules. Also returns the review by webhooks and
     /// policies, if any of them can match.
     ///
     /// # Errors
@@ -41,18 +41,18 @@ impl<'a> Attempt<'a> {
             custom.enter(&catalog, about, operation == Operation::Create, &mut txn)?;
         }
         if self.caller.reviews.is_some() {
-            // A server that lags must not store what a new webhook or policy would refuse.
+            // A lagging server must not store an object that a new webhook or policy would refuse.
             txn.expect_nothing_newer(keys::ADMISSION, self.tree.revision());
         }
         Ok((txn, Review::of(self, catalog, operation)?))
     }
 
-    /// Does the same as [`Self::begin`] for a request whose body has a kind of its own, such as a Binding, and completes its
-    /// review. Returns the body as webhooks have left it.
+    /// Like [`Self::begin`], but for a subresource whose body has its own kind, such as a Binding. Completes the
+    /// review, and returns the body as mutated by webhooks.
     ///
     /// # Errors
     /// A webhook or policy refuses the request.
-    pub async fn begin_below<'b>(
+    pub async fn begin_subresource<'b>(
         self,
         operation: Operation,
         kind: &'a Resource,
@@ -65,7 +65,7 @@ impl<'a> Attempt<'a> {
         Ok((txn, Cow::Owned(body.unwrap_or_default())))
     }
 
-    /// Runs the built-in checks of admission. Returns warnings for the client.
+    /// Runs the built-in admission checks. Returns warnings for the client.
     ///
     /// # Errors
     /// 403 if the write is refused.
@@ -81,7 +81,7 @@ impl<'a> Attempt<'a> {
         admission::validate(&request, Change { old, new }, txn)
     }
 
-    /// Returns the value for the store of an object in the version of the target.
+    /// Encodes an object, given in the version of the target, for the store.
     ///
     /// # Errors
     /// 500 if a custom object cannot be converted.

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 #[derive(Clone, Copy, Debug)]
 pub struct Caller<'a> {
     pub user: &'a User,
-    /// The number with which a leader writes.
+    /// The fencing token of a leader's write.
     pub fence: Option<&'a Fence>,
     /// The parameter `fieldManager`; may be empty.
     pub field_manager: &'a str,

@@ -16,14 +16,14 @@ use serde_json::{Value, json};
 
 const GROUP: &str = "certificates.k8s.io";
 
-/// Signers of certificates for clients of the API servers, for those that are nodes, and for the servers of nodes.
+/// Signers of API client certificates, kubelet client certificates and kubelet serving certificates.
 const CLIENTS: &str = "kubernetes.io/kube-apiserver-client";
 const NODE_CLIENTS: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 const NODE_SERVERS: &str = "kubernetes.io/kubelet-serving";
 /// Signer of certificates for any purpose.
 const LEGACY: &str = "kubernetes.io/legacy-unknown";
 
-/// Prefix of the users and groups that stand for join tokens, servers and the networks of nodes.
+/// Prefix of the users and groups that represent join tokens, servers and node networks.
 pub const RESERVED_PREFIX: &str = "seaworthy:";
 
 #[derive(Deserialize)]
@@ -38,13 +38,13 @@ struct Spec {
     signer_name: String,
 }
 
-/// Returns whether a resource is that of requests for certificates.
+/// Returns whether a resource is `certificatesigningrequests`.
 pub fn is_request(resource: &Resource) -> bool {
     resource.names() == (GROUP, "CertificateSigningRequest")
 }
 
-/// Writes the sender into a new request, whatever it says itself.
-pub fn name_requestor(resource: &Resource, object: &mut Value, user: &User) {
+/// Sets the requestor of a new request to its sender, overwriting any value in the body.
+pub fn set_requestor(resource: &Resource, object: &mut Value, user: &User) {
     if !is_request(resource) {
         return;
     }
@@ -80,7 +80,8 @@ pub fn stamp(target: &Target, new: &mut Value, current: &Value, now: Timestamp) 
 /// Checks a new request, and whether a changed one may be approved or signed by this user.
 ///
 /// # Errors
-/// 422 if it is not signed by its own key, 403 if its sender may not ask for this, or the user may not decide.
+/// 422 if it is not signed by its own key, 403 if its sender may not request this, or the user may not approve or sign
+/// it.
 pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), Status> {
     let target = request.target;
     if !is_request(&target.resource) {
@@ -89,12 +90,16 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), S
     match (target.subresource, change) {
         (None, Change { old: None, new: Some(new) }) => check_new(request, new),
         (Some(Subresource::Approval), Change { old: Some(old), new }) => {
-            check_right(request, "approve", old)?;
+            check_signer_permission(request, "approve", old)?;
             new.map_or(Ok(()), |new| check_serving_names(request, new))
         }
         (Some(Subresource::Status), Change { old: Some(old), new: Some(new) }) => {
             let fields = ["status.certificate", "status.conditions"];
-            if old.pick(&fields)? == new.pick(&fields)? { Ok(()) } else { check_right(request, "sign", old) }
+            if old.pick(&fields)? == new.pick(&fields)? {
+                Ok(())
+            } else {
+                check_signer_permission(request, "sign", old)
+            }
         }
         _ => Ok(()),
     }
@@ -137,7 +142,7 @@ fn check_new(request: &AdmissionRequest<'_>, new: &Stored) -> Result<(), Status>
     }
 }
 
-/// Refuses to approve a certificate for a node's server that would pass for an API server's.
+/// Refuses to approve a kubelet serving certificate that could impersonate an API server.
 fn check_serving_names(request: &AdmissionRequest<'_>, new: &Stored) -> Result<(), Status> {
     let Object { spec } = new.read()?;
     let status = new.pick(&["status.conditions"])?;
@@ -157,8 +162,8 @@ fn check_serving_names(request: &AdmissionRequest<'_>, new: &Stored) -> Result<(
     Err(Status::forbidden(&request.target.resource, &request.target.name, &why))
 }
 
-/// Checks the right to decide about the requests of a signer, which may be given for all signers of its domain.
-fn check_right(request: &AdmissionRequest<'_>, verb: &str, old: &Stored) -> Result<(), Status> {
+/// Checks the permission to approve or sign for a signer. It may be granted for all signers of a domain.
+fn check_signer_permission(request: &AdmissionRequest<'_>, verb: &str, old: &Stored) -> Result<(), Status> {
     let Object { spec: Spec { signer_name, .. } } = old.read()?;
     let domain = signer_name.split('/').next().unwrap_or_default();
     let may = |name: &str| {

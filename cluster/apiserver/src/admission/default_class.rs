@@ -13,7 +13,7 @@ use store::mvcc::Tree;
 /// Annotation that makes an IngressClass the default.
 const INGRESS: [&str; 1] = ["ingressclass.kubernetes.io/is-default-class"];
 
-/// Sets the class of a new claim. An empty class is a choice, too.
+/// Sets the class of a new claim. An explicitly empty class is kept.
 pub fn for_claim(tree: &Tree, claim: &mut Value) {
     let classes = resource::find("storage.k8s.io", "StorageClass").expect("storage classes are in the table");
     set(tree, claim, "storageClassName", CLASS_ANNOTATION, (classes, &DEFAULT_CLASS));
@@ -38,8 +38,8 @@ fn set(tree: &Tree, object: &mut Value, field: &str, annotation: &str, (classes,
     }
 }
 
-/// Returns the name of the class that has one of these annotations. Of several the newest counts, and of equally old
-/// ones the first by name.
+/// Returns the name of the class that has one of these annotations. If there are several, the newest wins, and ties are
+/// broken by name.
 fn find(tree: &Tree, classes: &Arc<Resource>, marks: &[&str]) -> Option<String> {
     let may_be = |class: &Stored| class.json().is_ok_and(|json| memmem::find(json, b"/is-default-class").is_some());
     let read = lookup::objects(tree, classes, "")
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_default_counts_and_then_the_first_by_name() {
+    fn the_newest_default_wins_and_ties_are_broken_by_name() {
         assert_eq!(default_of("-a:2024"), "");
         assert_eq!(default_of("a:2023 b:2024 -c:2025"), "b");
         assert_eq!(default_of("c:2024 b:2024 a:2023"), "b");

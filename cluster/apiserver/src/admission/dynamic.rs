@@ -1,9 +1,9 @@
-//! Admission by webhooks and policies: the shell around the crate `admission`, which decides.
+//! Admission by webhooks and policies: the I/O around the pure logic in the crate `admission`.
 //!
-//! A review belongs to one attempt of a write, and so to one revision of its object. It comes before the transaction. If
-//! the write is decided again, a webhook is asked again only if its question has changed.
+//! A review belongs to one attempt of a write, and so to one revision of its object. It runs before the transaction. If
+//! the write is retried, a webhook is called again only if its request has changed.
 //!
-//! **Invariant:** no write is stored without the review that the configuration at its revision asks for
+//! **Invariant:** no write is stored without the review that the configuration at its revision requires
 //! (`a_lagging_server_does_not_skip_a_new_webhook`).
 
 use crate::admission::attempt::Attempt;
@@ -36,23 +36,23 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-/// Number of answers that a request remembers: those of one attempt, unless it matches very many webhooks.
-const MAX_REMEMBERED: usize = 32;
+/// Maximum number of webhook responses cached per request: enough for one attempt, unless very many webhooks match.
+const MAX_CACHED_CALLS: usize = 32;
 
-/// The state of a request's reviews that outlasts its attempts.
+/// The review state of a request, shared by all its attempts.
 #[derive(Debug, Default)]
 pub struct Reviews {
     /// Makes the UIDs of this request's calls differ from those of other requests.
     salt: OnceLock<u64>,
-    answers: Mutex<VecDeque<Answer>>,
+    answers: Mutex<VecDeque<CachedCall>>,
     remarks: Mutex<Remarks>,
     /// Time spent waiting for webhooks, and the end of the latest call.
     waited: Mutex<(Duration, Option<Instant>)>,
 }
 
-/// The outcome of a call, with its question.
+/// The outcome of a webhook call, with its request.
 #[derive(Debug)]
-struct Answer {
+struct CachedCall {
     client: Client,
     question: Bytes,
     outcome: Result<(u16, Bytes), String>,
@@ -69,7 +69,7 @@ impl Reviews {
         lock(&self.waited).0
     }
 
-    /// Records a call that has just ended. Time that it shares with concurrent calls counts once.
+    /// Records a call that has just ended. Time that overlaps with concurrent calls counts once.
     fn record_call(&self, began: Instant) {
         let (total, ended) = &mut *lock(&self.waited);
         *total += ended.replace(Instant::now()).map_or(began, |ended| ended.max(began)).elapsed();
@@ -93,7 +93,7 @@ impl Reviews {
     }
 }
 
-/// The review of one attempt. Objects go in and out in the version in which the write is decided.
+/// The review of one attempt. Objects are passed and returned in the version in which the write is decided.
 pub struct Review<'a> {
     /// The type of the objects.
     pub expected: Expected<'a>,
@@ -112,7 +112,7 @@ pub struct Review<'a> {
 /// A built-in mutation, which runs again after webhooks have changed the object.
 type BuiltIn<'a> = &'a (dyn Fn(&mut Value) -> Result<(), Status> + Sync);
 
-/// The new and the old object of a request, as far as it has them.
+/// The new and the old object of a request, if it has them.
 #[derive(Clone)]
 struct States {
     object: Option<Value>,
@@ -155,7 +155,7 @@ impl<'a> Review<'a> {
         })))
     }
 
-    /// Mutates and validates a request that has nothing to be done between the two.
+    /// Mutates and validates a request that needs no other step in between.
     ///
     /// # Errors
     /// A webhook or policy refuses it.
@@ -166,7 +166,7 @@ impl<'a> Review<'a> {
         Ok(object)
     }
 
-    /// Asks the mutating webhooks in turn, and returns the object as they leave it.
+    /// Calls the mutating webhooks in order, and returns the mutated object.
     ///
     /// # Errors
     /// A webhook refuses the request, or fails and may not be ignored.
@@ -189,14 +189,14 @@ impl<'a> Review<'a> {
                     mutation.called();
                     if let Some(patched) = patched {
                         mark::sometimes!("object changed by a webhook");
-                        states.object = Some(self.take_patched(patched, webhook.convert_to).await?);
+                        states.object = Some(self.decode_patched(patched, webhook.convert_to).await?);
                     }
                 }
             }
         }
     }
 
-    /// Evaluates the policies, and then asks all validating webhooks at once.
+    /// Evaluates the policies, and then calls all validating webhooks concurrently.
     ///
     /// # Errors
     /// One of them refuses the request, or fails and may not be ignored.
@@ -221,7 +221,7 @@ impl<'a> Review<'a> {
         verdicts.into_iter().try_for_each(|verdict| verdict.map(drop))
     }
 
-    /// Calls a webhook. Returns `None` if its match conditions rule the request out, else the object if it was patched.
+    /// Calls a webhook. Returns `None` if its match conditions exclude the request, else the object if it was patched.
     async fn call(
         &self,
         webhook: &MatchedWebhook<'_>,
@@ -234,7 +234,7 @@ impl<'a> Review<'a> {
         let call = webhook.call(request, objects, &uid, &|user, asked| self.authorize(user, asked))?;
         let Some(mut call) = call else { return Ok(None) };
         let question = Bytes::from(std::mem::take(&mut call.body));
-        let known = |answer: &&Answer| answer.client == *call.client && answer.question == question;
+        let known = |answer: &&CachedCall| answer.client == *call.client && answer.question == question;
         let remembered = lock(&self.reviews.answers).iter().find(known).map(|answer| answer.outcome.clone());
         let outcome = match remembered {
             Some(outcome) => outcome,
@@ -243,8 +243,8 @@ impl<'a> Review<'a> {
                 let outcome = webhook::post(self.attempt.core, call.client, question.clone(), call.timeout).await;
                 self.reviews.record_call(began);
                 let mut answers = lock(&self.reviews.answers);
-                answers.truncate(MAX_REMEMBERED - 1);
-                answers.push_front(Answer { client: call.client.clone(), question, outcome: outcome.clone() });
+                answers.truncate(MAX_CACHED_CALLS - 1);
+                answers.push_front(CachedCall { client: call.client.clone(), question, outcome: outcome.clone() });
                 outcome
             }
         };
@@ -259,7 +259,7 @@ impl<'a> Review<'a> {
         call.judge(outcome, objects.object, &mut lock(&self.reviews.remarks)).map(Some)
     }
 
-    /// Returns the UID of a call, which is the same whenever this request asks the same webhook about the same objects.
+    /// Returns the UID of a call, which is the same whenever this request calls the same webhook with the same objects.
     fn uid(&self, webhook: &str, objects: Objects<'_>) -> String {
         let salt = self.reviews.salt.get_or_init(|| self.attempt.core.random().below(u64::MAX));
         let question = serde_json::to_vec(&(salt, webhook, objects.object, objects.old)).unwrap_or_default();
@@ -267,7 +267,7 @@ impl<'a> Review<'a> {
     }
 
     /// Decodes and defaults an object that a webhook has patched in `version`, and returns it in that of the request.
-    async fn take_patched(&self, patched: Value, version: Option<&str>) -> Result<Value, Status> {
+    async fn decode_patched(&self, patched: Value, version: Option<&str>) -> Result<Value, Status> {
         let target = self.attempt.target;
         let addressed = self.expected.resource.api_version();
         let patched = match version {

@@ -1,4 +1,4 @@
-//! Keeps users from giving away rights that they do not have, as upstream's storage of roles and bindings does.
+//! Prevents users from granting permissions that they do not have, as upstream's storage of roles and bindings does.
 
 use crate::admission::{AdmissionRequest, Change};
 use crate::identity::auth::{Attributes, User};
@@ -42,10 +42,10 @@ impl Role {
 /// Checks a new or changed role or binding.
 ///
 /// # Errors
-/// 403 if it gives more rights than its author has, 404 if a binding names a role that does not exist.
+/// 403 if it grants more permissions than its author has, 404 if a binding names a role that does not exist.
 pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), Status> {
     let Some(new) = change.new.filter(|new| new.resource.group == GROUP) else { return Ok(()) };
-    if request.user.is_in(MASTERS) || is_only_collected(change.old, new)? {
+    if request.user.is_in(MASTERS) || changes_only_gc_fields(change.old, new)? {
         return Ok(());
     }
     match &*new.resource.kind {
@@ -55,13 +55,13 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), S
 }
 
 fn check_role(request: &AdmissionRequest<'_>, old: Option<&Stored>, new: &Stored) -> Result<(), Status> {
-    if may(request, "escalate", &new.resource.plural, &request.target.name) {
+    if is_allowed(request, "escalate", &new.resource.plural, &request.target.name) {
         return Ok(());
     }
     let role: Role = new.read()?;
     let aggregated = old.map(Stored::read::<Role>).transpose()?.is_some_and(|old| old.aggregates());
-    cover(request, &role.rules.unwrap_or_default()).map_err(|why| forbidden(request, new, &why))?;
-    if (role.aggregation_rule.is_some() || aggregated) && cover(request, &PolicyRule::everything()).is_err() {
+    check_covered(request, &role.rules.unwrap_or_default()).map_err(|why| forbidden(request, new, &why))?;
+    if (role.aggregation_rule.is_some() || aggregated) && check_covered(request, &PolicyRule::everything()).is_err() {
         let why = "must have cluster-admin privileges to use the aggregationRule";
         return Err(forbidden(request, new, why));
     }
@@ -72,22 +72,22 @@ fn check_binding(request: &AdmissionRequest<'_>, new: &Stored) -> Result<(), Sta
     let Binding { role_ref } = new.read()?;
     let roles = resource::find(GROUP, &role_ref.kind)
         .ok_or_else(|| Status::bad_request(format!("unsupported role reference kind: {:?}", role_ref.kind)))?;
-    if may(request, "bind", &roles.plural, &role_ref.name) {
+    if is_allowed(request, "bind", &roles.plural, &role_ref.name) {
         return Ok(());
     }
     let role = lookup::object(request.tree, roles, &request.target.namespace, &role_ref.name);
     let role: Role = role.ok_or_else(|| Status::not_found(roles, &role_ref.name))?.read()?;
-    cover(request, &role.rules.unwrap_or_default()).map_err(|why| forbidden(request, new, &why))
+    check_covered(request, &role.rules.unwrap_or_default()).map_err(|why| forbidden(request, new, &why))
 }
 
-fn may(request: &AdmissionRequest<'_>, verb: &str, resource: &str, name: &str) -> bool {
+fn is_allowed(request: &AdmissionRequest<'_>, verb: &str, resource: &str, name: &str) -> bool {
     let namespace = &*request.target.namespace;
     let asked = Attributes { verb, group: GROUP, resource, namespace, name, ..Attributes::default() };
     request.core.authorizer.authorize(request.user, &asked).is_ok()
 }
 
-/// Checks that the author has all these rights.
-fn cover(request: &AdmissionRequest<'_>, wanted: &[PolicyRule]) -> Result<(), String> {
+/// Checks that the author has all these permissions.
+fn check_covered(request: &AdmissionRequest<'_>, wanted: &[PolicyRule]) -> Result<(), String> {
     let held = request.core.authorizer.rules(request.user, &request.target.namespace).rules;
     let missing = uncovered(&held.iter().collect::<Vec<_>>(), wanted);
     if missing.is_empty() {
@@ -103,7 +103,7 @@ fn cover(request: &AdmissionRequest<'_>, wanted: &[PolicyRule]) -> Result<(), St
 }
 
 /// Returns whether an update changes only what the garbage collector needs to delete the object.
-fn is_only_collected(old: Option<&Stored>, new: &Stored) -> Result<bool, Status> {
+fn changes_only_gc_fields(old: Option<&Stored>, new: &Stored) -> Result<bool, Status> {
     let Some(old) = old else { return Ok(false) };
     let rest = |stored: &Stored| -> Result<Value, Status> {
         let mut object: Value = stored.parse()?;

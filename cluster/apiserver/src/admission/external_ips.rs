@@ -1,5 +1,5 @@
-//! Keeps users from taking the traffic of any address with a Service (CVE-2020-8554): upstream's admission plugin
-//! `DenyServiceExternalIPs`, which is off by default.
+//! Prevents users from intercepting the traffic of any address with a Service (CVE-2020-8554): upstream's admission
+//! plugin `DenyServiceExternalIPs`, which is off by default.
 
 use super::{AdmissionRequest, Change};
 use crate::storage::stored::Stored;
@@ -7,7 +7,7 @@ use api::Status;
 use api::core::v1::Service;
 use std::collections::BTreeSet;
 
-/// Checks a new or changed Service, if the configuration asks for it.
+/// Checks a new or changed Service, if the plugin is enabled.
 ///
 /// # Errors
 /// 403 if the Service gets an external IP that it did not have.

@@ -1,5 +1,5 @@
-//! LimitRanges, as in upstream's admission plugin `LimitRanger`: defaults for the resources of new pods, and limits on the
-//! resources of containers, pods and PersistentVolumeClaims.
+//! LimitRanges, as in upstream's admission plugin `LimitRanger`: defaults for the resources of new pods, and limits on
+//! the resources of containers, pods and PersistentVolumeClaims.
 
 use crate::admission::{AdmissionRequest, Change};
 use crate::storage::stored::{Stored, map_at, meta_text};
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::mvcc::Tree;
 
-/// Annotation that says which resources of a pod are defaults.
+/// Annotation that lists the defaulted resources of a pod.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// Largest amount that is compared in thousandths; upstream's `MaxMilliValue`.
@@ -27,9 +27,9 @@ pub fn set_defaults(tree: &Tree, pod: &mut Value) {
     if ranges.is_empty() {
         return;
     }
-    // Validation refuses what cannot be read later, with its path.
+    // Validation rejects an unreadable spec later, with its field path.
     let Some(Ok(mut spec)) = pod.get("spec").map(PodSpec::from_value) else { return };
-    // Upstream admits pods after their own defaults are set, and so do requests that follow from limits come first here.
+    // Upstream defaults pods before admission, so requests that default to limits are set first here too.
     kinds::fill_amounts(&mut spec);
     let notes: Vec<String> = ranges.iter().filter_map(|range| merge(range, &mut spec)).collect();
     let Some(note) = notes.last() else { return };
@@ -51,7 +51,7 @@ pub fn set_defaults(tree: &Tree, pod: &mut Value) {
     }
 }
 
-/// Adds the defaults of a LimitRange to all containers that lack them. Returns the annotation that tells which, if any.
+/// Adds the defaults of a LimitRange to all containers that lack them. Returns the annotation that lists them, if any.
 fn merge(range: &LimitRange, spec: &mut PodSpec) -> Option<String> {
     let (mut requests, mut limits) = (Amounts::new(), Amounts::new());
     for limit in items(range).filter(|limit| limit.type_ == "Container") {
@@ -102,12 +102,12 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut Pendi
     }
     let wrong = if target.resource.is::<Pod>() {
         let spec = new.parse::<Pod>()?.spec.unwrap_or_default();
-        ranges.iter().find_map(|range| together(of_pod(range, &spec)))
+        ranges.iter().find_map(|range| aggregate(pod_violations(range, &spec)))
     } else {
         let claim: PersistentVolumeClaim = new.parse()?;
         let resources = claim.spec.and_then(|spec| spec.resources);
         let requests = parse(resources.and_then(|resources| resources.requests).as_ref());
-        ranges.iter().find_map(|range| together(of_claim(range, &requests)))
+        ranges.iter().find_map(|range| aggregate(claim_violations(range, &requests)))
     };
     match wrong {
         Some(why) => {
@@ -132,8 +132,8 @@ fn items(range: &LimitRange) -> impl Iterator<Item = &LimitRangeItem> {
     range.spec.iter().flat_map(|spec| &spec.limits)
 }
 
-/// Joins messages as upstream's aggregated errors are shown: each once.
-fn together(messages: Vec<String>) -> Option<String> {
+/// Joins messages without duplicates, like upstream's aggregate errors.
+fn aggregate(messages: Vec<String>) -> Option<String> {
     let mut seen = BTreeSet::new();
     let messages: Vec<String> = messages.into_iter().filter(|message| seen.insert(message.clone())).collect();
     match messages.as_slice() {
@@ -143,8 +143,8 @@ fn together(messages: Vec<String>) -> Option<String> {
     }
 }
 
-/// Returns what is wrong with the containers of a pod, and with the pod as a whole.
-fn of_pod(range: &LimitRange, spec: &PodSpec) -> Vec<String> {
+/// Returns the violations of a pod's containers, and of the pod as a whole.
+fn pod_violations(range: &LimitRange, spec: &PodSpec) -> Vec<String> {
     let mut wrong = Vec::new();
     let requests = |container: &Container| api::pod::requests_of(container.resources.as_ref());
     let limits = |container: &Container| api::pod::limits_of(container.resources.as_ref());
@@ -168,8 +168,8 @@ fn of_pod(range: &LimitRange, spec: &PodSpec) -> Vec<String> {
     wrong
 }
 
-/// Returns what is wrong with the requests of a PersistentVolumeClaim. Its limits do not matter.
-fn of_claim(range: &LimitRange, requests: &Amounts) -> Vec<String> {
+/// Returns the violations of a PersistentVolumeClaim's requests. Its limits are ignored.
+fn claim_violations(range: &LimitRange, requests: &Amounts) -> Vec<String> {
     let mut wrong = Vec::new();
     for item in items(range).filter(|item| item.type_ == "PersistentVolumeClaim") {
         let checked = Checked { item, requests, limits: &Amounts::new() };
@@ -292,14 +292,15 @@ mod tests {
     fn spec(containers: &str) -> PodSpec {
         let container = |(place, text): (usize, &str)| {
             let (requests, limits) = text.split_once('/').unwrap();
-            json!({"name": format!("c{place}"), "resources": {"requests": amounts(requests), "limits": amounts(limits)}})
+            json!({"name": format!("c{place}"),
+                "resources": {"requests": amounts(requests), "limits": amounts(limits)}})
         };
         let all: Vec<Value> = containers.split_whitespace().enumerate().map(container).collect();
         serde_json::from_value(json!({"containers": all})).unwrap()
     }
 
     fn check(kind: &str, fields: &[(&str, &str)], containers: &str, expected: Expect) {
-        expected.assert_eq(&together(of_pod(&range(kind, fields), &spec(containers))).unwrap_or_default());
+        expected.assert_eq(&aggregate(pod_violations(&range(kind, fields), &spec(containers))).unwrap_or_default());
     }
 
     #[test]
@@ -311,7 +312,8 @@ mod tests {
             &bounds,
             "cpu=50m/cpu=2 cpu=50m/cpu=2",
             expect![
-                "[minimum cpu usage per Container is 100m, but request is 50m, maximum cpu usage per Container is 1, but limit is 2]"
+                "[minimum cpu usage per Container is 100m, but request is 50m, maximum cpu usage per Container is 1, \
+                 but limit is 2]"
             ],
         );
         check(
@@ -319,7 +321,8 @@ mod tests {
             &bounds,
             "/",
             expect![
-                "[minimum cpu usage per Container is 100m.  No request is specified, maximum cpu usage per Container is 1.  No limit is specified]"
+                "[minimum cpu usage per Container is 100m.  No request is specified, maximum cpu usage per Container \
+                 is 1.  No limit is specified]"
             ],
         );
         check(
@@ -372,8 +375,9 @@ mod tests {
         let bounds = range("PersistentVolumeClaim", &[("min", "storage=1Gi"), ("max", "storage=5Gi")]);
         let check = |storage: &str, expected: Expect| {
             let requests = spec(&format!("{storage}/")).containers.remove(0).resources;
-            expected
-                .assert_eq(&together(of_claim(&bounds, &api::pod::requests_of(requests.as_ref()))).unwrap_or_default());
+            expected.assert_eq(
+                &aggregate(claim_violations(&bounds, &api::pod::requests_of(requests.as_ref()))).unwrap_or_default(),
+            );
         };
         check("storage=2Gi", expect![""]);
         check("storage=1Mi", expect!["minimum storage usage per PersistentVolumeClaim is 1Gi, but request is 1Mi"]);
@@ -381,12 +385,15 @@ mod tests {
     }
 
     #[test]
-    fn containers_get_what_they_lack_and_the_pod_says_so() {
+    fn containers_get_defaults_and_the_pod_is_annotated() {
         let defaults =
             range("Container", &[("default", "cpu=1,memory=1Gi"), ("defaultRequest", "cpu=500m,memory=1Gi")]);
         let mut pod = spec("cpu=1/ /memory=2Gi");
-        expect!["LimitRanger plugin set: memory request for container c0; cpu, memory limit for container c0; cpu, memory request for container c1; cpu limit for container c1"]
-            .assert_eq(&merge(&defaults, &mut pod).unwrap_or_default());
+        expect![
+            "LimitRanger plugin set: memory request for container c0; cpu, memory limit for container c0; cpu, memory \
+             request for container c1; cpu limit for container c1"
+        ]
+        .assert_eq(&merge(&defaults, &mut pod).unwrap_or_default());
         assert_eq!(merge(&defaults, &mut pod), None);
     }
 }

@@ -1,5 +1,4 @@
-//! Admission: defaults that the cluster adds to objects, and objects that it refuses although they are valid in
-//! themselves.
+//! Admission: adds cluster defaults to objects, and rejects valid objects that the cluster's policies forbid.
 //!
 //! Mutating admission runs before defaulting and validation. Validating admission runs after them, on the object as it
 //! will be stored. Whatever a decision depends on, such as a quota's usage, is compared or updated in the object's own
@@ -59,12 +58,12 @@ const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 #[derive(Clone, Copy)]
 pub struct AdmissionRequest<'a> {
     pub core: &'a Core,
-    /// The state over which the write is decided.
+    /// The snapshot on which the write is decided.
     pub tree: &'a Tree,
-    /// The object, by its name also if it is new.
+    /// The target object. It has a name even for a create.
     pub target: &'a Target,
     pub user: &'a User,
-    /// Takes audit annotations; `None` for the server's own writes.
+    /// Collects audit annotations; `None` for the server's own writes.
     pub reviews: Option<&'a dynamic::Reviews>,
 }
 
@@ -77,8 +76,8 @@ pub struct Change<'a> {
     pub new: Option<&'a Stored>,
 }
 
-/// Checks a write that is otherwise valid. What it depends on, and what it changes besides the object, goes into `txn`.
-/// Returns warnings for the client.
+/// Checks a write that is otherwise valid. Adds its preconditions and its changes to other objects to `txn`. Returns
+/// warnings for the client.
 ///
 /// # Errors
 /// 403 if the write is refused.
@@ -97,7 +96,7 @@ pub fn validate(
     claim_resize::check(request, change, txn)?;
     certificates::check(request, change)?;
     external_ips::check(request, change)?;
-    // Last, as upstream: what is refused anyway does not wait for others that use the same quotas.
+    // Last, as upstream, so that a write that is refused anyway does not wait for others that use the same quotas.
     quota::check(request, change, txn)?;
     Ok(warnings)
 }
@@ -105,7 +104,7 @@ pub fn validate(
 /// Checks that a namespace exists and is not being deleted, and makes `change` depend on that.
 ///
 /// # Errors
-/// 404 without the namespace, 403 while it is being deleted.
+/// 404 if the namespace does not exist, 403 while it is being deleted.
 pub fn enter_namespace(
     tree: &Tree,
     resource: &Resource,
@@ -135,7 +134,7 @@ pub fn enter_namespace(
     Ok(())
 }
 
-/// The fields of a namespace that tell whether it is being deleted.
+/// The fields of a namespace that show whether it is being deleted.
 #[derive(Deserialize)]
 struct Namespace {
     #[serde(default)]
@@ -204,7 +203,7 @@ pub fn expect_references(tree: &Tree, target: &Target, object: &Value, txn: &mut
 pub fn on_create(core: &Core, tree: &Tree, resource: &Arc<Resource>, object: &mut Value) -> Result<(), Status> {
     match resource.names() {
         ("", "Pod") => {
-            // The order is upstream's, since a later plugin sees what an earlier one added.
+            // The order is upstream's, because a later plugin sees the changes of an earlier one.
             limit_ranger::set_defaults(tree, object);
             if core.config.service_accounts {
                 service_account::admit(tree, resource, object)?;
@@ -222,11 +221,11 @@ pub fn on_create(core: &Core, tree: &Tree, resource: &Arc<Resource>, object: &mu
         }
         ("", "PersistentVolumeClaim") => {
             default_class::for_claim(tree, object);
-            protect(object, api::volume::CLAIM_PROTECTION);
+            add_protection_finalizer(object, api::volume::CLAIM_PROTECTION);
             Ok(())
         }
         ("", "PersistentVolume") => {
-            protect(object, api::volume::VOLUME_PROTECTION);
+            add_protection_finalizer(object, api::volume::VOLUME_PROTECTION);
             Ok(())
         }
         ("networking.k8s.io", "Ingress") => {
@@ -238,7 +237,7 @@ pub fn on_create(core: &Core, tree: &Tree, resource: &Arc<Resource>, object: &mu
 }
 
 /// Adds the finalizer that keeps storage while it is in use: upstream's plugin `StorageObjectInUseProtection`.
-fn protect(object: &mut Value, finalizer: &str) {
+fn add_protection_finalizer(object: &mut Value, finalizer: &str) {
     let Some(metadata) = map_at(object, "metadata") else { return };
     let finalizers = metadata.entry("finalizers").or_insert_with(|| json!([]));
     if let Some(finalizers) = finalizers.as_array_mut().filter(|all| !all.contains(&finalizer.into())) {
@@ -262,7 +261,7 @@ fn taint_until_ready(node: &mut Value) {
 }
 
 /// Adds the region and zone labels of its node to a pod that is bound.
-pub fn label_place(tree: &Tree, pod: &mut Value) {
+pub fn add_topology_labels(tree: &Tree, pod: &mut Value) {
     let node = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or_default();
     let nodes = resource::find("", "Node").expect("Nodes are in the table of resources");
     let stored = tree.get(&keys::object(nodes, "", node)).map(|kv| Stored::of(nodes, kv));
@@ -289,8 +288,8 @@ pub fn concerns_updates(target: &Target) -> bool {
     target.resource.names() == ("", "Pod") && target.subresource.is_none()
 }
 
-/// Adds the defaults of the cluster that a new state leaves out, if [`concerns_updates`] returns true for the update. So
-/// clients can replace an object by what they once created.
+/// Restores the cluster's defaults that an update omits, if [`concerns_updates`] returns true for it. This lets clients
+/// replace an object with its original manifest.
 pub fn on_update(old: &Value, new: &mut Value) {
     priority::keep(old, new);
     // The cluster's defaults may have changed since the pod got its tolerations.
@@ -356,7 +355,8 @@ mod tests {
     fn pods_tolerate_lost_nodes_for_five_minutes_unless_they_say_otherwise() {
         check(Value::Null, expect!["node.kubernetes.io/not-ready:300 node.kubernetes.io/unreachable:300"]);
         check(
-            json!([{"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 5}]),
+            json!([{"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute",
+                "tolerationSeconds": 5}]),
             expect!["node.kubernetes.io/not-ready:5 node.kubernetes.io/unreachable:300"],
         );
         check(json!([{"operator": "Exists"}]), expect!["*:null"]);

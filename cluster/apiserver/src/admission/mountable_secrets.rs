@@ -1,5 +1,5 @@
-//! Keeps pods to the Secrets that their service account lists, if the account's annotation
-//! `kubernetes.io/enforce-mountable-secrets` asks for it.
+//! Restricts pods to the Secrets that their service account lists, if the account has the annotation
+//! `kubernetes.io/enforce-mountable-secrets`.
 
 use api::core::v1::{Container, EnvFromSource, EnvVar, EphemeralContainer, PodSpec};
 
@@ -16,7 +16,7 @@ impl MountableSecrets<'_> {
     /// Checks a new pod.
     ///
     /// # Errors
-    /// The first Secret that is not listed, as a sentence.
+    /// A message that names the first unlisted Secret.
     pub fn check(&self, spec: &PodSpec) -> Result<(), String> {
         let volumes = spec.volumes.iter().flatten().filter_map(|volume| volume.secret.as_ref()?.secret_name.as_deref());
         for secret in volumes {
@@ -31,8 +31,8 @@ impl MountableSecrets<'_> {
             let (name, account) = (&*secret.name, self.account);
             if !self.pull_secrets.contains(&name) {
                 return Err(format!(
-                    "imagePullSecrets[{place}].name=\"{name}\" is not allowed because service account {account} does not \
-                     reference that imagePullSecret"
+                    "imagePullSecrets[{place}].name=\"{name}\" is not allowed because service account {account} does \
+                     not reference that imagePullSecret"
                 ));
             }
         }
@@ -42,7 +42,7 @@ impl MountableSecrets<'_> {
     /// Checks the ephemeral containers of a pod.
     ///
     /// # Errors
-    /// The first Secret that is not listed, as a sentence.
+    /// A message that names the first unlisted Secret.
     pub fn check_ephemeral(&self, containers: &[EphemeralContainer]) -> Result<(), String> {
         containers.iter().try_for_each(|EphemeralContainer { name, env, env_from, .. }| {
             self.check_environment(&format!("ephemeral container {name}"), env.as_deref(), env_from.as_deref())
@@ -71,7 +71,8 @@ impl MountableSecrets<'_> {
             return Ok(());
         }
         Err(format!(
-            "{} secret.secretName=\"{secret}\" is not allowed because service account {} does not reference that secret",
+            "{} secret.secretName=\"{secret}\" is not allowed because service account {} does not reference that \
+             secret",
             what(),
             self.account
         ))

@@ -1,6 +1,6 @@
-//! Keeps nodes to their own objects: upstream's admission plugin `NodeRestriction`.
+//! Restricts nodes to their own objects: upstream's admission plugin `NodeRestriction`.
 //!
-//! The authorizer has checked what a node reads, and the names in paths. What it writes shows only here.
+//! The authorizer checks a node's reads and the names in request paths. Only admission sees the bodies of its writes.
 
 use crate::admission::{AdmissionRequest, Change};
 use crate::identity::references;
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 /// Namespace of the nodes' Leases.
 const LEASES: &str = "kube-node-lease";
 
-/// Labels of the Kubernetes domains that a node may give itself.
+/// Labels in the Kubernetes domains that a node may set on itself.
 const NODE_LABELS: [&str; 11] = [
     "kubernetes.io/hostname",
     "topology.kubernetes.io/zone",
@@ -33,16 +33,16 @@ const NODE_LABELS: [&str; 11] = [
     "beta.kubernetes.io/arch",
 ];
 
-/// Domains of further such labels.
+/// Domains in which a node may set any label on itself.
 const NODE_LABEL_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
 
-/// Domain of labels by which administrators keep nodes apart.
+/// Domain of the labels that administrators use for node isolation.
 const RESTRICTED: &str = "node-restriction.kubernetes.io";
 
-/// Checks a write of a node.
+/// Checks a write by a node.
 ///
 /// # Errors
-/// 403 if it is about what belongs to others.
+/// 403 if the object does not belong to the node.
 pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), Status> {
     let Some(node) = node_name(request.user) else { return Ok(()) };
     let target = request.target;
@@ -110,7 +110,7 @@ fn check_pod(request: &AdmissionRequest<'_>, node: &str, Change { old, new }: Ch
     })
 }
 
-/// Checks a new pod: a node may only show pods that it runs by itself.
+/// Checks a new pod: a node may only create mirror pods for itself.
 fn check_mirror_pod(request: &AdmissionRequest<'_>, node: &str, new: &Stored) -> Checked {
     let pod: Pod = new.parse()?;
     let refused = |why: String| Ok(Err(why));
@@ -156,7 +156,7 @@ fn check_node(node: &str, name: &str, Change { old, new }: Change<'_>) -> Checke
     let before = old.map(|old| old.pick(&fields)).transpose()?;
     let after = new.pick(&fields)?;
     let changes = |path: &str| before.as_ref().and_then(|it| it.pointer(path)) != after.pointer(path);
-    let labels = foreign_labels(before.as_ref().and_then(|it| meta(it, "labels")), meta(&after, "labels"));
+    let labels = forbidden_labels(before.as_ref().and_then(|it| meta(it, "labels")), meta(&after, "labels"));
     Ok(match &before {
         None if !labels.is_empty() => {
             Err(format!("node {node:?} is not allowed to set the following labels: {labels}"))
@@ -176,7 +176,7 @@ fn check_node(node: &str, name: &str, Change { old, new }: Change<'_>) -> Checke
 }
 
 /// Returns the labels that differ and that a node may not change, separated by commas.
-fn foreign_labels(before: Option<&Value>, after: Option<&Value>) -> String {
+fn forbidden_labels(before: Option<&Value>, after: Option<&Value>) -> String {
     let empty = Map::new();
     let map = |labels: Option<&'_ Value>| labels.and_then(Value::as_object).unwrap_or(&empty).clone();
     let (before, after) = (map(before), map(after));
@@ -254,8 +254,8 @@ pub fn check_token(
     let fields = stored.pick(&["metadata.uid", "spec.nodeName", "spec.volumes"])?;
     if meta_text(&fields, "uid") != uid {
         return refused(&format!(
-            "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been \
-             deleted and then recreated"
+            "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have \
+             been deleted and then recreated"
         ));
     }
     if fields.pointer("/spec/nodeName").and_then(Value::as_str) != Some(node) {
@@ -302,7 +302,7 @@ fn has_driver_for(request: &AdmissionRequest<'_>, pod: &Pod, audience: &str) -> 
         .any(|requests| requests.iter().any(|it| it.audience == audience))
 }
 
-/// Returns a text in an object, or an empty one if it is absent.
+/// Returns a string field of an object, or an empty string if it is absent.
 fn text_at(stored: &Stored, part: &str, field: &str) -> Result<String, Status> {
     let object = stored.pick(&[&format!("{part}.{field}")])?;
     Ok(object.get(part).and_then(|part| part.get(field)?.as_str()).unwrap_or_default().to_owned())
@@ -314,8 +314,8 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_node_gives_itself_only_labels_that_steer_nothing() {
-        let check = |before: Value, after: Value| foreign_labels(Some(&before), Some(&after));
+    fn a_node_can_set_only_unrestricted_labels() {
+        let check = |before: Value, after: Value| forbidden_labels(Some(&before), Some(&after));
         let own = json!({
             "a": "b",
             "example.com/x": "y",

@@ -1,5 +1,5 @@
-//! Keeps users from making the garbage collector delete, or keep, what they could not: upstream's admission plugin
-//! `OwnerReferencesPermissionEnforcement`, which is off by default.
+//! Prevents users from deleting objects, or blocking deletions, through the garbage collector without permission:
+//! upstream's admission plugin `OwnerReferencesPermissionEnforcement`, which is off by default.
 
 use super::{AdmissionRequest, Change};
 use crate::identity::auth::Attributes;
@@ -9,11 +9,11 @@ use api::meta::v1::OwnerReference;
 use api::resource::Subresource;
 use serde::Deserialize;
 
-/// Checks the owners of a new or changed object, if the configuration asks for it.
+/// Checks the owners of a new or changed object, if the plugin is enabled.
 ///
 /// # Errors
-/// 403 if the user may not delete the object whose owners change, or not update the finalizers of an owner whose
-/// deletion has to wait for the object.
+/// 403 if the user may not delete the object whose owners change, or may not update the finalizers of an owner whose
+/// deletion the object blocks.
 pub fn check(request: &AdmissionRequest<'_>, Change { old, new }: Change<'_>) -> Result<(), Status> {
     let Some(new) = new.filter(|_| request.core.config.admission_plugins.owner_references) else { return Ok(()) };
     let target = request.target;
@@ -34,14 +34,14 @@ pub fn check(request: &AdmissionRequest<'_>, Change { old, new }: Change<'_>) ->
         name: &target.name,
         ..Attributes::default()
     };
-    // Whoever creates an object could as well have left it out.
+    // A create needs no permission to delete, because the user could simply not have created the object.
     if old.is_some() {
-        may(request, &here)
+        authorize(request, &here)
             .map_err(|why| forbidden(format!("cannot set an ownerRef on a resource you can't delete: {why}, <nil>")))?;
     }
     let everything = Attributes { verb: "update", group: "*", resource: "*", name: "*", ..finalizers("") };
     let blocking = newly_blocking(&before, &after);
-    if blocking.is_empty() || may(request, &everything).is_ok() {
+    if blocking.is_empty() || authorize(request, &everything).is_ok() {
         return Ok(());
     }
     let catalog = request.core.catalogs.at(request.tree);
@@ -50,13 +50,13 @@ pub fn check(request: &AdmissionRequest<'_>, Change { old, new }: Change<'_>) ->
         let group = api_version.split_once('/').map_or("", |(group, _)| group);
         let owner = kinds.find(group, kind).filter(|owner| owner.api_version() == *api_version).ok_or_else(|| {
             forbidden(format!(
-                "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for APIVersion {api_version} \
-                 Kind {kind}: no matches for kind {kind:?} in version {api_version:?}"
+                "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for APIVersion \
+                 {api_version} Kind {kind}: no matches for kind {kind:?} in version {api_version:?}"
             ))
         })?;
         let namespace = if owner.namespaced { &target.namespace } else { "" };
         let asked = Attributes { group, resource: &owner.plural, name, ..finalizers(namespace) };
-        may(request, &asked).map_err(|why| {
+        authorize(request, &asked).map_err(|why| {
             forbidden(format!(
                 "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on: \
                  {why}, <nil>"
@@ -70,7 +70,7 @@ fn finalizers(namespace: &str) -> Attributes<'_> {
     Attributes { verb: "update", subresource: "finalizers", namespace, ..Attributes::default() }
 }
 
-fn may(request: &AdmissionRequest<'_>, asked: &Attributes<'_>) -> Result<(), String> {
+fn authorize(request: &AdmissionRequest<'_>, asked: &Attributes<'_>) -> Result<(), String> {
     request.core.authorizer.authorize(request.user, asked).map(|_| ())
 }
 
@@ -88,7 +88,7 @@ pub fn owners(object: &Stored) -> Result<Vec<OwnerReference>, Status> {
     Ok(object.read::<Owned>()?.metadata.owner_references.unwrap_or_default())
 }
 
-/// Returns the owners whose deletion has to wait for the object only from now on.
+/// Returns the owners whose deletion the object newly blocks.
 fn newly_blocking<'a>(before: &[OwnerReference], after: &'a [OwnerReference]) -> Vec<&'a OwnerReference> {
     let blocks = |owner: &OwnerReference| owner.block_owner_deletion == Some(true);
     let blocked = |owner: &OwnerReference| before.iter().any(|old| old.uid == owner.uid && blocks(old));
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_owners_that_begin_to_wait_count() {
+    fn only_newly_blocked_owners_are_checked() {
         let owners = |text: &str| -> Vec<OwnerReference> {
             let owner = |uid: &str| OwnerReference {
                 uid: uid.trim_end_matches('!').to_owned(),

@@ -12,11 +12,11 @@ const PREFIX: &str = "eks.amazonaws.com/";
 const VOLUME: &str = "aws-iam-token";
 const MOUNT_PATH: &str = "/var/run/secrets/eks.amazonaws.com/serviceaccount";
 
-/// The webhook's default for the life of a token, and the least that validation accepts.
+/// The webhook's default token lifetime, and the minimum that validation accepts.
 const DEFAULT_SECONDS: u32 = 86_400;
 const MIN_SECONDS: u32 = 600;
 
-/// Gives a new pod the role of its service account, if that has one. Repeating it changes nothing.
+/// Gives a new pod the role of its service account, if that has one. Idempotent.
 pub fn admit(tree: &Tree, region: &str, pod: &mut Value) {
     if let Some(annotations) = annotations_for(tree, pod) {
         inject(&annotations, region, pod);
@@ -42,7 +42,7 @@ fn inject(account: &BTreeMap<String, String>, region: &str, pod: &mut Value) {
     for field in ["initContainers", "containers"] {
         for container in spec.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten() {
             if !skipped.split(',').any(|name| container["name"] == name.trim()) {
-                equip(container, &variables);
+                inject_into_container(container, &variables);
             }
         }
     }
@@ -54,8 +54,8 @@ fn inject(account: &BTreeMap<String, String>, region: &str, pod: &mut Value) {
     }
 }
 
-/// Mounts the token, and adds each group of variables of which the container sets none itself.
-fn equip(container: &mut Value, variables: &[&[(&str, &str)]]) {
+/// Mounts the token, and adds each group of variables unless the container already sets one of them.
+fn inject_into_container(container: &mut Value, variables: &[&[(&str, &str)]]) {
     let Some(env) = list_at(container.as_object_mut(), "env") else { return };
     for group in variables {
         if !group.iter().any(|(name, _)| has(env, "name", name)) {

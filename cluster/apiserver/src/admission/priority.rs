@@ -52,7 +52,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
     Ok(())
 }
 
-/// Keeps the priority of a pod if its new state leaves it out.
+/// Keeps the priority of a pod if an update omits it.
 pub fn keep(old: &Value, new: &mut Value) {
     let Some(spec) = map_at(new, "spec") else { return };
     for field in ["priority", "preemptionPolicy"] {
@@ -83,11 +83,11 @@ pub fn check_class(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut
 }
 
 /// Returns the default class. If there are several, which only an older version of this server allowed, the one with
-/// the lowest value counts.
+/// the lowest value wins.
 fn default_class(tree: &Tree) -> Result<Option<PriorityClass>, Status> {
     let mut lowest: Option<PriorityClass> = None;
     for class in lookup::objects(tree, classes(), "") {
-        // Parses only what may be the default, because every new pod asks.
+        // Parses only classes that may be the default, because this runs for every new pod.
         if memmem::find(class.json()?, b"\"globalDefault\":true").is_none() {
             continue;
         }

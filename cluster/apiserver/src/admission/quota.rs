@@ -1,5 +1,5 @@
-//! ResourceQuotas at admission, as in upstream's plugin `ResourceQuota`: each write that uses something is charged to the
-//! quotas of its namespace.
+//! ResourceQuota admission, as in upstream's plugin `ResourceQuota`: each write that consumes resources is charged to
+//! the quotas of its namespace.
 //!
 //! ```text
 //! no quota in the namespace ───────────────────────────────▶ one lookup, nothing parsed
@@ -7,12 +7,12 @@
 //!   and of its old state   └─▶ exceeds a limit ─▶ 403
 //! ```
 //!
-//! Upstream first updates the quotas and then writes the object, so an object that fails to be written stays charged until
-//! the next recount. Here both happen or neither. Deletions are not accounted for: the quota controller recounts.
+//! Upstream first updates the quotas and then writes the object, so an object that fails to be written stays charged
+//! until the next recount. Here both happen or neither. Deletions are not accounted for: the quota controller recounts.
 //!
-//! **Invariant:** several servers cannot exceed a quota together. A charge succeeds only for the state of the quota that it
-//! was computed from, and every write that quotas could limit only if no quota in the namespace is newer than the decision
-//! (`two_servers_give_the_last_place_once`, `a_lagging_server_ignores_no_quota`).
+//! **Invariant:** several servers cannot exceed a quota together. A charge succeeds only for the state of the quota
+//! that it was computed from, and a write that quotas could limit succeeds only if no quota in the namespace is newer
+//! than the decision (`two_servers_do_not_exceed_a_quota_together`, `a_lagging_server_ignores_no_quota`).
 
 use crate::admission::{AdmissionRequest, Change};
 use crate::storage::stored::Stored;
@@ -59,7 +59,7 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>, txn: &mut Pendi
     Ok(())
 }
 
-/// Returns whether a write can increase what its object uses.
+/// Returns whether a write can increase its object's usage.
 fn may_use(resource: &Resource, subresource: Option<Subresource>, is_new: bool) -> bool {
     let is_measured = match (resource.names(), subresource) {
         (("", "Pod"), None | Some(Subresource::Resize)) => true,
@@ -71,7 +71,7 @@ fn may_use(resource: &Resource, subresource: Option<Subresource>, is_new: bool) 
     is_measured && quota::can_limit(resource)
 }
 
-/// Returns what an object uses after and before a write, or `None` if the write cannot change that.
+/// Returns an object's usage after and before a write, or `None` if the write cannot change it.
 fn measure(request: &AdmissionRequest<'_>, old: Option<&Stored>, new: &Stored) -> Result<Option<Usage>, Status> {
     let (resource, subresource) = (&request.target.resource, request.target.subresource);
     let now = request.core.now();

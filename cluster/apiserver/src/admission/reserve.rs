@@ -1,7 +1,8 @@
-//! The writes that may exceed the store's quota, so that every deletion runs to its end.
+//! The writes that may exceed the store's quota, so that every deletion can complete.
 //!
-//! The store does not limit them. So each is bounded by the objects that exist, or allowed only within a margin above the
-//! quota; `storage::history` removes the versions that they leave behind. No write can take away room that a deletion needs.
+//! The store does not limit them. So each is bounded by the objects that exist, or allowed only within a margin above
+//! the quota; `storage::history` removes the versions that they leave behind. No write can use up space that a deletion
+//! needs.
 //!
 //! **Invariant:** over the quota every kind of deletion completes (`over_the_quota_every_deletion_completes`).
 
@@ -11,7 +12,8 @@ use crate::storage::stored::Stored;
 use api::resource::Subresource;
 use serde_json::Value;
 
-/// Limit on a Lease, and on the growth of an object by one write: room for some conditions with their managed fields.
+/// Maximum size of a Lease, and maximum growth of an object per write: enough for a few conditions with their managed
+/// fields.
 const SMALL_BYTES: usize = 4 << 10;
 
 /// The margin is a quarter of the quota, but at least this, which holds ten of the largest objects.
@@ -45,7 +47,7 @@ pub fn allows(request: &AdmissionRequest<'_>, change: Change<'_>) -> bool {
     new.holds < old.holds || (is_upkeep && tree.bytes().saturating_sub(quota) < MIN_MARGIN_BYTES.max(quota / 4))
 }
 
-/// The fields of an object that bear on deletions.
+/// The fields of an object that affect deletions.
 struct Facts {
     /// Number of its finalizers and owners.
     holds: usize,

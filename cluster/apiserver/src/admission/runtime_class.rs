@@ -69,7 +69,8 @@ fn schedule(spec: &mut Map<String, Value>, class: Scheduling) -> Result<(), Stri
             match selector.get(&key).and_then(Value::as_str) {
                 Some(given) if given != value => {
                     return Err(format!(
-                        "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; pod.spec.nodeSelector[{key}] = {given}"
+                        "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; \
+                         pod.spec.nodeSelector[{key}] = {given}"
                     ));
                 }
                 Some(_) | None => selector.insert(key, value.into()),
@@ -85,7 +86,7 @@ fn schedule(spec: &mut Map<String, Value>, class: Scheduling) -> Result<(), Stri
     Ok(())
 }
 
-/// Removes tolerations that another one covers. Of equal ones the first stays.
+/// Removes tolerations that another one covers. Keeps the first of any duplicates.
 fn merge(all: Vec<Toleration>) -> Vec<Toleration> {
     let is_needed = |(place, one): &(usize, &Toleration)| {
         !all.iter().enumerate().any(|(other_place, other)| {

@@ -33,7 +33,7 @@ const LIMITS_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 /// Prefix of the name of the token's volume.
 const VOLUME: &str = "kube-api-access-";
 
-/// Folder in which clients in containers look for the token.
+/// Directory in which clients in containers look for the token.
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// The fields of a service account that matter to its pods.
@@ -88,7 +88,7 @@ pub fn with_namespace(
     change: &mut PendingTxn,
 ) -> Result<(), Status> {
     let key = keys::object(accounts(), namespace, DEFAULT);
-    // An account that is left from an earlier namespace of the same name stays.
+    // An account that is left over from an earlier namespace of the same name is kept.
     if tree.get(&key).is_some() {
         return Ok(());
     }
@@ -103,7 +103,7 @@ pub fn with_namespace(
 /// Gives a new pod its service account, a volume with a token for it, and the account's image pull secrets.
 ///
 /// # Errors
-/// 403 if there is no such account, or if a mirror pod refers to something that it may not have.
+/// 403 if there is no such account, or if a mirror pod has a forbidden reference.
 pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), Status> {
     let (name, namespace) = (meta_text(pod, "name").to_owned(), meta_text(pod, "namespace").to_owned());
     let forbidden = |why: &str| Status::forbidden(pods, &name, why);
@@ -111,7 +111,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
         return check_mirror(pod).map_err(forbidden);
     }
     let Some(spec) = map_at(pod, "spec") else { return Ok(()) };
-    let account_name = name_account(spec);
+    let account_name = set_account_name(spec);
     let account = Account::find(tree, &namespace, &account_name).map_err(|why| forbidden(&why))?;
     let asked = spec.get("automountServiceAccountToken").and_then(Value::as_bool);
     if asked.or(account.automount_service_account_token).unwrap_or(true) {
@@ -122,7 +122,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
         let secrets = secrets.iter().map(|secret| json!({"name": secret.name}));
         spec.insert("imagePullSecrets".to_owned(), secrets.collect());
     }
-    // Validation refuses a spec that cannot be read, with the path of the mistake.
+    // Validation rejects an unreadable spec later, with its field path.
     if let Some(mountable) = account.mountable()
         && let Ok(spec) = PodSpec::from_value(&Value::Object(spec.clone()))
     {
@@ -140,8 +140,8 @@ pub(super) fn annotations_for(tree: &Tree, pod: &Value) -> Option<BTreeMap<Strin
 /// Checks the Secrets of a pod's ephemeral containers.
 ///
 /// # Errors
-/// 403 if the pod's account does not list one of them, or does not exist. Upstream has a 500 for the former, which asks
-/// clients to try again.
+/// 403 if the pod's account does not list one of them, or does not exist. Upstream returns 500 for the former, which
+/// makes clients retry.
 pub fn check_ephemeral(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), Status> {
     let target = request.target;
     let applies = request.core.config.service_accounts && target.subresource == Some(Subresource::EphemeralContainers);
@@ -156,9 +156,9 @@ pub fn check_ephemeral(request: &AdmissionRequest<'_>, change: Change<'_>) -> Re
     account.mountable().map_or(Ok(()), |mountable| mountable.check_ephemeral(&containers)).map_err(forbidden)
 }
 
-/// Refuses mirror pods that refer to objects of the cluster: a program on the node must not get at these through them.
+/// Refuses mirror pods that refer to API objects, which would give a program on the node access to them.
 fn check_mirror(pod: &Value) -> Result<(), &'static str> {
-    // Validation refuses a pod that cannot be read, with the path of the mistake.
+    // Validation rejects an unreadable pod later, with its field path.
     let Ok(pod) = Pod::from_value(pod) else { return Ok(()) };
     let Some(spec) = &pod.spec else { return Ok(()) };
     if [&spec.service_account_name, &spec.service_account].into_iter().flatten().any(|name| !name.is_empty()) {
@@ -174,7 +174,7 @@ fn check_mirror(pod: &Value) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn name_account(spec: &mut Map<String, Value>) -> String {
+fn set_account_name(spec: &mut Map<String, Value>) -> String {
     let named = account_of(spec);
     let name = if named.is_empty() { DEFAULT.to_owned() } else { named.to_owned() };
     spec.insert("serviceAccountName".to_owned(), name.clone().into());
@@ -187,8 +187,8 @@ fn account_of(spec: &Map<String, Value>) -> &str {
     text("serviceAccountName").or_else(|| text("serviceAccount")).unwrap_or_default()
 }
 
-/// Mounts a volume with a token, the certificate of the authority and the namespace into every container that has
-/// nothing mounted at that path.
+/// Mounts a volume with a token, the CA certificate and the namespace into every container that has nothing mounted at
+/// that path.
 fn mount_token(spec: &mut Map<String, Value>, account_uid: &str) {
     let names = items(spec, "volumes").filter_map(|volume| volume.get("name")?.as_str());
     let present = names.into_iter().find(|name| name.starts_with(VOLUME)).map(str::to_owned);
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn every_container_without_something_in_its_place_gets_the_token() {
+    fn the_token_is_mounted_unless_its_path_is_taken() {
         check(
             json!({"containers": [{"name": "a"}], "initContainers": [{"name": "b"}]}),
             expect![[r#"kube-api-access-w5rr7 | "b": kube-api-access-w5rr7, "a": kube-api-access-w5rr7"#]],
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn mirror_pods_get_nothing_of_the_cluster() {
+    fn mirror_pods_cannot_refer_to_api_objects() {
         let check = |mut spec: Value| {
             spec["containers"] = json!([]);
             check_mirror(&json!({ "spec": spec }))

@@ -1,8 +1,8 @@
 //! The condition `Available` of APIServices, and the resources that their servers list.
 //!
-//! Every server checks every APIService, each in a task of its own, so that one that hangs delays no other.
+//! Every server checks every APIService, each in its own task, so that a hanging check delays no other.
 
-use super::{ApiService, name_user};
+use super::{ApiService, set_user_headers};
 use crate::admission::caller::Caller;
 use crate::backend::no_body;
 use crate::backend::service::EndpointError;
@@ -24,11 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use telemetry::Metric;
 
-/// Time between checks of a server that is available, the same as upstream's, and of one that is not.
-const CHECK_EVERY: Duration = Duration::from_secs(30);
-const RETRY_EVERY: Duration = Duration::from_secs(2);
+/// Intervals between checks of an available server, as in upstream, and of an unavailable one.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Time limit of a check, the same as upstream's.
+/// Timeout of a check, as in upstream.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum size of a discovery document. An adapter for custom metrics lists a resource for each metric.
@@ -43,7 +43,7 @@ const OUTAGES: Metric<2> = Metric::counter(
 /// The reason and message of the condition.
 type Finding = (&'static str, String);
 
-/// Runs a check for each APIService, for ever.
+/// Runs a check for each APIService, forever.
 pub async fn run(core: &Arc<Core>) {
     let mut catalogs = core.catalogs.subscribe();
     let mut checks: BTreeMap<String, (Arc<ApiService>, AbortOnDrop<()>)> = BTreeMap::new();
@@ -52,7 +52,7 @@ pub async fn run(core: &Arc<Core>) {
         checks.retain(|name, (checked, _)| catalog.services.get(name).is_some_and(|it| Arc::ptr_eq(it, checked)));
         for (name, service) in &catalog.services {
             checks.entry(name.clone()).or_insert_with(|| {
-                let check = keep_checking(Arc::clone(core), Arc::clone(service));
+                let check = check_periodically(Arc::clone(core), Arc::clone(service));
                 (Arc::clone(service), rt::task::spawn("api-service", check).abort_on_drop())
             });
         }
@@ -62,7 +62,7 @@ pub async fn run(core: &Arc<Core>) {
     }
 }
 
-async fn keep_checking(core: Arc<Core>, service: Arc<ApiService>) {
+async fn check_periodically(core: Arc<Core>, service: Arc<ApiService>) {
     let mut was_available = true;
     loop {
         let found = if service.is_remote() {
@@ -78,7 +78,7 @@ async fn keep_checking(core: Arc<Core>, service: Arc<ApiService>) {
         }
         was_available = is_available;
         let reported = report(&core, &service, is_available, found.unwrap_or_else(|finding| finding)).await;
-        sleep(if is_available && reported.is_ok() { CHECK_EVERY } else { RETRY_EVERY }).await;
+        sleep(if is_available && reported.is_ok() { CHECK_INTERVAL } else { RETRY_INTERVAL }).await;
     }
 }
 
@@ -102,7 +102,7 @@ async fn check(core: &Core, service: &ApiService) -> Result<Vec<Value>, Finding>
         let mut request =
             backend.request(Method::GET, &path, &HeaderMap::new(), no_body()).map_err(|it| it.to_string())?;
         let aggregator = User::new("system:kube-aggregator", &[rbac::MASTERS]);
-        name_user(&aggregator, request.headers_mut()).map_err(|error| error.to_string())?;
+        set_user_headers(&aggregator, request.headers_mut()).map_err(|error| error.to_string())?;
         let answer = backend.send(core, request).await?;
         if !answer.status().is_success() {
             return Err(format!("bad status: {}", answer.status().as_u16()));
@@ -134,7 +134,8 @@ async fn report(
     let before = conditions.extract_if(.., |it| it["type"] == "Available").last().unwrap_or_default();
     let status = if is_available { "True" } else { "False" };
     let since = if before["status"] == status { before["lastTransitionTime"].clone() } else { seconds(core.now()) };
-    let condition = json!({"type": "Available", "status": status, "lastTransitionTime": since, "reason": reason, "message": message});
+    let condition = json!({"type": "Available", "status": status, "lastTransitionTime": since, "reason": reason,
+        "message": message});
     if condition != before {
         conditions.push(condition);
         object["status"] = json!({"conditions": conditions});

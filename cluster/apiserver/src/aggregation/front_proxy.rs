@@ -1,8 +1,8 @@
-//! The identity with which servers forward requests to aggregated API servers, and the ConfigMap that tells those whom to
-//! believe.
+//! The identity with which servers forward requests to aggregated API servers, and the ConfigMap from which those learn
+//! which CAs to trust.
 //!
-//! The front proxy has an authority of its own, because its certificate can speak for any user: no request for a
-//! certificate of the cluster's authority must ever yield one. Its key is in the store, where all servers find it.
+//! The front proxy has its own CA, because its certificate can impersonate any user: no signing request to the
+//! cluster's CA must ever yield one. Its key is in the store, which all servers share.
 
 use crate::admission::caller::Caller;
 use crate::core::{Core, Decision};
@@ -27,10 +27,10 @@ pub const EXTRA: &str = "X-Remote-Extra-";
 /// Time after which a certificate is replaced, long before it expires.
 pub const RENEW_AFTER: Duration = Duration::from_secs(3_600);
 
-/// The name in the certificates, as kubeadm has it.
+/// The name in the certificates, as in kubeadm.
 const CLIENT: &str = "front-proxy-client";
 
-/// Lifetimes in days. Nothing renews the authority, so it outlasts any cluster.
+/// Lifetimes in days. The CA is never renewed, so it must outlive any cluster.
 const AUTHORITY_DAYS: i64 = 50 * 365;
 const CERTIFICATE_DAYS: i64 = 7;
 
@@ -79,7 +79,7 @@ pub async fn publish(core: &Core) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns the authority, and creates it if no server has yet.
+/// Returns the CA, and creates it if no server has yet.
 async fn authority(core: &Core) -> Result<Pair, Status> {
     let read = |tree: &Tree| {
         let (certificate, key) = serde_json::from_slice(&tree.get(keys::FRONT_PROXY.as_bytes())?.value).ok()?;

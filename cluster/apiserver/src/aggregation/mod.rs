@@ -1,4 +1,4 @@
-//! Aggregated APIs: groups that another server answers, as an APIService says.
+//! Aggregated APIs: groups that an APIService delegates to another server.
 //!
 //! ```text
 //! client ─▶ authenticate, authorize ─▶ forward ══ X-Remote-User, certificate of the front proxy ══▶ the other server
@@ -24,7 +24,7 @@ use rt::time::{Instant, timeout};
 use rt::tls::ClientTls;
 use std::time::Duration;
 
-/// Time limit for the head of a response, the same as upstream's for any request.
+/// Timeout for the response headers, the same as upstream's for any request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl ApiService {
@@ -55,7 +55,7 @@ impl ApiService {
         Ok(tls)
     }
 
-    /// Lets its server answer a request that this one has authorized.
+    /// Forwards an authorized request to the aggregated server.
     ///
     /// # Errors
     /// 503 if the server cannot be reached, 502 if it redirects.
@@ -69,7 +69,7 @@ impl ApiService {
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
         let mut request =
             backend.request(head.method.clone(), target, &head.headers, body).map_err(Status::internal)?;
-        name_user(user, request.headers_mut()).map_err(Status::internal)?;
+        set_user_headers(user, request.headers_mut()).map_err(Status::internal)?;
         let answer = timeout(RESPONSE_TIMEOUT, backend.send(core, request)).await;
         let answer = answer
             .map_err(|_| Status::timeout(format!("the server of the APIService {} did not answer", self.name)))?;
@@ -84,8 +84,8 @@ impl ApiService {
     }
 }
 
-/// Sets the headers that tell an aggregated server who asks, and removes those that the client has set itself.
-fn name_user(user: &User, headers: &mut HeaderMap) -> Result<(), http::Error> {
+/// Sets the headers that identify the user to an aggregated server, and removes those that the client has set itself.
+fn set_user_headers(user: &User, headers: &mut HeaderMap) -> Result<(), http::Error> {
     let claimed: Vec<HeaderName> =
         headers.keys().filter(|name| name.as_str().starts_with("x-remote-")).cloned().collect();
     for name in claimed {

@@ -36,7 +36,7 @@ fn form(accept: &str) -> Form {
         ["v2", "v2beta1"].into_iter().find(|version| ours && *version == media.parameter("v"))
     };
     let known = media_types(accept).into_iter().filter(|media| matches!(media.name, "application/json" | "*/*"));
-    // Take the first of the client's types that this server has.
+    // Use the first accepted media type that this server supports.
     known
         .map(|media| match aggregated(&media) {
             Some(version) => Some(Form::Aggregated(version)),
@@ -135,7 +135,7 @@ pub fn groups(catalog: &Catalog, accept: &str, none_match: &str) -> Result<Reply
 /// 404 if there is no such group.
 pub fn group(catalog: &Catalog, name: &str) -> Result<Reply, Status> {
     let (group, versions) =
-        groups_with_aggregated(catalog).into_iter().find(|(group, _)| *group == name).ok_or_else(nowhere)?;
+        groups_with_aggregated(catalog).into_iter().find(|(group, _)| *group == name).ok_or_else(path_not_found)?;
     let mut body = legacy_group(group, &versions);
     body["kind"] = "APIGroup".into();
     body["apiVersion"] = "v1".into();
@@ -149,7 +149,7 @@ pub fn group(catalog: &Catalog, name: &str) -> Result<Reply, Status> {
 pub fn resources(catalog: &Catalog, group: &str, version: &str) -> Result<Reply, Status> {
     let of: Vec<&Arc<Resource>> = of(&catalog.kinds, group, version).collect();
     if of.is_empty() {
-        return Err(nowhere());
+        return Err(path_not_found());
     }
     let mut resources = Vec::new();
     for resource in of {
@@ -177,7 +177,7 @@ pub fn resources(catalog: &Catalog, group: &str, version: &str) -> Result<Reply,
                 "singularName": "",
                 "namespaced": resource.namespaced,
                 "kind": kind,
-                "verbs": verbs_below(*below),
+                "verbs": subresource_verbs(*below),
             });
             if group != resource.group || version != resource.version {
                 row["group"] = group.into();
@@ -237,7 +237,7 @@ fn aggregated_resource(resource: &Resource) -> Value {
             json!({
                 "subresource": below.name(),
                 "responseKind": kind(kind_of(resource, below)),
-                "verbs": verbs_below(below),
+                "verbs": subresource_verbs(below),
             })
         })
         .collect();
@@ -267,7 +267,7 @@ pub fn tagged(body: &Value, content_type: &'static str, none_match: &str) -> Rep
     tagged_bytes(bytes, content_type, none_match)
 }
 
-/// Does the same as [`tagged`] for a document that is already serialized.
+/// Like [`tagged`], but for a document that is already serialized.
 pub fn tagged_bytes(bytes: Vec<u8>, content_type: &'static str, none_match: &str) -> Reply {
     let tag = format!("\"{:016x}\"", fnv64(&bytes));
     if none_match.split(',').any(|known| known.trim() == tag) {
@@ -289,7 +289,7 @@ fn versions_of(kinds: &Kinds) -> impl Iterator<Item = (&str, &str)> {
     Kinds::built_in().served().chain(kinds.served()).map(|resource| (&*resource.group, &*resource.version))
 }
 
-/// Returns every group once, in the given order, with its versions from the preferred one on.
+/// Returns every group once, in the given order, with its versions in order of preference.
 fn grouped<'a>(versions: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, Vec<&'a str>)> {
     let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
     for (group, version) in versions {
@@ -344,7 +344,7 @@ pub fn options_of(resource: &Resource, connect: Connect) -> &'static str {
     }
 }
 
-/// Returns whether a whole collection can be deleted at once: all but that of namespaces.
+/// Returns whether a resource supports `deletecollection`. All do except namespaces.
 pub fn has_deletecollection(resource: &Resource) -> bool {
     resource.names() != ("", "Namespace")
 }
@@ -368,7 +368,7 @@ fn verbs(resource: &Resource) -> &'static [&'static str] {
     }
 }
 
-fn verbs_below(below: Subresource) -> &'static [&'static str] {
+fn subresource_verbs(below: Subresource) -> &'static [&'static str] {
     match below {
         Subresource::Status
         | Subresource::Scale
@@ -389,7 +389,7 @@ fn legacy_group(group: &str, versions: &[&str]) -> Value {
     json!({"name": group, "preferredVersion": versions.first(), "versions": versions})
 }
 
-fn nowhere() -> Status {
+fn path_not_found() -> Status {
     Status::new(404, "NotFound", "the server could not find the requested resource")
 }
 
@@ -404,7 +404,8 @@ mod tests {
 
     #[test]
     fn kubectl_finds_the_aggregated_form_and_older_clients_the_legacy_one() {
-        let kubectl = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,application/json";
+        let kubectl = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json;\
+                       g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,application/json";
         let reply = groups(&Catalog::default(), kubectl, "").unwrap();
         assert_eq!(
             reply.headers[header::CONTENT_TYPE],

@@ -16,8 +16,8 @@ pub fn aggregated(group: &str, version: &str, listed: &[Value]) -> Vec<Value> {
             let scope = if entry["namespaced"] == true { "Namespaced" } else { "Cluster" };
             // A subresource can be listed without its resource, as custom metrics are.
             let no_kind = json!({"group": "", "version": "", "kind": ""});
-            let resource =
-                json!({"resource": plural, "responseKind": no_kind, "scope": scope, "singularResource": "", "verbs": []});
+            let resource = json!({"resource": plural, "responseKind": no_kind, "scope": scope, "singularResource": "",
+                    "verbs": []});
             resources.push(resource);
             resources.len() - 1
         });

@@ -14,7 +14,7 @@ const CHECKS: [(&str, &str); 6] = [
     ("readyz", "shutdown"),
 ];
 
-/// Answers `/healthz`, `/livez` and `/readyz`, as a whole or for a single check.
+/// Serves `/healthz`, `/livez` and `/readyz`, as a whole or for a single check.
 pub fn answer(core: &Core, endpoint: &str, check: &str, query: &Query) -> Reply {
     let asked: Vec<&str> = match own_name(check) {
         "" => CHECKS.iter().filter(|(of, _)| *of == endpoint).map(|(_, name)| *name).collect(),
@@ -42,7 +42,7 @@ pub fn answer(core: &Core, endpoint: &str, check: &str, query: &Query) -> Reply 
     }
 }
 
-/// Answers `/metrics/slis` with the current result of each check.
+/// Serves `/metrics/slis` with the current result of each check.
 pub fn slis(core: &Core) -> Reply {
     let results = CHECKS.map(|(endpoint, check)| (endpoint, check, failure(core, check).is_none()));
     Reply::document(200, telemetry::CONTENT_TYPE, telemetry::process::health(&results).into_bytes())

@@ -27,15 +27,16 @@ use store::mvcc::{Span, Tree};
 use store::{KeyValue, RefusedKind};
 
 /// Upstream's message when the remaining pages of a list are compacted.
-const PAGES_GONE: &str = "The provided continue parameter is too old to display a consistent list result. You can start a \
-     new list without the continue parameter, or use the continue token in this response to retrieve the remainder of the \
-     results. Continuing with the provided token results in an inconsistent list - objects that were created, modified, or \
-     deleted between the time the first chunk was returned and now may show up in the list.";
+const PAGES_GONE: &str = "The provided continue parameter is too old to display a consistent list result. You can \
+                          start a new list without the continue parameter, or use the continue token in this response \
+                          to retrieve the remainder of the results. Continuing with the provided token results in an \
+                          inconsistent list - objects that were created, modified, or deleted between the time the \
+                          first chunk was returned and now may show up in the list.";
 
 /// Upstream's message when a version is compacted.
 const VERSION_GONE: &str = "The resourceVersion for the provided list is too old.";
 
-/// The end of a page. The format extends upstream's; clients return the token unchanged.
+/// A continue token. The format extends upstream's; clients return it unchanged.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Token {
     v: String,
@@ -85,7 +86,7 @@ impl Core {
         Ok(tree)
     }
 
-    /// Answers a get.
+    /// Handles a get request.
     ///
     /// # Errors
     /// The status for the client.
@@ -95,7 +96,7 @@ impl Core {
         self.reply(200, target, stored, form).await
     }
 
-    /// Answers a list.
+    /// Handles a list request.
     ///
     /// # Errors
     /// The status for the client.
@@ -109,7 +110,7 @@ impl Core {
                 return Ok(Reply::value(410, &body));
             }
         };
-        // An empty list says nothing, so that `kubectl get all` stays as short as the cluster is.
+        // An empty list gets no warning, so that `kubectl get all` does not warn about unused kinds.
         let warning = kinds::stored_only(&target.resource).filter(|_| !page.items.is_empty());
         Ok(self.reply_list(target, page, form).with_warnings(warning.as_slice()))
     }
@@ -339,7 +340,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_read_back_and_foreign_ones_refused() {
+    fn tokens_round_trip_and_invalid_ones_are_refused() {
         let token = read_token(&write_token(7, "a/b\0", None)).unwrap();
         assert_eq!(token, Token { v: TOKEN_VERSION.to_owned(), rv: 7, start: "a/b\0".to_owned(), remaining: None });
         for foreign in ["x", "", "e30", &URL_SAFE_NO_PAD.encode(br#"{"v":"meta.k8s.io/v2","rv":1,"start":"a"}"#)] {

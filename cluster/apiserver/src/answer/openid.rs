@@ -1,4 +1,5 @@
-//! OpenID Connect Discovery 1.0, as far as upstream serves it: others verify service account tokens by it.
+//! The subset of OpenID Connect Discovery 1.0 that upstream serves. External systems use it to verify service account
+//! tokens.
 
 use crate::config::Config;
 use crate::identity::token::key_id;
@@ -60,7 +61,7 @@ pub fn public_keys(config: &Config) -> Result<Vec<Value>, Status> {
         }))
     };
     let keys: Vec<Value> = config.tokens.keys.get().iter().filter_map(jwk).collect();
-    if keys.is_empty() { Err(nowhere()) } else { Ok(keys) }
+    if keys.is_empty() { Err(path_not_found()) } else { Ok(keys) }
 }
 
 /// Returns the address at which clients reach this server.
@@ -78,6 +79,6 @@ fn document(content_type: &'static str, body: &Value) -> Reply {
     Reply::document(200, content_type, bytes).with_header(CACHE_CONTROL, CACHE)
 }
 
-fn nowhere() -> Status {
+fn path_not_found() -> Status {
     Status::new(404, "NotFound", "the server could not find the requested resource")
 }

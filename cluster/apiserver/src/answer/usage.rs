@@ -9,7 +9,7 @@
 //!
 //! **Limit:** each API server reads for itself, and only for its own clients.
 
-use crate::backend::node::ask_agent;
+use crate::backend::node::fetch_from_agent;
 use crate::core::Core;
 use crate::reply::Reply;
 use crate::request::query::{ListOptions, Query};
@@ -32,16 +32,16 @@ use tokio::sync::Semaphore;
 const PERIOD: Duration = Duration::from_secs(15);
 /// Time between the first readings, for which a client waits.
 const FIRST_PERIOD: Duration = Duration::from_secs(1);
-/// Number of readings that follow each other so soon: agents measure every 10 s.
+/// Number of initial readings at the short interval. Agents measure every 10 s.
 const FIRST_READINGS: u32 = 12;
-/// Time that nodes are read after the last client's request: autoscalers repeat it every 15 s, people within minutes.
-const READ_AFTER_REQUEST: Duration = Duration::from_secs(180);
-/// Time limit for an agent's response.
+/// Time for which nodes are polled after the last request. Autoscalers repeat theirs every 15 s, users within minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Timeout for an agent's response.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time limit for a client to wait for the first readings.
+/// Maximum time that a client waits for the first readings.
 const FIRST_READINGS_TIMEOUT: Duration = Duration::from_secs(15);
-/// Number of agents that are read at once.
-const AT_ONCE: usize = 32;
+/// Maximum number of agents that are read concurrently.
+const MAX_CONCURRENT_READS: usize = 32;
 
 impl Usage {
     /// Waits until there are readings, and keeps them up to date for a while.
@@ -64,7 +64,7 @@ impl Usage {
                 known.reader = Some(rt::task::spawn("api-usage", read).abort_on_drop());
             }
         }
-        // If the readings are late, there are no metrics, and the client is told so.
+        // If the readings are late, the response reports that there are no metrics.
         let _ = timeout(FIRST_READINGS_TIMEOUT, self.is_ready.subscribe().wait_for(|ready| *ready)).await;
     }
 
@@ -72,19 +72,19 @@ impl Usage {
     async fn read(&self, core: &Arc<Core>) -> bool {
         {
             let mut known = self.lock();
-            if known.asked_at.is_none_or(|asked| asked.elapsed() > READ_AFTER_REQUEST) {
+            if known.asked_at.is_none_or(|asked| asked.elapsed() > IDLE_TIMEOUT) {
                 (known.nodes, known.readings) = (BTreeMap::new(), 0);
                 self.is_ready.send_replace(false);
                 return false;
             }
         }
         let nodes = nodes(core).await;
-        let seats = Arc::new(Semaphore::new(AT_ONCE));
+        let seats = Arc::new(Semaphore::new(MAX_CONCURRENT_READS));
         let ask = |node: Node| {
             let (core, seats) = (core.clone(), seats.clone());
             let ask = async move {
                 let _seat = seats.acquire().await;
-                let answer = timeout(AGENT_TIMEOUT, ask_agent(&core, &node, "/metrics/resource")).await;
+                let answer = timeout(AGENT_TIMEOUT, fetch_from_agent(&core, &node, "/metrics/resource")).await;
                 answer.unwrap_or_else(|_| Err("timed out".to_owned()))
             };
             rt::task::spawn("api-usage-node", ask).abort_on_drop()
@@ -119,7 +119,7 @@ async fn nodes(core: &Core) -> Vec<Node> {
     stored.iter().filter_map(|node| node.typed().ok()).collect()
 }
 
-/// Answers a get or a list of NodeMetrics or PodMetrics.
+/// Handles a get or a list of NodeMetrics or PodMetrics.
 ///
 /// # Errors
 /// 404 if the object does not exist or was not measured yet.

@@ -11,7 +11,7 @@
 //! so its clients notice.
 //!
 //! **Invariant:** a watch gets every change that its selector matches, each once and in order, or ends with 410
-//! (`a_watch_tells_all_that_happens_to_what_it_selects`).
+//! (`a_watch_reports_every_change_of_selected_objects`).
 
 use crate::answer::list::{span, too_large};
 use crate::changes::event::{EventFormat, EventType, ObjectChange, event_type};
@@ -44,12 +44,12 @@ use tokio::sync::mpsc;
 const MIN_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// Size up to which events are collected before they are sent.
-const MAX_CHUNK: usize = 64 << 10;
+const MAX_CHUNK_BYTES: usize = 64 << 10;
 
 /// Number of existing objects that are converted together.
 const STATE_BATCH: usize = 256;
 
-/// A watch that has begun.
+/// A running watch.
 struct Watch {
     core: Arc<Core>,
     target: Target,
@@ -67,13 +67,13 @@ struct Watch {
 
 /// The reason why a watch ends.
 enum End {
-    /// The client no longer reads it.
+    /// The client has stopped reading.
     Closed,
-    /// The client was told the reason.
-    Told,
+    /// An error event was sent to the client.
+    ErrorSent,
 }
 
-/// The beginning of a watch.
+/// The starting point of a watch.
 enum Begin {
     /// All existing objects. If the flag is set, a bookmark marks their end.
     State(Tree, bool),
@@ -119,7 +119,7 @@ impl Core {
             (version, Some(true)) => Ok(Begin::State(self.tree_for(version).await?, options.bookmarks)),
             (AskedVersion::At(version), _) => {
                 let mut revision = self.store.latest().revision();
-                // A server that is cut off from the others would send nothing, as if nothing changed.
+                // A partitioned server would send nothing, as if nothing changed.
                 if revision < version || !self.store.is_connected() {
                     revision = self.store.tree().await.map_err(crate::storage::store::status)?.revision();
                 }
@@ -156,8 +156,8 @@ impl Watch {
             }
             Begin::After(revision) => self.next = revision + 1,
         }
-        // The watch ends only if the server is cut off at two checks in a row: an election is no reason to send all
-        // clients elsewhere.
+        // The watch ends only if the server is partitioned at two consecutive checks: an election should not make all
+        // clients reconnect.
         let mut was_cut_off = false;
         let feed = self.news.feed();
         let mut alarm = sleep_until(deadline.min(Instant::now() + bookmark_in));
@@ -194,7 +194,7 @@ impl Watch {
                     bookmark_in = core.config.bookmark_interval;
                     alarm = sleep_until(deadline.min(now + bookmark_in));
                 }
-                // Last, so that a busy feed does not hold up bookmarks and the deadline.
+                // Last, so that a busy feed does not starve bookmarks and the deadline.
                 () = news => {
                     let watches = rt::knob("weight of a watch", 1, 200) * feed.subscribers();
                     if let Some(due) = pacing.next_write(began.elapsed(), watches) {
@@ -228,7 +228,7 @@ impl Watch {
             for item in self.or_end(items).await? {
                 let written = self.write_added(&reader, &item, kind.as_ref(), &mut chunk);
                 self.or_end(written).await?;
-                if chunk.len() >= MAX_CHUNK {
+                if chunk.len() >= MAX_CHUNK_BYTES {
                     self.send(std::mem::take(&mut chunk).into()).await?;
                 }
             }
@@ -257,10 +257,10 @@ impl Watch {
             match self.news.pull(self.next, &*self.core.store) {
                 Pull::UpToDate => return Ok(()),
                 Pull::Changes(changes, next) => {
-                    self.send_some(&changes).await?;
+                    self.send_batch(&changes).await?;
                     self.next = next;
                 }
-                Pull::Overtaken => {
+                Pull::Compacted => {
                     mark::sometimes!("API watch overtaken by compaction");
                     let compacted = self.core.store.latest().compacted();
                     let why = format!("too old resource version: {} ({compacted})", self.next - 1);
@@ -270,7 +270,7 @@ impl Watch {
         }
     }
 
-    async fn send_some(&mut self, changes: &[Arc<ObjectChange>]) -> Result<(), End> {
+    async fn send_batch(&mut self, changes: &[Arc<ObjectChange>]) -> Result<(), End> {
         let mut lines = Vec::new();
         for change in changes {
             if !self.keys.contains(&change.key) {
@@ -348,8 +348,8 @@ impl Watch {
         render::event(event, &document, self.format.encoding)
     }
 
-    /// Returns the encoded event. If encoding failed, ends the watch, so that the client does not miss an event without
-    /// notice.
+    /// Returns the encoded event. If encoding failed, ends the watch, so that the client does not silently miss an
+    /// event.
     async fn or_end<T>(&self, event: Result<T, Status>) -> Result<T, End> {
         match event {
             Ok(line) => Ok(line),
@@ -357,10 +357,10 @@ impl Watch {
         }
     }
 
-    /// Tells the client why the watch ends.
+    /// Sends the client the reason why the watch ends.
     async fn end_with(&self, status: &Status) -> End {
         let error = self.notice("ERROR", &status.body()).expect("every encoding has a Status");
-        self.send(error).await.err().unwrap_or(End::Told)
+        self.send(error).await.err().unwrap_or(End::ErrorSent)
     }
 
     async fn send_bookmark(&mut self, initial_events_end: bool) -> Result<(), End> {
@@ -384,5 +384,5 @@ impl Watch {
 }
 
 fn are_small(a: &Bytes, b: &Bytes) -> bool {
-    a.len() + b.len() < MAX_CHUNK
+    a.len() + b.len() < MAX_CHUNK_BYTES
 }

@@ -14,9 +14,9 @@ const GZIP_SUFFIX: &str = ".gz";
 /// The default level of gzip.
 const GZIP_LEVEL: i32 = 6;
 /// Bytes to compress at once, which takes milliseconds.
-const PIECE_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// The work on the files of a directory.
+/// The files of a directory to remove or compress.
 #[derive(Debug, Default)]
 struct Plan<'a> {
     remove: Vec<&'a str>,
@@ -40,7 +40,7 @@ fn split(log: &str) -> (&str, &str) {
     log.split_at(log.rfind('.').unwrap_or(log.len()))
 }
 
-/// Removes the backups that are too old or too many, and compresses the others if that is configured.
+/// Removes backups beyond the maximum age or count, and compresses the others if that is configured.
 pub async fn tidy(file: &AuditFile) -> io::Result<()> {
     let dir = file.dir().await?;
     let names = dir.list().await?;
@@ -85,8 +85,8 @@ async fn compress(dir: &Dir, from: &str, to: &str) -> io::Result<()> {
     let (source, target) = (dir.open_file(from).await?, dir.create(to).await?);
     let (mut gzip, mut read, mut written) = (Gzip::new(GZIP_LEVEL), 0, 0);
     loop {
-        let piece = source.read_at(read, PIECE_BYTES).await?;
-        let is_last = piece.len() < PIECE_BYTES;
+        let piece = source.read_at(read, CHUNK_BYTES).await?;
+        let is_last = piece.len() < CHUNK_BYTES;
         let output = rt::task::compute(|| gzip.push(&piece, is_last)).map_err(io::Error::other)?;
         let at = written;
         (read, written) = (read + piece.len() as u64, written + output.len() as u64);

@@ -51,7 +51,7 @@ pub enum ApiVersion {
     V1,
 }
 
-/// The amount that is recorded. Each level includes those before it.
+/// The level of detail that is recorded. Each level includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Level {
     /// No event.

@@ -1,4 +1,4 @@
-//! Appends to the log's file. Each write opens it anew, so other programs may move or truncate it.
+//! Appends to the log file. Each write reopens it, so other programs may move or truncate it.
 
 use super::event::now;
 use super::{AuditFile, backups};
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 const MODE: u32 = 0o600;
 
 impl AuditFile {
-    /// Checks that the file can be written, and ends a line that a crash has cut off.
+    /// Checks that the file is writable, and terminates a partial line left by a crash.
     pub(crate) async fn prepare(&self) -> io::Result<()> {
         let prepare = async {
             self.dir().await?;
@@ -36,7 +36,7 @@ impl AuditFile {
         }
         let outcome = fs::append(&self.path, lines, MODE).await;
         if outcome.is_err() && self.length().await? > length {
-            // Half a line would spoil the next event, too.
+            // A partial line would corrupt the next event too.
             self.dir().await?.open_file(self.name()).await?.set_len(length).await?;
         }
         outcome

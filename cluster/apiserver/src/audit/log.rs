@@ -14,20 +14,20 @@ use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
-/// Limit on the events that wait, which is some seconds of a busy server's. Further ones are lost.
+/// Maximum size of the queued events: a few seconds' worth on a busy server. Further events are dropped.
 const MAX_QUEUED_BYTES: usize = 32 << 20;
 
 /// Size up to which events are written together: well below the smallest file, which has 1 MiB.
 const BATCH_BYTES: usize = 128 << 10;
 
 /// Time after which a write counts as stalled, and requests stop waiting. Leaders lose their Leases after 10 s.
-const STALLED_AFTER: Duration = Duration::from_secs(3);
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Minimum time between two reports of lost events in the server's log.
-const REPORT_EVERY: Duration = Duration::from_secs(60);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Pause between checks of the backups' ages, whose limit is in days.
-const TIDY_EVERY: Duration = Duration::from_secs(3_600);
+/// Interval between checks of the backups' ages, whose limit is in days.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// A signal that an event is written, which is closed if the event is lost; `None` if there is nothing to wait for.
 pub type Receipt = Option<oneshot::Receiver<()>>;
@@ -69,12 +69,12 @@ impl AuditLog {
         Self { config, state: Mutex::default(), queued: Notify::new(), rotated: Notify::new() }
     }
 
-    /// Returns the present values of the metrics.
+    /// Returns the current values of the metrics.
     pub fn counts(&self) -> AuditCounts {
         lock(&self.state).counts.clone()
     }
 
-    /// Counts a request, and returns the detail in which it is recorded, if it is. Its level is at most `highest`.
+    /// Counts a request, and returns the detail in which to record it, if at all. Its level is at most `highest`.
     pub fn detail(&self, user: Option<&User>, asked: &Attributes<'_>, highest: Level) -> Option<Detail> {
         let detail = self.config.policy.detail(user, asked);
         let level = detail.map_or(Level::None, |detail| detail.level.min(highest));
@@ -91,7 +91,7 @@ impl AuditLog {
             state.lines.push_back((line, written));
             self.queued.notify_one();
         } else {
-            state.lose(1, "events arrive faster than they can be written");
+            state.record_lost(1, "events arrive faster than they can be written");
         }
         (self.config.mode != AuditMode::Batch).then_some(receipt)
     }
@@ -102,7 +102,7 @@ impl AuditLog {
         if lock(&self.state).is_stalled {
             return false;
         }
-        let outcome = timeout(STALLED_AFTER, receipt).await;
+        let outcome = timeout(STALL_TIMEOUT, receipt).await;
         lock(&self.state).is_stalled |= outcome.is_err();
         matches!(outcome, Ok(Ok(())))
     }
@@ -127,9 +127,9 @@ impl AuditLog {
         self.written(Some(receipt)).await;
     }
 
-    /// Writes events and tidies backups, for ever.
+    /// Writes events and prunes backups, forever.
     pub async fn run(&self) {
-        futures::future::join(self.write_events(), self.tidy_backups()).await;
+        futures::future::join(self.write_events(), self.prune_backups()).await;
     }
 
     async fn write_events(&self) {
@@ -143,9 +143,9 @@ impl AuditLog {
             let mut state = lock(&self.state);
             state.is_stalled = false;
             match outcome {
-                // Nobody may be waiting.
+                // The receiver may have been dropped.
                 Ok(()) => receipts.into_iter().for_each(|written| _ = written.send(())),
-                Err(error) => state.lose(receipts.len(), &error.to_string()),
+                Err(error) => state.record_lost(receipts.len(), &error.to_string()),
             }
         }
     }
@@ -160,13 +160,13 @@ impl AuditLog {
         }
     }
 
-    async fn tidy_backups(&self) {
+    async fn prune_backups(&self) {
         let Some(file) = &self.config.file else { return };
         loop {
             if let Err(error) = backups::tidy(file).await {
                 tracing::warn!(%error, path = file.path, "cannot remove or compress old audit logs");
             }
-            let _ = timeout(TIDY_EVERY, self.rotated.notified()).await;
+            let _ = timeout(PRUNE_INTERVAL, self.rotated.notified()).await;
         }
     }
 }
@@ -184,9 +184,9 @@ impl State {
         (batch, receipts)
     }
 
-    fn lose(&mut self, events: usize, why: &str) {
+    fn record_lost(&mut self, events: usize, why: &str) {
         self.counts.errors += events as u64;
-        if self.reported.is_none_or(|at| at.elapsed() >= REPORT_EVERY) {
+        if self.reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
             self.reported = Some(Instant::now());
             let total = self.counts.errors;
             tracing::error!(total, "audit events are lost: {why}; check the destination of --audit-log-path");

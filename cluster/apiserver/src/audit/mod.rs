@@ -6,7 +6,8 @@
 //!
 //! `server::recorder` fills the trail while a request is handled.
 //!
-//! **Invariant:** the same policy and requests give the same events as in Kubernetes (`events_are_those_of_kubernetes`).
+//! **Invariant:** the same policy and requests give the same events as in Kubernetes
+//! (`events_are_those_of_kubernetes`).
 
 mod backups;
 pub mod event;
@@ -61,7 +62,7 @@ pub enum AuditFormat {
 pub enum AuditMode {
     /// Requests never wait.
     Batch,
-    /// Requests wait until their events are written, and go on if that fails.
+    /// Requests wait until their events are written, and proceed if that fails.
     #[default]
     Blocking,
     /// Like `Blocking`, but a request is refused if its event of the stage `RequestReceived` cannot be written.

@@ -7,14 +7,14 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use std::str::FromStr;
 
-/// Limit on a policy with its aliases expanded. Large ones have some kilobytes.
+/// Maximum size of a policy with its aliases expanded. Large policies have a few kilobytes.
 const MAX_BYTES: usize = 1 << 20;
 
 /// A valid audit policy, parsed from YAML or JSON.
 #[derive(Clone, Debug)]
 pub struct AuditPolicy {
     rules: Vec<Rule>,
-    /// Unknown and repeated fields. As upstream, they are no errors.
+    /// Unknown and duplicate fields. As in upstream, they are not errors.
     pub(super) warnings: Vec<String>,
 }
 

@@ -8,16 +8,16 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// Limit on a response that is recorded. Any single object fits; a list has no limit, and would be copied several times.
+/// Maximum size of a recorded response. Any single object fits; a list is unbounded, and would be copied several times.
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 
-/// Limit on the Status of a success, which names one object at most.
+/// Maximum size of a success Status, which names at most one object.
 const MAX_SUCCESS_BYTES: usize = 1 << 10;
 
 /// Upstream's annotation for an event that lacks a body because of its size.
 const TRUNCATED: &str = "audit.k8s.io/truncated";
 
-/// The record of a request. Dropping it writes the last event, so a client cannot avoid that by hanging up.
+/// The record of a request. Dropping it writes the last event, so a client cannot avoid that by disconnecting.
 pub struct Trail {
     pub event: Event,
     log: Arc<AuditLog>,

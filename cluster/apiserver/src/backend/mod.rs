@@ -8,7 +8,7 @@ pub mod webhook;
 use crate::access::impersonation;
 use crate::access::server_names::node_alias;
 use crate::core::Core;
-use crate::core::connections::Conversation;
+use crate::core::connections::HttpConnection;
 use crate::reply::ForwardedBody;
 use crate::request::body::Upload;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -25,7 +25,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Time limit for making a connection. A node that is up answers within a round trip.
+/// Timeout for connecting. A node that is up responds within a round trip.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Headers that belong to one connection and are not forwarded.
@@ -40,7 +40,7 @@ const HOP_BY_HOP: [HeaderName; 7] = [
 ];
 
 /// More such headers, for which the `http` crate has no constants.
-const HOP_BY_HOP_TOO: [&str; 2] = ["keep-alive", "proxy-connection"];
+const OTHER_HOP_BY_HOP: [&str; 2] = ["keep-alive", "proxy-connection"];
 
 /// The server that a request is forwarded to.
 #[derive(Debug)]
@@ -52,15 +52,15 @@ pub struct Backend {
     pub through: Option<Through>,
 }
 
-/// The way in which a connection to a backend is secured.
+/// Transport security of a connection to a backend.
 #[derive(Clone, Debug)]
 pub enum Security {
     Plain,
     /// The backend is the agent of a node, to which this server authenticates.
     Agent,
-    /// TLS whose certificate proves nothing, because nobody knows who signs those of pods.
+    /// TLS without certificate verification, because the issuers of pods' certificates are unknown.
     Unverified,
-    /// TLS with these settings, for the server that is called `host`, with its port.
+    /// TLS with these settings, for the server name and port in `host`.
     Named {
         tls: ClientTls,
         host: String,
@@ -77,7 +77,7 @@ pub struct Through {
 }
 
 impl Backend {
-    /// Returns the program that listens at `address`.
+    /// Returns the backend that listens at `address`.
     pub fn new(address: impl ToString) -> Self {
         Self { address: address.to_string(), security: Security::Plain, through: None }
     }
@@ -87,7 +87,7 @@ impl Backend {
         Self { security: Security::Agent, ..Self::new(address) }
     }
 
-    /// Returns the name by which the backend knows itself, with its port.
+    /// Returns the backend's host name, with its port.
     pub fn host(&self) -> &str {
         match &self.security {
             Security::Named { host, .. } => host,
@@ -98,13 +98,13 @@ impl Backend {
     /// Sends a request, and returns the response as soon as its headers have arrived.
     ///
     /// # Errors
-    /// The reason why the backend cannot be reached or does not answer.
+    /// The reason why the backend cannot be reached or does not respond.
     pub async fn send(&self, core: &Core, request: Request<Upload>) -> Result<Response<ForwardedBody>, String> {
         let (mut sender, connection) = self.open(core).await?;
         let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
         let mut closing = core.closing.subscribe();
         let ending = Box::pin(async move {
-            // If the sender is gone, so is the server.
+            // The sender is dropped only with the server.
             let _ = closing.wait_for(|closing| *closing).await;
         });
         Ok(response.map(|body| ForwardedBody { body, ending, connection: Some(connection), trail: None }))
@@ -114,9 +114,9 @@ impl Backend {
     ///
     /// # Errors
     /// The reason why the backend cannot be reached.
-    pub async fn open(&self, core: &Core) -> Result<Conversation, String> {
+    pub async fn open(&self, core: &Core) -> Result<HttpConnection, String> {
         if let Some(through) = &self.through {
-            match lead(core, through).await {
+            match tunnel(core, through).await {
                 Ok(Some(stream)) => return self.secure(core, stream).await,
                 Ok(None) => return Err(format!("pod {} does not have the address {}", through.pod.1, self.address)),
                 // This server may have a route of its own.
@@ -126,10 +126,10 @@ impl Backend {
         self.open_directly(core).await
     }
 
-    async fn open_directly(&self, core: &Core) -> Result<Conversation, String> {
+    async fn open_directly(&self, core: &Core) -> Result<HttpConnection, String> {
         let stream = dial(&self.address).await?;
         match self.security {
-            Security::Agent => speak(secure_to_agent(&core.config.agents, &self.address, stream).await?).await,
+            Security::Agent => handshake(secure_to_agent(&core.config.agents, &self.address, stream).await?).await,
             Security::Plain | Security::Unverified | Security::Named { .. } => self.secure(core, stream).await,
         }
     }
@@ -138,14 +138,14 @@ impl Backend {
         &self,
         core: &Core,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    ) -> Result<Conversation, String> {
+    ) -> Result<HttpConnection, String> {
         let tls = match &self.security {
             Security::Plain => ClientTls::default(),
             Security::Agent => core.config.agents.clone(),
             Security::Unverified => ClientTls::without_verification().map_err(|error| error.to_string())?,
             Security::Named { tls, .. } => tls.clone(),
         };
-        speak(tls.secure(self.host(), stream).await.map_err(|error| format!("tls: {error}"))?).await
+        handshake(tls.secure(self.host(), stream).await.map_err(|error| format!("tls: {error}"))?).await
     }
 
     /// Builds a request for `target` from the client's method, headers and body. Removes the client's credentials,
@@ -173,8 +173,8 @@ impl Backend {
     }
 }
 
-/// Has the agent of a pod's node connect to it. Returns `None` if the agent says that the pod has no address.
-async fn lead(core: &Core, through: &Through) -> Result<Option<Io<Upgraded>>, String> {
+/// Connects to a pod through its node's agent. Returns `None` if the agent reports that the pod has no address.
+async fn tunnel(core: &Core, through: &Through) -> Result<Option<Io<Upgraded>>, String> {
     let backend = Backend::agent(through.agent);
     let (mut agent, _connection) = backend.open_directly(core).await?;
     let (namespace, pod) = &through.pod;
@@ -197,15 +197,15 @@ async fn lead(core: &Core, through: &Through) -> Result<Option<Io<Upgraded>>, St
 async fn dial(address: &str) -> Result<TcpStream, String> {
     let stream = match timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return Err(format!("dial tcp {address}: {}", said(&error))),
+        Ok(Err(error)) => return Err(format!("dial tcp {address}: {}", go_error_message(&error))),
         Err(_) => return Err(format!("dial tcp {address}: i/o timeout")),
     };
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
     Ok(stream)
 }
 
-/// Secures a connection to an agent. Whoever writes a Node's status chooses `address`, and servers have certificates of the
-/// same authority, so the peer has to prove that it is a node before it gets a request under this server's identity.
+/// Secures a connection to an agent. Any writer of a Node's status controls `address`, and servers have certificates
+/// from the same CA, so the peer must prove that it is a node before it gets a request under this server's identity.
 async fn secure_to_agent(tls: &ClientTls, address: &str, stream: TcpStream) -> Result<TcpStream, String> {
     let mut secured = stream.secure_to(address, tls).await;
     // The certificate of a node that shares a server's address has an alias instead.
@@ -222,8 +222,8 @@ async fn secure_to_agent(tls: &ClientTls, address: &str, stream: TcpStream) -> R
     Ok(stream)
 }
 
-/// Begins to speak HTTP over a connection.
-async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<Conversation, String> {
+/// Performs the HTTP handshake on a connection.
+async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<HttpConnection, String> {
     let spoken = http1::handshake(Io::new(stream)).await;
     let (sender, connection) = spoken.map_err(|error| error.to_string())?;
     let connection = async move {
@@ -234,8 +234,8 @@ async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> 
     Ok((sender, rt::task::spawn("api-backend", connection).abort_on_drop()))
 }
 
-/// Describes an error in Go's words, which people search for.
-fn said(error: &io::Error) -> String {
+/// Describes an error in Go's words, which users search for.
+fn go_error_message(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => "connect: connection refused".to_owned(),
         io::ErrorKind::HostUnreachable => "connect: no route to host".to_owned(),
@@ -261,13 +261,13 @@ pub fn end_to_end(headers: &HeaderMap) -> HeaderMap {
     for name in HOP_BY_HOP {
         passed.remove(name);
     }
-    for name in tokens(headers).chain(HOP_BY_HOP_TOO) {
+    for name in tokens(headers).chain(OTHER_HOP_BY_HOP) {
         passed.remove(name);
     }
     passed
 }
 
-/// Returns the body of a request that has none.
+/// Returns an empty request body.
 pub fn no_body() -> Upload {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
 }
@@ -278,7 +278,7 @@ mod tests {
     use http_body_util::BodyExt;
 
     #[test]
-    fn a_backend_learns_neither_the_clients_connection_nor_its_token() {
+    fn hop_by_hop_headers_and_tokens_are_not_forwarded() {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("authorization", "Bearer secret"),

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Limited};
 use std::net::SocketAddr;
 use store::mvcc::Tree;
 
-/// Maximum size of a text that this server requests from an agent. The metrics of a full node are a tenth of it.
+/// Maximum size of a text response from an agent. The metrics of a full node take a tenth of it.
 const MAX_TEXT_BYTES: usize = 4 << 20;
 
 /// Returns the agent of a node.
@@ -23,7 +23,7 @@ pub fn agent_address(tree: &Tree, node: &str) -> Result<SocketAddr, Status> {
     place::agent(&lookup::typed::<Node>(tree, "", node)?)
 }
 
-/// Returns what listens in a pod, which its node's agent reaches even if this server does not.
+/// Returns the backend at an address in a pod. The node's agent can reach it even if this server cannot.
 pub fn in_pod(core: &Core, tree: &Tree, pod: &Pod, address: SocketAddr) -> Backend {
     let name = (pod.namespace().to_owned(), pod.name().to_owned());
     // Pods on loopback are on this machine.
@@ -32,11 +32,11 @@ pub fn in_pod(core: &Core, tree: &Tree, pod: &Pod, address: SocketAddr) -> Backe
     Backend { through: agent.map(|agent| Through { agent, pod: name, port: address.port() }), ..Backend::new(address) }
 }
 
-/// Requests a text from the agent of a node.
+/// Fetches a text response from the agent of a node.
 ///
 /// # Errors
-/// The reason why there is none, for a log.
-pub async fn ask_agent(core: &Core, node: &Node, path: &str) -> Result<String, String> {
+/// The reason for the failure, for logging.
+pub async fn fetch_from_agent(core: &Core, node: &Node, path: &str) -> Result<String, String> {
     let address = place::agent(node).map_err(|status| status.message)?;
     let backend = Backend::agent(address);
     let request =

@@ -1,4 +1,4 @@
-//! Choice of the address and path of a forwarded connection, made from objects and parameters alone, with upstream's
+//! Chooses the address and path of a forwarded connection from objects and parameters alone. Errors have upstream's
 //! messages.
 
 use crate::request::query::{Query, invalid_options};
@@ -157,8 +157,8 @@ pub fn pod_address(pod: &Pod, port: &str, loopback: bool) -> Result<SocketAddr, 
     Ok(SocketAddr::new(ip, port))
 }
 
-/// Returns whether requests may be forwarded to an address. Somebody who can write a pod's status must not reach what
-/// only this server can: its own machine, or a cloud's metadata service.
+/// Returns whether requests may be forwarded to an address. A user who can write a pod's status must not be able to
+/// reach this server's own machine, or a cloud's metadata service.
 pub fn is_allowed(ip: IpAddr, loopback: bool) -> bool {
     match ip.to_canonical() {
         // 127.0.0.0/16 belongs to programs of this machine, never to pods.
@@ -191,12 +191,13 @@ mod tests {
         assert_eq!(check(&["a", "b"], "b"), Ok("b".to_owned()));
         assert_eq!(check(&["a"], "init"), Ok("init".to_owned()));
         assert_eq!(check(&["a"], "c"), Err((400, "container c is not valid for pod web".to_owned())));
-        let choose = "a container name must be specified for pod web, choose one of: [a b] or one of the init containers: [init]";
+        let choose = "a container name must be specified for pod web, choose one of: [a b] or one of the init \
+                      containers: [init]";
         assert_eq!(check(&["a", "b"], ""), Err((400, choose.to_owned())));
     }
 
     #[test]
-    fn an_agent_is_where_its_node_says() {
+    fn an_agents_address_comes_from_its_node() {
         let node =
             |status| serde_json::from_value::<Node>(json!({"metadata": {"name": "n"}, "status": status})).unwrap();
         let addresses = json!([{"type": "Hostname", "address": "n"}, {"type": "InternalIP", "address": "10.0.0.1"}]);
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_written_as_agents_take_them() {
+    fn parameters_are_encoded_for_agents() {
         let query =
             Query::parse("command=sh&command=-c&command=a%26b%20c&stdin=true&stdout=1&tty=false&container=x").unwrap();
         assert_eq!(session_parameters(&query), "?command=sh&command=-c&command=a%26b%20c&input=1&output=1");
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_this_servers_alone_is_not_reached() {
+    fn local_and_metadata_addresses_are_refused() {
         let allowed = |ip: &str| is_allowed(ip.parse().unwrap(), false);
         assert!(["10.0.0.1", "192.0.2.1", "2001:db8::1"].into_iter().all(allowed));
         let refused = ["127.0.0.1", "::1", "::ffff:127.0.0.1", "0.0.0.0", "169.254.0.1", "fe80::1", "224.0.0.1"];

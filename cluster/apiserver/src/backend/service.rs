@@ -1,4 +1,4 @@
-//! Choice of an endpoint behind a service.
+//! Chooses an endpoint of a service.
 
 use super::Backend;
 use super::node::in_pod;
@@ -14,7 +14,7 @@ use store::mvcc::Tree;
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
-/// The reason why a service leads nowhere.
+/// The reason why a service has no usable endpoint.
 #[derive(Debug)]
 pub enum EndpointError {
     /// The service has no port of this number.
@@ -36,20 +36,21 @@ impl From<EndpointError> for Status {
     }
 }
 
-/// Returns a ready pod behind a service, chosen at random. Anybody who may use a proxy can ask for this, so endpoints that
-/// are written by hand do not count: they must not lead this server elsewhere.
+/// Returns a random ready pod of a service. Any user of the proxy can call this, so manually created endpoints are
+/// ignored: they could point this server to arbitrary addresses.
 ///
 /// # Errors
-/// 404 without the service, 503 without such a pod.
+/// 404 if the service does not exist, 503 if it has no such pod.
 pub fn pod_behind(core: &Core, tree: &Tree, namespace: &str, named: Named<'_>) -> Result<Backend, Status> {
     let service = lookup::typed(tree, namespace, named.name)?;
     choose(core, tree, &service, named.port, false).map_err(Status::from)
 }
 
-/// Returns any ready endpoint or the external name of a service that an administrator has named, in a webhook or APIService.
+/// Returns any ready endpoint, or the external name, of a service that an administrator has configured in a webhook or
+/// APIService.
 ///
 /// # Errors
-/// 404 without the service, 503 without an endpoint.
+/// 404 if the service does not exist, 503 if it has no endpoint.
 pub fn endpoint_of(core: &Core, namespace: &str, name: &str, port: u16) -> Result<Backend, EndpointError> {
     let tree = core.store.latest();
     let missing = |_| Status::new(404, "NotFound", format!("service {name:?} not found"));

@@ -1,10 +1,10 @@
-//! Calls of admission and conversion webhooks, over connections that are kept for the next call.
+//! Calls admission and conversion webhooks over pooled connections.
 //!
 //! A server that serves its own clients without TLS, as in tests and trials, calls webhooks without it too.
 
 use super::{Backend, Security, service};
 use crate::core::Core;
-use crate::core::connections::Conversation;
+use crate::core::connections::HttpConnection;
 use admission::{Client, Endpoint, MAX_RESPONSE_BYTES};
 use api::Status;
 use api::go::url::{Url, escape_literal_path, resolve, split_port, unescape};
@@ -15,16 +15,16 @@ use rt::time::timeout;
 use rt::tls::{ClientTls, SYSTEM_AUTHORITIES};
 use std::time::Duration;
 
-/// Maximum size of the machine's list of authorities, which usually has 200 KiB.
+/// Maximum size of the machine's CA bundle, which usually has 200 KiB.
 const MAX_AUTHORITIES_BYTES: usize = 4 << 20;
 
-/// Maximum number of requests of one call, as in Go's client.
+/// Maximum number of requests per call, including redirects, as in Go's client.
 const MAX_REQUESTS: usize = 10;
 
 /// Posts JSON to a webhook, and returns the status code and the body of its response.
 ///
 /// # Errors
-/// The reason why no complete response arrived within `limit`, in the form that Go gives it.
+/// The reason why no complete response arrived within `limit`, worded as in Go.
 pub async fn post(core: &Core, client: &Client, body: Bytes, limit: Duration) -> Result<(u16, Bytes), String> {
     let (host, path) = match &client.endpoint {
         Endpoint::Url(url) => {
@@ -60,7 +60,7 @@ fn with_port(host: &str) -> String {
     if split_port(host).1.is_empty() { format!("{}:443", host.trim_end_matches(':')) } else { host.to_owned() }
 }
 
-/// Posts to `target`, and again wherever a redirect asks for the same request.
+/// Posts to `target`, and follows redirects that preserve the request.
 async fn follow(
     core: &Core,
     client: &Client,
@@ -79,8 +79,8 @@ async fn follow(
     Err(format!("stopped after {MAX_REQUESTS} redirects"))
 }
 
-/// Returns the target to which a redirect leads. Unlike Kubernetes, it refuses other servers: otherwise whoever runs a
-/// webhook could send the API server to any address of its network (CVE-2020-8561).
+/// Returns the target of a redirect. Unlike Kubernetes, it refuses other servers: otherwise a webhook could send the
+/// API server to any address of its network (CVE-2020-8561).
 fn redirected(host: &str, target: &str, location: &str) -> Result<String, String> {
     let to = Url::parse(location)?;
     let base = match (&*to.scheme, &*to.host) {
@@ -108,7 +108,7 @@ async fn exchange(
         }
     };
     backend.security = Security::Named { tls: ClientTls::default(), host: host.to_owned() };
-    // The webhook may have closed an idle connection just now. Calls have no effects that a second one would repeat.
+    // The webhook may have just closed an idle connection. Calls are idempotent, so a retry is safe.
     if let Some(conversation) = core.connections.take(client, &backend.address)
         && let Ok(response) = send(core, client, &backend, conversation, target, body.clone()).await
     {
@@ -126,7 +126,7 @@ async fn send(
     core: &Core,
     client: &Client,
     backend: &Backend,
-    mut conversation: Conversation,
+    mut conversation: HttpConnection,
     target: &str,
     body: Bytes,
 ) -> Result<Response<Bytes>, String> {
@@ -148,7 +148,7 @@ async fn send(
     Ok(Response::from_parts(head, body))
 }
 
-/// Returns the authorities in a `caBundle`, or those of this machine if it is empty.
+/// Returns the CAs in a `caBundle`, or those of this machine if it is empty.
 ///
 /// # Errors
 /// The bundle is empty and the machine has no list.

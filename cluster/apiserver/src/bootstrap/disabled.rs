@@ -8,7 +8,8 @@ use crate::write::update::Edit;
 use api::Status;
 use api::ingress::{CONTROLLER, DISABLED};
 
-/// Returns the classes of disabled components, each with the field and value that tell it from a user's of the same name.
+/// Returns the classes of disabled components, each with the field and value that distinguish it from a user's class of
+/// the same name.
 fn classes(core: &Core) -> impl Iterator<Item = (Target, &'static str, &'static str)> {
     let ingress =
         (Target::built_in("networking.k8s.io", "IngressClass", "", "seaworthy"), "/spec/controller", CONTROLLER);
@@ -25,8 +26,8 @@ pub(super) fn covers(core: &Core, target: &Target) -> bool {
     classes(core).any(|(class, ..)| class.resource.names() == target.resource.names())
 }
 
-/// Deletes these classes and sets the switch of the Ingress controller. A server turns that on only at its start, so that
-/// it does not flip while servers are restarted with other flags one by one.
+/// Deletes these classes and sets the switch of the Ingress controller. A server turns the controller on only at
+/// startup, so that it does not flap during a rolling restart with different flags.
 pub(super) async fn apply(core: &Core, is_starting: bool) -> Result<(), Status> {
     // A concurrent write is a reason to retry.
     let retry =

@@ -1,4 +1,4 @@
-//! Objects that every cluster has. The first server creates them, and they are created again if somebody deletes them.
+//! Objects that every cluster has. The first server creates them, and they are recreated if they are deleted.
 
 mod disabled;
 pub mod policy;
@@ -16,28 +16,28 @@ use rt::time::sleep;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Pause before another attempt if the store does not answer; jittered.
-const RETRY: Duration = Duration::from_millis(500);
+/// Delay before a retry if the store does not respond; jittered.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Pause between two checks that all objects still exist; jittered.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// Interval between checks that all objects still exist; jittered.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Creates missing objects, until each exists or was refused.
 pub async fn run(core: &Core, port: u16) {
-    // Whether the cluster is new shows only as long as it has no namespaces.
-    keep_trying(core, "the default roles", || policy::reconcile(core)).await;
+    // A new cluster can be recognized only while it has no namespaces.
+    retry_create(core, "the default roles", || policy::reconcile(core)).await;
     for (target, object) in objects(core, port) {
-        keep_trying(core, &target.name, || make(core, &target, &object)).await;
+        retry_create(core, &target.name, || create_if_missing(core, &target, &object)).await;
     }
-    keep_trying(core, "the switches of --disable", || disabled::apply(core, true)).await;
-    keep_trying(core, "the default roles of namespaces", || policy::reconcile(core)).await;
-    keep_trying(core, "the settings for aggregated API servers", || front_proxy::publish(core)).await;
-    keep_trying(core, "the status of the ServiceCIDR", || mark_range_ready(core)).await;
+    retry_create(core, "the switches of --disable", || disabled::apply(core, true)).await;
+    retry_create(core, "the default roles of namespaces", || policy::reconcile(core)).await;
+    retry_create(core, "the settings for aggregated API servers", || front_proxy::publish(core)).await;
+    retry_create(core, "the status of the ServiceCIDR", || mark_range_ready(core)).await;
     tracing::info!("all built-in objects exist");
 }
 
-/// Repeats an attempt to create something until it succeeds or is refused.
-async fn keep_trying<F: Future<Output = Result<(), Status>>>(core: &Core, what: &str, attempt: impl Fn() -> F) {
+/// Retries a create until it succeeds or is refused.
+async fn retry_create<F: Future<Output = Result<(), Status>>>(core: &Core, what: &str, attempt: impl Fn() -> F) {
     while let Err(status) = attempt().await {
         if (400..500).contains(&status.code) && status.code != 429 {
             // Waiting would keep the control plane from ever starting.
@@ -45,24 +45,24 @@ async fn keep_trying<F: Future<Output = Result<(), Status>>>(core: &Core, what: 
             break;
         }
         tracing::info!(%status, what, "cannot create a built-in object yet; retrying");
-        let pause = RETRY + core.random().jitter(RETRY);
+        let pause = RETRY_DELAY + core.random().jitter(RETRY_DELAY);
         sleep(pause).await;
     }
 }
 
-/// Restores deleted objects, for ever.
+/// Restores deleted objects, forever.
 pub async fn keep(core: &Core, port: u16) {
     let objects = objects(core, port);
     let mut rotated = core.config.client_authority.changed();
     loop {
-        let pause = LOOK_EVERY + core.random().jitter(LOOK_EVERY);
-        // A new authority ends the pause, so that aggregated API servers learn of it at once.
+        let pause = CHECK_INTERVAL + core.random().jitter(CHECK_INTERVAL);
+        // A new CA interrupts the wait, so that aggregated API servers get it at once.
         let _ = rt::time::timeout(pause, rotated).await;
         rotated = core.config.client_authority.changed();
         let tree = core.store.latest();
         for (target, object) in objects.iter().filter(|(target, _)| find(&tree, target).is_none()) {
             mark::sometimes!("object that every cluster has is made again");
-            if let Err(status) = make(core, target, object).await {
+            if let Err(status) = create_if_missing(core, target, object).await {
                 tracing::debug!(%status, name = target.name, "cannot restore a built-in object");
             }
         }
@@ -102,7 +102,7 @@ async fn mark_range_ready(core: &Core) -> Result<(), Status> {
 }
 
 /// Creates an object unless it exists.
-async fn make(core: &Core, target: &Target, object: &Value) -> Result<(), Status> {
+async fn create_if_missing(core: &Core, target: &Target, object: &Value) -> Result<(), Status> {
     match core.create(target, object.clone(), false, &Caller::server()).await {
         Ok(_) => Ok(()),
         Err(status) if status.reason == "AlreadyExists" => Ok(()),
@@ -164,7 +164,7 @@ fn objects(core: &Core, port: u16) -> Vec<(Target, Value)> {
             },
         });
         objects.push((Target::built_in("", "Service", "kube-system", "kube-dns"), service));
-        // A user who brings another controller makes its class the default: of several, the newest counts.
+        // A user who installs another controller can make its class the default, because the newest default wins.
         let class = json!({
             "metadata": {"name": "seaworthy", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}},
             "spec": {"controller": api::ingress::CONTROLLER},

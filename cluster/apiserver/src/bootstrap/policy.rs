@@ -1,12 +1,13 @@
-//! The default roles and bindings: created at the first start and completed at each later one, as upstream does it.
+//! The default roles and bindings: created at the first start and reconciled at each later one, as in upstream.
 //!
-//! A role gets the rules that it lacks and keeps those that somebody has added; a binding likewise its subjects. The
-//! annotation `rbac.authorization.kubernetes.io/autoupdate: "false"` keeps an object as it is.
+//! A role gets its missing rules and keeps those that users have added; the same goes for the subjects of a binding.
+//! The annotation `rbac.authorization.kubernetes.io/autoupdate: "false"` keeps an object as it is.
 //!
-//! Clusters that are older than roles keep working: whoever holds a certificate from before their first start with roles may
-//! do what everybody could do then. This comes from a binding, which can be deleted.
+//! Clusters that predate RBAC keep working: a certificate from before their first start with RBAC keeps the permissions
+//! that every user had then. A binding grants these, and can be deleted.
 //!
-//! **Invariant:** a cluster gets that binding at most once, and a new one never (`only_an_older_cluster_keeps_its_rights`).
+//! **Invariant:** a cluster gets that binding at most once, and a new one never
+//! (`only_an_older_cluster_keeps_its_rights`).
 
 use crate::core::Core;
 use crate::identity::before_roles::{BEFORE_ROLES, Introduction, NODES_BEFORE_ROLES};
@@ -24,17 +25,18 @@ use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use store::mvcc::Tree;
 
-/// The default role of the network of nodes, which the agents of older versions run under the node's own name.
+/// The default role for node networking, which agents of older versions run under the node's own name.
 const NODE_NETWORK: &str = "seaworthy:node-network";
 
 const LABEL: (&str, &str) = ("kubernetes.io/bootstrapping", "rbac-defaults");
 const AUTO_UPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Creates missing default roles and bindings, and completes the others. Those of a namespace come once it exists.
+/// Creates missing default roles and bindings, and reconciles the others. Namespaced ones are created once their
+/// namespace exists.
 ///
-/// Bindings come first and all ClusterRoles after them, in one transaction: until there are any, authorizers use the default
-/// ones.
+/// Bindings are written first, and then all ClusterRoles in one transaction: until there are any, authorizers use the
+/// default ones.
 ///
 /// # Errors
 /// The store is unavailable.
@@ -52,7 +54,7 @@ pub fn reconcile(core: &Core) -> BoxFuture<'_, Result<(), Status>> {
                 }
                 mark::sometimes!("default roles reconciled by several servers at once");
                 attempts += 1;
-                if attempts == ATTEMPTS {
+                if attempts == MAX_ATTEMPTS {
                     return Err(Status::unavailable("others keep changing the default roles"));
                 }
             }
@@ -61,8 +63,8 @@ pub fn reconcile(core: &Core) -> BoxFuture<'_, Result<(), Status>> {
     })
 }
 
-/// Number of attempts while other servers reconcile, too.
-const ATTEMPTS: usize = 10;
+/// Maximum number of attempts while other servers reconcile concurrently.
+const MAX_ATTEMPTS: usize = 10;
 
 fn bindings(plan: &mut Plan<'_>) -> Result<(), Status> {
     policy::defaults().bindings.iter().try_for_each(|binding| plan.binding(binding))
@@ -70,7 +72,7 @@ fn bindings(plan: &mut Plan<'_>) -> Result<(), Status> {
 
 fn roles(plan: &mut Plan<'_>) -> Result<(), Status> {
     if plan.tree.get(keys::INTRODUCTION.as_bytes()).is_none() {
-        plan.introduce()?;
+        plan.record_first_start()?;
     }
     let policy = policy::defaults();
     policy.roles.iter().try_for_each(|role| plan.role(policy, role))
@@ -84,15 +86,15 @@ struct Plan<'a> {
 }
 
 impl Plan<'_> {
-    /// Notes whether the cluster is older than roles. If so, its users keep their rights.
-    fn introduce(&mut self) -> Result<(), Status> {
+    /// Records whether the cluster predates RBAC. If so, its users keep their permissions.
+    fn record_first_start(&mut self) -> Result<(), Status> {
         let existed = self.tree.get(&keys::namespace("kube-system")).is_some();
         if existed {
             self.keep_older_rights()?;
             tracing::warn!(
                 binding = BEFORE_ROLES,
-                "this cluster has roles from now on. Certificates that were issued before, except those of nodes, keep their \
-                 rights through a ClusterRoleBinding; delete it when everybody has a role"
+                "this cluster has roles from now on. Certificates that were issued before, except those of nodes, \
+                 keep their rights through a ClusterRoleBinding; delete it when everybody has a role"
             );
         }
         let introduction = Introduction { upgraded: existed.then(|| self.core.now().as_second()) };
@@ -106,8 +108,8 @@ impl Plan<'_> {
     fn role(&mut self, policy: &Policy, role: &DefaultRole) -> Result<(), Status> {
         let kind = if role.namespace.is_empty() { "ClusterRole" } else { "Role" };
         let expected = role_object(role);
-        self.settle(kind, (&role.namespace, &role.name), expected, |object| {
-            // The controller that gathers rules may be slower than the first user.
+        self.ensure(kind, (&role.namespace, &role.name), expected, |object| {
+            // The aggregation controller may be slower than the first user.
             let rules = policy.gathered(role);
             set(object, "rules", json!(rules));
         })
@@ -115,11 +117,11 @@ impl Plan<'_> {
 
     fn binding(&mut self, binding: &Binding) -> Result<(), Status> {
         let kind = if binding.namespace.is_empty() { "ClusterRoleBinding" } else { "RoleBinding" };
-        self.settle(kind, (&binding.namespace, &binding.name), binding_object(binding), |_| {})
+        self.ensure(kind, (&binding.namespace, &binding.name), binding_object(binding), |_| {})
     }
 
     /// Creates an object, which `complete` may change first, or completes the existing one.
-    fn settle(
+    fn ensure(
         &mut self,
         kind: &str,
         (namespace, name): (&str, &str),
@@ -168,7 +170,7 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// Adds the roles and bindings for certificates that are older than roles.
+    /// Adds the roles and bindings for certificates that predate RBAC.
     fn keep_older_rights(&mut self) -> Result<(), Status> {
         let verbs = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
         let rules = json!([{"verbs": verbs, "apiGroups": ["*"], "resources": ["*"]}]);
@@ -229,7 +231,7 @@ fn set(object: &mut Value, field: &str, value: Value) {
     }
 }
 
-/// Returns an existing role or binding with what the expected one has in addition; `None` if it lacks nothing.
+/// Returns an existing role or binding, extended to cover the expected one; `None` if it lacks nothing.
 fn completed(existing: &Value, expected: &Value) -> Option<Value> {
     let mut object = existing.clone();
     if existing.pointer("/metadata/annotations").and_then(|it| it.get(AUTO_UPDATE)) == Some(&"false".into()) {
@@ -244,7 +246,7 @@ fn completed(existing: &Value, expected: &Value) -> Option<Value> {
     }
     if let Some(role) = expected.get("roleRef") {
         if existing.get("roleRef") != Some(role) {
-            // The role of a binding cannot change, so the binding is made anew.
+            // The role of a binding is immutable, so the binding is recreated.
             set(&mut object, "roleRef", role.clone());
         }
         extend(&mut object, "subjects", expected.get("subjects"));
@@ -268,7 +270,7 @@ fn completed(existing: &Value, expected: &Value) -> Option<Value> {
     (object != *existing).then_some(object)
 }
 
-/// Adds the items to a list that it lacks.
+/// Appends missing items to a list.
 fn extend(object: &mut Value, field: &str, wanted: Option<&Value>) {
     let wanted = wanted.and_then(Value::as_array).into_iter().flatten();
     let mut items = object.get(field).and_then(Value::as_array).cloned().unwrap_or_default();
@@ -297,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_keeps_what_was_added_and_gets_what_it_lacks() {
+    fn a_role_keeps_added_rules_and_gets_missing_ones() {
         let expected = role("system:public-info-viewer");
         assert_eq!(completed(&expected, &expected), None);
         let mut changed = expected.clone();

@@ -1,4 +1,4 @@
-//! APIServices, which name the server that answers for a group and version.
+//! APIServices, which name the server for a group and version.
 
 use api::Resource;
 use api::resource::{self, Kinds, Source};
@@ -14,7 +14,7 @@ pub struct ApiService {
     pub name: String,
     pub group: String,
     pub version: String,
-    /// Higher ones come first in discovery.
+    /// Groups with a higher priority come first in discovery.
     pub group_priority: i64,
     uid: String,
     pub spec: Value,
@@ -25,7 +25,7 @@ pub struct ApiService {
 }
 
 impl PartialEq for ApiService {
-    /// Compares what was stored, except for the status.
+    /// Compares the stored fields, except for the status.
     fn eq(&self, other: &Self) -> bool {
         self.uid == other.uid && self.spec == other.spec
     }
@@ -54,8 +54,8 @@ impl ApiService {
         }
     }
 
-    /// Returns whether another server answers for its group and version. Of the built-in ones, only the metrics can be
-    /// taken over: a mistake in an APIService must not make the cluster's own objects unreachable.
+    /// Returns whether another server serves its group and version. Of the built-in ones, only the metrics can be taken
+    /// over: a mistake in an APIService must not make the cluster's own objects unreachable.
     pub fn is_remote(&self) -> bool {
         let is_own = |it: &Arc<Resource>| {
             it.group == self.group && it.version == self.version && it.source != Source::Measurement

@@ -1,13 +1,13 @@
-//! Objects of custom kinds: their rules, and their way between the version of a request and that of the store.
+//! Objects of custom kinds: their rules, and their conversion between the requested version and the storage version.
 //!
 //! ```text
 //! stored ─▶ pruned and defaulted in its own version ─▶ converted ─▶ response
 //! request ─▶ validated in its own version ─▶ converted ─▶ pruned and defaulted ─▶ stored
 //! ```
 //!
-//! **Invariant:** a write depends on the revision of its definition. So an object that is newer than its definition fits
-//! the present schema and is served without being parsed, and none is created after the definition's deletion has begun
-//! (`a_lagging_server_writes_by_the_present_definition`).
+//! **Invariant:** a write depends on the revision of its definition. So an object that is newer than its definition
+//! fits the current schema and is served without being parsed, and none is created after the definition's deletion has
+//! begun (`a_lagging_server_writes_by_the_current_definition`).
 
 use crate::catalog::Catalog;
 use crate::storage::keys;
@@ -31,7 +31,7 @@ pub struct CustomKind {
     generation: i64,
     /// A revision of the definition. Objects that were written later fit its schemas.
     pub since: i64,
-    /// The way in which each version of the definition is merged, once somebody has written it.
+    /// The merge schema of each version, built at its first write.
     schemas: Vec<OnceLock<Schema>>,
 }
 
@@ -61,7 +61,7 @@ impl CustomKind {
             && self.resources.iter().map(|resource| &**resource).eq(&summary.resources())
     }
 
-    /// Returns a text that changes whenever the way in which the kind is served does.
+    /// Returns a fingerprint that changes whenever the kind is served differently.
     pub fn edition(&self) -> String {
         format!("{} {} {:?}", self.definition.uid, self.generation, self.definition.names)
     }
@@ -119,7 +119,7 @@ pub fn relabel(object: &mut Value, to: &Version) {
 }
 
 impl CustomVersion {
-    /// Returns whether an object was stored by the present definition, in the version of its `resource`.
+    /// Returns whether an object was stored under the current definition, in the version of its `resource`.
     ///
     /// # Errors
     /// 500 if it cannot be read.
@@ -149,7 +149,7 @@ impl CustomVersion {
         &self.kind.definition.versions[self.index]
     }
 
-    /// Returns the way in which objects of this version are merged.
+    /// Returns the merge schema of this version.
     pub fn schema(&self) -> Schema {
         self.kind.schemas[self.index].get_or_init(|| Schema::custom(&self.rules().schema)).clone()
     }
@@ -181,8 +181,8 @@ impl CustomVersion {
         Ok(())
     }
 
-    /// Removes the requirements on the version's selectable fields from a selector, and returns them. They can be judged
-    /// only after objects are converted.
+    /// Removes the requirements on the version's selectable fields from a selector, and returns them. They can be
+    /// evaluated only after objects are converted.
     pub fn take_own_fields(&self, fields: &mut Fields) -> Fields {
         let own = self.rules().selectable_fields();
         Fields { requirements: fields.requirements.extract_if(.., |it| own.contains(&it.field)).collect() }

@@ -1,7 +1,7 @@
-//! The parts of the API that its own objects define: custom kinds, admission webhooks and policies, and aggregated APIs.
+//! The parts of the API that objects define: custom kinds, admission webhooks and policies, and aggregated APIs.
 //!
-//! A [`Catalog`] is immutable, and a request keeps the one with which it began. It is brought up to date from a tree when
-//! somebody needs it, so it is never older than what the server has read.
+//! A [`Catalog`] is immutable, and a request keeps the one with which it began. It is updated from a tree on demand, so
+//! it is never older than the data that the server has read.
 //!
 //! A write's transaction compares the revisions of its kind's definition and of all admission configurations, so a
 //! server that lags stores nothing under old rules.
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use store::mvcc::{Span, Tree};
 
-/// Beginnings of the keys of definitions and of APIServices.
+/// Key prefixes of definitions and of APIServices.
 const DEFINITIONS: &[u8] = b"/registry/apiextensions.k8s.io/";
 const SERVICES: &[u8] = b"/registry/apiregistration.k8s.io/";
 
@@ -53,7 +53,7 @@ pub struct Defined {
 /// The newest catalog of a server.
 #[derive(Debug, Default)]
 pub struct Catalogs {
-    /// Revision up to which all changes are taken in. Locked during an update.
+    /// Revision up to which all changes are applied. Locked during an update.
     revision: Mutex<i64>,
     newest: watch::Sender<Arc<Catalog>>,
 }
@@ -72,7 +72,7 @@ impl Catalogs {
         self.newest()
     }
 
-    /// Returns the newest catalog that anybody has asked for.
+    /// Returns the newest catalog that has been built.
     pub fn newest(&self) -> Arc<Catalog> {
         Arc::clone(&self.newest.borrow())
     }
@@ -124,7 +124,7 @@ impl Catalog {
         kind.resources.iter().any(|own| Arc::ptr_eq(own, resource)).then(|| kind.version(&resource.version))?
     }
 
-    /// Returns the APIService whose server answers for a group and version instead of this one.
+    /// Returns the APIService to which a group and version are delegated.
     pub fn aggregated(&self, group: &str, version: &str) -> Option<&Arc<ApiService>> {
         self.services.values().find(|it| it.group == group && it.version == version && it.is_remote())
     }

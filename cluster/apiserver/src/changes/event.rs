@@ -23,7 +23,7 @@ pub struct ObjectChange {
     /// The error if a state cannot be decrypted. That state is then `None`.
     pub unreadable: Option<Box<Status>>,
     facts: OnceLock<[Option<Arc<Facts>>; 2]>,
-    /// Encoded events, as far as they were requested and not released.
+    /// Encoded events that were requested and not yet released.
     encoded: Mutex<Vec<(EventType, EventFormat, Bytes)>>,
 }
 
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn selections_are_entered_and_left() {
+    fn event_types_follow_the_selector_match() {
         let told: Vec<_> = [(false, false), (false, true), (true, true), (true, false)]
             .map(|(before, after)| event_type(before, after))
             .into();

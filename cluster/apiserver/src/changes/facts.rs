@@ -13,10 +13,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Maximum number of cached states: those of a thousand nodes with fifty objects each. At some 500 bytes each that is
 /// 30 MB. Without the cache, each of a thousand node agents that lists its pods would decode those of all others.
-const MAX_REMEMBERED: usize = 65_536;
+const MAX_CACHED: usize = 65_536;
 
 /// Maximum size of the cached states, for objects with many labels.
-const MAX_REMEMBERED_BYTES: usize = 64 << 20;
+const MAX_CACHED_BYTES: usize = 64 << 20;
 
 /// The parts of an object that selectors match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl States {
         self.remove(key);
         self.bytes += size(key, facts);
         self.by_key.insert(key.clone(), (revision, Arc::clone(facts)));
-        while self.by_key.len() > MAX_REMEMBERED || self.bytes > MAX_REMEMBERED_BYTES {
+        while self.by_key.len() > MAX_CACHED || self.bytes > MAX_CACHED_BYTES {
             let Some((key, (_, facts))) = self.by_key.pop_first() else { break };
             self.bytes -= size(&key, &facts);
         }
@@ -132,12 +132,12 @@ impl FactsCache {
         selector.is_empty() || self.of(key, stored).is_ok_and(|facts| selector.matches(&facts))
     }
 
-    /// Removes an object that is gone.
+    /// Removes a deleted object.
     pub fn forget(&self, key: &Bytes) {
         self.states().remove(key);
     }
 
-    /// Removes all objects, for when it is unknown which of them are gone.
+    /// Clears the cache. Used when it is unknown which objects were deleted.
     pub fn forget_all(&self) {
         *self.states() = States::default();
     }
@@ -153,16 +153,16 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_is_remembered_is_bounded_by_its_size() {
+    fn the_cache_is_bounded_by_size() {
         let resource = api::resource::find("", "Pod").unwrap();
         let cache = FactsCache::default();
-        let label = "x".repeat(MAX_REMEMBERED_BYTES / 10);
+        let label = "x".repeat(MAX_CACHED_BYTES / 10);
         let value =
             crate::storage::stored::encode(resource, &json!({"metadata": {"name": "a", "labels": {"a": label}}}));
         for n in 0..20 {
             let key = Bytes::from(format!("/registry/core/pods/a/p{n}"));
             cache.of(&key, &Stored::new(resource, value.clone(), 7)).unwrap();
-            assert!(cache.states().bytes <= MAX_REMEMBERED_BYTES);
+            assert!(cache.states().bytes <= MAX_CACHED_BYTES);
         }
         assert_eq!(cache.states().by_key.len(), 9);
         let last = cache.states().by_key.keys().next_back().cloned().unwrap();

@@ -8,12 +8,12 @@
 //! ```
 //!
 //! Each watch pulls at its own pace. Its feed has the changes that it needs, decoded and encoded once for all watches.
-//! A watch that is further behind pulls from the store's tree, and one that compaction has overtaken gets an error. No
+//! A watch that is further behind pulls from the store's tree, and one whose revision is compacted gets an error. No
 //! watch waits for another. A watch whose field selector requires one value shares its feed only with watches for the
-//! same value: of a thousand node agents, a change of a pod wakes one.
+//! same value, so a change of a pod wakes only one of a thousand node agents.
 //!
 //! **Invariant:** pulls return a resource's changes in order, each once, and never split a revision
-//! (`a_watch_far_behind_and_one_that_follows_are_told_the_same`).
+//! (`lagging_and_current_watches_get_the_same_changes`).
 
 use crate::catalog::Catalogs;
 use crate::changes::event::ObjectChange;
@@ -31,11 +31,11 @@ use store::mvcc::Tree;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-/// Maximum number of changes in the feed of a resource: some ten seconds of the busiest one in a cluster of a thousand
+/// Maximum number of changes in the feed of a resource: about ten seconds of the busiest one in a cluster of a thousand
 /// nodes. Older ones come from the tree.
 const MAX_KEPT: usize = 1_024;
 
-/// Maximum number of changes in the feed of one field value: those of a node's pods within some ten seconds.
+/// Maximum number of changes in the feed of one field value: about ten seconds of changes to a node's pods.
 const MAX_KEPT_OF_VALUE: usize = 128;
 
 /// Maximum size of the objects, before and after, that a feed keeps beside its newest change.
@@ -44,11 +44,11 @@ const MAX_KEPT_BYTES: usize = 8 << 20;
 /// Number of newest changes in a feed that keep their encoded events. Most watches are no further behind.
 const MAX_KEPT_ENCODED: usize = 256;
 
-/// Maximum number of changes in one pull, unless a single revision has more, so that a watch that catches up lets
-/// others run.
+/// Maximum number of changes in one pull, unless a single revision has more, so that a watch that catches up yields to
+/// other tasks.
 const MAX_PULLED: usize = 256;
 
-/// Size of the objects at which a pull ends. A watch whose client does not read keeps them beyond their compaction.
+/// Maximum size of the objects in one pull. A watch whose client does not read retains them after their compaction.
 const MAX_PULLED_BYTES: usize = 1 << 20;
 
 /// Maximum number of revisions that one pull reads from the tree.
@@ -59,10 +59,10 @@ const MAX_SCANNED: usize = 10_000;
 pub enum Pull {
     /// Changes in order, perhaps none and perhaps more than the selector matches; and the revision to continue from.
     Changes(Vec<Arc<ObjectChange>>, i64),
-    /// There are no more changes until the feed announces news.
+    /// There are no more changes until the feed sends a notification.
     UpToDate,
     /// The next changes are compacted.
-    Overtaken,
+    Compacted,
 }
 
 /// The feeds of all resources.
@@ -99,7 +99,7 @@ pub struct Feed {
     kept: Mutex<Kept>,
     news: Notify,
     subscribers: AtomicU32,
-    /// The last revision that the feed covers, once its kind is not served any more, or in another way.
+    /// The last revision that the feed covers. Set when its kind is removed or its definition changes.
     ended_at: OnceLock<i64>,
 }
 
@@ -112,7 +112,7 @@ struct Kept {
     bytes: usize,
 }
 
-/// Access of one watch to its feed.
+/// A watch's handle to its feed.
 #[derive(Debug)]
 pub struct Subscription {
     hub: Arc<Hub>,
@@ -201,7 +201,7 @@ impl Hub {
             feeds.all().for_each(|feed| feed.kept().forget(tree.compacted()));
         }
         self.sorted.store(tree.revision(), Ordering::Release);
-        // A feed may be notified twice, which wakes nobody the second time.
+        // A feed may be notified twice; the second notification has no effect.
         woken.iter().for_each(|feed| feed.news.notify_waiters());
     }
 
@@ -221,7 +221,8 @@ impl Hub {
         let key = asked.map(|asked| (resource.key(), asked.field.clone(), asked.value.clone()));
         let mut feeds = self.feeds();
         let new = || Arc::new(Feed::since(self.sorted()));
-        // The kind may have gone since the request began. The feeds are locked, so this is no older than what ends watches.
+        // The kind may have been removed since the request began. The feeds are locked, so this catalog is at least as
+        // new as the one that ends watches.
         let whole = if is_served(&self.catalogs.newest().kinds, resource) {
             Arc::clone(&feeds.whole.entry(resource.key()).or_insert_with(|| (Arc::clone(resource), new())).1)
         } else {
@@ -245,7 +246,7 @@ impl Feeds {
         self.whole.values().map(|(_, feed)| feed).chain(self.values.values())
     }
 
-    /// Ends the feeds of resources that are not among `kinds`. Clients of those that have only changed watch again.
+    /// Ends the feeds of resources that are not among `kinds`. If a kind has only changed, its clients watch again.
     fn serve(&mut self, kinds: Arc<Kinds>, sorted: i64) {
         for (kind, (_, whole)) in self.whole.extract_if(.., |_, (resource, _)| !is_served(&kinds, resource)) {
             mark::sometimes!("watches ended by a change of their kind");
@@ -276,7 +277,7 @@ fn feeds_of_values<'a>(
     }
     let mut feeds = Vec::new();
     let mut from = (kind.clone(), String::new(), String::new());
-    // Go through the fields that watches select by: one or two.
+    // Iterate over the fields that watches select by, usually one or two.
     while let Some(((at, field, _), _)) = values.range(from..).next()
         && at == kind
     {
@@ -299,7 +300,7 @@ impl Feed {
         Self { kept: Mutex::new(Kept { since, ..Kept::default() }), ..Self::default() }
     }
 
-    /// Returns a future that completes at the next news after this call.
+    /// Returns a future that completes at the next notification after this call.
     pub fn news(&self) -> Notified<'_> {
         self.news.notified()
     }
@@ -362,7 +363,7 @@ impl Kept {
 }
 
 impl Subscription {
-    /// Returns the feed, which announces news.
+    /// Returns the feed, which notifies of new changes.
     pub fn feed(&self) -> Arc<Feed> {
         Arc::clone(&self.feed)
     }
@@ -374,7 +375,8 @@ impl Subscription {
 
     /// Returns the changes from revision `next` on.
     pub fn pull(&self, next: i64, store: &dyn Store) -> Pull {
-        // The hub goes on after a feed has ended. A bookmark beyond that end would make the client skip changes.
+        // The hub keeps advancing after a feed has ended. A bookmark beyond that end would make the client skip
+        // changes.
         let sorted = self.hub.sorted().min(self.whole.ended_at.get().copied().unwrap_or(i64::MAX));
         if next > sorted {
             return Pull::UpToDate;
@@ -386,7 +388,7 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        // While the feeds are locked, nobody can subscribe.
+        // No watch can subscribe while the feeds are locked.
         let values = &mut self.hub.feeds().values;
         let is_last = self.feed.subscribers.fetch_sub(1, Ordering::Relaxed) == 1;
         let Some(key) = &self.key else { return };
@@ -422,10 +424,10 @@ fn is_full(changes: usize, bytes: usize) -> bool {
 
 /// Pulls from the tree, for a watch that is behind the feeds.
 fn pull_from(tree: &Tree, resource: &Arc<Resource>, next: i64, encryption: &Encryption) -> Pull {
-    // Changes of the compacted revision itself cannot be used: the states before them are gone, and without these
-    // nobody can tell which objects a selector no longer matches.
+    // Changes of the compacted revision itself cannot be used: their previous states are gone, and those are needed to
+    // find the objects that a selector no longer matches.
     if next <= tree.compacted() {
-        return Pull::Overtaken;
+        return Pull::Compacted;
     }
     mark::sometimes!("watch pulls from the tree");
     let (first, end) = keys::collection(resource, "");
@@ -485,7 +487,7 @@ mod tests {
                     *next = then;
                 }
                 Pull::UpToDate => return all,
-                Pull::Overtaken => panic!("nothing is compacted"),
+                Pull::Compacted => panic!("nothing is compacted"),
             }
         }
     }
@@ -516,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_far_behind_and_one_that_follows_are_told_the_same() {
+    fn lagging_and_current_watches_get_the_same_changes() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
             let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
@@ -557,12 +559,12 @@ mod tests {
             put(&store, &["/registry/core/nodes/n".to_owned()], "").await;
             hub.advance(&store.latest(), &facts);
             assert_eq!(follower.feed.kept().changes.len(), 1);
-            assert!(matches!(follower.pull(20, &store), Pull::Overtaken));
+            assert!(matches!(follower.pull(20, &store), Pull::Compacted));
         });
     }
 
     #[test]
-    fn who_asks_for_a_value_is_told_of_what_has_or_had_it() {
+    fn a_field_watch_gets_objects_that_have_or_had_the_value() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
             let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
@@ -594,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_compacted_is_told_and_never_skipped() {
+    fn compaction_is_reported_and_never_skipped() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
             let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));
@@ -604,14 +606,14 @@ mod tests {
             store.compact(4).await.unwrap();
             hub.advance(&store.latest(), &facts);
             let late = hub.subscribe(pods(), &Selector::default());
-            assert!(matches!(late.pull(2, &store), Pull::Overtaken));
-            assert!(matches!(late.pull(4, &store), Pull::Overtaken));
+            assert!(matches!(late.pull(2, &store), Pull::Compacted));
+            assert!(matches!(late.pull(4, &store), Pull::Compacted));
             assert!(matches!(late.pull(5, &store), Pull::Changes(changes, 7) if changes.len() == 2));
         });
     }
 
     #[test]
-    fn a_feed_that_has_ended_does_not_pass_over_later_changes() {
+    fn an_ended_feed_does_not_skip_later_changes() {
         rt::task::block_on(async {
             let (store, facts) = (MemoryStore::new(), FactsCache::default());
             let hub = Arc::new(Hub::new(&store.latest(), Arc::default(), Encryption::default()));

@@ -1,5 +1,5 @@
-//! The rate at which a watch writes. A write to a socket costs both ends far more than the event in it, so the watches of
-//! a busy feed send batches. A change that follows a quiet time is sent at once.
+//! Limits the rate at which a watch writes. A write to a socket costs both ends far more than the event in it, so the
+//! watches of a busy feed send batches. A change after an idle period is sent at once.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const MAX_INTERVAL: Duration = Duration::from_millis(40);
 /// Time by which a watch may be ahead of its rate, so that the few changes of one operation do not wait.
 const BURST: Duration = Duration::from_millis(30);
 
-/// The rate limit of one watch. Times count from its beginning.
+/// The rate limit of one watch. Times are relative to its start.
 #[derive(Debug, Default)]
 pub struct Pacing {
     /// Time of the next write, if none were allowed to be early.
@@ -19,7 +19,7 @@ pub struct Pacing {
 }
 
 impl Pacing {
-    /// Counts a write. Returns the time until which it must wait, if it must.
+    /// Counts a write. Returns the time until which it must wait, if any.
     pub fn next_write(&mut self, now: Duration, watches: u32) -> Option<Duration> {
         let due = self.next.saturating_sub(BURST);
         self.next = self.next.max(now) + (INTERVAL_PER_WATCH * watches).clamp(MIN_INTERVAL, MAX_INTERVAL);
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lasting_stream_of_changes_waits() {
+    fn only_a_sustained_stream_of_changes_is_delayed() {
         assert_eq!(waits(1, 0), [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 3, 3, 3]);
         assert_eq!(waits(1, 3), [0; 14]);
         assert_eq!(waits(5_000, 40), [0; 14]);

@@ -1,10 +1,10 @@
-//! Links of pages that come through the proxy: those that stay with the backend must lead through the proxy as well.
+//! Rewrites the links of proxied pages, so that those that point to the backend also go through the proxy.
 //!
-//! Only attributes that hold links are changed, in tags as browsers read them: nothing within comments and scripts.
+//! Only link attributes are changed. Tags are parsed as browsers do, so comments and scripts are left alone.
 
 use std::ops::Range;
 
-/// Longest tag whose links are changed. A page of some tool may embed images in its tags, which are longer and no links.
+/// Maximum size of a tag whose links are rewritten. Longer tags usually embed images, not links.
 const MAX_TAG_BYTES: usize = 64 * 1024;
 
 /// Attributes that hold a link, by tag, in the order of upstream's table.
@@ -39,27 +39,27 @@ const LINKS: [(&str, &[&str]); 28] = [
     ("bgsound", &["src"]),
 ];
 
-/// Elements whose content is text up to their own end, whatever it looks like.
+/// Elements whose content is raw text up to their closing tag.
 const RAW: [(&str, &[u8]); 4] =
     [("script", b"</script"), ("style", b"</style"), ("textarea", b"</textarea"), ("title", b"</title")];
 
-/// A page that arrives in pieces.
+/// A page that arrives in chunks.
 pub struct Page<F> {
-    /// Returns where a link leads from the client's side.
+    /// Maps a link to its form for the client.
     relocate: F,
-    /// The beginning of something whose end has not arrived.
+    /// Buffered start of an incomplete token.
     held: Vec<u8>,
-    /// Set within a comment or a script: what ends it.
+    /// The terminator of the current comment or script, if inside one.
     until: Option<&'static [u8]>,
 }
 
 impl<F: Fn(&str) -> String> Page<F> {
-    /// Returns a page without text yet, whose links `relocate` changes.
+    /// Creates an empty page whose links are rewritten by `relocate`.
     pub fn new(relocate: F) -> Self {
         Self { relocate, held: Vec::new(), until: None }
     }
 
-    /// Takes a piece of the page, and returns what can be sent on.
+    /// Consumes a chunk of the page, and returns the output that is ready to send.
     pub fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
         self.held.extend_from_slice(bytes);
         let (mut out, mut at) = (Vec::with_capacity(self.held.len()), 0);
@@ -82,12 +82,12 @@ impl<F: Fn(&str) -> String> Page<F> {
         out
     }
 
-    /// Returns what is left at the end of the page.
+    /// Returns the remaining output at the end of the page.
     pub fn finish(self) -> Vec<u8> {
         self.held
     }
 
-    /// Copies text and the next tag. Returns `None` if more is needed first.
+    /// Copies text and the next tag. Returns `None` if more input is needed.
     fn markup(&self, rest: &[u8], out: &mut Vec<u8>) -> Option<Step> {
         let text = rest.iter().position(|byte| *byte == b'<').unwrap_or(rest.len());
         if text > 0 {
@@ -102,7 +102,7 @@ impl<F: Fn(&str) -> String> Page<F> {
             return None;
         }
         let Some(end) = end_of_tag(rest) else {
-            // So long a tag is none, or has no link that matters.
+            // Anything this long is not a tag, or has no link that matters.
             return (rest.len() > MAX_TAG_BYTES).then(|| {
                 out.push(b'<');
                 Step { bytes: 1, until: None, waits: false }
@@ -125,15 +125,15 @@ impl<F: Fn(&str) -> String> Page<F> {
     }
 }
 
-/// What was taken of a page.
+/// Result of one parsing step.
 struct Step {
     bytes: usize,
     until: Option<&'static [u8]>,
-    /// Set if the rest may be the beginning of what ends a comment or script.
+    /// Set if the rest may be the start of a comment's or script's terminator.
     waits: bool,
 }
 
-/// Copies everything up to what ends a comment or script.
+/// Copies everything up to the terminator of a comment or script.
 fn verbatim(rest: &[u8], end: &'static [u8], out: &mut Vec<u8>) -> Step {
     let found = rest.windows(end.len()).position(|window| window.eq_ignore_ascii_case(end));
     let bytes = found.unwrap_or_else(|| rest.len().saturating_sub(end.len() - 1));
@@ -156,7 +156,7 @@ fn end_of_tag(rest: &[u8]) -> Option<usize> {
     None
 }
 
-/// Returns where in a tag the values of these attributes are.
+/// Returns the byte ranges of these attributes' values in a tag.
 fn values(tag: &[u8], mut at: usize, attributes: &[&str]) -> Vec<Range<usize>> {
     let mut values = Vec::new();
     let skip = |mut at: usize, is: fn(&u8) -> bool| {
@@ -196,7 +196,7 @@ mod tests {
 
     fn check(page: &str, expected: &str) {
         let relocate = |link: &str| if link.starts_with('/') { format!("/proxy{link}") } else { link.to_owned() };
-        // However the page is cut into pieces.
+        // The result must not depend on the chunk size.
         for size in [1, 2, 7, page.len().max(1)] {
             let mut links = Page::new(relocate);
             let mut out: Vec<u8> = page.as_bytes().chunks(size).flat_map(|piece| links.push(piece)).collect();

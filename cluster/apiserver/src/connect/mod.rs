@@ -1,13 +1,12 @@
-//! Requests that a node, a pod or a service answers itself: logs, commands, terminals, ports, and anything else over
-//! HTTP.
+//! Requests that are forwarded to a node, a pod or a service: logs, exec, attach, port forwarding and the HTTP proxy.
 //!
 //! ```text
 //! client ─▶ handler: authorize ─▶ place: choose the address ─▶ backend ══ HTTP ══▶ agent of the node, or pod
 //!    ╚═════════════════ after an upgrade: the same bytes, both ways ══════════════════╝
 //! ```
 //!
-//! This server does not know the protocol that is spoken after an upgrade. A request has a seat in `fairness` until its
-//! response begins. After that, only the end of this server limits its time.
+//! This server does not interpret the protocol after an upgrade. A request holds a seat in `fairness` until its
+//! response begins. After that, it has no timeout and runs at most until this server stops.
 
 mod links;
 mod options;
@@ -42,14 +41,14 @@ use streams::StreamPurpose;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex};
 use tokio::sync::mpsc;
 
-/// Maximum size of an agent's explanation why there is no log, the same as upstream's.
+/// Maximum size of an agent's error message for a log request, the same as upstream's.
 const MAX_EXPLANATION_BYTES: usize = 50_000;
 
 /// Maximum size of one read from an upgraded connection.
 const CHUNK_BYTES: usize = 32 * 1024;
 
-/// Time that a client has to hang up after the backend has.
-const LINGER: Duration = Duration::from_secs(10);
+/// Time that a client has to close its connection after the backend has closed.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The work that continues on the same connection after the response.
 pub type Upgraded = BoxFuture<'static, ()>;
@@ -67,7 +66,7 @@ impl From<Reply> for Connected {
     }
 }
 
-/// A request that a backend answers.
+/// A request to forward to a backend.
 pub struct ForwardedRequest<'a> {
     /// Method, path and headers.
     pub head: &'a request::Parts,
@@ -77,7 +76,7 @@ pub struct ForwardedRequest<'a> {
     pub client: Option<OnUpgrade>,
 }
 
-/// Lets the backend that `target` stands for answer a request.
+/// Forwards a request to the backend of `target`.
 ///
 /// # Errors
 /// The status for the client.
@@ -91,7 +90,7 @@ pub async fn answer(
     let tree = core.store.tree().await.map_err(crate::storage::store::status)?;
     if let Some((kind, options)) = options::of(target, connect, &asked) {
         let attempt = Attempt { core, tree: &tree, target, caller, dry_run: false };
-        attempt.begin_below(Operation::Connect, &kind, &options).await?;
+        attempt.begin_subresource(Operation::Connect, &kind, &options).await?;
     }
     match connect {
         Connect::Log => log(core, &tree, target, asked).await,
@@ -103,12 +102,12 @@ pub async fn answer(
 }
 
 /// Returns upstream's status for a backend that cannot be reached.
-fn unreached(error: String) -> Status {
+fn backend_unreachable(error: String) -> Status {
     mark::sometimes!("agent of a node not reached by the API server");
     Status::new(500, "InternalError", format!("error dialing backend: {error}"))
 }
 
-/// Returns a container's log, which may go on for as long as the container runs.
+/// Returns a container's log, which may stream for as long as the container runs.
 async fn log(core: &Core, tree: &Tree, target: &Target, asked: ForwardedRequest<'_>) -> Result<Connected, Status> {
     let query = asked.query;
     let parameters = place::log_parameters(query)?;
@@ -122,9 +121,9 @@ async fn log(core: &Core, tree: &Tree, target: &Target, asked: ForwardedRequest<
     let backend = agent(tree, node)?;
     let at = format!("/containerLogs/{}/{}/{container}{parameters}", target.namespace, target.name);
     let request = backend.request(Method::GET, &at, &HeaderMap::new(), no_body()).map_err(Status::internal)?;
-    let answer = backend.send(core, request).await.map_err(unreached)?;
+    let answer = backend.send(core, request).await.map_err(backend_unreachable)?;
     if !answer.status().is_success() {
-        return Err(explained(answer).await);
+        return Err(agent_error(answer).await);
     }
     if let Some(client) = asked.client.filter(|_| upgrade_of(&asked.head.headers).is_some()) {
         return log_by_websocket(&asked.head.headers, client, answer.into_body());
@@ -153,7 +152,7 @@ fn log_by_websocket(headers: &HeaderMap, client: OnUpgrade, mut log: ForwardedBo
         };
         tokio::select! {
             biased;
-            // The client may hang up at any time.
+            // The client may disconnect at any time.
             _ = streams::serve_log(Io::new(client), reader, rt::time::sleep) => {}
             () = feed => {}
         }
@@ -163,7 +162,7 @@ fn log_by_websocket(headers: &HeaderMap, client: OnUpgrade, mut log: ForwardedBo
 }
 
 /// Converts an agent's refusal, which is plain text, to a status.
-async fn explained(answer: Response<ForwardedBody>) -> Status {
+async fn agent_error(answer: Response<ForwardedBody>) -> Status {
     let code = answer.status();
     let body = Limited::new(answer.into_body(), MAX_EXPLANATION_BYTES).collect().await;
     let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned()).unwrap_or_default();
@@ -206,13 +205,14 @@ async fn session(
 async fn pass(core: &Arc<Core>, backend: &Backend, at: &str, asked: ForwardedRequest<'_>) -> Result<Connected, Status> {
     let ForwardedRequest { head, body, client, .. } = asked;
     let request = backend.request(head.method.clone(), at, &head.headers, body).map_err(Status::internal)?;
-    relay(core, backend.send(core, request).await.map_err(unreached)?, &head.headers, client)
+    relay(core, backend.send(core, request).await.map_err(backend_unreachable)?, &head.headers, client)
 }
 
-/// Returns a backend's response to the client, and after an upgrade carries all bytes that follow.
+/// Returns a backend's response to the client, and after an upgrade relays all bytes that follow.
 ///
 /// # Errors
-/// 500 if the backend upgrades a connection whose client cannot, or neither grants nor refuses the upgrade that `asked` wants.
+/// 500 if the backend upgrades a connection that the client cannot upgrade, or neither grants nor refuses a requested
+/// upgrade.
 pub fn relay(
     core: &Core,
     mut answer: Response<ForwardedBody>,
@@ -225,7 +225,7 @@ pub fn relay(
             // A client would follow a redirect with its credentials, to a pod that the backend has chosen.
             return Err(Status::internal(format!("invalid upgrade response: status code {code}")));
         }
-        return Ok(passed(answer).into());
+        return Ok(into_reply(answer).into());
     }
     let Some(client) = client else { return Err(Status::internal("this connection cannot be upgraded")) };
     let server = hyper::upgrade::on(&mut answer);
@@ -233,38 +233,37 @@ pub fn relay(
     let connection = answer.into_body().connection;
     let mut closing = core.closing.subscribe();
     let upgraded = async move {
-        let carry = async {
+        let copying = async {
             if let (Ok(client), Ok(server)) = tokio::join!(client, server) {
-                carry(Io::new(client), Io::new(server)).await;
+                copy_bidirectional(Io::new(client), Io::new(server)).await;
             }
         };
         tokio::select! {
             biased;
             _ = closing.wait_for(|closing| *closing) => {}
-            () = carry => {}
+            () = copying => {}
         }
         drop(connection);
     };
     Ok(Connected { reply, upgraded: Some(Box::pin(upgraded)) })
 }
 
-/// Carries bytes both ways until the server has no more. Then the client has a moment to hang up: closing first, with
-/// unread bytes from the client, could cost it the end of the output.
-async fn carry(client: impl AsyncRead + AsyncWrite, server: impl AsyncRead + AsyncWrite) {
+/// Copies bytes in both directions until the server closes. The client then gets a moment to close, because closing
+/// first, with unread bytes from the client, could discard the end of the output.
+async fn copy_bidirectional(client: impl AsyncRead + AsyncWrite, server: impl AsyncRead + AsyncWrite) {
     let (from_client, to_client) = tokio::io::split(client);
     let (from_server, to_server) = tokio::io::split(server);
     let (mut up, mut down) = (pin!(copy(from_client, to_server)), pin!(copy(from_server, to_client)));
     tokio::select! {
         biased;
         () = down.as_mut() => {
-            let _ = timeout(LINGER, up).await;
+            let _ = timeout(LINGER_TIMEOUT, up).await;
         }
         () = up.as_mut() => down.await,
     }
 }
 
-/// Copies until either end hangs up, then ends this direction. Errors are dropped, since there is nobody to report them
-/// to.
+/// Copies until either end closes, then shuts down this direction. Errors are ignored, since they cannot be reported.
 async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) {
     let mut buffer = vec![0; CHUNK_BYTES];
     while let Ok(count @ 1..) = from.read(&mut buffer).await {
@@ -275,12 +274,12 @@ async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin)
     let _ = to.shutdown().await;
 }
 
-fn passed(answer: Response<ForwardedBody>) -> Reply {
+fn into_reply(answer: Response<ForwardedBody>) -> Reply {
     let (head, body) = answer.into_parts();
     Reply { code: head.status.as_u16(), headers: end_to_end(&head.headers), body: Body::ForwardedBody(Box::new(body)) }
 }
 
-/// Forwards a request to whatever listens on a node, in a pod or behind a service.
+/// Proxies a request to a port of a node, a pod or a service.
 async fn proxy(
     core: &Arc<Core>,
     tree: &Tree,
@@ -340,7 +339,7 @@ async fn proxy(
     let is_page = text(answer.headers(), &header::CONTENT_TYPE).starts_with(HTML)
         && !answer.headers().contains_key(header::CONTENT_ENCODING)
         && head.method != Method::HEAD;
-    let mut reply = if is_page { page(answer, own.to_owned(), hosts.clone()) } else { passed(answer) };
+    let mut reply = if is_page { page(answer, own.to_owned(), hosts.clone()) } else { into_reply(answer) };
     let location = text(&reply.headers, &header::LOCATION);
     if let Ok(location) = HeaderValue::from_str(&relocated(location, own, &hosts))
         && !location.is_empty()
@@ -353,8 +352,8 @@ async fn proxy(
 /// The content type of pages.
 const HTML: &str = "text/html";
 
-/// Sends a page on, whose links lead through the proxy if they stay with the backend. If the backend hangs up early, the
-/// page ends there.
+/// Streams a page to the client, and rewrites its links to the backend so that they go through the proxy. If the
+/// backend closes early, the page is truncated.
 fn page(answer: Response<ForwardedBody>, own: String, hosts: [String; 2]) -> Reply {
     let (head, mut body) = answer.into_parts();
     let mut headers = end_to_end(&head.headers);
@@ -368,7 +367,7 @@ fn page(answer: Response<ForwardedBody>, own: String, hosts: [String; 2]) -> Rep
                 return;
             }
         }
-        // Nobody is left to read it if this fails.
+        // This fails only if the client has disconnected.
         let _ = sender.send(page.finish().into()).await;
     };
     Reply { code: head.status.as_u16(), headers, ..Reply::stream(send) }
@@ -378,8 +377,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &header::HeaderName) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Returns the location of a redirect for the client: below the proxy, if it stays with the backend, whose names are
-/// `hosts`.
+/// Rewrites the location of a redirect to go through the proxy if it points to the backend, whose names are `hosts`.
 fn relocated(location: &str, own: &str, hosts: &[String]) -> String {
     let after_scheme = location.split_once("://").map(|(_, rest)| rest).or_else(|| location.strip_prefix("//"));
     let path = match after_scheme {

@@ -1,4 +1,4 @@
-//! The options of a connection as an object, which is what admission webhooks and policies judge.
+//! The options of a connection as an object, for admission webhooks and policies.
 
 use super::ForwardedRequest;
 use crate::answer::discovery::options_of;

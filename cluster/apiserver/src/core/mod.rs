@@ -1,4 +1,4 @@
-//! State that all requests share, and the way in which a request that changes something is decided and carried out.
+//! State that all requests share, and the loop that decides and commits mutating requests.
 //!
 //! ```text
 //!                 ┌─── current tree ◀── a precondition failed ──┐
@@ -7,7 +7,7 @@
 //!                 └─ refused over a tree that may lag ─▶ decide again over a current one
 //! ```
 //!
-//! **Invariant:** a response that was decided over a tree that may lag is sent only once a transaction has confirmed it
+//! **Invariant:** a response that was decided on a possibly stale tree is sent only once a transaction has confirmed it
 //! (`a_lagging_server_refuses_nothing_wrongly`).
 
 pub mod connections;
@@ -44,12 +44,12 @@ use std::time::Duration;
 use store::mvcc::Tree;
 use store::{ClientError, RefusedKind};
 
-/// Number of transactions that a request tries while others keep changing what it names no version of.
-const ATTEMPTS: usize = 120;
+/// Maximum number of transactions for a request that keeps conflicting on data for which it names no version.
+const MAX_ATTEMPTS: usize = 120;
 
-/// Pauses of a write that waits for the first count of a quota. The count usually takes milliseconds, and a chart that creates
-/// a quota and then its objects must not fail in between.
-const QUOTA_PAUSES_MS: [u64; 5] = [10, 40, 150, 600, 1200];
+/// Delays of a write that waits for a quota's usage to be first computed. That usually takes milliseconds, and a chart
+/// that creates a quota and then its objects must not fail in between.
+const QUOTA_DELAYS_MS: [u64; 5] = [10, 40, 150, 600, 1200];
 
 /// Maximum size of a transaction's puts: the store's limit, less the overhead around them.
 const MAX_PUT_BYTES: usize = store::MAX_REQUEST_BYTES - 16 * 1024;
@@ -75,7 +75,7 @@ pub struct Core {
     pub authenticator: Arc<dyn Authenticator>,
     pub authorizer: Arc<dyn Authorizer>,
     pub(crate) freshness: Freshness,
-    /// The outside provider of identities, if there is one.
+    /// The OIDC provider, if there is one.
     pub(crate) oidc: Option<Provider>,
     pub(crate) audit: Option<Arc<AuditLog>>,
     /// Handler for paths that the API does not know, once it is set.
@@ -100,9 +100,9 @@ pub struct Core {
 /// The reason why a request is not allowed.
 #[derive(Debug)]
 pub enum Refusal {
-    /// The user has no right to it; the text may be empty.
+    /// The user lacks the permission; the reason may be empty.
     Denied(String),
-    /// This server cannot find out at present.
+    /// This server cannot currently determine the user's permissions.
     Unconfirmed(Status),
 }
 
@@ -184,10 +184,10 @@ impl Core {
 
     /// Decides whether a user may perform a request, and returns the reason.
     ///
-    /// The local tree may lag: a right may just have been given through another server, so a refusal counts only over a
-    /// current tree. A right may have been taken away, so it counts only over a tree that was current moments ago.
+    /// The local tree may lag. A permission may just have been granted through another server, so a denial counts only
+    /// on a current tree. A permission may have been revoked, so it counts only on a tree that was recently current.
     /// Administrators and paths such as `/livez` need no confirmation. A server that is still joining allows only
-    /// paths, and only by the default roles.
+    /// non-resource paths, and only by the default roles.
     ///
     /// # Errors
     /// See [`Refusal`].
@@ -229,29 +229,28 @@ impl Core {
         lock(&self.random)
     }
 
-    /// Decides a request and carries the decision out. Returns the decision's result, and the revision that it belongs
-    /// to. `decide` waits only for webhooks and the authorizer, and is called again for each newer tree.
+    /// Decides a request and commits the decision. Returns the decision's result, and the revision that it belongs to.
+    /// `decide` waits only for webhooks and the authorizer, and is called again for each newer tree.
     ///
-    /// `decide` refuses a request for an outdated version. Other conflicts are retried many times, because the client has
-    /// not caused them: quotas or webhooks have changed, or the object of a patch that names no version.
+    /// `decide` refuses a request for an outdated version. Other conflicts are retried many times, because the client
+    /// has not caused them: quotas or webhooks have changed, or the object of a patch that names no version.
     ///
     /// # Errors
-    /// The refusal by `decide` over a current tree; 409 if others are always faster; errors of the store.
+    /// The error of `decide` on a current tree; 409 if every attempt conflicts; errors of the store.
     pub async fn transact<T, F: Future<Output = Result<Decision<T>, Status>>>(
         &self,
         fence: Option<&Fence>,
         about: (&Resource, &str),
         decide: impl FnMut(Tree) -> F,
     ) -> Result<(T, i64), Status> {
-        let done = self.try_transact(ATTEMPTS, fence, about, decide).await?;
+        let done = self.try_transact(MAX_ATTEMPTS, fence, about, decide).await?;
         done.ok_or_else(|| Status::conflict(about.0, about.1, MODIFIED))
     }
 
-    /// Does the same as [`transact`](Self::transact), but returns `None` once others were faster in `max_attempts`
-    /// transactions.
+    /// Like [`transact`](Self::transact), but returns `None` after `max_attempts` conflicts.
     ///
     /// # Errors
-    /// The refusal by `decide` over a current tree; errors of the store.
+    /// The error of `decide` on a current tree; errors of the store.
     pub async fn try_transact<T, F: Future<Output = Result<Decision<T>, Status>>>(
         &self,
         max_attempts: usize,
@@ -262,14 +261,14 @@ impl Core {
         let mut tree = self.store.latest();
         let mut current = false;
         let mut attempts = 0;
-        let mut pauses = QUOTA_PAUSES_MS.iter().copied().map(Duration::from_millis);
+        let mut pauses = QUOTA_DELAYS_MS.iter().copied().map(Duration::from_millis);
         while attempts < max_attempts {
             let guarded = decide(tree.clone()).await.and_then(|decision| guard(decision, fence, &tree, about));
             match guarded.and_then(|decision| self.encrypt(decision, &tree)) {
                 Ok(Decision::Write(change, given)) => {
                     check_size(&change)?;
                     attempts += 1;
-                    // The store changes its tree in place if nobody shares it. Otherwise it copies a path for each key.
+                    // The store changes its tree in place if it is not shared. Otherwise it copies a path for each key.
                     drop(tree);
                     let revision = self.batches.commit(&self.store, change).await.map_err(|error| {
                         if error == ClientError::Refused(RefusedKind::LeaseNotFound) {
@@ -330,7 +329,7 @@ fn check_size(change: &PendingTxn) -> Result<(), Status> {
     Ok(())
 }
 
-/// A counter's increment, which lasts until this is dropped.
+/// Guard that keeps a counter incremented until it is dropped.
 #[derive(Debug)]
 pub struct Held {
     core: Arc<Core>,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// Facts about a request by which its user is identified.
+/// The parts of a request that identify its user.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionInfo<'a> {
     /// Address of the other end of the connection.
@@ -27,7 +27,7 @@ pub struct Peer {
     pub address: SocketAddr,
     /// Subject of the certificate that it has presented and the connection has verified.
     pub subject: Option<Arc<Subject>>,
-    /// True if it has presented a certificate that does not count. Then it is nobody, not an anonymous user.
+    /// True if it has presented an invalid certificate. It is then rejected, not treated as an anonymous user.
     pub is_refused: bool,
 }
 
@@ -45,18 +45,18 @@ pub trait Authenticator: Send + Sync + 'static {
     /// 401 if the user is unknown.
     fn authenticate(&self, connection: &ConnectionInfo<'_>) -> Result<User, Status>;
 
-    /// Returns the user that a bearer token belongs to, regardless of the connection; `None` if it belongs to nobody.
+    /// Returns the user that a bearer token belongs to, regardless of the connection; `None` if the token is unknown.
     fn user_of_token(&self, _token: &str) -> Option<User> {
         None
     }
 
-    /// Returns whether this server must catch up with the others before it accepts `token` for `path`, because they may have
-    /// replaced the token.
+    /// Returns whether this server must catch up with the others before it accepts `token` for `path`, because they may
+    /// have replaced the token.
     fn needs_current_state(&self, _token: &str, _path: &str) -> bool {
         false
     }
 
-    /// Verifies a token that only another service can judge. Returns `None` for all other tokens.
+    /// Verifies a token that only an external service can verify. Returns `None` for all other tokens.
     fn verify_remotely<'a>(
         &'a self,
         _token: &'a str,
@@ -71,13 +71,14 @@ pub trait Authorizer: Send + Sync + 'static {
     /// Decides whether `user` may perform a request. Returns the reason why.
     ///
     /// # Errors
-    /// The reason for the refusal, for people; may be empty.
+    /// A human-readable reason for the refusal; may be empty.
     fn authorize(&self, user: &User, attributes: &Attributes<'_>) -> Result<Grant, String>;
 
-    /// Returns the user's rules in a namespace, for users who ask. [`Authorizer::authorize`] alone decides.
+    /// Returns the user's rules in a namespace, for information only. [`Authorizer::authorize`] alone decides.
     fn rules(&self, user: &User, namespace: &str) -> UserRules;
 
-    /// Returns whether the authorizer knows any roles. A new cluster has none for a moment, and then a refusal means nothing.
+    /// Returns whether the authorizer knows any roles. A new cluster briefly has none, and a denial is then
+    /// inconclusive.
     fn has_roles(&self) -> bool {
         true
     }
@@ -87,11 +88,11 @@ pub trait Authorizer: Send + Sync + 'static {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserRules {
     pub rules: Vec<PolicyRule>,
-    /// The reason why the user may have more rights than these, if that is so.
+    /// The reason why the rules may be incomplete, if they are.
     pub incomplete: Option<String>,
 }
 
-/// An authenticator and authorizer for which everybody is in the group that may do anything.
+/// An authenticator and authorizer that treats every client as an administrator.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AllowAll;
 
@@ -150,7 +151,8 @@ pub fn forbidden(user: &User, attributes: &Attributes<'_>, why: &str) -> Status 
     let qualified = if group.is_empty() { (*resource).to_owned() } else { format!("{resource}.{group}") };
     let named = if name.is_empty() { qualified } else { format!("{qualified} {name:?}") };
     let message = format!(
-        "{named} is forbidden: User {:?} cannot {verb} resource \"{resource}{below}\" in API group {group:?} {scope}{why}",
+        "{named} is forbidden: User {:?} cannot {verb} resource \"{resource}{below}\" in API group {group:?} \
+         {scope}{why}",
         user.name
     );
     let mut status = Status::new(403, "Forbidden", message);
@@ -165,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_peers_address_says_who_asks() {
+    fn the_peer_address_identifies_the_user() {
         let node = User::new("system:node:n1", &["system:nodes"]);
         let users = BTreeMap::from([(IpAddr::from([10, 0, 0, 1]), node.clone())]);
         let headers = HeaderMap::new();
@@ -192,8 +194,8 @@ mod tests {
         };
         assert_eq!(
             forbidden(&user, &attributes, "").message,
-            "deployments.apps \"b\" is forbidden: User \"ann\" cannot get resource \"deployments\" in API group \"apps\" in the \
-             namespace \"a\""
+            "deployments.apps \"b\" is forbidden: User \"ann\" cannot get resource \"deployments\" in API group \
+             \"apps\" in the namespace \"a\""
         );
         let path = Attributes { verb: "get", path: "/healthz", ..Attributes::default() };
         assert_eq!(forbidden(&user, &path, "").message, "forbidden: User \"ann\" cannot get path \"/healthz\"");

@@ -1,17 +1,18 @@
-//! The cluster's authorizer: role-based access control, and the rights of nodes.
+//! The cluster's authorizer: role-based access control, and node authorization.
 //!
 //! ```text
 //! store's local tree ── changes since the last decision ──▶ RoleIndex, NodeGraph ──▶ decision
 //! ```
 //!
-//! A decision first takes in what has changed in the local tree, so it is never older than what the server would read.
+//! A decision first applies the changes in the local tree, so it is never older than the data that the server would
+//! read.
 //!
 //! A denied request is authorized again on a current tree, so a new permission counts at once on every server. An
 //! allowed one needs a tree that was current recently (see `freshness.rs`), so a revoked permission ends within
 //! seconds, even in a partition.
 //!
-//! **Invariant:** what follows from single changes is what follows from reading everything anew
-//! (`changes_lead_to_what_a_new_server_reads`).
+//! **Invariant:** incremental updates give the same result as a full rebuild
+//! (`incremental_updates_match_a_full_rebuild`).
 
 use crate::identity::auth::{Attributes, Authorizer, Grant, User, UserRules};
 use crate::identity::references;
@@ -40,7 +41,7 @@ pub struct ClusterAuthorizer {
 
 #[derive(Default)]
 struct State {
-    /// Revision up to which all changes are taken in; 0 before the first decision.
+    /// Revision up to which all changes are applied; 0 before the first decision.
     revision: i64,
     roles: RoleIndex,
     nodes: NodeGraph,
@@ -49,13 +50,13 @@ struct State {
 /// A resource on which decisions depend.
 struct Followed {
     resource: Arc<Resource>,
-    /// Beginning of its keys.
+    /// Prefix of its keys.
     prefix: Vec<u8>,
-    take: fn(&mut State, Place<'_>, Option<&Stored>) -> Result<(), Status>,
+    take: fn(&mut State, NamespacedName<'_>, Option<&Stored>) -> Result<(), Status>,
 }
 
 /// Namespace and name of an object.
-type Place<'a> = (&'a str, &'a str);
+type NamespacedName<'a> = (&'a str, &'a str);
 
 #[derive(Deserialize)]
 struct RoleObject {
@@ -94,17 +95,21 @@ impl ClusterAuthorizer {
     /// Creates an authorizer over a store, which it reads at its first decision.
     pub fn new(store: Arc<dyn Store>) -> Self {
         let followed = [
-            ("rbac.authorization.k8s.io", "ClusterRole", take_role as fn(&mut State, Place<'_>, Option<&Stored>) -> _),
-            ("rbac.authorization.k8s.io", "Role", take_role),
-            ("rbac.authorization.k8s.io", "ClusterRoleBinding", take_binding),
-            ("rbac.authorization.k8s.io", "RoleBinding", take_binding),
-            ("", "Pod", take_pod),
-            ("", "PersistentVolume", take_volume),
+            (
+                "rbac.authorization.k8s.io",
+                "ClusterRole",
+                apply_role as fn(&mut State, NamespacedName<'_>, Option<&Stored>) -> _,
+            ),
+            ("rbac.authorization.k8s.io", "Role", apply_role),
+            ("rbac.authorization.k8s.io", "ClusterRoleBinding", apply_binding),
+            ("rbac.authorization.k8s.io", "RoleBinding", apply_binding),
+            ("", "Pod", apply_pod),
+            ("", "PersistentVolume", apply_volume),
             ("storage.k8s.io", "VolumeAttachment", |state, (_, name), stored| {
-                take_belonging(state, Object::new("volumeattachments", "", name), stored)
+                apply_node_object(state, Object::new("volumeattachments", "", name), stored)
             }),
             ("resource.k8s.io", "ResourceSlice", |state, (_, name), stored| {
-                take_belonging(state, Object::new("resourceslices", "", name), stored)
+                apply_node_object(state, Object::new("resourceslices", "", name), stored)
             }),
         ];
         let followed = followed.into_iter().filter_map(|(group, kind, take)| {
@@ -159,20 +164,29 @@ impl Followed {
         let stored = (!removed).then(|| Stored::of(&self.resource, kv));
         if let Err(error) = (self.take)(state, place, stored.as_ref()) {
             // An object that cannot be read grants nothing.
-            tracing::warn!(%error, kind = %self.resource.kind, name = place.1, "cannot read an object that rights depend on");
+            tracing::warn!(
+                %error,
+                kind = %self.resource.kind,
+                name = place.1,
+                "cannot read an object that rights depend on"
+            );
             let _ = (self.take)(state, place, None);
         }
     }
 }
 
-fn take_role(state: &mut State, (namespace, name): Place<'_>, stored: Option<&Stored>) -> Result<(), Status> {
+fn apply_role(state: &mut State, (namespace, name): NamespacedName<'_>, stored: Option<&Stored>) -> Result<(), Status> {
     let rules =
         stored.map(|stored| stored.read::<RoleObject>().map(|role| role.rules.unwrap_or_default())).transpose()?;
     state.roles.set_role(namespace, name, rules);
     Ok(())
 }
 
-fn take_binding(state: &mut State, (namespace, name): Place<'_>, stored: Option<&Stored>) -> Result<(), Status> {
+fn apply_binding(
+    state: &mut State,
+    (namespace, name): NamespacedName<'_>,
+    stored: Option<&Stored>,
+) -> Result<(), Status> {
     let Some(stored) = stored else {
         state.roles.remove_binding(namespace, name);
         return Ok(());
@@ -183,14 +197,14 @@ fn take_binding(state: &mut State, (namespace, name): Place<'_>, stored: Option<
     Ok(())
 }
 
-fn take_pod(state: &mut State, (namespace, name): Place<'_>, stored: Option<&Stored>) -> Result<(), Status> {
+fn apply_pod(state: &mut State, (namespace, name): NamespacedName<'_>, stored: Option<&Stored>) -> Result<(), Status> {
     let Some(stored) = stored else {
         state.nodes.set_pod(namespace, name, None);
         return Ok(());
     };
     let json = stored.json()?;
     let has = |text: &str| memchr::memmem::find(json, text.as_bytes()).is_some();
-    // Most changes of a pod are of its status. What a bound pod refers to only changes with these fields.
+    // Most changes of a pod affect its status. The references of a bound pod change only with these fields.
     let changes = if state.nodes.has_pod(namespace, name) {
         has("\"ephemeralContainers\"") || has("\"resourceClaimStatuses\"")
     } else {
@@ -202,13 +216,13 @@ fn take_pod(state: &mut State, (namespace, name): Place<'_>, stored: Option<&Sto
     Ok(())
 }
 
-fn take_volume(state: &mut State, (_, name): Place<'_>, stored: Option<&Stored>) -> Result<(), Status> {
+fn apply_volume(state: &mut State, (_, name): NamespacedName<'_>, stored: Option<&Stored>) -> Result<(), Status> {
     let volume = stored.map(Stored::parse::<PersistentVolume>).transpose()?;
     state.nodes.set_volume(name, volume.as_ref().and_then(references::of_volume));
     Ok(())
 }
 
-fn take_belonging(state: &mut State, object: Object, stored: Option<&Stored>) -> Result<(), Status> {
+fn apply_node_object(state: &mut State, object: Object, stored: Option<&Stored>) -> Result<(), Status> {
     let node = stored.map(Stored::read::<OfNode>).transpose()?.and_then(|object| object.spec.node_name);
     state.nodes.set_belonging(object, node);
     Ok(())
@@ -323,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_lead_to_what_a_new_server_reads() {
+    fn incremental_updates_match_a_full_rebuild() {
         rt::task::block_on(async {
             let (store, mut random) = (Arc::new(MemoryStore::new()), Random::from_seed(1));
             let running = ClusterAuthorizer::new(store.clone());

@@ -1,4 +1,4 @@
-//! Holders of certificates that were issued before the cluster had roles. They keep their rights through a group.
+//! Holders of certificates that were issued before the cluster had RBAC. They keep their permissions through a group.
 
 use crate::identity::auth::User;
 use crate::storage::keys;

@@ -1,5 +1,5 @@
-//! Bootstrap tokens: `ID.SECRET`, by which a new node asks for its certificate. They are Secrets `bootstrap-token-ID` in
-//! `kube-system`.
+//! Bootstrap tokens: `ID.SECRET`, with which a new node requests its certificate. They are Secrets `bootstrap-token-ID`
+//! in `kube-system`.
 
 use crate::identity::auth::User;
 use crate::identity::credentials::{AUTHENTICATED, is_same_secret};
@@ -11,7 +11,7 @@ use store::mvcc::Tree;
 
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 
-/// Group of all users with such a token, and the beginning of the groups that one may add.
+/// Group of all users with such a token, and the prefix of the extra groups that a token may add.
 const BOOTSTRAPPERS: &str = "system:bootstrappers";
 
 /// Returns the ID and the secret of a token that has the form of a bootstrap token.
@@ -19,10 +19,10 @@ pub fn parts(token: &str) -> Option<(&str, &str)> {
     token.split_once('.').filter(|(id, key)| is_part(id, 6) && is_part(key, 16))
 }
 
-/// Returns the user that a bootstrap token stands for.
+/// Returns the user of a bootstrap token.
 ///
 /// # Errors
-/// The reason why it stands for nobody.
+/// The reason why the token is invalid.
 pub fn user(tree: &Tree, encryption: &Encryption, id: &str, key: &str, now: Timestamp) -> Result<User, TokenError> {
     let name = format!("bootstrap-token-{id}");
     let stored = encryption
@@ -31,7 +31,7 @@ pub fn user(tree: &Tree, encryption: &Encryption, id: &str, key: &str, now: Time
         .ok_or(TokenError::Unknown)?;
     let secret: Secret = stored.parse().map_err(|status| status.message)?;
     check(&secret, id, key, now).map_err(|why| {
-        // Clients do not learn more than that the token is invalid.
+        // Clients learn only that the token is invalid.
         tracing::info!(secret = name, why, "refused a bootstrap token");
         TokenError::Unknown
     })
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_says_who_asks_while_it_lasts_and_may_be_used_for_this() {
+    fn a_token_authenticates_only_if_unexpired_and_enabled() {
         check_values(&[], expect!["system:bootstrap:abcdef of system:bootstrappers, system:authenticated"]);
         check_values(
             &[
@@ -114,7 +114,8 @@ mod tests {
                 ("expiration", "1970-01-01T00:00:01Z"),
             ],
             expect![
-                "system:bootstrap:abcdef of system:bootstrappers, system:bootstrappers:a, system:bootstrappers:a:b, system:authenticated"
+                "system:bootstrap:abcdef of system:bootstrappers, system:bootstrappers:a, system:bootstrappers:a:b, \
+                 system:authenticated"
             ],
         );
         check_values(

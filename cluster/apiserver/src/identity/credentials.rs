@@ -29,8 +29,8 @@ impl std::fmt::Debug for Token {
     }
 }
 
-/// Compares secrets in constant time for texts of one length, so that nobody can guess one letter by letter. The length is
-/// not secret.
+/// Compares secrets of equal length in constant time, so that they cannot be guessed byte by byte. The length is not
+/// secret.
 pub(crate) fn is_same_secret(ours: &[u8], theirs: &[u8]) -> bool {
     let different = ours.iter().zip(theirs).fold(0, |different, (one, other)| different | (one ^ other));
     ours.len() == theirs.len() && std::hint::black_box(different) == 0
@@ -61,7 +61,7 @@ impl Authenticator for Credentials {
         }
     }
 
-    /// Compares with every token, so that the time does not tell which one is close.
+    /// Compares with every token, so that timing does not reveal a near match.
     fn user_of_token(&self, text: &str) -> Option<User> {
         let mut found = None;
         for (token, user) in &self.tokens {
@@ -121,13 +121,13 @@ mod tests {
     }
 
     #[test]
-    fn a_token_says_who_asks() {
+    fn a_token_identifies_its_user() {
         check("/api", "Bearer secret-of-admin", "", expect!["admin of system:masters, system:authenticated"]);
         check("/api", "bearer  secret-of-other", "", expect!["other of system:authenticated"]);
     }
 
     #[test]
-    fn a_wrong_token_is_nobodys_whatever_is_asked_for() {
+    fn a_wrong_token_is_refused_for_every_path() {
         for wrong in ["secret-of-admi", "secret-of-admin2", "Secret-of-admin", "\u{0}", "x"] {
             if let Ok(header) = HeaderValue::from_str(&format!("Bearer {wrong}")) {
                 check("/api", header.to_str().unwrap(), "", expect!["401 Unauthorized"]);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_shows_nothing_is_anonymous() {
+    fn a_client_without_credentials_is_anonymous() {
         check("/livez", "", "", expect!["system:anonymous of system:unauthenticated"]);
         check("/api/v1/pods", "", "", expect!["system:anonymous of system:unauthenticated"]);
     }

@@ -1,7 +1,7 @@
-//! Tracks the age of the local tree, so that a server does not accept revoked tokens or rights.
+//! Tracks the age of the local tree, so that a server does not accept revoked tokens or permissions.
 //!
-//! Knowing a leader is not enough: a member that restarts, or comes back from a partition, hears from the leader before it has
-//! applied what it missed.
+//! Knowing a leader is not enough: after a restart or a partition, a member hears from the leader before it has applied
+//! the entries that it missed.
 
 use crate::storage::store::{Store, status};
 use api::Status;
@@ -11,17 +11,17 @@ use std::sync::Mutex;
 use std::time::Duration;
 use store::mvcc::Tree;
 
-/// Time for which a confirmation counts: well below the 10 s within which a revoked right must be gone.
-const CONFIRMED_FOR: Duration = Duration::from_secs(2);
+/// Time for which a confirmation is valid: well below the 10 s within which a revocation must take effect.
+const CONFIRMATION_TTL: Duration = Duration::from_secs(2);
 
 /// The last time at which the local tree was known to be current.
 #[derive(Debug, Default)]
 pub(crate) struct Freshness(Mutex<Option<Instant>>);
 
 impl Freshness {
-    /// Returns whether the local tree lags by moments at most.
+    /// Returns whether the local tree was recently confirmed to be current.
     pub(crate) fn holds(&self, store: &dyn Store) -> bool {
-        store.is_connected() && lock(&self.0).is_some_and(|at| at.elapsed() < CONFIRMED_FOR)
+        store.is_connected() && lock(&self.0).is_some_and(|at| at.elapsed() < CONFIRMATION_TTL)
     }
 
     /// Waits until the local tree is current, and returns it.
@@ -49,7 +49,7 @@ mod tests {
             assert!(store.is_connected() && !freshness.holds(&store));
             freshness.confirm(&store).await.unwrap();
             assert!(freshness.holds(&store));
-            rt::time::sleep(CONFIRMED_FOR).await;
+            rt::time::sleep(CONFIRMATION_TTL).await;
             assert!(!freshness.holds(&store));
         });
     }

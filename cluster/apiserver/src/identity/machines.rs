@@ -1,7 +1,8 @@
-//! The machines that hold the names of nodes.
+//! Records of which machine owns each node name.
 //!
-//! A machine that joins gets a random tag, which all its client certificates carry as their alternative name. Once the store has a
-//! record for a node's name, only certificates with the record's tag count. Machines that joined an earlier release have the empty tag.
+//! A machine that joins gets a random tag, which all its client certificates carry as their alternative name. Once the
+//! store has a record for a node's name, only certificates with the record's tag are accepted. Machines that joined
+//! under an earlier release have the empty tag.
 
 use crate::storage::lookup;
 use api::ObjectExt;
@@ -16,13 +17,13 @@ const USERS: [&str; 2] = ["system:node:", "seaworthy:node-network:"];
 /// The range of the records' keys in the store.
 const KEYS: [&str; 2] = ["/seaworthy/machines/", "/seaworthy/machines0"];
 
-/// Ending that makes a tag a host name, which never resolves.
+/// Suffix that makes a tag a host name, which never resolves.
 pub const TAG_SUFFIX: &str = ".machine.seaworthy.invalid";
 
 /// Key of the tag among a node's extra attributes as a user.
 pub const TAG_ATTRIBUTE: &str = "seaworthy/machine";
 
-/// The record of the machine that last held a node's name. It outlives the Node, so that former machines stay out.
+/// The record of the machine that last held a node's name. It outlives the Node, so that former machines stay rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Machine {
@@ -36,12 +37,13 @@ pub struct Machine {
     pub joined_revision: i64,
     /// Revision of the certificate authorities that its agent has on disk; empty if the agent does not report it.
     pub trust: String,
-    /// True if it is shut out.
+    /// True if its certificates are rejected.
     pub revoked: bool,
     pub presence: Presence,
 }
 
-/// The agents that have lately checked in with a machine's credentials. Several at a time mean that its disk was copied.
+/// The agents that have recently checked in with a machine's credentials. Several at once mean that its disk was
+/// copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Presence {
@@ -57,9 +59,9 @@ pub struct Presence {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Sighting {
-    /// A text that it draws at its start; empty for older agents.
+    /// A random ID that it generates at startup; empty for older agents.
     pub process: String,
-    /// The address that it gives its node.
+    /// The address that it reports for its node.
     pub address: String,
     /// Number of check-ins by others since its last one.
     pub missed: usize,
@@ -80,14 +82,15 @@ impl Machine {
         tree.latest(&span).filter_map(|stored| parse(&stored.kv.key, &stored.kv.value)).collect()
     }
 
-    /// Returns the record of a node. One that cannot be read admits nobody.
+    /// Returns the record of a node. An unreadable record rejects all certificates.
     pub fn read(tree: &Tree, node: &str) -> Option<Self> {
         let stored = tree.get(Self::key(node).as_bytes())?;
         Some(serde_json::from_slice(&stored.value).unwrap_or(Self { revoked: true, ..Self::default() }))
     }
 }
 
-/// Returns whether a Node exists and an agent has reported its status. An administrator may create a Node ahead of its machine.
+/// Returns whether a Node exists and an agent has reported its status. An administrator may create a Node before its
+/// machine joins.
 pub fn is_registered(tree: &Tree, node: &str) -> bool {
     match lookup::typed::<Node>(tree, "", node) {
         Ok(node) => node.status.and_then(|it| it.node_info).is_some_and(|it| !it.kubelet_version.is_empty()),
@@ -112,7 +115,7 @@ pub fn tag_of(subject: &Subject) -> &str {
     subject.names.iter().find(|name| name.ends_with(TAG_SUFFIX)).map_or("", String::as_str)
 }
 
-/// Returns why a node's certificate no longer counts, if that is so.
+/// Returns the reason why a node's certificate is rejected, if it is.
 pub(crate) fn refusal(tree: &Tree, subject: &Subject) -> Option<String> {
     let node = node_of(subject)?;
     let machine = Machine::read(tree, node)?;

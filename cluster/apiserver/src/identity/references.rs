@@ -6,7 +6,7 @@ use rbac::{Object, PodReferences};
 
 /// Returns the node of a pod and the objects that it names.
 ///
-/// A mirror pod names none: otherwise a node could create one to reach whatever it likes.
+/// A mirror pod names none: otherwise a node could create one to gain access to any object.
 pub fn of_pod(pod: &Pod) -> PodReferences {
     let Some(spec) = &pod.spec else { return PodReferences::default() };
     let node = spec.node_name.clone().unwrap_or_default();
@@ -16,7 +16,7 @@ pub fn of_pod(pod: &Pod) -> PodReferences {
     PodReferences { node, objects: objects_of(pod, spec) }
 }
 
-/// Returns the resource of the first object that a pod names, whatever pod it is.
+/// Returns the resource of the first object that a pod names, even if it is a mirror pod.
 pub fn first_of(pod: &Pod) -> Option<&'static str> {
     let spec = pod.spec.as_ref()?;
     let first = objects_of(pod, spec).first().map(|object| object.resource);
@@ -25,7 +25,7 @@ pub fn first_of(pod: &Pod) -> Option<&'static str> {
     first.or(claims).or_else(|| spec.volumes.iter().flatten().find_map(needed_by))
 }
 
-/// Returns the resource that a volume needs although nodes get no right to an object of it.
+/// Returns the resource that a volume needs, if nodes are not granted access to objects of it.
 fn needed_by(volume: &Volume) -> Option<&'static str> {
     let sources = || volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
     let needs = [
@@ -38,7 +38,7 @@ fn needed_by(volume: &Volume) -> Option<&'static str> {
     needs.into_iter().find_map(|(is_needed, resource)| is_needed.then_some(resource))
 }
 
-/// Returns whether a pod names a Secret, whatever pod it is.
+/// Returns whether a pod names a Secret, even if it is a mirror pod.
 pub fn names_secret(pod: &Pod) -> bool {
     pod.spec.as_ref().is_some_and(|spec| objects_of(pod, spec).iter().any(|object| object.resource == "secrets"))
 }
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_refers_to_what_its_containers_and_volumes_name() {
+    fn a_pod_refers_to_the_objects_of_its_containers_and_volumes() {
         check(
             json!({
                 "serviceAccountName": "robot",

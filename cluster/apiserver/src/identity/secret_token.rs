@@ -1,7 +1,7 @@
-//! Tokens of service accounts that are kept in Secrets. They never expire, and end with their Secret.
+//! Service account tokens that are kept in Secrets. They never expire, and are valid until their Secret is deleted.
 //!
 //! A controller fills the Secrets (`tokens` in the crate `controllers`). Each use compares the token with the Secret's
-//! present content.
+//! current content.
 
 use crate::identity::auth::User;
 use crate::identity::credentials::is_same_secret;
@@ -35,7 +35,7 @@ pub struct Claims {
     sub: String,
 }
 
-/// The fields of Secrets and accounts that decide.
+/// The fields of Secrets and accounts that validation reads.
 #[derive(Deserialize)]
 struct Object {
     metadata: Meta,
@@ -92,10 +92,11 @@ pub fn user(claims: &Claims, token: &str, tree: &Tree, encryption: &Encryption) 
     }
     if secret.metadata.labels.get(INVALID_SINCE).is_some_and(|since| !since.is_empty()) {
         return Err(format!(
-            "the token in secret {namespace}/{name} for service account {namespace}/{account} has been marked invalid. Use \
-             tokens from the TokenRequest API or manually created secret-based tokens, or remove the '{INVALID_SINCE}' label \
-             from the secret to temporarily allow use of this token"
-        ).into());
+            "the token in secret {namespace}/{name} for service account {namespace}/{account} has been marked \
+             invalid. Use tokens from the TokenRequest API or manually created secret-based tokens, or remove the \
+             '{INVALID_SINCE}' label from the secret to temporarily allow use of this token"
+        )
+        .into());
     }
     Ok(user_of_account(namespace, &Reference { name: account.clone(), uid: account_uid.clone() }))
 }

@@ -8,7 +8,7 @@
 //! Tokens are not stored. The objects that a token names are looked up in the in-memory tree at every request.
 //!
 //! **Invariant:** a token becomes invalid with its service account and with the object that it is bound to
-//! (`a_token_ends_with_what_it_names` in tests/api/tokens.rs).
+//! (`a_token_is_invalidated_with_its_bound_objects` in tests/api/tokens.rs).
 
 use crate::identity::auth::User;
 use crate::identity::credentials::AUTHENTICATED;
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use store::mvcc::Tree;
 
 /// Lifetime requested by pods into which admission mounts a token. Old clients in pods read the token only once, so it
-/// is in fact valid for a year. Its use after this time counts as a mistake.
+/// is in fact valid for a year. After this time it counts as stale.
 pub const MOUNTED_SECONDS: i64 = 3_607;
 
 /// Message for an unknown token.
@@ -34,10 +34,11 @@ pub const UNKNOWN: &str = "invalid bearer token";
 /// Message for a token whose pod, node or secret is gone.
 const INVALIDATED: &str = "service account token has been invalidated";
 
-/// The default issuer, the same as kubeadm's. It stays valid as issuer and audience, because running pods have its tokens.
+/// The default issuer, the same as kubeadm's. It stays valid as issuer and audience, because running pods have its
+/// tokens.
 const DEFAULT_ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 
-/// The names under which a cluster issues tokens. Empty fields keep the defaults.
+/// The issuers and audiences of a cluster's tokens. Empty fields keep the defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IssuerConfig {
     /// Accepted issuers. New tokens have the first.
@@ -53,7 +54,7 @@ pub struct IssuerConfig {
 pub struct TokenConfig {
     /// Keys that verify tokens. The first one signs.
     pub keys: rt::Live<Vec<TokenKey>>,
-    /// Issuer of the tokens: the URL below which others find the public key.
+    /// Issuer of the tokens: the base URL for discovery of the public keys.
     pub issuer: String,
     /// Further issuers whose tokens are accepted.
     pub earlier_issuers: Vec<String>,
@@ -61,9 +62,9 @@ pub struct TokenConfig {
     pub jwks_uri: Option<String>,
     /// Audiences of tokens that name none: the API servers.
     pub audiences: Vec<String>,
-    /// Shortest lifetime that a request may name.
+    /// Minimum lifetime that a request may specify.
     pub min_seconds: i64,
-    /// Maximum difference between servers' clocks. For as long, a token counts after its end.
+    /// Allowed clock skew between servers. A token stays valid for this long after it expires.
     pub leeway_seconds: i64,
 }
 
@@ -84,14 +85,14 @@ impl Default for TokenConfig {
     }
 }
 
-/// The reason why a server accepts no token.
+/// The reason why a token is not accepted.
 #[derive(Debug, PartialEq)]
 pub enum TokenError {
-    /// No key or Secret of this cluster stands for the token. Clients are told [`UNKNOWN`].
+    /// No key or Secret of this cluster matches the token. Clients get the message [`UNKNOWN`].
     Unknown,
-    /// The token belongs to nobody. The text is in upstream's words.
+    /// The token is invalid. The message is upstream's.
     Refused(String),
-    /// This server cannot find out at present.
+    /// This server cannot currently verify the token.
     Unconfirmed(Status),
 }
 
@@ -155,7 +156,7 @@ pub struct Binding {
     pub warnafter: Option<i64>,
 }
 
-/// A reference to one object, and not to another one of the same name.
+/// A reference to an object by name and UID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reference {
     pub name: String,
@@ -176,7 +177,7 @@ struct Issuer {
     iss: String,
 }
 
-/// The part of an object that tells whether it still exists.
+/// The fields of an object that show whether it still exists.
 #[derive(Deserialize)]
 struct Live {
     metadata: LiveMeta,
@@ -265,13 +266,14 @@ pub fn key_id(key: &TokenKey) -> String {
     key.public().map(|key| URL_SAFE_NO_PAD.encode(key.id)).unwrap_or_default()
 }
 
-/// Returns the issuer that a JSON Web Token claims to be from, before anything of it is verified.
+/// Returns the issuer that a JSON Web Token claims, without verifying anything.
 pub fn claimed_issuer(token: &str) -> Option<String> {
     let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     serde_json::from_slice::<Issuer>(&claims).ok().map(|claims| claims.iss)
 }
 
-/// Returns the user of verified claims, if the objects that they name exist in `tree` or were to go after `since`.
+/// Returns the user of verified claims, if the objects that they name exist in `tree` and have no deletion timestamp
+/// before `since`.
 pub fn user(claims: &Claims, tree: &Tree, encryption: &Encryption, since: i64) -> Result<User, TokenError> {
     let Binding { namespace, node, pod, secret, serviceaccount, .. } = &claims.kubernetes;
     let deleted = format!("service account {namespace}/{} has been deleted", serviceaccount.name);
@@ -312,8 +314,8 @@ pub(crate) fn user_of_account(namespace: &str, account: &Reference) -> User {
     }
 }
 
-/// Refuses an object that is gone, that was replaced by another one of the same name, or that should have been gone for
-/// a while.
+/// Refuses an object that is missing, was replaced by another one of the same name, or is past its deletion timestamp
+/// by more than the leeway.
 fn check(
     tree: &Tree,
     encryption: &Encryption,
@@ -361,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_counts_in_its_time_for_its_audience() {
+    fn a_token_is_valid_only_in_its_lifetime_and_for_its_audience() {
         let config = config();
         let token = config.sign(&claims(&config.issuer)).unwrap();
         let ask = |audience: &str, at| {
@@ -378,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_was_changed_or_is_of_another_cluster_is_unknown() {
+    fn a_modified_or_foreign_token_is_unknown() {
         let (ours, theirs) = (config(), config());
         let now = Timestamp::from_second(1_500).unwrap();
         let ask = |token: &str| ours.verify(token, &["me".to_owned()], now).map(|claims| claims.jti);

@@ -1,7 +1,8 @@
-//! The life cycle of definitions: accepts their names, establishes them, and deletes their objects before they go.
+//! The life cycle of definitions: accepts their names, establishes them, and deletes their objects before removing
+//! them.
 //!
-//! Every server does this, as upstream's do. Each step is one transaction that depends on all definitions, so servers can
-//! duplicate work but never give one name to two kinds.
+//! Every server does this, as upstream's do. Each step is one transaction that depends on all definitions, so servers
+//! can duplicate work but never give one name to two kinds.
 
 use crate::admission::caller::Caller;
 use crate::catalog::{Catalog, Defined};
@@ -23,9 +24,9 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pause before another look at definitions that wait for objects to go, or whose last step failed. It also gives the
-/// garbage collector time to see the objects go while it still knows their kind.
-const RETRY: Duration = Duration::from_secs(1);
+/// Delay before rechecking definitions that wait for their objects to be deleted, or whose last step failed. It also
+/// gives the garbage collector time to observe the deletions while it still knows the kind.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The fields of a definition on which the names of others depend.
 const NAMES: [&str; 4] = ["metadata.name", "spec.group", "spec.names", "status"];
@@ -36,11 +37,11 @@ enum Progress {
     Settled,
     /// Nothing is left to do until any definition changes.
     Contested,
-    /// The definition needs another look soon.
+    /// The definition must be checked again soon.
     Pending,
 }
 
-/// Looks after all definitions, for ever.
+/// Reconciles all definitions, forever.
 pub async fn run(core: &Core) {
     let mut catalogs = core.catalogs.subscribe();
     // Definitions can have megabytes, so those that are settled are not parsed again.
@@ -64,7 +65,7 @@ pub async fn run(core: &Core) {
             }
         }
         if is_pending {
-            let _ = timeout(RETRY, catalogs.changed()).await;
+            let _ = timeout(RETRY_DELAY, catalogs.changed()).await;
         } else if catalogs.changed().await.is_err() {
             return;
         }
@@ -123,7 +124,7 @@ fn collection(defined: &Defined) -> Option<Target> {
     (!is_built_in).then(|| Target { custom: defined.kind.version(version), ..Target::collection(&resource, "") })
 }
 
-/// Replaces a definition by what `change` returns, unless it has changed since it was read.
+/// Replaces a definition by the result of `change`, unless it has changed since it was read.
 async fn rewrite(
     core: &Core,
     defined: &Defined,

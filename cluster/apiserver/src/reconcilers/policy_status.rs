@@ -1,4 +1,4 @@
-//! The status of ValidatingAdmissionPolicies: warnings about expressions that do not fit the types of the matched kinds.
+//! The status of ValidatingAdmissionPolicies: warnings about expressions that fail type checking for the matched kinds.
 
 use crate::admission::caller::Caller;
 use crate::catalog::Catalog;
@@ -13,17 +13,17 @@ use rt::time::sleep;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pause after a status could not be written.
-const RETRY: Duration = Duration::from_secs(2);
+/// Delay after a status could not be written.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Keeps the statuses up to date, for ever. Every server does so; a later one finds it done.
+/// Keeps the statuses up to date, forever. Every server does this; only the first has to write.
 pub async fn run(core: &Core) {
     let mut catalogs = core.catalogs.subscribe();
     loop {
         let catalog = Arc::clone(&catalogs.borrow_and_update());
         if let Err(status) = update_all(core, &catalog).await {
             tracing::debug!(%status, "cannot write the status of a ValidatingAdmissionPolicy; retrying");
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
         } else if catalogs.changed().await.is_err() {
             return;
         }

@@ -15,13 +15,13 @@ use store::KeyValue;
 /// An object that waits to be sent.
 #[derive(Clone, Debug)]
 pub enum Item {
-    /// As the store has it. It may have to be decrypted, or converted without a webhook.
+    /// In its stored form. It may have to be decrypted, or converted without a webhook.
     Raw(KeyValue),
     /// In plaintext, and in the version of the target.
     Presented(Stored),
 }
 
-/// The means to read the items of one request.
+/// Decodes the items of one request.
 #[derive(Clone, Debug)]
 pub struct ItemReader {
     pub target: Target,

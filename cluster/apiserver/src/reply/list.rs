@@ -21,7 +21,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Time in which a client must read a list, whose unsent objects outlive compaction. Upstream allows one minute.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Number of items from which measuring a list can take milliseconds, and must not hold up other requests.
+/// Number of items above which measuring a list can take milliseconds, and must not block other requests.
 const MANY_ITEMS: usize = 1_000;
 
 /// A list or a Table.
@@ -107,7 +107,7 @@ impl List {
         Ok(copy.buffer)
     }
 
-    /// Chooses the encoding, before any of the list is read. Returns JSON if the list has no form in the wanted one.
+    /// Chooses the encoding, before any of the list is read. Falls back to JSON if the list does not support `wanted`.
     pub(super) fn set_encoding(&mut self, wanted: Encoding, is_pretty: bool) -> Result<Encoding, Status> {
         let (syntax, head, tail) = match wanted {
             Encoding::Json if !is_pretty => return Ok(wanted),

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 use store::KeyValue;
 
-/// Maximum size of the cache: some 20,000 pods. A full cache admits nothing, because a longer list would evict each
+/// Maximum size of the cache: about 20,000 pods. A full cache admits nothing, because a longer list would evict each
 /// message before its second use.
 const MAX_BYTES: usize = 64 << 20;
 
@@ -19,7 +19,7 @@ const MAX_BYTES: usize = 64 << 20;
 const OVERHEAD_BYTES: usize = 200;
 
 /// Interval of sweeps. Each removes the messages that were not used since the last one.
-const SWEEP_EVERY: Duration = Duration::from_secs(15);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Messages of whole objects in their stored version.
 #[derive(Debug, Default)]
@@ -61,10 +61,10 @@ impl MessageCache {
         Ok(message)
     }
 
-    /// Removes unused messages, for ever.
+    /// Removes unused messages, forever.
     pub async fn expire(&self) {
         loop {
-            rt::time::sleep(SWEEP_EVERY).await;
+            rt::time::sleep(SWEEP_INTERVAL).await;
             self.sweep();
         }
     }

@@ -28,7 +28,7 @@ use streams::Gzip;
 use tokio::sync::mpsc;
 
 /// Minimum size of responses that are compressed, the same as upstream's.
-const GZIP_BYTES: usize = 128 * 1024;
+const MIN_GZIP_BYTES: usize = 128 * 1024;
 /// The fastest level, as upstream uses.
 const GZIP_LEVEL: i32 = 1;
 
@@ -37,7 +37,7 @@ const GZIP_LEVEL: i32 = 1;
 pub struct Reply {
     /// HTTP status code.
     pub code: u16,
-    /// Headers that do not follow from the body.
+    /// Headers that are not derived from the body.
     pub headers: HeaderMap,
     pub body: Body,
 }
@@ -48,7 +48,7 @@ pub enum Body {
     Whole(Option<Bytes>),
     /// A list, which is encoded as it is read.
     List(Box<List>),
-    /// A body that is produced bit by bit.
+    /// A body that is produced incrementally.
     Stream(Stream),
     /// A body that arrives from an agent, a pod or a service.
     ForwardedBody(Box<ForwardedBody>),
@@ -88,7 +88,7 @@ impl Reply {
         self
     }
 
-    /// Sets the time by which a stream ends even if nobody reads it.
+    /// Sets the deadline at which a stream ends even if it is not read.
     pub fn ending(mut self, at: Instant) -> Self {
         if let Body::Stream(stream) = &mut self.body {
             stream.ends_by = Some(at);
@@ -136,7 +136,7 @@ impl Reply {
         self
     }
 
-    /// Adds warnings for the person who made the request.
+    /// Adds `Warning` headers for the user.
     pub fn with_warnings(self, warnings: &[String]) -> Self {
         warnings.iter().fold(self, |reply, warning| {
             let text: String = warning.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
@@ -145,8 +145,8 @@ impl Reply {
         })
     }
 
-    /// Converts a JSON document or a list to this encoding, or indents it. Other bodies stay as they are, and so do kinds
-    /// that the encoding lacks.
+    /// Converts a JSON document or a list to this encoding, or indents it. Other bodies are unchanged, and so are kinds
+    /// that the encoding does not support.
     pub fn encoded(mut self, encoding: Encoding, is_pretty: bool) -> Self {
         let is_json = self.headers.get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes() == b"application/json");
         let encoded = match &mut self.body {
@@ -175,7 +175,7 @@ impl Reply {
         }
         match &mut self.body {
             Body::List(list) => list.gzip = Some(Gzip::new(GZIP_LEVEL)),
-            Body::Whole(Some(bytes)) if bytes.len() >= GZIP_BYTES => {
+            Body::Whole(Some(bytes)) if bytes.len() >= MIN_GZIP_BYTES => {
                 // If compression fails, the body is sent uncompressed.
                 let Ok(compressed) = Gzip::new(GZIP_LEVEL).push(bytes, true) else { return self };
                 *bytes = compressed.into();
@@ -356,7 +356,7 @@ mod tests {
     use http_body_util::BodyExt;
 
     #[test]
-    fn a_stream_is_made_as_it_is_read() {
+    fn a_stream_is_produced_as_it_is_read() {
         rt::task::block_on(async {
             let reply = Reply::stream(|chunks| async move {
                 for n in 0..5_u8 {
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_says_when_to_come_back_and_warnings_are_quoted() {
+    fn a_failure_has_retry_after_and_warnings_are_quoted() {
         let reply = Reply::from(Status::too_many_requests("later", 10)).with_warnings(&["unknown field \"a\"".into()]);
         assert_eq!((reply.code, &reply.headers[header::RETRY_AFTER]), (429, &HeaderValue::from_static("10")));
         assert_eq!(reply.headers[header::WARNING], "299 - \"unknown field \\\"a\\\"\"");

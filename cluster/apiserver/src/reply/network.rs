@@ -30,7 +30,9 @@ macro_rules! projections {
 
 projections! {
     Pod { kind: String, api_version: String, metadata: Metadata, spec: Spec, status: PodStatus }
-    Metadata { name: String, namespace: String, uid: String, resource_version: String, labels: BTreeMap<String, String> }
+    Metadata {
+        name: String, namespace: String, uid: String, resource_version: String, labels: BTreeMap<String, String>
+    }
     Spec { node_name: String, host_network: bool, containers: Vec<Container>, init_containers: Vec<Container> }
     Container { name: String, ports: Vec<ContainerPort> }
     PodStatus { phase: String, #[serde(rename = "podIP")] ip: String, #[serde(rename = "podIPs")] ips: Vec<PodIP> }

@@ -1,5 +1,5 @@
-//! Conversion of one object to the version and form that a client has requested. Custom objects must be in the version of
-//! the target already.
+//! Converts one object to the version and form that a client has requested. Custom objects must already be in the
+//! version of the target.
 
 use super::network;
 use crate::model;

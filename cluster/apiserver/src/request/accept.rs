@@ -124,7 +124,7 @@ fn thousandths(text: &str) -> u32 {
     }
 }
 
-/// Returns the best form that the client accepts and this server has.
+/// Returns the best form that the client accepts and this server supports.
 ///
 /// # Errors
 /// 406 if the client accepts none of them.
@@ -160,8 +160,7 @@ fn not_acceptable() -> Status {
 }
 
 impl Form {
-    /// Returns the form with rows of a Table that carry the part of the object that the query parameter `includeObject`
-    /// names.
+    /// Returns the form whose Table rows carry the part of the object that the query parameter `includeObject` selects.
     ///
     /// # Errors
     /// 400 if the value is unknown.
@@ -197,7 +196,7 @@ fn form_of(media: &MediaType<'_>) -> Option<Form> {
 }
 
 /// Returns whether the client accepts responses compressed with gzip, according to its Accept-Encoding.
-pub fn takes_gzip(accept_encoding: &str) -> bool {
+pub fn accepts_gzip(accept_encoding: &str) -> bool {
     accept_encoding.split(',').map(media_type).any(|encoding| encoding.name == "gzip" && encoding.quality > 0)
 }
 
@@ -274,7 +273,8 @@ mod tests {
 
     #[test]
     fn the_clients_order_and_quality_decide() {
-        let kubectl = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json";
+        let kubectl = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,\
+                       application/json";
         assert_eq!(form(kubectl, Content::BuiltIn), Ok(Form::Table("v1", IncludeObject::Metadata)));
         assert_eq!(form(kubectl, Content::Review), Ok(Form::Object(ManagedFields::Shown)));
         assert_eq!(form("", Content::BuiltIn), Ok(Form::Object(ManagedFields::Shown)));
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_here_is_406_or_415() {
+    fn unsupported_media_types_get_406_or_415() {
         let codes = ["text/html", "application/cbor", "application/json;as=Table;v=v2;g=meta.k8s.io"];
         assert!(codes.iter().all(|accept| form(accept, Content::BuiltIn).is_err_and(|status| status.code == 406)));
         assert_eq!(form("application/json;as=Table;v=v1;g=meta.k8s.io", Content::Review).unwrap_err().code, 406);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn yaml_is_written_for_whoever_takes_it_first_and_streams_never_are() {
+    fn yaml_is_used_if_preferred_but_never_for_streams() {
         let yaml_first = "application/yaml, */*;q=0.5";
         assert_eq!(
             (encoding(yaml_first, Content::BuiltIn), form(yaml_first, Content::BuiltIn)),

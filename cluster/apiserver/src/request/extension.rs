@@ -28,7 +28,7 @@ pub struct ExtensionResponse {
 pub enum ExtensionBody {
     /// A complete body.
     Whole(Vec<u8>),
-    /// A body that ends when its sender is dropped. The channel closes when the client goes away.
+    /// A body that ends when its sender is dropped. The channel closes when the client disconnects.
     Chunks(mpsc::Receiver<Bytes>),
 }
 

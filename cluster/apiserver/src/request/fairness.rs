@@ -1,7 +1,7 @@
 //! Limits on concurrent requests, and the order of those that wait: a small form of API Priority and Fairness.
 //!
 //! ```text
-//! request -> exempt? -> level (by user and action) -> free seat? -> answered
+//! request -> exempt? -> level (by user and action) -> free seat? -> served
 //!                                                       | waits: flows take turns, each in its own order
 //!                                                       '-> too many wait, or it waited too long: 429
 //! ```
@@ -12,7 +12,7 @@
 //! seats from another. Long-running responses, such as watches, take a seat only until they begin.
 //!
 //! **Invariant:** a level never executes more requests than it has seats, and no seat is lost
-//! (`whoever_gives_up_leaves_no_seat_behind`).
+//! (`a_cancelled_request_leaks_no_seat`).
 
 use crate::identity::auth::{Attributes, User};
 use crate::ids::new_uid;
@@ -36,7 +36,7 @@ const MAX_WAITING_AT_LEVEL: usize = 64 * MAX_WAITING;
 /// Maximum time that a request waits: a quarter of the minute that it may take, the same as upstream's.
 const MAX_WAIT: Duration = Duration::from_secs(15);
 /// Seconds after which a client should retry a refused request, the same as upstream's.
-const RETRY_AFTER_S: i32 = 1;
+const RETRY_AFTER_SECONDS: i32 = 1;
 /// Service accounts whose requests for Endpoints have a flow of their own.
 const ENDPOINT_CONTROLLERS: [&str; 2] = [
     "system:serviceaccount:kube-system:endpoint-controller",
@@ -138,8 +138,8 @@ impl Flow {
     }
 }
 
-/// Returns the priority level and flow of a request, or `None` if it is exempt from waiting. The first FlowSchema that
-/// matches counts, in the order of upstream's `matchingPrecedence`. Pure.
+/// Returns the priority level and flow of a request, or `None` if it is exempt from waiting. The first matching
+/// FlowSchema wins, in the order of upstream's `matchingPrecedence`. Pure.
 pub fn classify(user: &User, asks: &Attributes<'_>) -> Option<(Level, Flow)> {
     let is_of = |group: &str| user.groups.iter().any(|its| its == group);
     let known_or_not = is_of("system:authenticated") || is_of("system:unauthenticated");
@@ -181,7 +181,7 @@ pub fn classify(user: &User, asks: &Attributes<'_>) -> Option<(Level, Flow)> {
 pub struct LevelView {
     /// Maximum number of concurrent requests.
     pub seats: usize,
-    /// Requests that are being answered.
+    /// Requests that are being served.
     pub executing: usize,
     /// Requests that wait for a seat.
     pub waiting: usize,
@@ -209,11 +209,11 @@ impl Fairness {
     /// 429 if too many requests wait already, or if this one has waited too long.
     pub async fn enter(&self, level: Level, flow: Flow) -> Result<Seat, Status> {
         let Some(queue) = self.queues.get(&level) else { return Err(Status::internal("unknown priority level")) };
-        let asked = lock(queue).ask(&flow, level.waits());
+        let asked = lock(queue).try_enter(&flow, level.waits());
         let (ticket, turn) = match asked {
-            Asked::Seated => return Ok(Seat { queue: Some(Arc::clone(queue)) }),
-            Asked::Waits(ticket, turn) => (ticket, turn),
-            Asked::Refused => {
+            Admission::Seated => return Ok(Seat { queue: Some(Arc::clone(queue)) }),
+            Admission::Waits(ticket, turn) => (ticket, turn),
+            Admission::Refused => {
                 sometimes!("request refused: too many wait");
                 return Err(refused());
             }
@@ -237,10 +237,10 @@ impl Fairness {
 }
 
 fn refused() -> Status {
-    Status::too_many_requests("Too many requests, please try again later.", RETRY_AFTER_S)
+    Status::too_many_requests("Too many requests, please try again later.", RETRY_AFTER_SECONDS)
 }
 
-/// The right of a request to be answered now.
+/// A permit to serve one request.
 #[derive(Debug)]
 pub struct Seat {
     /// `None` if the seat was passed on.
@@ -289,31 +289,31 @@ struct Queue {
     refused: u64,
 }
 
-enum Asked {
+enum Admission {
     Seated,
     Waits(u64, oneshot::Receiver<Seat>),
     Refused,
 }
 
 impl Queue {
-    fn ask(&mut self, flow: &Flow, waits: bool) -> Asked {
+    fn try_enter(&mut self, flow: &Flow, waits: bool) -> Admission {
         if self.executing < self.seats {
             self.executing += 1;
-            return Asked::Seated;
+            return Admission::Seated;
         }
         let of_flow = self.flows.get(flow).map_or(0, VecDeque::len);
         if !waits || of_flow >= MAX_WAITING || self.waiting >= MAX_WAITING_AT_LEVEL {
             self.refused += 1;
-            return Asked::Refused;
+            return Admission::Refused;
         }
         self.tickets += 1;
         let (give, turn) = oneshot::channel();
         self.flows.entry(flow.clone()).or_default().push_back((self.tickets, give));
         self.waiting += 1;
-        Asked::Waits(self.tickets, turn)
+        Admission::Waits(self.tickets, turn)
     }
 
-    /// Returns the next waiting request, which takes over a seat that has become free. Frees the seat if nobody waits.
+    /// Returns the next waiting request, which takes over a freed seat. Releases the seat if no request is waiting.
     fn leave(&mut self) -> Option<oneshot::Sender<Seat>> {
         let after = self.flows.range((Bound::Excluded(&self.last), Bound::Unbounded)).next();
         let Some(flow) = after.or_else(|| self.flows.iter().next()).map(|(flow, _)| flow.clone()) else {
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_for_what_is_of_which_level() {
+    fn requests_are_classified_by_user_and_resource() {
         let known = "system:authenticated";
         let accounts = ["system:serviceaccounts:kube-system", "system:serviceaccounts", known];
         let node = |verb, what| seat_of("system:node:n1", &["system:nodes", known], verb, what);
@@ -403,23 +403,23 @@ mod tests {
     }
 
     #[test]
-    fn masters_and_health_are_exempt_and_what_looks_like_them_is_not() {
-        fn anybody(verb: &str, what: &str) -> String {
+    fn only_masters_and_health_checks_are_exempt() {
+        fn seat_of_user(verb: &str, what: &str) -> String {
             seat_of("system:anonymous", &["system:unauthenticated"], verb, what)
         }
         assert_eq!(seat_of("admin", &["system:masters"], "list", "-/a/pods"), "exempt");
         assert_ne!(seat_of("system:masters", &["system:masters2"], "list", "-/a/pods"), "exempt");
         for path in ["/healthz", "/livez", "/readyz"] {
-            assert_eq!(anybody("get", path), "exempt");
-            assert_ne!(anybody("post", path), "exempt");
+            assert_eq!(seat_of_user("get", path), "exempt");
+            assert_ne!(seat_of_user("post", path), "exempt");
             for more in ["/etcd", "/", "s", "x/y/z"] {
-                assert_ne!(anybody("get", &format!("{path}{more}")), "exempt", "{path}{more}");
+                assert_ne!(seat_of_user("get", &format!("{path}{more}")), "exempt", "{path}{more}");
             }
         }
     }
 
     #[test]
-    fn seats_follow_the_shares_and_none_has_none() {
+    fn seats_follow_the_shares_and_each_level_has_at_least_one() {
         let seats = |total| Level::ALL.map(|level| level.seats(total));
         assert_eq!(seats(600), [25, 98, 74, 98, 245, 49, 13]);
         assert_eq!(seats(0), [1; 7]);
@@ -432,13 +432,13 @@ mod tests {
     type Turn<'a> = Pin<Box<dyn Future<Output = Result<Seat, Status>> + 'a>>;
 
     /// Requests that were polled once and wait.
-    struct Crowd<'a>(Vec<Turn<'a>>);
+    struct PendingRequests<'a>(Vec<Turn<'a>>);
 
     fn poll<F: Future + ?Sized>(future: Pin<&mut F>) -> Poll<F::Output> {
         future.poll(&mut Context::from_waker(Waker::noop()))
     }
 
-    impl<'a> Crowd<'a> {
+    impl<'a> PendingRequests<'a> {
         fn of(fairness: &'a Fairness, flow: &str, count: usize) -> Self {
             let mut all: Vec<Turn<'a>> = Vec::new();
             for _ in 0..count {
@@ -465,11 +465,11 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_delays_another_flow_by_one_turn() {
+    fn a_busy_flow_delays_another_by_one_turn() {
         in_a_runtime(|| {
             let (fairness, seat) = full();
-            let mut crowd = Crowd::of(&fairness, "crowd", 40);
-            let mut other = Crowd::of(&fairness, "other", 1);
+            let mut crowd = PendingRequests::of(&fairness, "crowd", 40);
+            let mut other = PendingRequests::of(&fairness, "other", 1);
             drop(seat);
             let Poll::Ready(Ok(first)) = poll(crowd.0[0].as_mut()) else { panic!("in order") };
             assert!(poll(crowd.0[1].as_mut()).is_pending());
@@ -480,22 +480,23 @@ mod tests {
     }
 
     #[test]
-    fn more_than_may_wait_are_refused_and_others_are_not() {
+    fn only_requests_beyond_the_queue_limit_are_refused() {
         in_a_runtime(|| {
             let (fairness, _seat) = full();
-            let _crowd = Crowd::of(&fairness, "crowd", MAX_WAITING);
+            let _crowd = PendingRequests::of(&fairness, "crowd", MAX_WAITING);
             let Poll::Ready(Err(status)) = poll(pin!(fairness.enter(Level::GlobalDefault, user("crowd")))) else {
                 panic!("too many")
             };
             assert_eq!((status.code, status.reason), (429, "TooManyRequests"));
             assert_eq!(status.details.retry_after_seconds, Some(1));
-            let _other = Crowd::of(&fairness, "other", 1);
+            let _other = PendingRequests::of(&fairness, "other", 1);
             assert!(matches!(poll(pin!(fairness.enter(Level::NodeHigh, user("n1")))), Poll::Ready(Ok(_))));
             let view = fairness.view()["global-default"];
             assert_eq!(view, LevelView { seats: 1, executing: 1, waiting: MAX_WAITING + 1, refused: 1 });
             let names: Vec<String> = (0..MAX_WAITING_AT_LEVEL).map(|flow| format!("f{flow}")).collect();
             let left = MAX_WAITING_AT_LEVEL - MAX_WAITING - 1;
-            let _flows: Vec<Crowd<'_>> = names[..left].iter().map(|name| Crowd::of(&fairness, name, 1)).collect();
+            let _flows: Vec<PendingRequests<'_>> =
+                names[..left].iter().map(|name| PendingRequests::of(&fairness, name, 1)).collect();
             assert!(matches!(poll(pin!(fairness.enter(Level::GlobalDefault, user("last")))), Poll::Ready(Err(_))));
             let _last = match poll(pin!(fairness.enter(Level::CatchAll, user("x")))) {
                 Poll::Ready(Ok(seat)) => seat,
@@ -512,14 +513,14 @@ mod tests {
     fn equal_distinguishers_of_two_schemas_are_two_flows() {
         in_a_runtime(|| {
             let (fairness, _seat) = full();
-            let _crowd = Crowd::of(&fairness, "shop", MAX_WAITING);
+            let _crowd = PendingRequests::of(&fairness, "shop", MAX_WAITING);
             let of_another = Flow::new("service-accounts", "shop");
             assert!(poll(pin!(fairness.enter(Level::GlobalDefault, of_another))).is_pending());
         });
     }
 
     #[test]
-    fn whoever_waits_too_long_is_refused_and_waits_no_more() {
+    fn a_request_that_waits_too_long_is_refused_and_dequeued() {
         rt::task::block_on(async {
             let (mut fairness, seat) = full();
             fairness.max_wait = Duration::from_millis(1);
@@ -533,12 +534,12 @@ mod tests {
     }
 
     #[test]
-    fn a_seat_goes_past_whoever_is_gone_and_not_yet_forgotten() {
+    fn a_seat_skips_cancelled_requests_that_are_still_queued() {
         in_a_runtime(|| {
             let (fairness, seat) = full();
             let queue = &fairness.queues[&Level::GlobalDefault];
-            let Asked::Waits(_, gone) = lock(queue).ask(&user("a"), true) else { panic!("full") };
-            let mut next = Crowd::of(&fairness, "b", 1);
+            let Admission::Waits(_, gone) = lock(queue).try_enter(&user("a"), true) else { panic!("full") };
+            let mut next = PendingRequests::of(&fairness, "b", 1);
             drop(gone);
             drop(seat);
             assert!(matches!(poll(next.0[0].as_mut()), Poll::Ready(Ok(_))));
@@ -546,11 +547,11 @@ mod tests {
     }
 
     #[test]
-    fn whoever_gives_up_leaves_no_seat_behind() {
+    fn a_cancelled_request_leaks_no_seat() {
         in_a_runtime(|| {
             let (fairness, seat) = full();
-            let mut crowd = Crowd::of(&fairness, "crowd", 3);
-            // One request gives up while it waits, and one after it got the seat but before it noticed.
+            let mut crowd = PendingRequests::of(&fairness, "crowd", 3);
+            // One request is cancelled while it waits, and one after it was sent the seat but before it received it.
             drop(crowd.0.remove(0));
             drop(seat);
             drop(crowd.0.remove(0));

@@ -139,7 +139,7 @@ pub fn invalid_options(kind: &str, errors: &[FieldError]) -> Status {
 /// Interpretation of the requested version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum VersionMatch {
-    /// The rest of the request decides.
+    /// Not specified; the other options determine it.
     #[default]
     Unset,
     /// Exactly this version.
@@ -202,7 +202,7 @@ pub struct ListOptions {
     pub limit: usize,
     /// Continue token of the previous page.
     pub page: String,
-    /// Makes a watch begin with the current state or not, if given.
+    /// Whether a watch begins with the current state, if specified.
     pub initial_events: Option<bool>,
 }
 
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn options_that_make_no_sense_are_refused_with_upstreams_words() {
+    fn invalid_options_are_refused_with_upstreams_messages() {
         check(
             "limit=1&labelSelector=caf%E9",
             expect![[r#"400 the query parameter "labelSelector=caf%E9" is not percent-encoded UTF-8"#]],

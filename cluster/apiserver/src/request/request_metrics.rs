@@ -13,7 +13,7 @@ pub const BUCKETS: &[f64] = &[
 /// Upstream's buckets of `apiserver_request_sli_duration_seconds`.
 pub const SLI_BUCKETS: &[f64] = BUCKETS.split_at(2).1;
 
-/// The kind of a request in metrics. The verbs and resources limit the number of kinds, whatever clients request.
+/// The labels of a request in metrics. The known verbs and resources bound their cardinality.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestKind {
     /// Verb by which it was authorized.
@@ -54,7 +54,7 @@ impl RequestKind {
         }
     }
 
-    /// Returns the resource with its group and subresource, as people write it: `deployments.apps/status`.
+    /// Returns the resource with its group and subresource, in the usual notation: `deployments.apps/status`.
     pub fn name(&self) -> String {
         let dot = if self.group.is_empty() { "" } else { "." };
         let slash = if self.subresource.is_empty() { "" } else { "/" };
@@ -71,7 +71,7 @@ impl RequestKind {
         }
     }
 
-    /// Returns whether the client decides how long the request lasts, so that its duration means nothing.
+    /// Returns whether the client decides how long the request lasts, so that its duration is not meaningful.
     pub fn is_long_running(&self) -> bool {
         self.verb == "watch" || ["attach", "exec", "log", "portforward", "proxy"].contains(&self.subresource)
     }
@@ -99,7 +99,7 @@ mod tests {
     use crate::request::route;
 
     #[test]
-    fn a_request_is_known_by_upstreams_labels() {
+    fn requests_have_upstreams_labels() {
         let of = |path, verb| {
             let kind = RequestKind::of(
                 &route::parse(&crate::catalog::Catalog::default(), path),

@@ -16,7 +16,8 @@ use api::kinds::versions::{self, Version};
 use api::resource::{Resource, Source, Subresource};
 use std::sync::{Arc, LazyLock};
 
-/// The collection `bindings`, an older way to `pods/binding`. Like a review, it is only created and never stored.
+/// The collection `bindings`, an older alternative to `pods/binding`. Like a review, it is only created and never
+/// stored.
 pub static BINDINGS: LazyLock<Arc<Resource>> =
     LazyLock::new(|| Arc::new(Resource { singular: "binding".into(), ..BINDING.clone() }));
 use store::mvcc::Tree;
@@ -40,10 +41,10 @@ pub enum Route {
     },
     /// A collection, an object or a subresource.
     Target(Target),
-    /// A review, to which a question is posted.
+    /// A token or access review.
     Review {
         review: Arc<Resource>,
-        /// Namespace that the question is about; empty unless the path has one.
+        /// Namespace of the review; empty unless the path has one.
         namespace: String,
     },
     /// `/version`.
@@ -71,7 +72,7 @@ pub enum Route {
     OpenIdConfiguration,
     /// `/openid/v1/jwks`: the keys that verify these tokens.
     OpenIdKeys,
-    /// A path that an aggregated API server answers.
+    /// A path that an aggregated API server serves.
     Aggregated(Arc<ApiService>),
     /// A subresource that the version of a custom object does not have.
     Disabled(Target),
@@ -142,7 +143,7 @@ impl Target {
         }
     }
 
-    /// Returns an object of a built-in kind. Panics for any other kind, which is a mistake in the caller's code.
+    /// Returns an object of a built-in kind. Panics for any other kind, which is a bug in the caller.
     pub fn built_in(group: &str, kind: &str, namespace: &str, name: &str) -> Self {
         let resource = api::resource::find(group, kind).unwrap_or_else(|| panic!("{group}/{kind} is not built in"));
         Self { name: name.to_owned(), ..Self::collection(resource, namespace) }
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_served_is_nowhere() {
+    fn unknown_paths_have_no_route() {
         check(
             "/api/v1/gadgets
              /api/v2/pods

@@ -1,13 +1,13 @@
-//! Requests for resources that the API does not have. They are authorized as if it had them, so that only those who may use a
-//! resource learn that it does not exist.
+//! Requests for resources that the API does not have. They are authorized as if it had them, so that only authorized
+//! users learn that a resource does not exist.
 
 use crate::identity::auth::Attributes;
 
-/// Subresources of namespaces, which are no resources in a namespace.
-const OF_NAMESPACES: [&str; 2] = ["status", "finalize"];
+/// Subresources of namespaces, as opposed to resources in a namespace.
+const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
 
-/// Returns what a request asks for if its path has the form of a resource's: `/api/VERSION/..` or `/apis/GROUP/VERSION/..`.
-/// `watches` tells whether a GET is a watch if it is about no single object.
+/// Returns the attributes of a request whose path has the form of a resource's: `/api/VERSION/..` or
+/// `/apis/GROUP/VERSION/..`. If `watches` is true, a GET of a collection is a watch.
 pub(crate) fn attributes<'a>(method: &str, path: &'a str, watches: bool) -> Option<Attributes<'a>> {
     let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
     let (group, parts) = match parts.as_slice() {
@@ -16,7 +16,7 @@ pub(crate) fn attributes<'a>(method: &str, path: &'a str, watches: bool) -> Opti
         _ => return None,
     };
     let (namespace, parts) = match parts {
-        ["namespaces", namespace, inner, ..] if !OF_NAMESPACES.contains(inner) => (*namespace, &parts[2..]),
+        ["namespaces", namespace, inner, ..] if !NAMESPACE_SUBRESOURCES.contains(inner) => (*namespace, &parts[2..]),
         ["namespaces", namespace, ..] => (*namespace, parts),
         _ => ("", parts),
     };
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_tells_what_is_asked_for_whether_it_exists_or_not() {
+    fn attributes_are_derived_from_the_path_of_an_unknown_resource() {
         check("GET", "/api/v1/gadgets", "list gadgets/. /");
         check("GET", "/api/v1/namespaces/a/gadgets/b/log", "get gadgets/log. a/b");
         check("POST", "/apis/x.example/v1/namespaces/a/gadgets", "create gadgets/.x.example a/");

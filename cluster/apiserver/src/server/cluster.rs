@@ -1,10 +1,11 @@
-//! The facts by which clients follow a cluster through changes of its servers and through restores; see `client::Servers`.
+//! Headers and endpoints with which clients follow a cluster through membership changes and restores; see
+//! `client::Servers`.
 //!
-//! | where | fact |
+//! | where | content |
 //! |---|---|
-//! | header `Seaworthy-Generation` | rises with each restore. A request for another generation gets 503 and has no effect |
+//! | header `Seaworthy-Generation` | increases with each restore; a request for another one gets 503, with no effect |
 //! | header `Seaworthy-Uptime` of a watch | milliseconds since this server started |
-//! | `GET /seaworthy/servers?known=HASH` | the addresses of all API servers once their hash differs, or 204 after a while |
+//! | `GET /seaworthy/servers?known=HASH` | the addresses of all API servers once their hash differs; 204 on timeout |
 //! | `GET /seaworthy/heartbeats` | an empty line for each second in which this server's store is connected |
 
 use crate::admission::dynamic::Reviews;
@@ -28,14 +29,15 @@ const UPTIME: HeaderName = HeaderName::from_static("seaworthy-uptime");
 const SERVERS: &str = "/seaworthy/servers";
 const HEARTBEATS: &str = "/seaworthy/heartbeats";
 
-const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Duration of a stream of heartbeats, after which its client opens another.
-const HEARTBEATS_FOR: Duration = Duration::from_secs(1800);
+const HEARTBEAT_STREAM_DURATION: Duration = Duration::from_secs(1800);
 
-/// Time for which a request waits for other addresses. Its client then asks the next server, which may know better.
-const HOLD: Duration = Duration::from_secs(5);
+/// Time for which a long poll waits for the addresses to change. Its client then polls the next server, which may have
+/// newer ones.
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Answers a request, as [`handler::serve`] does, for a server that runs since `started`.
+/// Handles a request, as [`handler::serve`] does, for a server that has been running since `started`.
 pub(super) async fn serve(
     core: &Arc<Core>,
     started: Instant,
@@ -55,7 +57,7 @@ pub(super) async fn serve(
     } else {
         handler::serve(core, peer, request).await
     };
-    // Replaces the header of a pod or node whose response is passed on.
+    // Replaces the header of a pod or node whose response is forwarded.
     response.headers_mut().insert(GENERATION, own.into());
     if response.body().ends_by().is_some() {
         let uptime_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -64,14 +66,14 @@ pub(super) async fn serve(
     (response, upgraded)
 }
 
-/// Needs no credentials, because it tells no more than `/readyz`, and has to work when they cannot be checked.
+/// Needs no credentials, because it reveals no more than `/readyz`, and has to work when they cannot be checked.
 fn heartbeats(core: Arc<Core>) -> Reply {
-    let ends = Instant::now() + HEARTBEATS_FOR;
+    let ends = Instant::now() + HEARTBEAT_STREAM_DURATION;
     let reply = Reply::stream(move |sender| async move {
         let mut closing = core.closing.subscribe();
         let beat = async {
             while Instant::now() < ends && (!core.store.is_connected() || sender.send("\n".into()).await.is_ok()) {
-                sleep(HEARTBEAT_EVERY).await;
+                sleep(HEARTBEAT_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -80,7 +82,7 @@ fn heartbeats(core: Arc<Core>) -> Reply {
             () = beat => {}
         }
     });
-    reply.of_type("text/plain").ending(ends + HOLD)
+    reply.of_type("text/plain").ending(ends + LONG_POLL_TIMEOUT)
 }
 
 async fn audited_addresses(core: &Core, peer: &Peer, head: &Parts) -> Reply {
@@ -112,10 +114,10 @@ async fn addresses(core: &Core, peer: &Peer, head: &Parts, audit: &Recorder<'_>)
             biased;
             () = changed => {}
             _ = closing.wait_for(|closing| *closing) => return Err(Status::unavailable("this server is stopping")),
-            () = sleep(HOLD) => return Ok(Reply::json(204, Vec::new())),
+            () = sleep(LONG_POLL_TIMEOUT) => return Ok(Reply::json(204, Vec::new())),
         }
     }
-    // A server that is cut off must not make clients forget those that were added since.
+    // A partitioned server must not make clients drop the servers that were added since.
     core.catch_up().await?;
     Ok(Reply::value(200, &servers.get().addresses))
 }

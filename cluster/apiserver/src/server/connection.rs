@@ -25,9 +25,9 @@ const STREAM_BUFFER: usize = 64 << 10;
 
 /// Maximum size of a request's headers over HTTP/2, including the path with its selectors; about what hyper accepts
 /// over HTTP/1.1.
-const MAX_HEADERS: u32 = 400 << 10;
+const MAX_HEADER_BYTES: u32 = 400 << 10;
 
-/// Serves a connection to its end. Errors are not reported, since they are the client's business.
+/// Serves a connection until it closes. Errors are not reported, since they concern only the client.
 pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAddr) {
     if stream.set_nodelay(true).is_err() {
         return;
@@ -48,7 +48,7 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
         .http2
         .max_concurrent_streams(MAX_STREAMS)
         .max_send_buf_size(STREAM_BUFFER)
-        .max_header_list_size(MAX_HEADERS);
+        .max_header_list_size(MAX_HEADER_BYTES);
     let serving = Arc::clone(&core);
     let answer = move |request: http::Request<_>| {
         let (core, peer) = (Arc::clone(&serving), peer.clone());
@@ -65,7 +65,7 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
     };
     let served = tokio::select! {
         biased;
-        () = core.shut_out(subject.as_deref()) => return,
+        () = core.until_revoked(subject.as_deref()) => return,
         served = connections.serve(stream, answer, async move { closing.wait().await }) => served,
     };
     if let Err(error) = served {

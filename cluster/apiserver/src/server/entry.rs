@@ -1,4 +1,4 @@
-//! The checks before a request is answered: authentication, impersonation, authorization, and its place in the queues.
+//! The checks before a request is served: authentication, impersonation, authorization, and queueing.
 
 use super::handler::Call;
 use super::recorder::OWN_PATHS;
@@ -44,7 +44,7 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    /// Waits for a seat. The request may be answered as long as the seat is held.
+    /// Waits for a seat. The request may be served as long as the seat is held.
     pub(super) async fn begins(&mut self, core: &Core, kind: &RequestKind) -> Result<Option<Seat>, Status> {
         let Some((level, flow)) = &self.queue else { return Ok(None) };
         let began = Instant::now();

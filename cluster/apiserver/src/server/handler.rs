@@ -37,13 +37,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time limit for receiving a body: the largest one needs as long over a slow link.
+/// Timeout for receiving a body: the largest one needs this long over a slow link.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Upstream's header that identifies a request in the logs of both sides, and the maximum length of an ID that a client
 /// may choose.
 pub(super) const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
-const AUDIT_ID_BYTES: usize = 64;
+const MAX_AUDIT_ID_BYTES: usize = 64;
 
 /// A request, partly parsed.
 pub(super) struct Call<'a> {
@@ -55,13 +55,13 @@ pub(super) struct Call<'a> {
     pub(super) headers: &'a HeaderMap,
     /// Empty until the request is authorized.
     pub(super) body: Bytes,
-    /// Set if a person may read warnings, which nodes and the control plane do not.
+    /// Set if a user may read the warnings. Nodes and the control plane do not.
     pub(super) is_read: bool,
     pub(super) reviews: &'a Reviews,
     pub(super) audit: &'a Recorder<'a>,
 }
 
-/// Answers a request whose body has arrived.
+/// Handles a request whose body has arrived.
 pub fn handle<'a>(core: &'a Arc<Core>, peer: &'a Peer, request: Request<Bytes>) -> BoxFuture<'a, Response<Body>> {
     Box::pin(async move {
         let whole = |body| Full::new(body).map_err(|never| match never {}).boxed_unsync();
@@ -69,7 +69,7 @@ pub fn handle<'a>(core: &'a Arc<Core>, peer: &'a Peer, request: Request<Bytes>) 
     })
 }
 
-/// Answers a request, and returns the work that follows the response on the same connection.
+/// Handles a request, and returns the work that follows the response on the same connection.
 pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (Response<Body>, Option<Upgraded>) {
     let (mut parts, body) = request.into_parts();
     let client = parts.extensions.remove::<OnUpgrade>();
@@ -90,7 +90,7 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
     let verb = verb(&call, &route);
     let (kind, began) = (RequestKind::of(&route, verb, &call.query), Instant::now());
     let accepted = call.header(header::ACCEPT);
-    let compresses = accept::takes_gzip(&call.header(header::ACCEPT_ENCODING));
+    let compresses = accept::accepts_gzip(&call.header(header::ACCEPT_ENCODING));
     let is_pretty = matches!(call.query.text("pretty"), "1" | "t" | "T" | "true" | "True" | "TRUE");
     let mut turn = Turn::default();
     // Held until the response is made. For a watch or a long list, that is only its beginning.
@@ -114,7 +114,7 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
         seat = turn.begins(core, &kind).await?;
         let reply = match answer(core, &turn.user, &call, &route, verb).await {
             Err(status) if may_be_outdated(&route, &status) => {
-                Box::pin(again(core, &turn.user, call, &route, status)).await?
+                Box::pin(retry_with_current_catalog(core, &turn.user, call, &route, status)).await?
             }
             answered => answered?,
         };
@@ -141,7 +141,7 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
 pub(super) fn audit_id(core: &Core, headers: &HeaderMap) -> String {
     match headers.get(AUDIT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default() {
         "" => new_uid(&mut core.random()),
-        id => id[..id.floor_char_boundary(AUDIT_ID_BYTES)].to_owned(),
+        id => id[..id.floor_char_boundary(MAX_AUDIT_ID_BYTES)].to_owned(),
     }
 }
 
@@ -150,7 +150,7 @@ fn content(route: &Route, code: u16) -> Content {
         _ if code >= 400 => Content::Error,
         Route::Target(target) => Content::of(target),
         Route::Review { .. } => Content::Review,
-        // These succeed only by a definition that this server had not seen at first.
+        // These succeed only on a retry with a definition that this server had not seen at first.
         Route::Nowhere | Route::Disabled(_) => Content::Custom,
         _ => Content::BuiltIn,
     }
@@ -163,7 +163,7 @@ fn is_proxied(route: &Route) -> bool {
     )
 }
 
-/// Lets a node, a pod, a service or an aggregated API server answer a request.
+/// Forwards a request to a node, a pod, a service or an aggregated API server.
 async fn forward(
     core: &Arc<Core>,
     user: &User,
@@ -194,9 +194,9 @@ fn may_be_outdated(route: &Route, refusal: &Status) -> bool {
     is_defined && (refusal.code < 500 || refusal.code == 503)
 }
 
-/// Answers a refused request again if a current catalog gives its path another meaning. So a kind that one server has
-/// reported as established is served by all.
-async fn again(
+/// Retries a refused request if a current catalog routes its path differently. So a kind that one server has reported
+/// as established is served by all.
+async fn retry_with_current_catalog(
     core: &Arc<Core>,
     user: &User,
     call: Call<'_>,

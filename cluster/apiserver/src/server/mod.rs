@@ -32,10 +32,10 @@ use tokio::sync::Notify;
 /// if all others fail.
 const MAX_CONNECTIONS: usize = 16_384;
 
-/// Pause after an error in accepting a connection, such as too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Delay after an error in accepting a connection, such as too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Time limit of a graceful stop for requests in progress: somewhat more than the store takes for one.
+/// Time that a graceful shutdown waits for requests in progress: somewhat more than the store takes for one.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A running API server. Dropping it stops it at once.
@@ -149,7 +149,7 @@ impl ApiServer {
         self.address
     }
 
-    /// Waits until the objects exist that every cluster has, if this server has to create them.
+    /// Waits until the built-in objects exist, if this server has to create them.
     pub fn bootstrapped(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             // An error means that the server is gone.
@@ -162,7 +162,7 @@ impl ApiServer {
         self.core.view()
     }
 
-    /// Returns the number of requests that it has answered.
+    /// Returns the number of requests that it has served.
     pub fn total_requests(&self) -> u64 {
         self.core.counters.total()
     }
@@ -172,13 +172,13 @@ impl ApiServer {
         let _ = self.core.extension.set(extension);
     }
 
-    /// Returns the state that answers requests, for use without sockets.
+    /// Returns the state that serves requests, for use without sockets.
     pub fn core(&self) -> &Arc<Core> {
         &self.core
     }
 
-    /// Stops gracefully: accepts no more requests, ends long-running ones such as watches and terminals, and answers
-    /// the others, for a few seconds at most. The port is free when this returns.
+    /// Stops gracefully: accepts no more requests, ends long-running ones such as watches and terminals, and waits a
+    /// few seconds at most for the others. The port is free when this returns.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.closing.begun.store(true, Ordering::Release);
@@ -207,8 +207,8 @@ impl fmt::Debug for ApiServer {
     }
 }
 
-/// Starts the tasks that every server has, whether it listens or not: distribution of changes to watches, compaction, and
-/// the statuses of the objects that extend the API.
+/// Starts the tasks that every server has, whether it listens or not: distribution of changes to watches, compaction,
+/// and the statuses of the objects that extend the API.
 pub fn background(core: &Arc<Core>) -> Vec<AbortOnDrop<()>> {
     let supervise = |name, run: for<'a> fn(&'a Arc<Core>) -> BoxFuture<'a, ()>| {
         let core = Arc::clone(core);
@@ -283,12 +283,15 @@ impl Listener {
                 Ok((stream, peer)) => {
                     let serve = || rt::task::spawn("api-connection", connection::serve(self.clone(), stream, peer));
                     if let Some(client) = clients.admit(peer.ip(), || serve().abort_on_drop()) {
-                        tracing::warn!(%client, "refused a client: the limit of {MAX_CONNECTIONS} connections is reached");
+                        tracing::warn!(
+                            %client,
+                            "refused a client: the limit of {MAX_CONNECTIONS} connections is reached"
+                        );
                     }
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept client connections");
-                    sleep(ACCEPT_PAUSE).await;
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }

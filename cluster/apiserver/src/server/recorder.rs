@@ -26,7 +26,7 @@ pub(super) const OWN_PATHS: &str = "/seaworthy/";
 /// Subresources whose requests upstream treats as long-running, like watches.
 const LONG_RUNNING: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
 
-/// Length at which the user agent is cut. Upstream's.
+/// Length at which the user agent is truncated, as in upstream.
 const MAX_USER_AGENT_BYTES: usize = 1_024;
 
 const DECISION: &str = "authorization.k8s.io/decision";
@@ -61,7 +61,7 @@ impl<'a> Recorder<'a> {
     /// Applies the policy, and writes the first event. `sender` is `None` if authentication has failed.
     ///
     /// # Errors
-    /// 500 if the request may not go on without its event.
+    /// 500 if the event cannot be written and the mode is `blocking-strict`.
     pub(super) async fn begin(&self, sender: Option<&User>, asked: &Attributes<'_>) -> Result<(), Status> {
         let Some(recording) = &self.0 else { return Ok(()) };
         let receipt = {
@@ -123,8 +123,8 @@ impl<'a> Recorder<'a> {
         })
     }
 
-    /// Records the response, which must not be converted or compressed yet. If it is a stream or an upgrade, the last event
-    /// is written when that ends.
+    /// Records the response, which must not be converted or compressed yet. If it is a stream or an upgrade, the last
+    /// event is written when that ends.
     pub(super) async fn finish(&self, response: Connected) -> Connected {
         let Some(recording) = &self.0 else { return response };
         let Connected { mut reply, mut upgraded } = response;
@@ -195,7 +195,7 @@ impl Recording<'_> {
 }
 
 impl Drop for Recording<'_> {
-    /// Completes the last event of a request whose client has gone.
+    /// Completes the last event of a request whose client has disconnected.
     fn drop(&mut self) {
         self.take_trail();
     }

@@ -26,7 +26,7 @@ use http::header;
 use serde_json::{Value, json};
 
 impl Call<'_> {
-    /// Answers a request whose verb writes.
+    /// Handles a mutating request.
     pub(super) async fn write(&self, core: &Core, user: &User, target: &Target, verb: &str) -> Result<Reply, Status> {
         let fence = Fence::of(self.headers)?;
         if let Some(fence) = &fence {
@@ -35,7 +35,7 @@ impl Call<'_> {
         let caller = &self.caller(user, fence.as_ref());
         match (verb, target.subresource) {
             ("create", None) => self.create(core, caller, target).await,
-            ("create", Some(below)) => Box::pin(self.create_below(core, caller, target, below)).await,
+            ("create", Some(below)) => Box::pin(self.create_subresource(core, caller, target, below)).await,
             ("update", _) => self.update(core, caller, target).await,
             ("patch", _) => self.patch(core, caller, target).await,
             ("delete", _) => self.delete(core, caller, target).await,
@@ -44,7 +44,7 @@ impl Call<'_> {
         }
     }
 
-    /// Answers a POST to `bindings` like one to the subresource of the pod that its body names.
+    /// Handles a POST to `bindings` like one to the subresource of the pod that its body names.
     pub(super) async fn bind(&self, core: &Core, user: &User, namespace: &str) -> Result<Reply, Status> {
         let (binding, _) = self.decode(&Expected::object(&BINDING), "CreateOptions")?;
         let name = binding["metadata"]["name"].as_str().filter(|name| !name.is_empty());
@@ -78,7 +78,7 @@ impl Call<'_> {
         Ok(core.reply(201, target, stored, form).await?.with_warnings(&warnings))
     }
 
-    async fn create_below(
+    async fn create_subresource(
         &self,
         core: &Core,
         caller: &Caller<'_>,
@@ -100,7 +100,7 @@ impl Call<'_> {
                 let (request, warnings) = self.decode(&expected, "CreateOptions")?;
                 let attempt =
                     Attempt { core, tree: &core.store.tree().await.map_err(status)?, target, caller, dry_run };
-                let (_, request) = attempt.begin_below(Operation::Create, expected.resource, &request).await?;
+                let (_, request) = attempt.begin_subresource(Operation::Create, expected.resource, &request).await?;
                 let issued =
                     core.create_token(attempt.tree, target, request.into_owned(), caller.user, self.reviews)?;
                 return Ok(Reply::value(201, &issued).with_warnings(&warnings));
@@ -161,7 +161,7 @@ impl Call<'_> {
         reply_edited(core, target, edited, form, warnings).await
     }
 
-    /// Pods are mostly changed by programs, which upstream does not warn either. But people add ephemeral containers.
+    /// Pods are mostly updated by controllers, which upstream does not warn either. But users add ephemeral containers.
     fn warns_on_update(&self, target: &Target) -> bool {
         let is_whole = target.subresource.is_none() && target.resource.names() != ("", "Pod");
         self.is_read && (is_whole || target.subresource == Some(Subresource::EphemeralContainers))
@@ -241,8 +241,8 @@ async fn reply_edited(
     Ok(reply.with_warnings(&warnings))
 }
 
-/// Checks that the sender may hold the Lease of its fence. Otherwise anybody who may write some object
-/// could depose its leader for good.
+/// Checks that the sender may hold the Lease of its fence. Otherwise any user who may write some object could
+/// permanently depose its leader.
 ///
 /// # Errors
 /// 403 if the user may not update the Lease.

@@ -4,14 +4,16 @@
 //! 0x03 | key ID (8) | salt (16) | nonce (12) | the stored form, encrypted with AES-256-GCM | tag (16)
 //! ```
 //!
-//! Each value has its own key, derived from the cluster's key and the salt, so no number of writes wears that key out. The
-//! storage key is authenticated, so a value cannot be moved to another name. A value is encrypted just before its transaction
-//! is sent, and decrypted when it is taken from a tree: a [`Stored`] holds plaintext.
+//! Each value has its own key, derived from the cluster's key and the salt, so the number of writes with one cluster
+//! key is not limited. The storage key is authenticated, so a value cannot be moved to another name. A value is
+//! encrypted just before its transaction is sent, and decrypted when it is taken from a tree: a [`Stored`] holds
+//! plaintext.
 //!
 //! From the first rotation on, the store names the key to write with, and every write of a Secret compares that entry.
 //!
 //! **Invariant:** once the store names a key, no Secret is written without it (`a_write_in_flight_gets_the_new_key`).
-//! **Invariant:** a Secret that cannot be decrypted is an error, never absent (`a_missing_key_is_an_error_on_every_path`).
+//! **Invariant:** a Secret that cannot be decrypted is an error, never absent
+//! (`a_missing_key_is_an_error_on_every_path`).
 
 use crate::storage::keys::{self, ENCRYPTION_KEY};
 use crate::storage::stored::Stored;
@@ -27,7 +29,7 @@ use store::{Compare, CompareResult, CompareTarget, Format, KeyValue, PutRequest,
 /// The first byte of an encrypted value. Servers read it from [`Format::ROSTER`] on.
 const ENCRYPTED: u8 = 3;
 
-/// The first key and the end of all Secrets.
+/// The key range of all Secrets.
 const SECRETS: (&str, &str) = ("/registry/core/secrets/", "/registry/core/secrets0");
 
 /// The `info` of HKDF. It is part of the stored format.
@@ -35,7 +37,7 @@ const PURPOSE: &str = "seaworthy secret";
 
 const SALT_BYTES: usize = 16;
 
-/// The beginning of the SHA-256 hash of a key's text.
+/// A prefix of the SHA-256 hash of a key.
 type KeyId = [u8; 8];
 
 /// The encryption keys of a server, shared by all clones. Without a key, Secrets are stored in plaintext.
@@ -49,7 +51,7 @@ struct Keys {
 }
 
 impl Encryption {
-    /// Replaces the keys, which are random texts. Every server of the cluster must be able to read with `current`.
+    /// Replaces the keys, which are random strings. Every server of the cluster must be able to decrypt with `current`.
     pub fn set<'a>(&self, current: Option<&'a str>, others: impl IntoIterator<Item = &'a str>) {
         let id = |key: &str| *sha256(key.as_bytes()).first_chunk().expect("an ID is shorter than a hash");
         let all = others.into_iter().chain(current).map(|key| (id(key), key.to_owned())).collect();
@@ -157,7 +159,8 @@ impl Keys {
     }
 
     fn decrypt(&self, kv: &KeyValue) -> Result<Bytes, String> {
-        let damaged = "its stored value was altered or belongs to another name; restore a snapshot with `seaworthy snapshot restore`";
+        let damaged = "its stored value was altered or belongs to another name; restore a snapshot with `seaworthy \
+                       snapshot restore`";
         let (id, rest) = kv.value[1..].split_first_chunk().ok_or(damaged)?;
         let (salt, sealed) = rest.split_first_chunk().ok_or(damaged)?;
         Ok(self.derive(*id, salt)?.open(&kv.key, sealed).ok_or(damaged)?.into())
@@ -166,8 +169,8 @@ impl Keys {
     fn derive(&self, id: KeyId, salt: &[u8; SALT_BYTES]) -> Result<Key, String> {
         let key = self.all.get(&id).ok_or_else(|| {
             format!(
-                "this server lacks the encryption key {}; add it to the file of --encryption-key-file from another server's, \
-                 and restart this server",
+                "this server lacks the encryption key {}; add it to the file of --encryption-key-file from another \
+                 server's, and restart this server",
                 hex::encode(id)
             )
         })?;

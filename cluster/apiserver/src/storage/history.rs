@@ -1,25 +1,25 @@
-//! Compaction of the store's history: by age, by size, and early when the quota is near. Every server does all three; a
-//! later one finds the work done.
+//! Compacts the store's history: by age, by size, and early when the quota is nearly used. Every server does all three;
+//! only the first has any work to do.
 
 use crate::storage::store::Store;
 use rt::time::{Instant, sleep};
 use std::time::Duration;
 use store::mvcc::Tree;
 
-/// Pause between checks of the store's size. History of this age is always kept, so that open watches go on.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Interval between checks of the store's size. History of this age is always kept, so that open watches continue.
+const QUOTA_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Pause between equal warnings.
-const WARN_EVERY: Duration = Duration::from_secs(300);
+/// Minimum interval between identical warnings.
+const WARN_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Limit of the history, unless the existing objects take more: about 15,000 updates of pods. It grows with them because
-/// the lists of a larger cluster take longer, and need their revision until the last page.
+/// Maximum size of the history, unless the existing objects take more: about 15,000 updates of pods. It grows with them
+/// because the lists of a larger cluster take longer, and need their revision until the last page.
 const MAX_HISTORY_BYTES: u64 = 64 << 20;
 
-/// Pause between checks of that limit. History of this age is always kept, and a server can write 50 MB in this time.
-const LIMIT_EVERY: Duration = Duration::from_millis(250);
+/// Interval between checks of that limit. History of this age is always kept; a server can write 50 MB in this time.
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Compacts history that is older than `age`, for ever.
+/// Compacts history that is older than `age`, forever.
 pub async fn compact_by_age(store: &dyn Store, age: Option<Duration>) {
     let Some(age) = age else { return };
     loop {
@@ -29,11 +29,11 @@ pub async fn compact_by_age(store: &dyn Store, age: Option<Duration>) {
     }
 }
 
-/// Compacts the oldest history whenever there is too much, for ever.
+/// Compacts the oldest history whenever it exceeds its limit, forever.
 pub async fn compact_by_size(store: &dyn Store) {
     loop {
         let newest = store.latest().revision();
-        sleep(LIMIT_EVERY).await;
+        sleep(SIZE_CHECK_INTERVAL).await;
         let revision = excess_ends_at(&store.latest(), newest);
         if let Some(revision) = revision {
             mark::sometimes!("history compacted for its size");
@@ -51,12 +51,12 @@ fn excess_ends_at(tree: &Tree, newest: i64) -> Option<i64> {
         .then(|| first_to_free(tree, history - limit / 4 * 3, newest).unwrap_or(newest))
 }
 
-/// Warns of the quota, and compacts whenever that makes room, for ever.
+/// Warns when the quota is nearly used, and compacts whenever that frees space, forever.
 pub async fn compact_for_room(store: &dyn Store) {
     let (mut warned_near, mut warned_full) = (None, None);
     loop {
         let revision = store.latest().revision();
-        sleep(CHECK_EVERY).await;
+        sleep(QUOTA_CHECK_INTERVAL).await;
         let (bytes, quota) = (store.latest().bytes(), store.quota_bytes());
         let remedy = "delete objects, or restart the servers with a larger --quota-bytes";
         if bytes >= quota && is_due(&mut warned_full) {
@@ -76,15 +76,15 @@ pub fn is_nearly_full(bytes: u64, quota: u64) -> bool {
 }
 
 fn is_due(last: &mut Option<Instant>) -> bool {
-    let is_due = last.is_none_or(|at| at.elapsed() >= WARN_EVERY);
+    let is_due = last.is_none_or(|at| at.elapsed() >= WARN_INTERVAL);
     if is_due {
         *last = Some(Instant::now());
     }
     is_due
 }
 
-/// Returns whether a compaction at `revision` reopens the store, or frees 5% of a quota that is nearly used. Less is not worth
-/// it: lists in pages and interrupted watches have to begin again.
+/// Returns whether a compaction at `revision` brings the store back under its quota, or frees 5% of a quota that is
+/// nearly used. Less is not worth it, because paginated lists and interrupted watches have to restart.
 fn makes_room(tree: &Tree, revision: i64, quota: u64) -> bool {
     if !is_nearly_full(tree.bytes(), quota) {
         return false;

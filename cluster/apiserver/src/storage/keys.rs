@@ -3,12 +3,12 @@
 //! ```text
 //! /registry/<group, or core>/<resource>/<namespace>/<name>   an object; without namespace if cluster-scoped
 //! /nodeports/<TCP|UDP|SCTP>/<port>                           the Service that has this node port, namespace/name
-//! /fence/<namespace>/<lease>                                 the highest number with which a leader has written
-//! /round/<namespace>/<lease>                                 a leader's number, and the highest round in which it has written
+//! /fence/<namespace>/<lease>                                 the highest epoch in which a leader has written
+//! /round/<namespace>/<lease>                                 a leader's epoch, and its highest round with a write
 //! /apiservers/<address>                                      a running API server
 //! /encryption-key                                            the ID of the key with which Secrets must be written
 //! /front-proxy                                               the authority that aggregated API servers trust
-//! /roles-introduced                                          how the cluster came to have roles
+//! /roles-introduced                                          the record of the first start with RBAC
 //! ```
 
 use api::resource::{Kinds, Resource};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// Prefix of objects' keys.
 pub const REGISTRY: &str = "/registry/";
 
-/// Key of what a cluster remembers of its first start with roles.
+/// Key of the record of a cluster's first start with RBAC.
 pub const INTRODUCTION: &str = "/roles-introduced";
 
 /// Key of the authority that signs the certificates with which servers forward requests to aggregated API servers.
@@ -28,7 +28,7 @@ pub const FRONT_PROXY: &str = "/front-proxy";
 /// Key of the ID of the encryption key with which Secrets must be written. It changes once in each rotation.
 pub const ENCRYPTION_KEY: &str = "/encryption-key";
 
-/// The first key and the end of all webhook configurations, admission policies and their bindings.
+/// The key range of all webhook configurations, admission policies and their bindings.
 pub const ADMISSION: (Bytes, Bytes) = (
     Bytes::from_static(b"/registry/admissionregistration.k8s.io/"),
     Bytes::from_static(b"/registry/admissionregistration.k8s.io0"),
@@ -42,7 +42,7 @@ pub fn object(resource: &Resource, namespace: &str, name: &str) -> Bytes {
     text(resource, namespace, name).into()
 }
 
-/// Returns the first key and the end of a collection. An empty namespace means all namespaces.
+/// Returns the key range of a collection. An empty namespace means all namespaces.
 pub fn collection(resource: &Resource, namespace: &str) -> (Bytes, Bytes) {
     let first = text(resource, namespace, "");
     let end = after_prefix(&first);
@@ -77,7 +77,7 @@ pub fn api_server(ip: Ipv4Addr) -> Bytes {
     format!("{API_SERVERS}{ip}").into()
 }
 
-/// Returns the first key and the end of the keys of all API servers.
+/// Returns the key range of all API servers.
 pub fn api_servers() -> (Bytes, Bytes) {
     (API_SERVERS.into(), after_prefix(API_SERVERS))
 }

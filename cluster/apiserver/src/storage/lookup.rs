@@ -1,4 +1,4 @@
-//! Lookups of objects in a tree of the store. Code that may meet a Secret uses [`super::encryption::Encryption`] instead.
+//! Lookups of objects in a tree of the store. For Secrets, use [`super::encryption::Encryption`] instead.
 
 use crate::storage::keys;
 use crate::storage::stored::Stored;

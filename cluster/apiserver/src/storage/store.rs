@@ -22,8 +22,8 @@ pub fn status(error: ClientError) -> Status {
             RefusedKind::Compacted(_) => Status::expired("The provided resource version is no longer available."),
             RefusedKind::FutureRevision => Status::timeout("Timeout: Too large resource version"),
             RefusedKind::NoSpace => Status::internal(
-                "the store is out of space: it has reached its quota. Delete objects, which always works and frees room \
-                 within seconds, or restart the servers with a larger --quota-bytes",
+                "the store is out of space: it has reached its quota. Delete objects, which always works and frees \
+                 room within seconds, or restart the servers with a larger --quota-bytes",
             ),
             RefusedKind::LeaseNotFound | RefusedKind::LeaseExists | RefusedKind::InvalidArgument(_) => {
                 Status::internal(kind)

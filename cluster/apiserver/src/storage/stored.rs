@@ -8,8 +8,9 @@
 //!
 //! The head is always the same, so the version can be inserted, and the type left out, at a known place.
 //!
-//! An object with managed fields begins with 0x02. Its JSON is followed by a line feed and the fields in the compact form
-//! of the crate `apply`. They are expanded only for clients that want them, and nothing else has to skip over them.
+//! An object with managed fields begins with 0x02. Its JSON is followed by a line feed and the fields in the compact
+//! form of the crate `apply`. They are expanded only for clients that want them, and nothing else has to skip over
+//! them.
 
 use api::codec::{Decode, Document};
 use api::document;
@@ -36,7 +37,7 @@ const SEPARATOR: u8 = b'\n';
 /// Beginning of a list item.
 const ITEM_HEAD: &[u8] = b"{\"metadata\":{";
 
-/// The choice of whether a response contains `metadata.managedFields`.
+/// Whether a response contains `metadata.managedFields`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ManagedFields {
     Shown,
@@ -203,8 +204,8 @@ impl Stored {
         memchr(SEPARATOR, managed).map_or(&[], |end| &managed[end + 1..])
     }
 
-    /// Encodes another state of the object for the store, with the same managed fields. It is for changes that the server
-    /// makes itself.
+    /// Encodes another state of the object for the store, with the same managed fields. Used for the server's own
+    /// changes.
     pub fn replaced(&self, object: &Value) -> Bytes {
         with_ownership(document_of(&self.resource, object), self.ownership())
     }
@@ -394,7 +395,8 @@ mod tests {
     #[test]
     fn managed_fields_are_served_on_request_and_outlast_changes_by_the_server() {
         let (resource, object) = pod();
-        let fields = json!([{"manager": "ten bytes!", "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1",
+        let fields = json!([{"manager": "ten bytes!", "operation": "Apply", "apiVersion": "v1",
+            "fieldsType": "FieldsV1",
             "fieldsV1": {"f:spec": {"f:nodeName": {}}}}]);
         let ownership = apply::from_value(&fields).unwrap();
         let stored = Stored::new(resource, with_ownership(document_of(resource, &object), &ownership), 7);
@@ -408,14 +410,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_picked_is_what_is_there() {
+    fn pick_returns_only_the_named_paths() {
         let json = r#"{"metadata":{"name":"a","labels":{"x":"y"},"namesake":"b"},"spec":{"node":{"name":"n","b":[1]},"c":7},"status":[]}"#;
         let value = [&[PLAIN], json.as_bytes()].concat();
         let stored = Stored::new(pod().0, value.into(), 7);
         let picked = stored.pick(&["metadata.name", "metadata.labels", "spec.node.name", "spec.c.d", "status.phase"]);
         assert_eq!(
             picked.unwrap(),
-            json!({"metadata": {"name": "a", "labels": {"x": "y"}}, "spec": {"node": {"name": "n"}, "c": null}, "status": null})
+            json!({"metadata": {"name": "a", "labels": {"x": "y"}}, "spec": {"node": {"name": "n"}, "c": null},
+                "status": null})
         );
         let broken = Stored::new(pod().0, Bytes::from_static(b"\x01{\"a\":[}"), 7);
         assert_eq!(broken.pick(&[]).unwrap_err().code, 500);

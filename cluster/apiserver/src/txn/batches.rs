@@ -1,9 +1,9 @@
-//! Commits writes that charge quotas. Those of one namespace change the same keys, so each would fail the preconditions of
-//! the others.
+//! Commits writes that charge quotas. Those of one namespace change the same keys, so each would fail the preconditions
+//! of the others.
 //!
 //! ```text
 //! nothing in flight ─▶ the transaction as it was decided
-//! otherwise ─▶ wait ─▶ all that wait are charged again, one over the other ─▶ their transactions, sent together
+//! otherwise ─▶ wait ─▶ all waiting writes are charged again, in order ─▶ their transactions, sent together
 //! ```
 //!
 //! The store makes a batch durable at once, so a burst of new pods does not cost a round through the store for each. A
@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use store::{ClientError, MAX_TXN_OPS, TxnRequest, TxnResponse};
 use tokio::sync::oneshot;
 
-/// Number of queues. Namespaces share them by the hash of their names; with 64, few busy ones meet.
+/// Number of queues. Namespaces share them by the hash of their names; with 64, busy ones rarely collide.
 const QUEUES: usize = 64;
 
 /// The revision of a write, or `None` if it has had no effect and must be decided again.
@@ -59,7 +59,7 @@ impl Batches {
         {
             let mut waiting = lock(&queue.waiting);
             if waiting.is_empty() {
-                // A task of its own, so that the batch does not end with a client that gives up.
+                // A separate task, so that the batch is not cancelled when a client disconnects.
                 rt::task::spawn("quota-batch", Arc::clone(queue).commit_waiting(Arc::clone(store)));
             }
             waiting.push((write, reply));
@@ -78,13 +78,13 @@ impl Queue {
             None => Ok(None),
         });
         for (reply, outcome) in replies.into_iter().zip(join_all(sends).await) {
-            // The client may have gone meanwhile.
+            // The client may have disconnected meanwhile.
             let _ = reply.send(outcome);
         }
     }
 }
 
-/// Returns the transaction of each write, charged over those before it, or `None` if it must be decided again.
+/// Returns the transaction of each write, charged on top of those before it, or `None` if it must be decided again.
 fn charge_in_order(store: &dyn Store, writes: Vec<PendingTxn>) -> Vec<Option<TxnRequest>> {
     let (tree, mut ledgers) = (store.latest(), BTreeMap::new());
     let charge = |mut write: PendingTxn| {
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_that_wait_are_charged_one_over_the_other_up_to_the_limit() {
+    fn waiting_writes_are_charged_in_order_up_to_the_limit() {
         block_on(async {
             let (store, batches) = (store_with_quota().await, Batches::default());
             let turns: Vec<_> = batches.0.iter().map(|queue| queue.turn.try_lock().unwrap()).collect();

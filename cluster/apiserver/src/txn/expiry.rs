@@ -8,10 +8,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 /// Time for which new Events are bound to the same lease, the same as upstream's.
-const REUSE: Duration = Duration::from_secs(60);
+const LEASE_REUSE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Maximum number of Events on one lease, which all expire at once; the same as upstream's.
-const MAX_BOUND: usize = 1_000;
+const MAX_EVENTS_PER_LEASE: usize = 1_000;
 
 /// The lease for new Events.
 #[derive(Debug, Default)]
@@ -27,7 +27,9 @@ struct InUse {
 impl EventLease {
     fn take(&self) -> Option<i64> {
         let mut lease = lock(&self.0);
-        let usable = lease.as_mut().filter(|lease| lease.since.elapsed() < REUSE && lease.bound < MAX_BOUND)?;
+        let usable = lease
+            .as_mut()
+            .filter(|lease| lease.since.elapsed() < LEASE_REUSE_PERIOD && lease.bound < MAX_EVENTS_PER_LEASE)?;
         usable.bound += 1;
         Some(usable.id)
     }
@@ -48,7 +50,7 @@ impl EventLease {
         if let Some(id) = self.take() {
             return Ok(id);
         }
-        let ttl = ttl + REUSE;
+        let ttl = ttl + LEASE_REUSE_PERIOD;
         let id = store.lease(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX)).await.map_err(status)?;
         let lease = InUse { id, since: Instant::now(), bound: 1 };
         *lock(&self.0) = Some(lease);

@@ -4,9 +4,9 @@
 //! hands. The store keeps the highest N that has written, under a key of its own, and each write compares that key in
 //! its own transaction. So the last write of a deposed leader comes before the first of its successor, or not at all.
 //!
-//! A create has no version to compare. If it arrives after its repetition has succeeded and that object was deleted, it
-//! creates the object again. So controllers also send `Seaworthy-Round: R`, and raise R when a create has an unknown outcome.
-//! Each write records its round, and a create of an earlier round is refused.
+//! A create has no version to compare. If it arrives after its retry has succeeded and that object was deleted, it
+//! creates the object again. So controllers also send `Seaworthy-Round: R`, and raise R when a create has an unknown
+//! outcome. Each write records its round, and a create of an earlier round is refused.
 //!
 //! Only a user who may update the Lease can send its fence.
 
@@ -20,7 +20,7 @@ use store::mvcc::Tree;
 const HEADER: &str = "seaworthy-fence";
 const ROUND_HEADER: &str = "seaworthy-round";
 
-/// The number with which a leader writes.
+/// The fencing token of a leader's write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fence {
     pub namespace: String,
@@ -79,7 +79,7 @@ impl Fence {
     /// Makes a create apply only if no later round has written.
     ///
     /// # Errors
-    /// 409 with cause `StaleRound`. The leader may send the create again in its present round.
+    /// 409 with cause `StaleRound`. The leader may send the create again in its current round.
     pub fn guard_create(
         &self,
         tree: &Tree,

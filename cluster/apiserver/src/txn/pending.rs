@@ -1,4 +1,4 @@
-//! The changes of one request, applied as a whole or not at all.
+//! The changes of one request, applied atomically.
 
 use crate::storage::encryption::Encryption;
 use crate::storage::store::Store;
@@ -60,13 +60,13 @@ impl PendingTxn {
         self.put_until(key, value, 0);
     }
 
-    /// Sets a key until its lease ends, or for good if `lease` is 0.
+    /// Sets a key until its lease expires, or permanently if `lease` is 0.
     pub fn put_until(&mut self, key: Bytes, value: Bytes, lease: i64) {
         self.bytes += key.len() + value.len();
         self.txn.success.push(RequestOp::Put(PutRequest { key, value, lease, prev_kv: false }));
     }
 
-    /// Encrypts the Secrets that it puts. `tree` is the one over which it was decided.
+    /// Encrypts the Secrets that it puts. `tree` is the snapshot on which it was decided.
     pub fn encrypt(&mut self, encryption: &Encryption, tree: &Tree, store: &dyn Store) -> Result<(), Status> {
         encryption.seal(&mut self.txn, tree, || store.format())
     }

@@ -151,7 +151,8 @@ impl History {
         Self { node: Pair::after(history.map(|history| &history.node), latest.node), containers: containers.collect() }
     }
 
-    /// Returns the usage of a pod's containers, or `None` if one has none yet: a part would mislead an autoscaler.
+    /// Returns the usage of a pod's containers, or `None` if one has none yet: partial data would mislead an
+    /// autoscaler.
     pub fn pod(&self, namespace: &str, pod: &str) -> Option<Vec<(&str, Used)>> {
         let following = self.containers.range((namespace.to_owned(), pod.to_owned(), String::new())..);
         let own = following.take_while(|(key, _)| key.0 == namespace && key.1 == pod);
@@ -197,16 +198,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agents_answer_is_read() {
-        let text = "# TYPE node_cpu_usage_seconds_total counter\n\
-            node_cpu_usage_seconds_total 1.5 2000\n\
-            node_memory_working_set_bytes 7 2000\n\
-            container_cpu_usage_seconds_total{container=\"c\",namespace=\"a\",pod=\"p\"} 1.2e+01 2000\n\
-            container_memory_working_set_bytes{container=\"c\",namespace=\"a\",pod=\"p\"} 1024 2000\n\
-            container_start_time_seconds{container=\"c\",namespace=\"a\",pod=\"p\"} 1.25\n\
-            container_start_time_seconds{container=\"\\\"}\",namespace=\"a\",pod=\"p\"} 1\n\
-            pod_cpu_usage_seconds_total{namespace=\"a\",pod=\"p\"} 1 2000\n\
-            nonsense{\n";
+    fn an_agents_response_is_parsed() {
+        let text = "# TYPE node_cpu_usage_seconds_total counter\nnode_cpu_usage_seconds_total 1.5 \
+                    2000\nnode_memory_working_set_bytes 7 \
+                    2000\ncontainer_cpu_usage_seconds_total{container=\"c\",namespace=\"a\",pod=\"p\"} 1.2e+01 \
+                    2000\ncontainer_memory_working_set_bytes{container=\"c\",namespace=\"a\",pod=\"p\"} 1024 \
+                    2000\ncontainer_start_time_seconds{container=\"c\",namespace=\"a\",pod=\"p\"} \
+                    1.25\ncontainer_start_time_seconds{container=\"\\\"}\",namespace=\"a\",pod=\"p\"} \
+                    1\npod_cpu_usage_seconds_total{namespace=\"a\",pod=\"p\"} 1 2000\nnonsense{\n";
         let node = Reading { at_ms: 2_000, cpu_seconds: 1.5, memory_bytes: 7.0, started_ms: None };
         let container = Reading { at_ms: 2_000, cpu_seconds: 12.0, memory_bytes: 1024.0, started_ms: Some(1_250) };
         let key = ["a", "p", "c"].map(str::to_owned);
@@ -215,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn readings_of_the_same_moment_are_one() {
+    fn readings_with_the_same_timestamp_are_deduplicated() {
         let at = |at_ms| {
             let node = Reading { at_ms, cpu_seconds: at_ms as f64 / 1e3, ..Reading::default() };
             Readings { node, containers: BTreeMap::new() }
@@ -231,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn cpu_follows_from_two_moments_or_from_a_start_since() {
+    fn cpu_usage_is_computed_from_two_readings_or_since_a_restart() {
         let reading = |at_ms, cpu_seconds, started_ms| Reading { at_ms, cpu_seconds, memory_bytes: 9.0, started_ms };
         let check = |before: Option<Reading>, now| {
             Used::between(before.as_ref(), &now).map(|used| (used.window_ms, used.cpu_nanocores, used.memory_bytes))

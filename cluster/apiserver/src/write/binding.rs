@@ -38,9 +38,9 @@ impl Attempt<'_> {
     async fn bind(self, binding: &Value) -> Result<Decision<()>, Status> {
         let pods = &self.target.resource;
         let stored = find(self.tree, self.target).ok_or_else(|| Status::not_found(pods, &self.target.name))?;
-        let (mut txn, binding) = self.begin_below(Operation::Create, &BINDING, binding).await?;
+        let (mut txn, binding) = self.begin_subresource(Operation::Create, &BINDING, binding).await?;
         let mut bound = model::bind(pods, &stored.decode()?, &binding, self.core.now())?;
-        admission::label_place(self.tree, &mut bound);
+        admission::add_topology_labels(self.tree, &mut bound);
         txn.expect(self.key(), stored.revision);
         txn.put(self.key(), stored.replaced(&bound));
         Ok(if self.dry_run { Decision::Keep(()) } else { Decision::Write(txn, ()) })

@@ -23,13 +23,13 @@ use store::mvcc::Tree;
 const NAME_LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 
 /// Number of random characters after the prefix of a generated name.
-const NAME_RANDOM: usize = 5;
+const NAME_SUFFIX_LENGTH: usize = 5;
 
 /// Maximum length of a generated name, the same as that of a label.
-const NAME_MAX: usize = 63;
+const MAX_NAME_LENGTH: usize = 63;
 
 /// Number of names to try if generated names are taken, the same as upstream's.
-const NAME_ATTEMPTS: usize = 8;
+const MAX_NAME_ATTEMPTS: usize = 8;
 
 /// An object to create.
 #[derive(Clone, Copy, Debug)]
@@ -47,11 +47,11 @@ pub struct Creation<'a> {
 /// The origin of a new object's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Naming {
-    /// The body has it, and a webhook may change it.
+    /// The name is in the body, and a webhook may change it.
     Body,
     /// The server has generated it. Webhooks do not see it, and may set another.
     Generated,
-    /// The path has it.
+    /// The name is in the request path.
     Path,
 }
 
@@ -72,7 +72,7 @@ impl Core {
         if !meta_text(&object, "name").is_empty() || prefix.is_empty() {
             return self.create_named(target, object, Naming::Body, dry_run, caller).await;
         }
-        for _ in 1..NAME_ATTEMPTS {
+        for _ in 1..MAX_NAME_ATTEMPTS {
             set_meta(&mut object, "name", generate_name(&prefix, &mut self.random()).into());
             match self.create_named(target, object.clone(), Naming::Generated, dry_run, caller).await {
                 Err(status) if status.reason == "AlreadyExists" => {
@@ -87,7 +87,8 @@ impl Core {
             if status.reason == "AlreadyExists" {
                 let qualified = target.resource.qualified();
                 status.message = format!(
-                    "{qualified} {name:?} already exists, the server was not able to generate a unique name for the object"
+                    "{qualified} {name:?} already exists, the server was not able to generate a unique name for the \
+                     object"
                 );
                 status.details.retry_after_seconds = Some(1);
             }
@@ -105,7 +106,7 @@ impl Core {
     ) -> Result<(Stored, Vec<String>), Status> {
         let resource = &target.resource;
         let sent = remove_meta(&mut object, "managedFields");
-        // Upstream ignores a version that is no number.
+        // Upstream ignores a version that is not a number.
         let version = meta_text(&object, "resourceVersion").parse::<u64>().unwrap_or(0);
         remove_meta(&mut object, "resourceVersion");
         self.stamp_new(resource, &mut object, caller);
@@ -124,7 +125,7 @@ impl Core {
     pub(crate) fn stamp_new(&self, resource: &Resource, object: &mut Value, caller: &Caller<'_>) {
         set_meta(object, "uid", new_uid(&mut self.random()).into());
         set_meta(object, "creationTimestamp", seconds(self.now()));
-        certificates::name_requestor(resource, object, caller.user);
+        certificates::set_requestor(resource, object, caller.user);
     }
 
     /// Returns the allocator of addresses and ports for Services.
@@ -212,7 +213,7 @@ impl Attempt<'_> {
             set_meta(&mut object, field, value.unwrap_or_default());
         }
         remove_meta(&mut object, "resourceVersion");
-        certificates::name_requestor(resource, &mut object, self.caller.user);
+        certificates::set_requestor(resource, &mut object, self.caller.user);
         if naming == Naming::Path || meta_text(&object, "name").is_empty() {
             check_name(target, &mut object)?;
         }
@@ -259,7 +260,8 @@ pub fn place(target: &Target, object: &mut Value) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns whether the server adds more than defaults to the spec of a new object. Its creator does not own those fields.
+/// Returns whether the server adds more than defaults to the spec of a new object. Its creator does not own those
+/// fields.
 fn is_completed(resource: &Resource) -> bool {
     matches!(resource.names(), ("", "Namespace" | "PersistentVolumeClaim" | "Service") | ("batch", "Job"))
 }
@@ -271,8 +273,8 @@ pub fn is_service(resource: &Resource) -> bool {
 
 /// Generates a name with this prefix that is very unlikely to be taken.
 fn generate_name(prefix: &str, random: &mut Random) -> String {
-    let mut name: String = prefix.chars().take(NAME_MAX - NAME_RANDOM).collect();
-    for _ in 0..NAME_RANDOM {
+    let mut name: String = prefix.chars().take(MAX_NAME_LENGTH - NAME_SUFFIX_LENGTH).collect();
+    for _ in 0..NAME_SUFFIX_LENGTH {
         let place = random.below(NAME_LETTERS.len() as u64);
         name.push(char::from(NAME_LETTERS[place as usize]));
     }
@@ -287,7 +289,7 @@ mod tests {
     fn generated_names_fit_a_label_and_uids_have_their_form() {
         let mut random = Random::from_seed(1);
         let name = generate_name(&"x".repeat(100), &mut random);
-        assert_eq!(name.len(), NAME_MAX);
+        assert_eq!(name.len(), MAX_NAME_LENGTH);
         let name = generate_name("web-", &mut random);
         assert!(name.len() == 9 && name[4..].bytes().all(|byte| NAME_LETTERS.contains(&byte)), "{name}");
         let uid = new_uid(&mut random);

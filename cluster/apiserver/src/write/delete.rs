@@ -204,7 +204,7 @@ enum Grace {
     Over,
     /// The grace period is now shorter.
     Shortened,
-    /// The grace period goes on unchanged.
+    /// The grace period is unchanged.
     Runs,
 }
 
@@ -326,12 +326,12 @@ fn check_preconditions(resource: &Resource, object: &Value, options: &DeleteOpti
     let (uid, version) = (meta_text(object, "uid"), meta_text(object, "resourceVersion"));
     let why = match (&options.uid, &options.resource_version) {
         (Some(asked), _) if asked != uid => format!(
-            "the UID in the precondition ({asked}) does not match the UID in record ({uid}). The object might have been \
-             deleted and then recreated"
+            "the UID in the precondition ({asked}) does not match the UID in record ({uid}). The object might have \
+             been deleted and then recreated"
         ),
         (_, Some(asked)) if asked != version => format!(
-            "the ResourceVersion in the precondition ({asked}) does not match the ResourceVersion in record ({version}). The \
-             object might have been modified"
+            "the ResourceVersion in the precondition ({asked}) does not match the ResourceVersion in record \
+             ({version}). The object might have been modified"
         ),
         _ => return Ok(()),
     };
@@ -345,8 +345,8 @@ fn check_preconditions(resource: &Resource, object: &Value, options: &DeleteOpti
     Err(status)
 }
 
-/// Returns whether an object that was just changed has to be removed, because it is marked as deleted and nothing holds
-/// it any more.
+/// Returns whether an object that was just changed has to be removed, because it is marked as deleted and nothing
+/// blocks its deletion any more.
 pub fn is_released(resource: &Resource, object: &Value) -> bool {
     let grace = meta(object, "deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or_default();
     let namespace = resource.names() == ("", "Namespace");
@@ -405,7 +405,8 @@ impl Core {
         change.remove(key);
     }
 
-    /// Deletes the Endpoints of a Service, whoever wrote them. A controller could not tell them from those of a future Service.
+    /// Deletes the Endpoints of a Service, regardless of their author. A controller could not distinguish them from
+    /// those of a future Service.
     pub(super) fn delete_endpoints(&self, tree: &Tree, service: &Value, change: &mut PendingTxn) {
         let resource = api::resource::of::<Endpoints>();
         let (namespace, name) = (meta_text(service, "namespace"), meta_text(service, "name"));
@@ -415,7 +416,7 @@ impl Core {
         match stored.decode().and_then(|object| decide(resource, &object, &DeleteOptions::default(), self.now())) {
             Ok(Deletion::Remove) => change.remove(key),
             Ok(Deletion::Mark(marked)) => change.put(key, stored.replaced(&marked)),
-            // Unreadable Endpoints must not keep their Service.
+            // Unreadable Endpoints must not block the deletion of their Service.
             Ok(Deletion::Pending) | Err(_) => {}
         }
     }
@@ -507,7 +508,7 @@ enum Kept {
     At(i64),
 }
 
-/// Returns upstream's response to the deletion of an object that is gone, for kinds that it does not return themselves.
+/// Returns upstream's Status for a completed deletion, for kinds whose deletion does not return the object.
 pub fn gone(stored: &Stored) -> Result<Value, Status> {
     let object = stored.pick(&["metadata.name", "metadata.uid"])?;
     let resource = &stored.resource;
@@ -521,7 +522,7 @@ pub fn gone(stored: &Stored) -> Result<Value, Status> {
     Ok(json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details}))
 }
 
-/// Returns whether upstream answers a delete with the object itself.
+/// Returns whether upstream responds to a delete with the object itself.
 pub fn returns_object(resource: &Resource) -> bool {
     match resource.names() {
         ("", kind) => matches!(
@@ -591,7 +592,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_get_grace_only_where_a_node_runs_them() {
+    fn only_pods_that_run_on_a_node_get_a_grace_period() {
         check("Pod grace=30 |", expect!["remove"]);
         check("Pod n=a grace=30 |", expect!["mark until=130 grace=30 generation=2 finalizers= phase="]);
         check(

@@ -8,8 +8,8 @@
 //! budget allows none ─▶ 429
 //! ```
 //!
-//! The decision is made over the budgets that this server knows, and carried out only if none in the namespace is
-//! newer. So it ignores neither a budget that was created meanwhile nor one that a lagging member has not seen yet.
+//! The decision is made on the budgets that this server knows, and committed only if none in the namespace is newer. So
+//! it ignores neither a budget that was created meanwhile nor one that a lagging member has not seen yet.
 //!
 //! Upstream first updates the budget and then deletes the pod, so a crash in between costs the budget one disruption
 //! until its controller notices. Here both happen or neither.
@@ -38,8 +38,8 @@ use store::mvcc::Tree;
 /// Maximum number of pods that a budget lists as disrupted, the same as upstream's.
 const MAX_DISRUPTED: usize = 2_000;
 
-/// Number of transactions that an eviction tries: few, because its client retries.
-const ATTEMPTS: usize = 6;
+/// Maximum number of transactions for an eviction: few, because its client retries.
+const MAX_ATTEMPTS: usize = 6;
 
 const VIOLATES: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
 
@@ -67,7 +67,7 @@ pub fn decide(pod: &Pod, budgets: &[PodDisruptionBudget], now: Timestamp) -> Res
         let why = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
         return Err(Status::new(500, "InternalError", why));
     }
-    if !is_ready(pod) && may_go_unready(budget) {
+    if !is_ready(pod) && allows_unready_eviction(budget) {
         mark::sometimes!("unready pod evicted without its budget");
         return Ok(Verdict::Free);
     }
@@ -86,7 +86,7 @@ fn is_ready(pod: &Pod) -> bool {
 }
 
 /// Returns whether a pod that is not ready may be evicted without being counted.
-fn may_go_unready(budget: &PodDisruptionBudget) -> bool {
+fn allows_unready_eviction(budget: &PodDisruptionBudget) -> bool {
     let policy = budget.spec.as_ref().and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
     let healthy = budget
         .status
@@ -95,7 +95,7 @@ fn may_go_unready(budget: &PodDisruptionBudget) -> bool {
     policy == Some("AlwaysAllow") || healthy
 }
 
-/// Returns the budget with one allowed disruption less.
+/// Returns the budget with one fewer allowed disruption.
 fn decrement(budget: &PodDisruptionBudget, pod: &str, now: Timestamp) -> Result<PodDisruptionBudget, Status> {
     let mut budget = budget.clone();
     let (name, generation) = (budget.name().to_owned(), budget.generation());
@@ -128,14 +128,14 @@ fn decrement(budget: &PodDisruptionBudget, pod: &str, now: Timestamp) -> Result<
     }
     status.disruptions_allowed -= 1;
     if status.disruptions_allowed == 0 {
-        exhausted(status.conditions.get_or_insert_default(), status.observed_generation, now);
+        mark_exhausted(status.conditions.get_or_insert_default(), status.observed_generation, now);
     }
     status.disrupted_pods.get_or_insert_default().insert(pod.to_owned(), api::object::seconds(now));
     Ok(budget)
 }
 
 /// Sets the condition that no more disruptions are allowed.
-fn exhausted(conditions: &mut Vec<Condition>, observed_generation: Option<i64>, now: Timestamp) {
+fn mark_exhausted(conditions: &mut Vec<Condition>, observed_generation: Option<i64>, now: Timestamp) {
     let place = conditions.iter().position(|condition| condition.type_ == "DisruptionAllowed");
     let before = place.map(|place| conditions.remove(place));
     let unchanged =
@@ -151,7 +151,7 @@ fn exhausted(conditions: &mut Vec<Condition>, observed_generation: Option<i64>, 
     conditions.insert(place.unwrap_or(conditions.len()), condition);
 }
 
-/// Sets the condition of a pod that tells why it is disrupted.
+/// Sets the pod's condition that gives the reason for its disruption.
 fn disrupted(pod: &mut Pod, now: Timestamp) {
     let conditions = pod.status.get_or_insert_default().conditions.get_or_insert_default();
     let place = conditions.iter().position(|condition| condition.type_ == "DisruptionTarget");
@@ -187,7 +187,7 @@ impl Core {
         let dry_run = dry_run | delete_options(eviction)?.dry_run;
         let decide =
             |tree| async move { Attempt { core: self, tree: &tree, target, caller, dry_run }.evict(eviction).await };
-        let evicted = self.try_transact(ATTEMPTS, caller.fence, (&target.resource, &target.name), decide).await?;
+        let evicted = self.try_transact(MAX_ATTEMPTS, caller.fence, (&target.resource, &target.name), decide).await?;
         // This is not a conflict, as in upstream: `kubectl drain` retries after 429, but fails at 409.
         let why = "Cannot evict pod now: its disruption budgets keep changing.";
         evicted.map(|_| ()).ok_or_else(|| Status::too_many_requests(why, 10))
@@ -199,7 +199,7 @@ impl Attempt<'_> {
         let Self { core, tree, target, .. } = self;
         let (pods, now) = (&target.resource, core.now());
         let stored = find(tree, target).ok_or_else(|| Status::not_found(pods, &target.name))?;
-        let (mut change, eviction) = self.begin_below(Operation::Create, &EVICTION, eviction).await?;
+        let (mut change, eviction) = self.begin_subresource(Operation::Create, &EVICTION, eviction).await?;
         let options = &delete_options(&eviction)?;
         let object = stored.decode()?;
         let mut pod: Pod = read(&object)?;
@@ -267,7 +267,8 @@ mod tests {
             }
         }
         let budget = |(n, text): (usize, &str)| {
-            let mut status = json!({"disruptionsAllowed": 1, "currentHealthy": 3, "desiredHealthy": 2, "expectedPods": 3, "observedGeneration": 1});
+            let mut status = json!({"disruptionsAllowed": 1, "currentHealthy": 3, "desiredHealthy": 2,
+                "expectedPods": 3, "observedGeneration": 1});
             let mut spec = json!({"selector": {"matchLabels": {"app": "web"}}});
             for word in text.split_whitespace() {
                 let (key, value) = word.split_once('=').unwrap();
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_counts_down_to_nothing() {
+    fn a_budget_counts_down_to_zero() {
         check("Running ready | app=other", expect!["free"]);
         check("Running ready | allowed=2", expect!["allowed=1 pods=p "]);
         check("Running ready | allowed=1", expect!["allowed=0 pods=p InsufficientPods"]);
@@ -324,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_serve_nobody_go_freely() {
+    fn pods_that_are_not_serving_are_evicted_freely() {
         check("Succeeded | allowed=0", expect!["free"]);
         check("Pending | allowed=0", expect!["free"]);
         check("Running ready going | allowed=0", expect!["free"]);

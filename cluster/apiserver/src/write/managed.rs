@@ -1,4 +1,4 @@
-//! Managed fields: the writer of a request as the crate `apply` sees it, and what a write does to the owners of fields.
+//! Managed fields: describes the writer of a request to the crate `apply`, and updates the ownership of fields.
 //!
 //! Managed fields are stored beside the object in a packed form, which a write updates by comparing the old and new
 //! JSON. They are expanded only for clients that want them; the cluster's own components do not.
@@ -14,10 +14,10 @@ use serde_json::Value;
 use std::borrow::Cow;
 use store::Format;
 
-/// The way in which the owners of an object's fields follow from a write.
+/// How a write determines the owners of an object's fields.
 #[derive(Clone, Copy, Debug)]
 pub enum Owners<'a> {
-    /// The writer comes to own what it changes. `sent` are the managed fields in its body.
+    /// The writer takes ownership of the fields that it changes. `sent` are the managed fields in its body.
     Changed { sent: Option<&'a Value> },
     /// An apply or a write of the Scale has decided them, in their stored form.
     Decided(&'a [u8]),
@@ -54,7 +54,7 @@ impl Attempt<'_> {
     /// Merges a configuration into an object, which is given as the client sees it and with its stored ownership.
     ///
     /// # Errors
-    /// 409 for conflicts, 503 if the store cannot keep managed fields yet, others for a configuration that does not fit.
+    /// 409 for conflicts, 503 if the store cannot keep managed fields yet, other codes for an invalid configuration.
     pub fn apply(self, live: Option<(&Value, &[u8])>, configuration: &Value, force: bool) -> Result<Applied, Status> {
         if !self.tracks_owners() {
             return Err(Status::unavailable(format!(
@@ -84,7 +84,7 @@ impl Attempt<'_> {
         apply::from_scale(stored, of_scale, &self.target.resource.api_version(), &model::replicas_path(self.target))
     }
 
-    /// Returns an object's ownership in terms of what the endpoint serves.
+    /// Returns an object's ownership, restricted to the fields that the endpoint serves.
     fn of_endpoint(self, stored: &[u8]) -> Cow<'_, [u8]> {
         if self.is_scale() { apply::to_scale(stored, &model::replicas_path(self.target)).into() } else { stored.into() }
     }

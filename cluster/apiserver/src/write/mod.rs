@@ -1,4 +1,4 @@
-//! Requests that change objects. Each is a decision over a tree, and one transaction.
+//! Requests that change objects. Each is decided on a tree, and committed in one transaction.
 
 pub mod binding;
 pub mod create;

@@ -34,7 +34,7 @@ const API_SERVER: &str = "default/kubernetes";
 const HEALTH_CHECK: &str = "TCP";
 
 /// Number of random candidates to try before taking the first free address or port in order.
-const DRAWS: usize = 16;
+const MAX_RANDOM_ATTEMPTS: usize = 16;
 
 /// An allocator of addresses and ports.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub struct Allocator<'a> {
     pub node_ports: (u16, u16),
     /// The state that shows which addresses and ports are taken.
     pub tree: &'a Tree,
-    /// Random generator that chooses among the free ones.
+    /// Random generator for choosing a free address or port.
     pub random: &'a mut Random,
     pub now: Timestamp,
 }
@@ -61,14 +61,14 @@ impl Allocator<'_> {
     /// Assigns the addresses and ports that a new Service needs.
     ///
     /// # Errors
-    /// 422 if the Service requests something that is taken or unavailable, 500 if nothing is left.
+    /// 422 if a requested address or port is taken or unavailable, 500 if the range is exhausted.
     pub fn create(&mut self, service: &mut Value, change: &mut PendingTxn) -> Result<(), Status> {
         check_families(service)?;
         self.fill(service, &Claims::default())?;
         self.take(service, &Claims::default(), &claims(service), change)
     }
 
-    /// Assigns what a changed Service needs in addition, and releases what it no longer needs.
+    /// Assigns the additional addresses and ports that a changed Service needs, and releases those it no longer needs.
     ///
     /// # Errors
     /// Those of [`Self::create`].
@@ -83,16 +83,16 @@ impl Allocator<'_> {
         self.fill(new, &had)?;
         let has = claims(new);
         self.take(new, &had, &has, change)?;
-        self.give_back(old, &had, &has, change);
+        self.release(old, &had, &has, change);
         Ok(())
     }
 
     /// Releases everything that a Service had.
     pub fn remove(&mut self, service: &Value, change: &mut PendingTxn) {
-        self.give_back(service, &claims(service), &Claims::default(), change);
+        self.release(service, &claims(service), &Claims::default(), change);
     }
 
-    /// Fills in the addresses and ports that the Service leaves open.
+    /// Fills in the addresses and ports that the Service does not specify.
     fn fill(&mut self, service: &mut Value, had: &Claims) -> Result<(), Status> {
         if needs_ip(service) {
             let asked = text(service, "clusterIP");
@@ -135,7 +135,7 @@ impl Allocator<'_> {
         Ok(())
     }
 
-    /// Makes `change` claim what the Service has now and did not have before.
+    /// Makes `change` claim the Service's new addresses and ports.
     fn take(&mut self, service: &Value, had: &Claims, has: &Claims, change: &mut PendingTxn) -> Result<(), Status> {
         for ip in has.ips.difference(&had.ips) {
             self.check_ip(service, *ip)?;
@@ -152,8 +152,8 @@ impl Allocator<'_> {
         Ok(())
     }
 
-    /// Makes `change` release what the Service had and no longer has, as far as it really belongs to the Service.
-    fn give_back(&self, service: &Value, had: &Claims, has: &Claims, change: &mut PendingTxn) {
+    /// Makes `change` release the Service's former addresses and ports, if they are still allocated to it.
+    fn release(&self, service: &Value, had: &Claims, has: &Claims, change: &mut PendingTxn) {
         for ip in had.ips.difference(&has.ips) {
             let key = keys::object(addresses(), "", &ip.to_string());
             let Some(kv) = self.tree.get(&key) else { continue };
@@ -210,10 +210,10 @@ impl Allocator<'_> {
     }
 
     fn free_ip(&mut self) -> Result<Ipv4Addr, Status> {
-        // Lower addresses are left to Services that choose their own, as long as there are others.
+        // Lower addresses are reserved for static allocation, as long as others are free.
         let (band, end) = (self.cidr.band(), self.cidr.size() - 1);
         let free = |ip: &Ipv4Addr| self.tree.get(&keys::object(addresses(), "", &ip.to_string())).is_none();
-        for _ in 0..DRAWS {
+        for _ in 0..MAX_RANDOM_ATTEMPTS {
             let drawn = self.random.range(u64::from(band)..u64::from(end));
             let ip = self.cidr.at(u32::try_from(drawn).unwrap_or(band));
             if free(&ip) {
@@ -229,9 +229,9 @@ impl Allocator<'_> {
         let free = |port: &u16| {
             !taken.contains(&(protocol.to_owned(), *port)) && self.tree.get(&keys::node_port(protocol, *port)).is_none()
         };
-        // As with addresses, the lower ports are left to Services that choose their own.
+        // As with addresses, the lower ports are reserved for static allocation.
         let begin = first + node_port_band(first, last);
-        for _ in 0..DRAWS {
+        for _ in 0..MAX_RANDOM_ATTEMPTS {
             let drawn = self.random.range(u64::from(begin)..u64::from(last) + 1);
             let port = u16::try_from(drawn).unwrap_or(begin);
             if free(&port) {
@@ -284,8 +284,8 @@ fn claims(service: &Value) -> Claims {
     claims
 }
 
-/// Returns the number of ports at the start of the range that are left to Services that choose their own. The bounds
-/// are upstream's.
+/// Returns the number of ports at the start of the range that are reserved for static allocation. The bounds are
+/// upstream's.
 fn node_port_band(first: u16, last: u16) -> u16 {
     let size = last.saturating_sub(first);
     if size < 16 { 0 } else { (size / 32).clamp(16, 128) }

@@ -169,8 +169,8 @@ fn bind(
     let uid = text(&bound.uid);
     if !uid.is_empty() && uid != object.metadata.uid {
         let why = format!(
-            "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been \
-             deleted and then recreated"
+            "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have \
+             been deleted and then recreated"
         );
         let mut status = Status::conflict(resource, &name, &why);
         // Upstream uses the kind here.

@@ -52,7 +52,7 @@ pub enum Edit {
 /// The result of an edit.
 #[derive(Debug)]
 pub struct Edited {
-    /// The object in its present state.
+    /// The object in its current state.
     pub stored: Stored,
     /// Set if the edit created the object.
     pub created: bool,
@@ -60,7 +60,7 @@ pub struct Edited {
     pub warnings: Vec<String>,
 }
 
-/// An edit with its circumstances.
+/// An edit with its context.
 #[derive(Clone, Copy)]
 struct EditContext<'a> {
     edit: &'a Edit,
@@ -70,7 +70,7 @@ struct EditContext<'a> {
     lease: i64,
 }
 
-/// An object or Scale as an edit wants it, before admission and validation.
+/// An object or Scale after an edit, before admission and validation.
 #[derive(Default)]
 struct Proposal {
     object: Value,
@@ -85,7 +85,7 @@ struct Proposal {
 struct Prepared {
     /// The object in the version of the target.
     new: Stored,
-    /// Set if the object is being deleted and nothing holds it any more.
+    /// Set if the object is being deleted and nothing blocks its deletion any more.
     is_released: bool,
     warnings: Vec<String>,
 }
@@ -141,7 +141,7 @@ impl Attempt<'_> {
         };
         warnings.extend(self.admit(Some(&old), Some(&new), &mut txn)?);
         if let Some(review) = &review {
-            let seen = |stored: &Stored| self.as_endpoint_has_it(stored.decode()?);
+            let seen = |stored: &Stored| self.object_or_scale(stored.decode()?);
             Box::pin(review.validate(&self.target.name, Some(seen(&new)?), Some(seen(&old)?))).await?;
         }
         let new = Stored::new(&stored.resource, self.stored_value(&new).await?, stored.revision);
@@ -160,7 +160,8 @@ impl Attempt<'_> {
         Ok(Decision::Write(txn, EditOutcome { value, kept: 0, created: false, warnings }))
     }
 
-    /// Replaces a plain object. Converts directly from the stored form to the new one, without a [`Value`] between them.
+    /// Replaces a plain object. Converts directly from the stored form to the new one, without an intermediate
+    /// [`Value`].
     fn replace_plain(self, how: EditContext<'_>, new: &Value, old: &Stored) -> Result<Prepared, Status> {
         let target = self.target;
         let check = |current: &api::ObjectMeta| {
@@ -199,13 +200,12 @@ impl Attempt<'_> {
         }
         built_in(&mut new)?;
         if let Some(review) = review {
-            let before = Some(self.as_endpoint_has_it(current.clone())?);
+            let before = Some(self.object_or_scale(current.clone())?);
             new = review.mutate(&target.name, Some(new), before, &built_in).await?.unwrap_or_default();
         }
         if self.is_scale() {
-            let record = || {
-                Ok::<_, Status>(self.record_scale(old.ownership(), &self.as_endpoint_has_it(current.clone())?, &new))
-            };
+            let record =
+                || Ok::<_, Status>(self.record_scale(old.ownership(), &self.object_or_scale(current.clone())?, &new));
             decided = Some(self.after_scale(old.ownership(), &decided.map_or_else(record, Ok)?));
             new = model::apply_scale(target, &current, &new)?;
         }
@@ -248,7 +248,7 @@ impl Attempt<'_> {
     }
 
     /// Returns an object, or its Scale if that is the target.
-    fn as_endpoint_has_it(self, object: Value) -> Result<Value, Status> {
+    fn object_or_scale(self, object: Value) -> Result<Value, Status> {
         if self.is_scale() { model::scale_to_update(self.target, &object) } else { Ok(object) }
     }
 
@@ -256,7 +256,7 @@ impl Attempt<'_> {
         // Patches and configurations are about the object as their sender sees it.
         let seen = || match self.target.other_version() {
             Some(version) => Ok(version.to_served(current.clone())),
-            None => self.as_endpoint_has_it(current.clone()),
+            None => self.object_or_scale(current.clone()),
         };
         match how.edit {
             Edit::Replace(object) => Ok(Proposal { object: object.clone(), ..Proposal::default() }),
@@ -289,7 +289,8 @@ impl Attempt<'_> {
         Ok(Proposal { object, sent: None, decided: Some(applied.stored), warnings })
     }
 
-    /// Decodes the result of a patch or apply. Returns it in the stored version of a built-in kind, and its unknown fields.
+    /// Decodes the result of a patch or apply. Returns it in the stored version of a built-in kind, and its unknown
+    /// fields.
     fn decode(self, object: Value) -> Result<(Value, Vec<String>), Status> {
         let (mut object, unknown) = Expected::at(self.target).decode(object)?;
         check_name(self.target, &mut object)?;
@@ -303,7 +304,7 @@ impl Attempt<'_> {
     /// Decides an edit of an object that does not exist.
     async fn edit_missing(self, how: EditContext<'_>) -> Result<Decision<EditOutcome>, Status> {
         let (target, resource) = (self.target, &self.target.resource);
-        // A client that names a version or a UID means an object that existed before.
+        // A version or a UID refers to an object that existed before.
         let is_new = |object| meta_text(object, "resourceVersion").is_empty() && meta_text(object, "uid").is_empty();
         let Proposal { mut object, decided, warnings, .. } = match how.edit {
             _ if target.subresource.is_some() => return Err(Status::not_found(resource, &target.name)),
@@ -332,7 +333,7 @@ impl Attempt<'_> {
         })
     }
 
-    /// The right to update or patch does not include the right to create.
+    /// The permission to update or patch does not include the permission to create.
     async fn authorize_create(self) -> Result<(), Status> {
         let (Target { namespace, name, .. }, user) = (self.target, self.caller.user);
         let (group, resource) = (&self.target.addressed().group, &self.target.addressed().plural);
@@ -354,7 +355,7 @@ fn is_plain(target: &Target) -> bool {
         && *subresource != Some(Subresource::Scale)
 }
 
-/// Returns whether a patch reads or changes managed fields. Few do, so the others are spared their expansion.
+/// Returns whether a patch reads or changes managed fields. Few do, and the others skip their expansion.
 fn names_managed_fields(patch: &Value) -> bool {
     let Value::Array(operations) = patch else { return meta(patch, "managedFields").is_some() };
     let mut paths = operations.iter().flat_map(|it| [&it["path"], &it["from"]]).filter_map(Value::as_str);

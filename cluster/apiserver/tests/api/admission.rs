@@ -1,4 +1,4 @@
-//! Tests of objects that are valid and refused all the same, and of fields that the cluster adds.
+//! Tests of valid objects that admission refuses, and of fields that the cluster adds.
 
 use crate::common::{Answer, Api, brief, pod};
 use apiserver::Config;
@@ -30,7 +30,7 @@ fn with_host_pid(name: &str) -> Value {
 }
 
 #[test]
-fn a_namespace_keeps_pods_to_its_level() {
+fn a_namespace_enforces_its_pod_security_level() {
     block_on(async {
         let api = Api::new().await;
         check(&api.call("POST", PODS, &with_host_pid("old").to_string()).await, expect!["201"]);
@@ -77,7 +77,7 @@ fn a_namespace_keeps_pods_to_its_level() {
 }
 
 #[test]
-fn controllers_are_warned_of_and_never_refused() {
+fn pod_templates_cause_warnings_and_are_never_refused() {
     block_on(async {
         let api = Api::new().await;
         assert_eq!(label(&api, &[("enforce", "baseline")]).await.code, 200);
@@ -254,12 +254,15 @@ fn a_pod_is_replaced_by_a_state_without_the_clusters_defaults() {
 
 /// The rules and the message are those of upstream's plugin.
 #[test]
-fn external_ips_can_only_be_kept_or_removed_if_the_configuration_says_so() {
+fn external_ips_cannot_be_added_if_the_plugin_is_enabled() {
     block_on(async {
         let open = Api::new().await;
         let admission_plugins = "DenyServiceExternalIPs".parse().expect("a plugin");
         let strict = open.guarded_with(Config { admission_plugins, ..open.core.config.clone() }).await;
-        let service = |name: &str, ips: &[&str]| json!({"metadata": {"name": name}, "spec": {"ports": [{"port": 80}], "externalIPs": ips}});
+        let service = |name: &str, ips: &[&str]| {
+            json!({"metadata": {"name": name},
+            "spec": {"ports": [{"port": 80}], "externalIPs": ips}})
+        };
         let ask = async |method: &str, name: &str, ips: &[&str]| {
             let (form, path) = match method {
                 "POST" => ("application/json", format!("{NAMESPACE}/services")),
@@ -306,7 +309,7 @@ fn limits_of_bandwidth_cause_a_warning() {
 }
 
 #[test]
-fn owners_are_changed_by_those_who_may_delete_if_the_configuration_says_so() {
+fn changing_owners_needs_delete_permission_if_the_plugin_is_enabled() {
     block_on(async {
         let open = Api::new().await;
         let plugins = "OwnerReferencesPermissionEnforcement".parse().expect("a plugin");

@@ -1,4 +1,4 @@
-//! Flaws that Kubernetes' API server once had. docs/cluster/advisories.md says which test stands for which advisory.
+//! Past vulnerabilities of Kubernetes' API server. docs/cluster/advisories.md maps each advisory to its test.
 
 use crate::common::{Answer, Api, brief};
 use crate::custom::{BOATS, DEFINITIONS, boat, definition, establish};
@@ -60,8 +60,9 @@ async fn read_head(stream: &mut TcpStream) -> Option<String> {
     String::from_utf8(head).ok()
 }
 
-/// Starts a server on a socket, with the pod `p` on a node whose agent is `backend`. Returns it with a client's connection.
-async fn before_agent(backend: &Backend) -> (ApiServer, TcpStream) {
+/// Starts a server on a socket, with the pod `p` on a node whose agent is `backend`. Returns it with a client's
+/// connection.
+async fn start_with_agent(backend: &Backend) -> (ApiServer, TcpStream) {
     let api = Api::new().await;
     let status = json!({
         "addresses": [{"type": "InternalIP", "address": backend.address.ip()}],
@@ -75,7 +76,7 @@ async fn before_agent(backend: &Backend) -> (ApiServer, TcpStream) {
     (server, client)
 }
 
-/// Asks for an upgrade, and returns the head of the response.
+/// Requests an upgrade, and returns the head of the response.
 async fn upgrade(client: &mut TcpStream, path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nHost: api\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n");
     client.write_all(request.as_bytes()).await.expect("it reads");
@@ -86,7 +87,7 @@ async fn upgrade(client: &mut TcpStream, path: &str) -> String {
 fn a_refused_upgrade_leaves_no_tunnel_to_the_backend() {
     block_on(async {
         let backend = Backend::start("400 Bad Request").await;
-        let (_server, mut client) = before_agent(&backend).await;
+        let (_server, mut client) = start_with_agent(&backend).await;
         assert!(upgrade(&mut client, &format!("{PODS}/p/attach")).await.starts_with("HTTP/1.1 400 "));
         assert!(upgrade(&mut client, "/marker").await.starts_with("HTTP/1.1 404 "));
         assert_eq!(*lock(&backend.requests), ["GET /attach/a/p/c HTTP/1.1"]);
@@ -98,7 +99,7 @@ fn a_redirect_of_a_node_is_neither_followed_nor_passed_on() {
     block_on(async {
         let backend = Backend::start(REDIRECT).await;
         for path in ["exec?command=id", "attach", "portforward", "log"].map(|below| format!("{PODS}/p/{below}")) {
-            let (_server, mut client) = before_agent(&backend).await;
+            let (_server, mut client) = start_with_agent(&backend).await;
             let head = upgrade(&mut client, &path).await;
             assert!(head.starts_with("HTTP/1.1 500 ") && !head.contains("/marker"), "{path}: {head}");
         }
@@ -112,7 +113,8 @@ fn a_redirect_of_an_aggregated_server_is_a_bad_gateway() {
         let (api, backend) = (Api::new().await, Backend::start(REDIRECT).await);
         let api = api.guarded_with(Config { loopback_pods: true, ..api.core.config.clone() }).await;
         let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 443}]}});
-        let slice = json!({"metadata": {"name": "s", "labels": {"kubernetes.io/service-name": "s"}}, "addressType": "IPv4",
+        let slice = json!({"metadata": {"name": "s", "labels": {"kubernetes.io/service-name": "s"}},
+            "addressType": "IPv4",
             "endpoints": [{"addresses": [backend.address.ip()]}], "ports": [{"port": backend.address.port()}]});
         let group = json!({"metadata": {"name": "v1.load.example"}, "spec": {"group": "load.example", "version": "v1",
             "groupPriorityMinimum": 100, "versionPriority": 10, "service": {"namespace": "a", "name": "s"}}});
@@ -121,16 +123,16 @@ fn a_redirect_of_an_aggregated_server_is_a_bad_gateway() {
             (SLICES, slice),
             ("/apis/apiregistration.k8s.io/v1/apiservices", group),
         ] {
-            assert_eq!(brief(&ask(&api, "", "POST", path, &object).await), "201");
+            assert_eq!(brief(&send_as(&api, "", "POST", path, &object).await), "201");
         }
-        let answer = ask(&api, "", "GET", "/apis/load.example/v1/loads", &Value::Null).await;
+        let answer = send_as(&api, "", "GET", "/apis/load.example/v1/loads", &Value::Null).await;
         assert_eq!((answer.code, answer.headers.get("location")), (502, None), "{}", answer.text);
         assert!(!lock(&backend.requests).iter().any(|line| line.contains("/marker")));
     });
 }
 
 /// Sends a request to a guarded server as `user`, or as its administrator if that is empty.
-async fn ask(api: &Api, user: &str, method: &str, path: &str, body: &Value) -> Answer {
+async fn send_as(api: &Api, user: &str, method: &str, path: &str, body: &Value) -> Answer {
     let mut headers = vec![("authorization", "Bearer secret-of-ann"), ("content-type", "application/json")];
     headers.extend((!user.is_empty()).then_some(("impersonate-user", user)));
     let body = if body.is_null() { String::new() } else { body.to_string() };
@@ -138,7 +140,7 @@ async fn ask(api: &Api, user: &str, method: &str, path: &str, body: &Value) -> A
 }
 
 /// Gives `eve` a ClusterRole in the namespace `a`.
-async fn let_eve(api: &Api, role: &str) {
+async fn grant_to_eve(api: &Api, role: &str) {
     let group = "rbac.authorization.k8s.io";
     let binding = json!({
         "metadata": {"name": role},
@@ -158,14 +160,14 @@ fn a_role_in_a_namespace_reaches_no_custom_resource_of_the_cluster() {
         api.until(all, |answer| answer.code == 200).await;
         api.create(all, &boat("marker", json!({}))).await;
         let guarded = api.guarded().await;
-        let_eve(&api, "cluster-admin").await;
+        grant_to_eve(&api, "cluster-admin").await;
         let (one, new) = (format!("{BOATS}/marker"), boat("new", json!({})));
         for (method, path, body) in
             [("GET", BOATS, &Value::Null), ("POST", BOATS, &new), ("DELETE", &one, &Value::Null)]
         {
-            assert_eq!(ask(&guarded, "eve", method, path, body).await.code, 404, "{method} {path}");
+            assert_eq!(send_as(&guarded, "eve", method, path, body).await.code, 404, "{method} {path}");
         }
-        assert_eq!(ask(&guarded, "eve", "GET", all, &Value::Null).await.code, 403);
+        assert_eq!(send_as(&guarded, "eve", "GET", all, &Value::Null).await.code, 403);
     });
 }
 
@@ -216,7 +218,10 @@ fn concurrent_readers_get_the_first_value_of_a_column_with_a_range() {
 fn a_webhook_sees_the_former_state_of_a_node() {
     block_on(async {
         let api = Api::new().await;
-        let node = |text: &str| json!({"metadata": {"name": "n1", "labels": {"a": text}}, "spec": {"taints": [{"key": text, "effect": "NoSchedule"}]}});
+        let node = |text: &str| {
+            json!({"metadata": {"name": "n1", "labels": {"a": text}},
+            "spec": {"taints": [{"key": text, "effect": "NoSchedule"}]}})
+        };
         let before = api.create("/api/v1/nodes", &node("old")).await;
         let webhook = Outside::start(|asked| answer(&asked, json!({"allowed": true}))).await;
         register(&api, "validating", &webhook, "nodes", json!({})).await;
@@ -258,19 +263,19 @@ fn the_roles_of_tenants_write_no_endpoints() {
         let api = Api::new().await;
         let guarded = api.guarded().await;
         for role in ["system:aggregate-to-edit", "system:aggregate-to-admin", "edit", "admin"] {
-            let_eve(&api, role).await;
+            grant_to_eve(&api, role).await;
         }
         let object = json!({"metadata": {"name": "marker"}});
         for (path, code) in
             [("/api/v1/namespaces/a/configmaps", 201), ("/api/v1/namespaces/a/endpoints", 403), (SLICES, 403)]
         {
-            assert_eq!(ask(&guarded, "eve", "POST", path, &object).await.code, code, "{path}");
+            assert_eq!(send_as(&guarded, "eve", "POST", path, &object).await.code, code, "{path}");
         }
     });
 }
 
 #[test]
-fn what_clients_choose_adds_no_series_to_the_metrics() {
+fn client_input_adds_no_series_to_the_metrics() {
     block_on(async {
         let api = Api::new().await;
         for path in
@@ -293,7 +298,7 @@ fn what_clients_choose_adds_no_series_to_the_metrics() {
     });
 }
 
-/// Registers the node `n1`. Returns its UID, and a server to which everybody is that node.
+/// Registers the node `n1`. Returns its UID, and a server that authenticates every client as that node.
 async fn as_node() -> (Value, Api) {
     let api = Api::new().await;
     let uid = api.create("/api/v1/nodes", &json!({"metadata": {"name": "n1"}})).await["metadata"]["uid"].clone();

@@ -15,7 +15,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent at an address of the kind that hollow pods have, so that it can stand for a pod, too.
+    /// Starts an agent at an address of the kind that hollow pods have, so that it can also act as a pod.
     pub async fn start() -> Self {
         let listener = TcpListener::bind("127.64.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("an address");

@@ -1,4 +1,4 @@
-//! APIServices: requests that another server answers, and its availability.
+//! APIServices: requests that are forwarded to another server, and its availability.
 
 use crate::common::{Answer, Api};
 use crate::outside::Outside;
@@ -18,7 +18,7 @@ fn has_reason(reason: &str) -> impl Fn(&Answer) -> bool {
 }
 
 #[test]
-fn another_server_answers_for_its_group_once_it_is_available_and_learns_who_asks() {
+fn requests_are_forwarded_with_their_user_to_an_available_server() {
     block_on(async {
         let api = Api::new().await;
         let listed =
@@ -39,7 +39,8 @@ fn another_server_answers_for_its_group_once_it_is_available_and_learns_who_asks
             &json!({"metadata": {"name": "adapter"}, "spec": {"ports": [{"port": 443}]}}),
         )
         .await;
-        let slice = json!({"metadata": {"name": "s", "labels": {"kubernetes.io/service-name": "adapter"}}, "addressType": "IPv4",
+        let slice = json!({"metadata": {"name": "s", "labels": {"kubernetes.io/service-name": "adapter"}},
+            "addressType": "IPv4",
             "endpoints": [{"addresses": [adapter.address.ip()]}], "ports": [{"port": adapter.address.port()}]});
         api.create("/apis/discovery.k8s.io/v1/namespaces/a/endpointslices", &slice).await;
         api.until(&status, has_reason("Passed")).await;

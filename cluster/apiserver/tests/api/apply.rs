@@ -28,7 +28,7 @@ fn fields_of(answer: &Answer, manager: &str) -> String {
 }
 
 #[test]
-fn appliers_conflict_until_one_forces_and_lose_what_they_leave_out() {
+fn appliers_conflict_until_one_forces_and_lose_omitted_fields() {
     block_on(async {
         let api = Api::new().await;
         let (one, two) = (format!("{MAP}?fieldManager=one"), format!("{MAP}?fieldManager=two"));
@@ -60,7 +60,7 @@ fn an_apply_that_changes_nothing_writes_nothing_even_if_the_server_fills_in_defa
 }
 
 #[test]
-fn managed_fields_outlast_a_binding_and_a_deletion_and_leave_out_what_admission_adds() {
+fn managed_fields_survive_binding_and_deletion_and_omit_admission_defaults() {
     block_on(async {
         let (api, pods) = (Api::new().await, "/api/v1/namespaces/a/pods");
         let created = api.call("POST", &format!("{pods}?fieldManager=maker"), &pod("p")).await;

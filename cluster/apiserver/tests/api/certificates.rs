@@ -1,4 +1,4 @@
-//! Tests of CertificateSigningRequests: who asks, who may decide, and what is final.
+//! Tests of CertificateSigningRequests: requestors, permissions to approve and sign, and immutable fields.
 
 use crate::common::{Answer, Api, brief};
 use base64::Engine;
@@ -31,7 +31,7 @@ async fn decide(api: &Api, subresource: &str, conditions: Value) -> Answer {
 }
 
 #[test]
-fn a_request_names_its_sender_and_keeps_what_was_decided() {
+fn a_request_records_its_sender_and_decisions_are_immutable() {
     block_on(async {
         let api = Api::new().await;
         let created = api.call("POST", REQUESTS, &request("r").to_string()).await;
@@ -90,12 +90,15 @@ fn a_request_names_its_sender_and_keeps_what_was_decided() {
 }
 
 #[test]
-fn only_who_may_approve_for_a_signer_approves() {
+fn approval_needs_permission_for_the_signer() {
     block_on(async {
         let api = Api::new().await;
         assert_eq!(api.call("POST", REQUESTS, &request("r").to_string()).await.code, 201);
         let api = api.guarded().await;
-        let rule = |verbs: &[&str], resources: &[&str]| json!({"verbs": verbs, "apiGroups": ["certificates.k8s.io"], "resources": resources});
+        let rule = |verbs: &[&str], resources: &[&str]| {
+            json!({"verbs": verbs, "apiGroups": ["certificates.k8s.io"],
+            "resources": resources})
+        };
         let as_user = async |user: &str, method: &str, path: &str, body: Value| {
             let mut headers = vec![("authorization", "Bearer secret-of-ann"), ("content-type", "application/json")];
             if !user.is_empty() {
@@ -125,7 +128,7 @@ fn only_who_may_approve_for_a_signer_approves() {
             .assert_eq(&brief(&as_user("bob", "PATCH", &status, certificate.clone()).await));
         assert_eq!(as_user("bob", "PATCH", &status, json!({"metadata": {"labels": {"a": "b"}}})).await.code, 200);
 
-        // A right for the whole domain counts as well.
+        // A permission for the whole domain is sufficient too.
         let mut signers = rule(&["approve", "sign"], &["signers"]);
         signers["resourceNames"] = json!(["kubernetes.io/*"]);
         let rules = json!({"rules": [rule(&["patch"], &subresources), signers]});

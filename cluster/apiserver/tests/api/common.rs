@@ -57,7 +57,7 @@ impl Api {
         Self::with_namespaces(new_store().await).await
     }
 
-    /// Does the same as [`Self::new`], but never on etcd, whose revision also rises without a request.
+    /// Like [`Self::new`], but never on etcd, whose revision also increases without a request.
     pub async fn in_memory() -> Self {
         Self::with_namespaces(Arc::new(MemoryStore::new())).await
     }
@@ -93,7 +93,7 @@ impl Api {
         self.guarded_with(self.core.config.clone()).await
     }
 
-    /// Does the same as [`guarded`](Self::guarded), with another configuration.
+    /// Like [`guarded`](Self::guarded), with another configuration.
     pub async fn guarded_with(&self, config: Config) -> Self {
         apiserver::reconcile_policy(&self.core).await.expect("the default roles");
         let credentials = Credentials::new().with_token("secret-of-ann", "ann", &["system:masters"]);
@@ -148,13 +148,13 @@ impl Api {
         answer.body
     }
 
-    /// Applies a configuration on the server's side.
+    /// Sends a server-side apply.
     pub async fn apply(&self, path: &str, configuration: &Value) -> Answer {
         let body = configuration.to_string();
         self.send("PATCH", path, &[("content-type", "application/apply-patch+yaml")], body.as_bytes()).await
     }
 
-    /// Reads a path until the response is as wanted, and returns that.
+    /// Polls a path until the response matches, and returns that response.
     pub async fn until(&self, path: &str, is_wanted: impl Fn(&Answer) -> bool) -> Answer {
         let began = rt::time::Instant::now();
         loop {

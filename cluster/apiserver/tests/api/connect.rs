@@ -19,8 +19,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const PODS: &str = "/api/v1/namespaces/a/pods";
 
-/// Time limit that is longer than anything here takes.
-const SOON: Duration = Duration::from_secs(5);
+/// Timeout that is longer than anything here takes.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Cluster {
     server: ApiServer,
@@ -71,7 +71,7 @@ impl Cluster {
         let response = handle(self.server.core(), &peer, request).await;
         let code = response.status().as_u16();
         let location = response.headers().get("location").map(|value| value.to_str().expect("text").to_owned());
-        let body = timeout(SOON, response.into_body().collect()).await.expect("in time").expect("whole").to_bytes();
+        let body = timeout(TIMEOUT, response.into_body().collect()).await.expect("in time").expect("whole").to_bytes();
         let text = String::from_utf8_lossy(&body).into_owned();
         let status: Option<Value> = serde_json::from_slice(&body).ok();
         let message = status.and_then(|status| Some(status.get("message")?.as_str()?.to_owned()));
@@ -89,7 +89,7 @@ impl Cluster {
         stream.write_all(request.as_bytes()).await.expect("it reads");
         let mut answer = Vec::new();
         while !answer.ends_with(b"log of b c follow=true\n\r\n") {
-            answer.push(timeout(SOON, stream.read_u8()).await.expect("it is not held back").expect("it goes on"));
+            answer.push(timeout(TIMEOUT, stream.read_u8()).await.expect("it is not held back").expect("it goes on"));
         }
         stream
     }
@@ -98,7 +98,7 @@ impl Cluster {
 const BOTH: Streams = Streams { stdin: true, stdout: true, stderr: false, tty: false };
 
 #[test]
-fn a_log_is_passed_on_while_it_is_written_and_takes_no_seat() {
+fn a_log_is_streamed_while_it_is_written_and_takes_no_seat() {
     rt::task::block_on(async {
         let cluster = Cluster::start().await;
         let mut following = cluster.follow().await;
@@ -106,7 +106,7 @@ fn a_log_is_passed_on_while_it_is_written_and_takes_no_seat() {
         assert_eq!(short, (200, "log of b c tailLines=2\n".to_owned()));
         cluster.server.shutdown().await;
         let mut rest = Vec::new();
-        timeout(SOON, following.read_to_end(&mut rest)).await.expect("it ends with its server").expect("cleanly");
+        timeout(TIMEOUT, following.read_to_end(&mut rest)).await.expect("it ends with its server").expect("cleanly");
     });
 }
 
@@ -116,16 +116,16 @@ fn a_log_comes_through_a_websocket_too() {
         let cluster = Cluster::start().await;
         let mut stream = cluster.dial().await;
         let request = format!(
-            "GET {PODS}/b/log HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
-             Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
-             Sec-WebSocket-Protocol: binary.k8s.io\r\n\r\n"
+            "GET {PODS}/b/log HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: \
+             websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: \
+             dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: binary.k8s.io\r\n\r\n"
         );
         stream.write_all(request.as_bytes()).await.expect("it reads");
         let line = b"log of b c \n";
         let end = [&[0x82, line.len() as u8], &line[..], b"\x88\x02\x03\xe8"].concat();
         let mut answer = Vec::new();
         while !answer.ends_with(&end) {
-            answer.push(timeout(SOON, stream.read_u8()).await.expect("in time").expect("it goes on"));
+            answer.push(timeout(TIMEOUT, stream.read_u8()).await.expect("in time").expect("it goes on"));
         }
         assert!(answer.starts_with(b"HTTP/1.1 101 "));
     });
@@ -145,7 +145,7 @@ impl Authorizer for Reader {
 }
 
 #[test]
-fn whoever_may_only_read_runs_no_command() {
+fn a_read_only_user_cannot_run_commands() {
     rt::task::block_on(async {
         let store = Arc::new(MemoryStore::new());
         let server = ApiServer::start(Config::new("127.0.0.1:0"), store, Arc::new(AllowAll), Arc::new(Reader)).await;
@@ -178,7 +178,7 @@ fn containers_for_debugging_are_only_added() {
 }
 
 #[test]
-fn what_cannot_be_read_is_explained() {
+fn log_errors_are_explained() {
     rt::task::block_on(async {
         let cluster = Cluster::start().await;
         let containers = json!([{"name": "c", "image": "i"}, {"name": "broken", "image": "i"}]);
@@ -224,10 +224,10 @@ fn a_command_is_run_by_the_agent() {
         drop(stdin);
         let mut text = String::new();
         let read = async { session.stdout.expect("output").read_to_string(&mut text).await };
-        timeout(SOON, read).await.expect("in time").expect("whole");
+        timeout(TIMEOUT, read).await.expect("in time").expect("whole");
         assert_eq!(text, "exec command=echo&command=a%20b&input=1&output=1\nhello");
-        assert_eq!(timeout(SOON, session.exit).await.expect("in time"), Ok(3));
-        timeout(SOON, driver).await.expect("in time").expect("it ends");
+        assert_eq!(timeout(TIMEOUT, session.exit).await.expect("in time"), Ok(3));
+        timeout(TIMEOUT, driver).await.expect("in time").expect("it ends");
     });
 }
 
@@ -242,8 +242,8 @@ fn a_terminal_ends_with_its_server() {
         let mut first = [0; 6];
         session.stdout.as_mut().expect("output").read_exact(&mut first).await.expect("it goes on");
         assert_eq!(&first, b"attach");
-        timeout(SOON, cluster.server.shutdown()).await.expect("it waits for nobody");
-        assert!(timeout(SOON, session.exit).await.expect("in time").is_err());
+        timeout(TIMEOUT, cluster.server.shutdown()).await.expect("it waits for nobody");
+        assert!(timeout(TIMEOUT, session.exit).await.expect("in time").is_err());
     });
 }
 
@@ -257,7 +257,7 @@ fn a_port_is_forwarded_by_the_agent() {
         connection.write_all(b"hello").await.expect("it is read");
         connection.shutdown().await.expect("it is read");
         let mut text = String::new();
-        timeout(SOON, connection.read_to_string(&mut text)).await.expect("in time").expect("whole");
+        timeout(TIMEOUT, connection.read_to_string(&mut text)).await.expect("in time").expect("whole");
         assert_eq!(text, "port 80: hello");
     });
 }
@@ -284,12 +284,13 @@ fn requests_go_through_to_nodes_pods_and_services() {
         let slice = json!({
             "metadata": {"name": "s-1", "labels": {"kubernetes.io/service-name": "s"}},
             "addressType": "IPv4",
-            "endpoints": [{"addresses": [cluster.agent.address.ip()], "targetRef": {"kind": "Pod", "name": "b", "namespace": "a"}}],
+            "endpoints": [{"addresses": [cluster.agent.address.ip()],
+                "targetRef": {"kind": "Pod", "name": "b", "namespace": "a"}}],
             "ports": [{"name": "web", "port": port, "protocol": "TCP"}],
         });
         cluster.make("/apis/discovery.k8s.io/v1/namespaces/a/endpointslices", &slice.to_string()).await;
         assert_eq!(cluster.call("GET", through, "").await, told("GET /x  "));
-        // Whoever answers at the address of a pod that has ended is somebody else.
+        // The address of a finished pod may now belong to another pod.
         cluster.call("PATCH", &format!("{PODS}/b/status"), r#"{"status":{"phase":"Succeeded"}}"#).await;
         assert_eq!(cluster.call("GET", through, "").await, nobody);
         let ended = (503, "pod b has ended, and no longer has its address".to_owned());

@@ -1,4 +1,4 @@
-//! Custom resources: their life cycle, their versions, and what a change of their definition does to stored objects.
+//! Custom resources: their life cycle, their versions, and the effect of a changed definition on stored objects.
 
 use crate::common::{Api, brief};
 use crate::outside::{Outside, Received};
@@ -122,7 +122,7 @@ fn a_new_schema_applies_to_stored_objects_and_ends_watches() {
 }
 
 #[test]
-fn a_definition_goes_after_its_objects_and_takes_no_new_ones_meanwhile() {
+fn a_definition_is_deleted_after_its_objects_and_refuses_new_ones() {
     block_on(async {
         let api = Api::new().await;
         establish(&api, &definition()).await;

@@ -9,7 +9,8 @@ use store::{Format, KeyValue};
 pub const SECRETS: &str = "/api/v1/namespaces/a/secrets";
 
 pub fn secret(name: &str) -> Value {
-    json!({"metadata": {"name": name, "labels": {"app": name}, "annotations": {"note": "hidden"}}, "data": {"hidden": "YQ=="}})
+    json!({"metadata": {"name": name, "labels": {"app": name}, "annotations": {"note": "hidden"}},
+        "data": {"hidden": "YQ=="}})
 }
 
 pub fn stored(api: &Api, name: &str) -> KeyValue {
@@ -62,7 +63,12 @@ fn a_missing_key_is_an_error_on_every_path() {
         let mut early = keyless.watch(&format!("{SECRETS}?watch=1&{since}")).await;
         let body = api.create(SECRETS, &secret("s")).await.to_string();
         let error = brief(&keyless.call("GET", &format!("{SECRETS}/s"), "").await);
-        expect!["500 InternalError: Internal error occurred: cannot decrypt the Secret a/s: this server lacks the encryption key a7937b64b8caa58f; add it to the file of --encryption-key-file from another server's, and restart this server"].assert_eq(&error);
+        expect![
+            "500 InternalError: Internal error occurred: cannot decrypt the Secret a/s: this server lacks the \
+             encryption key a7937b64b8caa58f; add it to the file of --encryption-key-file from another server's, and \
+             restart this server"
+        ]
+        .assert_eq(&error);
         let selected = "?labelSelector=app";
         for (method, rest, body) in [
             ("GET", "", ""),

@@ -52,7 +52,8 @@ fn metrics_have_the_series_that_alerts_select() {
         let api = Api::new().await;
         let services = "/apis/apiregistration.k8s.io/v1/apiservices";
         let service = json!({"namespace": "a", "name": "absent"});
-        let spec = json!({"group": "a.example", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1, "service": service});
+        let spec = json!({"group": "a.example", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
+            "service": service});
         api.create(services, &json!({"metadata": {"name": "v1.a.example"}, "spec": spec})).await;
         api.until(&format!("{services}/v1.a.example"), |it| it.body["status"]["conditions"][0] != Value::Null).await;
         api.call("DELETE", "/api/v1/namespaces/a/pods", "").await;

@@ -19,7 +19,7 @@ async fn connect(server: &ApiServer) -> TcpStream {
 }
 
 /// Sends a request and reads until `end` arrives.
-async fn ask(stream: &mut TcpStream, request: &str, end: &str) -> String {
+async fn send_until(stream: &mut TcpStream, request: &str, end: &str) -> String {
     stream.write_all(request.as_bytes()).await.expect("it reads");
     let mut answer = Vec::new();
     let read = async {
@@ -41,13 +41,13 @@ fn a_connection_serves_one_request_after_another_and_a_watch() {
     rt::task::block_on(async {
         let server = start().await;
         let mut stream = connect(&server).await;
-        let version = ask(&mut stream, "GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "}").await;
+        let version = send_until(&mut stream, "GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "}").await;
         assert!(version.starts_with("HTTP/1.1 200 OK") && version.contains("\"minor\":\"35\""), "{version}");
         assert!(version.contains("\r\ndate: ") && version.contains(" GMT\r\n"), "{version}");
-        let live = ask(&mut stream, "GET /livez?verbose HTTP/1.1\r\nHost: x\r\n\r\n", "passed").await;
+        let live = send_until(&mut stream, "GET /livez?verbose HTTP/1.1\r\nHost: x\r\n\r\n", "passed").await;
         assert!(live.contains("[+]ping ok\nlivez check passed"), "{live}");
         let watch = "GET /api/v1/namespaces?watch=1 HTTP/1.1\r\nHost: x\r\n\r\n";
-        let events = ask(&mut stream, watch, "\"kube-system\"").await;
+        let events = send_until(&mut stream, watch, "\"kube-system\"").await;
         assert!(events.contains("transfer-encoding: chunked") && events.contains("{\"type\":\"ADDED\""), "{events}");
         assert_eq!((server.view().open_watches, server.view().connections), (1, 1));
         let mut rest = Vec::new();
@@ -82,7 +82,7 @@ fn a_body_that_is_too_large_is_refused() {
         assert!(answer.starts_with("HTTP/1.1 413") && answer.contains("limit is 3145728"), "{answer}");
         drop(sent);
         stream = connect(&server).await;
-        let garbage = ask(&mut stream, "what is this\r\n\r\n", "\r\n\r\n").await;
+        let garbage = send_until(&mut stream, "what is this\r\n\r\n", "\r\n\r\n").await;
         assert!(garbage.starts_with("HTTP/1.1 400"), "{garbage}");
     });
 }

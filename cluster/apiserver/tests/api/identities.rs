@@ -135,14 +135,15 @@ fn a_mirror_pod_is_left_as_it_is() {
 }
 
 #[test]
-fn a_runtime_class_says_what_its_pods_cost_and_where_they_run() {
+fn a_runtime_class_sets_overhead_and_scheduling() {
     block_on(async {
         let api = Api::new().await;
         let class = json!({
             "metadata": {"name": "gvisor"},
             "handler": "runsc",
             "overhead": {"podFixed": {"cpu": "0.25"}},
-            "scheduling": {"nodeSelector": {"sandbox": "yes"}, "tolerations": [{"key": "sandbox", "operator": "Exists"}]},
+            "scheduling": {"nodeSelector": {"sandbox": "yes"},
+                "tolerations": [{"key": "sandbox", "operator": "Exists"}]},
         });
         let classes = "/apis/node.k8s.io/v1/runtimeclasses";
         assert_eq!(api.call("POST", classes, &class.to_string()).await.code, 201);

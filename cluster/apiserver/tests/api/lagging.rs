@@ -19,7 +19,7 @@ struct Lagging {
     answer: Mutex<Option<Result<TxnResponse, ClientError>>>,
     /// Number of the next writes whose preconditions fail.
     lost_races: AtomicU32,
-    /// Whether nothing is heard from the other members.
+    /// True if the member is partitioned from the others.
     is_cut_off: AtomicBool,
     is_joining: bool,
     format: Format,
@@ -200,7 +200,7 @@ fn a_lagging_server_refuses_nothing_wrongly() {
 }
 
 #[test]
-fn a_late_create_does_not_bring_back_what_its_repetition_created() {
+fn a_late_create_does_not_recreate_a_deleted_object() {
     rt::task::block_on(async {
         let current = Api::new().await;
         let lagging = Arc::new(Lagging::over(&current));
@@ -252,7 +252,7 @@ fn a_server_that_is_cut_off_neither_refuses_a_new_token_nor_accepts_an_old_one()
 
 /// Regression test, found by seed 701 of the standard trial: an eviction that saw no budget compared only the pod.
 #[test]
-fn a_lagging_server_evicts_past_no_budget() {
+fn a_lagging_server_ignores_no_disruption_budget() {
     rt::task::block_on(async {
         let current = Api::new().await;
         let lagging = Arc::new(Lagging::over(&current));
@@ -281,7 +281,7 @@ fn a_lagging_server_evicts_past_no_budget() {
 }
 
 #[test]
-fn an_unknown_outcome_is_told_from_none() {
+fn an_unknown_outcome_is_distinguished_from_a_failure() {
     rt::task::block_on(async {
         let current = Api::new().await;
         let failing = Arc::new(Lagging::over(&current));
@@ -297,7 +297,7 @@ fn an_unknown_outcome_is_told_from_none() {
 }
 
 #[test]
-fn who_always_loses_against_others_is_told_to_come_again() {
+fn repeated_conflicts_return_a_retryable_error() {
     rt::task::block_on(async {
         let current = Api::new().await;
         current.run_pod("p").await;
@@ -333,7 +333,7 @@ fn a_lagging_server_ignores_no_quota() {
         assert_eq!(current.call("POST", quotas, r#"{"metadata":{"name":"q"}}"#).await.code, 201);
         assert_eq!(current.call("PATCH", &format!("{quotas}/q/status"), &status).await.code, 200);
         assert_eq!(create("x").await, 403);
-        // In the local tree, the quota has no place left.
+        // In the local tree, the quota is exhausted.
         lagging.freeze();
         let status = json!({"status": {"hard": {"pods": "1"}}}).to_string();
         assert_eq!(current.call("PATCH", &format!("{quotas}/q/status"), &status).await.code, 200);
@@ -356,7 +356,7 @@ fn a_lagging_server_ignores_no_limit_range() {
 }
 
 #[test]
-fn a_lagging_server_writes_by_the_present_definition() {
+fn a_lagging_server_writes_by_the_current_definition() {
     rt::task::block_on(async {
         let current = Api::new().await;
         let lagging = Arc::new(Lagging::over(&current));

@@ -33,7 +33,7 @@ async fn streamed(api: &Api, query: &str, accept: &str, compression: &str) -> Ve
     chunks.concat()
 }
 
-/// Writes a key that is no object.
+/// Writes a key that is not an object.
 async fn put(api: &Api, value: Bytes) {
     let put = RequestOp::Put(PutRequest { key: "/k".into(), value, ..PutRequest::default() });
     api.store.txn(TxnRequest { success: vec![put], ..TxnRequest::default() }).await.expect("the store works");

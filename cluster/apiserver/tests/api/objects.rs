@@ -1,4 +1,4 @@
-//! Tests of objects from their creation to their end, through requests.
+//! Tests of the life cycle of objects, through requests.
 
 use crate::common::{Api, brief, pod};
 use expect_test::{Expect, expect};
@@ -59,8 +59,8 @@ fn an_object_is_created_read_changed_and_deleted() {
         let again = api.call("PUT", &one, &changed.to_string()).await;
         assert_eq!(
             brief(&again),
-            "409 Conflict: Operation cannot be fulfilled on configmaps \"c\": the object has been modified; please apply your \
-             changes to the latest version and try again"
+            "409 Conflict: Operation cannot be fulfilled on configmaps \"c\": the object has been modified; please \
+             apply your changes to the latest version and try again"
         );
         let same = api.call("PUT", &one, &updated.body.to_string()).await;
         assert_eq!(same.body, updated.body, "what changes nothing makes no version");
@@ -296,7 +296,8 @@ fn scale_is_read_and_written() {
             "metadata": {"name": "d"},
             "spec": {
                 "selector": {"matchLabels": {"app": "web"}},
-                "template": {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}},
+                "template": {"metadata": {"labels": {"app": "web"}},
+                    "spec": {"containers": [{"name": "c", "image": "i"}]}},
             },
         });
         let created = api.call("POST", path, &deployment.to_string()).await;
@@ -347,13 +348,15 @@ fn budgets_guard_evictions() {
             api.run_pod(name).await;
         }
         let path = "/apis/policy/v1/namespaces/a/poddisruptionbudgets";
-        let budget = json!({"metadata": {"name": "b"}, "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}});
+        let budget = json!({"metadata": {"name": "b"},
+            "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}});
         let created = api.call("POST", path, &budget.to_string()).await;
         assert_eq!(created.code, 201, "{}", created.text);
         let evict = async |name: &str| api.evict(name, json!({})).await;
         expect!["429 TooManyRequests: Cannot evict pod as it would violate the pod's disruption budget."]
             .assert_eq(&brief(&evict("p").await));
-        let status = json!({"status": {"disruptionsAllowed": 1, "currentHealthy": 2, "desiredHealthy": 1, "expectedPods": 2, "observedGeneration": 1}});
+        let status = json!({"status": {"disruptionsAllowed": 1, "currentHealthy": 2, "desiredHealthy": 1,
+            "expectedPods": 2, "observedGeneration": 1}});
         let patched = api.call("PATCH", &format!("{path}/b/status"), &status.to_string()).await;
         assert_eq!(patched.code, 200, "{}", patched.text);
         let evicted = evict("p").await;
@@ -373,7 +376,7 @@ fn budgets_guard_evictions() {
 }
 
 #[test]
-fn a_collection_is_deleted_as_far_as_it_is_meant() {
+fn delete_collection_removes_only_selected_objects() {
     check(
         r#"
         POST /api/v1/namespaces/a/configmaps {"metadata":{"name":"c","labels":{"x":"1"}}}
@@ -422,7 +425,7 @@ fn tables_and_metadata_are_made_on_the_server() {
 }
 
 #[test]
-fn who_asks_is_known_and_may_not_do_everything() {
+fn requests_are_authenticated_and_authorized() {
     struct ReadOnly;
     impl apiserver::Authorizer for ReadOnly {
         fn authorize(
@@ -466,7 +469,7 @@ fn who_asks_is_known_and_may_not_do_everything() {
 }
 
 #[test]
-fn whoever_asks_too_much_is_told_to_come_back_and_nodes_are_not_kept_waiting() {
+fn excess_requests_get_429_and_do_not_delay_nodes() {
     rt::task::block_on(async {
         let user = |last: u8, name: &str, group: &str| ([10, 0, 0, last].into(), apiserver::User::new(name, &[group]));
         let known = [
@@ -517,7 +520,7 @@ fn whoever_asks_too_much_is_told_to_come_back_and_nodes_are_not_kept_waiting() {
 }
 
 #[test]
-fn patches_of_many_at_once_all_apply() {
+fn concurrent_patches_all_apply() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let path = "/api/v1/namespaces/a/configmaps";
@@ -541,7 +544,7 @@ fn patches_of_many_at_once_all_apply() {
     });
 }
 
-/// The expected answers are those of Kubernetes 1.34, where only the storage refuses a version.
+/// The expected responses are those of Kubernetes 1.34, where only the storage refuses a version.
 #[test]
 fn the_version_of_a_new_object_is_checked_last_and_not_in_a_dry_run() {
     rt::task::block_on(async {
@@ -567,7 +570,7 @@ fn the_version_of_a_new_object_is_checked_last_and_not_in_a_dry_run() {
     });
 }
 
-/// A pod names its Secrets with any text, and the node's agent asks for them by these paths.
+/// A pod can name its Secrets with any string, and the node's agent requests them by these paths.
 #[test]
 fn the_path_of_a_name_leads_to_no_other_object() {
     rt::task::block_on(async {

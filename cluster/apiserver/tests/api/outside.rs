@@ -1,4 +1,4 @@
-//! A server on loopback that stands for a webhook or an aggregated API server.
+//! A server on loopback that acts as a webhook or an aggregated API server.
 
 use ::http::{HeaderMap, Request, Response};
 use bytes::Bytes;
@@ -30,12 +30,12 @@ pub struct Outside {
 }
 
 impl Outside {
-    /// Starts a server that answers at once.
+    /// Starts a server that responds at once.
     pub async fn start(answer: impl Fn(Received) -> Value + Send + Sync + 'static) -> Self {
         Self::start_waiting(move |received| Box::pin(std::future::ready(answer(received)))).await
     }
 
-    /// Starts a server whose answers may take time.
+    /// Starts a server whose responses may take time.
     pub async fn start_waiting(answer: impl Fn(Received) -> BoxFuture<'static, Value> + Send + Sync + 'static) -> Self {
         // Endpoints cannot be in 127.0.0.0/16.
         let listener = TcpListener::bind("127.1.0.1:0").await.expect("a port");
@@ -74,7 +74,7 @@ impl Outside {
     }
 }
 
-/// Returns the answer with which a server redirects its client.
+/// Returns the response with which a server redirects its client.
 pub fn redirect(code: u16, location: &str) -> Value {
     json!({"redirect": code, "location": location})
 }

@@ -1,4 +1,4 @@
-//! Tests of the default roles, and of what they mean for clusters that are older.
+//! Tests of the default roles, and of clusters that predate them.
 
 use crate::common::Api;
 use apiserver::{MemoryStore, Peer, handle, reconcile_policy};
@@ -22,7 +22,7 @@ async fn names(api: &Api, path: &str) -> Vec<String> {
 }
 
 /// Returns the status of a request by the holder of a certificate that is valid from this time on.
-async fn ask(api: &Api, user: &str, group: &str, valid_from: i64, path: &str) -> u16 {
+async fn status_for(api: &Api, user: &str, group: &str, valid_from: i64, path: &str) -> u16 {
     let subject = Subject {
         common_name: user.to_owned(),
         organizations: vec![group.to_owned()],
@@ -73,28 +73,28 @@ fn only_an_older_cluster_keeps_its_rights() {
         assert_eq!(older.call("POST", "/api/v1/namespaces", &namespace).await.code, 201);
         let secrets = "/api/v1/secrets";
         let guarded = older.guarded().await;
-        assert_eq!(ask(&guarded, "ann", "dev", now() - 7200, secrets).await, 200);
-        assert_eq!(ask(&guarded, "ann", "dev", now() - 3500, secrets).await, 403, "issued after the upgrade");
-        assert_eq!(ask(&guarded, "system:node:n1", "system:nodes", now() - 7200, secrets).await, 403);
-        assert_eq!(ask(&guarded, "system:node:n1", "system:nodes", now() - 7200, "/api/v1/services").await, 200);
+        assert_eq!(status_for(&guarded, "ann", "dev", now() - 7200, secrets).await, 200);
+        assert_eq!(status_for(&guarded, "ann", "dev", now() - 3500, secrets).await, 403, "issued after the upgrade");
+        assert_eq!(status_for(&guarded, "system:node:n1", "system:nodes", now() - 7200, secrets).await, 403);
+        assert_eq!(status_for(&guarded, "system:node:n1", "system:nodes", now() - 7200, "/api/v1/services").await, 200);
 
         let binding = format!("{BINDINGS}/seaworthy:before-roles");
         assert_eq!(older.call("DELETE", &binding, "").await.code, 200);
-        assert_eq!(ask(&guarded, "ann", "dev", now() - 7200, secrets).await, 403);
+        assert_eq!(status_for(&guarded, "ann", "dev", now() - 7200, secrets).await, 403);
         reconcile_policy(&older.core).await.expect("a later start");
         assert_eq!(older.call("GET", &binding, "").await.code, 404, "what was taken away stays away");
     });
 }
 
 /// Creates something as a user in a group, and returns the response in short form.
-async fn make(api: &Api, user: &str, path: &str, body: Value) -> String {
+async fn create_as(api: &Api, user: &str, path: &str, body: Value) -> String {
     let headers = [("authorization", "Bearer secret-of-ann"), ("impersonate-user", user)];
     let headers = [&headers[..], &[("content-type", "application/json")]].concat();
     crate::common::brief(&api.send("POST", path, &headers, body.to_string().as_bytes()).await)
 }
 
 #[test]
-fn nobody_gives_away_what_they_do_not_have() {
+fn users_cannot_grant_permissions_that_they_lack() {
     block_on(async {
         let api = Api::new().await.guarded().await;
         let bind = |name: &str, role: &str, user: &str| {
@@ -109,22 +109,23 @@ fn nobody_gives_away_what_they_do_not_have() {
         let headers = [("authorization", "Bearer secret-of-ann"), ("content-type", "application/json")];
         let made = api.send("POST", bindings, &headers, bind("boss", "admin", "eve").to_string().as_bytes()).await;
         assert_eq!(made.code, 201, "{}", made.text);
-        assert_eq!(make(&api, "eve", bindings, bind("viewer", "view", "tom")).await, "201");
+        assert_eq!(create_as(&api, "eve", bindings, bind("viewer", "view", "tom")).await, "201");
         expect![[r#"
             403 Forbidden: rolebindings.rbac.authorization.k8s.io "root" is forbidden: user "eve" (groups=["system:authenticated"]) is attempting to grant RBAC permissions not currently held:
             {APIGroups:["*"], Resources:["*"], Verbs:["*"]}
-            {NonResourceURLs:["*"], Verbs:["*"]}"#]].assert_eq(&make(&api, "eve", bindings, bind("root", "cluster-admin", "tom")).await);
+            {NonResourceURLs:["*"], Verbs:["*"]}"#]].assert_eq(&create_as(&api, "eve", bindings, bind("root", "cluster-admin", "tom")).await);
         expect![[r#"404 NotFound: clusterroles.rbac.authorization.k8s.io "gone" not found"#]]
-            .assert_eq(&make(&api, "eve", bindings, bind("lost", "gone", "tom")).await);
-        let role = json!({"metadata": {"name": "r"}, "rules": [{"apiGroups": [""], "resources": ["nodes", "pods"], "verbs": ["get"]}]});
+            .assert_eq(&create_as(&api, "eve", bindings, bind("lost", "gone", "tom")).await);
+        let role = json!({"metadata": {"name": "r"},
+            "rules": [{"apiGroups": [""], "resources": ["nodes", "pods"], "verbs": ["get"]}]});
         expect![[r#"
             403 Forbidden: roles.rbac.authorization.k8s.io "r" is forbidden: user "eve" (groups=["system:authenticated"]) is attempting to grant RBAC permissions not currently held:
-            {APIGroups:[""], Resources:["nodes"], Verbs:["get"]}"#]].assert_eq(&make(&api, "eve", roles, role).await);
+            {APIGroups:[""], Resources:["nodes"], Verbs:["get"]}"#]].assert_eq(&create_as(&api, "eve", roles, role).await);
     });
 }
 
 #[test]
-fn only_who_may_hold_a_lease_can_raise_its_fence() {
+fn raising_a_fence_needs_permission_to_update_its_lease() {
     block_on(async {
         let api = Api::new().await.guarded().await;
         let ann = ("authorization", "Bearer secret-of-ann");

@@ -1,4 +1,4 @@
-//! Tests of ResourceQuotas and LimitRanges at admission. The tests compute the quotas' usage in place of the controller.
+//! Tests of ResourceQuotas and LimitRanges at admission. The tests compute the usage in place of the controller.
 
 use crate::common::{Answer, Api, brief};
 use apiserver::{BoxFuture, Store};
@@ -125,10 +125,10 @@ fn changes_are_charged_by_their_difference() {
     });
 }
 
-/// A store that lets other requests decide before it writes.
-struct Patient(Arc<dyn Store>);
+/// A store that yields to other requests before it writes.
+struct YieldingStore(Arc<dyn Store>);
 
-impl Store for Patient {
+impl Store for YieldingStore {
     fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
         Box::pin(async {
             yield_now().await;
@@ -160,7 +160,7 @@ impl Store for Patient {
 
 /// Creates pods through two servers at once. Returns how many were created, and the other responses.
 async fn race(api: &Api, pods: usize) -> (usize, Vec<String>) {
-    let servers = [(); 2].map(|()| Api::over(Arc::new(Patient(api.store.clone()))));
+    let servers = [(); 2].map(|()| Api::over(Arc::new(YieldingStore(api.store.clone()))));
     let tasks: Vec<_> = (0..pods)
         .map(|number| {
             let server = servers[number % 2].clone();
@@ -176,7 +176,7 @@ async fn race(api: &Api, pods: usize) -> (usize, Vec<String>) {
 }
 
 #[test]
-fn two_servers_give_the_last_place_once() {
+fn two_servers_do_not_exceed_a_quota_together() {
     block_on(async {
         let api = Api::new().await;
         limit(&api, "q", json!({"pods": "3"}), json!({"pods": "2"})).await;
@@ -188,7 +188,7 @@ fn two_servers_give_the_last_place_once() {
 }
 
 #[test]
-fn a_burst_gets_all_places() {
+fn a_burst_can_use_the_whole_quota() {
     block_on(async {
         let api = Api::new().await;
         limit(&api, "q", json!({"pods": "100"}), json!({"pods": "0"})).await;

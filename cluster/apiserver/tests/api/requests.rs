@@ -1,4 +1,4 @@
-//! Tests of the checks before a request is answered, and of headers and warnings around the response.
+//! Tests of the checks before a request is served, and of the headers and warnings of responses.
 
 use crate::common::{Api, brief};
 use expect_test::expect;
@@ -22,7 +22,7 @@ fn a_query_that_is_not_utf_8_changes_nothing() {
 }
 
 #[test]
-fn a_body_that_is_no_delete_options_deletes_nothing() {
+fn a_delete_with_another_kind_of_body_deletes_nothing() {
     rt::task::block_on(async {
         let api = Api::new().await;
         api.call("POST", MAPS, r#"{"metadata":{"name":"keep"}}"#).await;
@@ -36,7 +36,7 @@ fn a_body_that_is_no_delete_options_deletes_nothing() {
 }
 
 #[test]
-fn load_balancers_ask_for_health_by_head() {
+fn health_checks_support_head() {
     rt::task::block_on(async {
         let api = Api::new().await;
         for path in ["/livez", "/readyz", "/healthz"] {
@@ -47,7 +47,7 @@ fn load_balancers_ask_for_health_by_head() {
 }
 
 #[test]
-fn who_may_acts_as_somebody_else() {
+fn authorized_users_can_impersonate() {
     rt::task::block_on(async {
         let api = Api::new().await.guarded().await;
         let ask = async |headers: &[(&str, &str)], path| {
@@ -65,7 +65,7 @@ fn who_may_acts_as_somebody_else() {
 }
 
 #[test]
-fn an_answer_says_which_request_it_is_of_and_which_rules_gave_its_turn() {
+fn a_response_has_an_audit_id_and_flow_control_headers() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let named = api.send("GET", MAPS, &[("audit-id", "mine")], b"").await;
@@ -81,7 +81,7 @@ fn an_answer_says_which_request_it_is_of_and_which_rules_gave_its_turn() {
 }
 
 #[test]
-fn large_answers_are_compressed_for_who_takes_that() {
+fn large_responses_are_compressed_if_the_client_accepts_gzip() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let text = "x".repeat(200_000);
@@ -137,7 +137,7 @@ fn an_object_that_cannot_be_read_ends_a_watch_with_an_error() {
 }
 
 #[test]
-fn a_new_node_takes_no_pods_yet_and_gives_its_place_to_those_that_come() {
+fn a_new_node_is_tainted_and_bound_pods_get_its_topology_labels() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let zone = json!({"topology.kubernetes.io/zone": "z1", "other": "x"});
@@ -164,7 +164,7 @@ fn a_merge_patch_leaves_a_pod_its_default_tolerations() {
 }
 
 #[test]
-fn who_writes_something_odd_is_warned() {
+fn questionable_fields_cause_warnings() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let container = json!({"name": "c", "image": "i", "env": [{"name": "A"}, {"name": "A"}]});

@@ -1,4 +1,4 @@
-//! Tests of reviews in which clients ask about themselves.
+//! Tests of reviews in which clients query their own identity and permissions.
 
 use crate::common::{Answer, Api, brief};
 use ::http::Request;
@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 const ACCESS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 const RULES: &str = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
-const WHO: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
+const SELF_REVIEWS: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
 
 /// An authenticator that puts every user into this group, and into that of all known users.
-struct Of(&'static str);
+struct InGroup(&'static str);
 
-impl Authenticator for Of {
+impl Authenticator for InGroup {
     fn authenticate(&self, _: &ConnectionInfo<'_>) -> Result<User, api::Status> {
         const KNOWN: &str = "system:authenticated";
         let groups = if self.0 == KNOWN { vec![KNOWN] } else { vec![self.0, KNOWN] };
@@ -27,11 +27,11 @@ impl Authenticator for Of {
     }
 }
 
-async fn ask(group: &'static str, path: &str, body: &Value) -> Value {
+async fn post_review(group: &'static str, path: &str, body: &Value) -> Value {
     let config = Config { bootstrap: false, ..Config::new("") };
     let store = Arc::new(MemoryStore::new());
     let authorizer = Arc::new(ClusterAuthorizer::new(store.clone()));
-    let core = Arc::new(Core::new(config, store, Arc::new(Of(group)), authorizer));
+    let core = Arc::new(Core::new(config, store, Arc::new(InGroup(group)), authorizer));
     let body = Bytes::from(body.to_string());
     let request = Request::builder().method("POST").uri(path).body(body).expect("a request");
     let response = handle(&core, &SocketAddr::from(([10, 0, 0, 1], 1_000)).into(), request).await;
@@ -39,26 +39,26 @@ async fn ask(group: &'static str, path: &str, body: &Value) -> Value {
     serde_json::from_slice(&bytes).expect("answers are JSON")
 }
 
-async fn may(group: &'static str, spec: Value) -> Value {
-    ask(group, ACCESS, &json!({"spec": spec})).await["status"]["allowed"].clone()
+async fn access_review(group: &'static str, spec: Value) -> Value {
+    post_review(group, ACCESS, &json!({"spec": spec})).await["status"]["allowed"].clone()
 }
 
 #[test]
-fn an_answer_is_no_table() {
+fn a_review_has_no_table_form() {
     block_on(async {
         let api = Api::new().await;
         let question = json!({"spec": {"nonResourceAttributes": {"path": "/", "verb": "get"}}}).to_string();
-        let ask = async |accept| api.send("POST", ACCESS, &[("accept", accept)], question.as_bytes()).await;
-        assert_eq!(ask("application/json;as=Table;v=v1;g=meta.k8s.io").await.code, 406);
+        let post = async |accept| api.send("POST", ACCESS, &[("accept", accept)], question.as_bytes()).await;
+        assert_eq!(post("application/json;as=Table;v=v1;g=meta.k8s.io").await.code, 406);
         let kubectl = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
-        assert_eq!(ask(kubectl).await.body["kind"], "SelfSubjectAccessReview");
+        assert_eq!(post(kubectl).await.body["kind"], "SelfSubjectAccessReview");
     });
 }
 
 #[test]
-fn a_user_is_told_who_they_are() {
+fn a_self_review_returns_the_user() {
     block_on(async {
-        let answer = ask("system:authenticated", WHO, &json!({})).await;
+        let answer = post_review("system:authenticated", SELF_REVIEWS, &json!({})).await;
         let expected =
             json!({"username": "ann", "groups": ["system:authenticated"], "extra": {"example.com/team": ["a"]}});
         assert_eq!(answer["status"]["userInfo"], expected);
@@ -71,36 +71,36 @@ fn a_user_is_told_who_they_are() {
 }
 
 #[test]
-fn what_is_answered_is_what_the_authorizer_says() {
+fn access_reviews_agree_with_the_authorizer() {
     block_on(async {
         let pods = json!({"resourceAttributes": {"verb": "create", "resource": "pods", "namespace": "a"}});
         let metrics = json!({"nonResourceAttributes": {"verb": "get", "path": "/metrics"}});
-        assert_eq!(may("system:authenticated", pods.clone()).await, false);
-        assert_eq!(may("system:masters", pods).await, true);
-        assert_eq!(may("system:authenticated", metrics.clone()).await, false);
-        assert_eq!(may("system:monitoring", metrics).await, true);
+        assert_eq!(access_review("system:authenticated", pods.clone()).await, false);
+        assert_eq!(access_review("system:masters", pods).await, true);
+        assert_eq!(access_review("system:authenticated", metrics.clone()).await, false);
+        assert_eq!(access_review("system:monitoring", metrics).await, true);
         let both = json!({"spec": {"resourceAttributes": {}, "nonResourceAttributes": {}}});
-        assert_eq!(ask("system:masters", ACCESS, &both).await["code"], 422);
-        assert_eq!(ask("system:masters", ACCESS, &json!({})).await["code"], 422);
+        assert_eq!(post_review("system:masters", ACCESS, &both).await["code"], 422);
+        assert_eq!(post_review("system:masters", ACCESS, &json!({})).await["code"], 422);
     });
 }
 
 #[test]
 fn rules_are_those_of_the_users_role() {
     block_on(async {
-        let of = async |group| ask(group, RULES, &json!({"spec": {"namespace": "a"}})).await["status"].clone();
+        let of = async |group| post_review(group, RULES, &json!({"spec": {"namespace": "a"}})).await["status"].clone();
         let all = of("system:masters").await;
         assert_eq!(all["resourceRules"][0], json!({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}));
         assert_eq!(all["nonResourceRules"][0], json!({"verbs": ["*"], "nonResourceURLs": ["*"]}));
         let few = of("system:authenticated").await["nonResourceRules"].to_string();
         assert!(few.contains("\"/version\"") && !few.contains("/metrics"), "{few}");
         assert!(of("system:monitoring").await["nonResourceRules"].to_string().contains("/metrics"));
-        assert_eq!(ask("system:masters", RULES, &json!({})).await["code"], 400);
+        assert_eq!(post_review("system:masters", RULES, &json!({})).await["code"], 400);
     });
 }
 
 #[test]
-fn questions_are_discovered_and_nothing_else_can_be_done_with_them() {
+fn reviews_are_in_discovery_and_support_only_create() {
     block_on(async {
         let api = Api::new().await;
         let get = async |path: &str| -> Answer { api.call("GET", path, "").await };
@@ -115,7 +115,7 @@ fn questions_are_discovered_and_nothing_else_can_be_done_with_them() {
     });
 }
 
-/// prometheus-operator asks in this form. The expected answers are those of Kubernetes 1.34.
+/// prometheus-operator sends reviews in this form. The expected responses are those of Kubernetes 1.34.
 #[test]
 fn a_subresource_can_be_asked_about_as_part_of_the_resource() {
     block_on(async {

@@ -44,7 +44,7 @@ fn services_of_several_servers_never_share_an_address() {
 }
 
 #[test]
-fn what_is_asked_for_is_given_once() {
+fn a_requested_address_or_port_is_allocated_once() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let asking = |name: &str, ip: &str, port: u16| {
@@ -71,7 +71,7 @@ fn what_is_asked_for_is_given_once() {
 }
 
 #[test]
-fn what_a_service_needs_no_more_is_given_back_at_once() {
+fn unused_addresses_and_ports_are_released_at_once() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let created = api.call("POST", SERVICES, &service("s", "NodePort").to_string()).await;
@@ -113,7 +113,7 @@ fn a_headless_service_takes_no_address() {
 }
 
 #[test]
-fn a_cluster_begins_with_what_every_cluster_has() {
+fn a_new_cluster_has_the_built_in_objects() {
     rt::task::block_on(async {
         let store: Arc<MemoryStore> = Arc::new(MemoryStore::new());
         let all = Arc::new(apiserver::AllowAll);
@@ -137,7 +137,7 @@ fn a_cluster_begins_with_what_every_cluster_has() {
 }
 
 #[test]
-fn load_balancers_get_a_port_to_ask_nodes_for_health() {
+fn load_balancers_get_a_health_check_node_port() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let mut balanced = service("s", "LoadBalancer");
@@ -180,7 +180,7 @@ fn addresses_of_a_family_that_the_cluster_lacks_are_refused() {
 }
 
 #[test]
-fn a_condition_need_not_say_when_it_changed() {
+fn a_condition_needs_no_transition_time() {
     rt::task::block_on(async {
         let api = Api::new().await;
         assert_eq!(api.call("POST", SERVICES, &service("s", "ClusterIP").to_string()).await.code, 201);
@@ -195,7 +195,7 @@ fn a_condition_need_not_say_when_it_changed() {
 }
 
 #[test]
-fn nobody_takes_the_address_of_the_api_server() {
+fn the_address_of_the_api_server_is_reserved() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let mut first = service("s", "ClusterIP");

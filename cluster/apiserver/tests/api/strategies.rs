@@ -1,11 +1,11 @@
-//! The server's own changes to objects, and what it tells clients about them. The answers are those of kube-apiserver.
+//! The server's own changes to objects, and its warnings about them. The expected responses are kube-apiserver's.
 
 use crate::common::Api;
 use rt::task::block_on;
 use serde_json::json;
 
 #[test]
-fn a_creator_owns_defaults_but_not_what_the_server_chooses() {
+fn a_creator_owns_defaults_but_not_allocated_fields() {
     block_on(async {
         let api = Api::new().await;
         let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]});

@@ -1,4 +1,4 @@
-//! Tests of service account tokens, from the request to their end.
+//! Tests of service account tokens, from their creation to their invalidation.
 
 use crate::common::{Answer, Api, brief, pod};
 use base64::Engine;
@@ -8,7 +8,7 @@ use rt::task::block_on;
 use serde_json::{Value, json};
 
 const ACCOUNTS: &str = "/api/v1/namespaces/a/serviceaccounts";
-const WHO: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
+const SELF_REVIEWS: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
 
 /// Requests a token for the service account `robot`, and creates the account if needed.
 async fn request(api: &Api, spec: Value) -> Answer {
@@ -22,10 +22,11 @@ async fn token(api: &Api, spec: Value) -> String {
     answer.body["status"]["token"].as_str().expect("a token").to_owned()
 }
 
-/// Asks the server for the user that a token belongs to.
-async fn who(api: &Api, token: &str) -> Answer {
+/// Requests a self review with a token, which returns its user.
+async fn self_review(api: &Api, token: &str) -> Answer {
     let authorization = format!("Bearer {token}");
-    api.send("POST", WHO, &[("authorization", &authorization), ("content-type", "application/json")], b"{}").await
+    api.send("POST", SELF_REVIEWS, &[("authorization", &authorization), ("content-type", "application/json")], b"{}")
+        .await
 }
 
 /// Returns the claims in a token, without verifying its signature.
@@ -39,7 +40,7 @@ async fn uid(api: &Api, path: &str) -> Value {
 }
 
 #[test]
-fn a_token_says_whose_it_is() {
+fn a_token_identifies_its_service_account() {
     block_on(async {
         let api = Api::new().await;
         let answer = request(&api, json!({})).await;
@@ -57,19 +58,21 @@ fn a_token_says_whose_it_is() {
         assert_eq!(claims["sub"], "system:serviceaccount:a:robot");
         assert_eq!(claims["exp"].as_i64().unwrap() - claims["iat"].as_i64().unwrap(), 3600);
         assert_eq!(
-            who(&api, token).await.body["status"]["userInfo"],
+            self_review(&api, token).await.body["status"]["userInfo"],
             json!({
                 "username": "system:serviceaccount:a:robot",
                 "uid": account,
                 "groups": ["system:serviceaccounts", "system:serviceaccounts:a", "system:authenticated"],
-                "extra": {"authentication.kubernetes.io/credential-id": [format!("JTI={}", claims["jti"].as_str().unwrap())]},
+                "extra": {
+                    "authentication.kubernetes.io/credential-id": [format!("JTI={}", claims["jti"].as_str().unwrap())],
+                },
             })
         );
     });
 }
 
 #[test]
-fn a_token_of_a_pod_tells_its_node_and_lasts_for_clients_that_read_it_once() {
+fn a_pod_token_names_its_node_and_has_an_extended_lifetime() {
     block_on(async {
         let api = Api::new().await;
         api.call("POST", ACCOUNTS, r#"{"metadata":{"name":"robot"}}"#).await;
@@ -88,7 +91,7 @@ fn a_token_of_a_pod_tells_its_node_and_lasts_for_clients_that_read_it_once() {
         let issued = claims["iat"].as_i64().unwrap();
         assert_eq!(says["warnafter"].as_i64().unwrap() - issued, 3607);
         assert_eq!(claims["exp"].as_i64().unwrap() - issued, 31_536_000);
-        let extra = &who(&api, &token).await.body["status"]["userInfo"]["extra"];
+        let extra = &self_review(&api, &token).await.body["status"]["userInfo"]["extra"];
         assert_eq!(extra["authentication.kubernetes.io/pod-name"], json!(["p"]));
         assert_eq!(extra["authentication.kubernetes.io/node-name"], json!(["n1"]));
     });
@@ -117,7 +120,10 @@ fn requests_that_cannot_be_fulfilled_are_refused_in_upstreams_words() {
             r#"422 Invalid: TokenRequest.authentication.k8s.io "" is invalid: spec.expirationSeconds: Invalid value: 4294967297: may not specify a duration larger than 2^32 seconds"#
         ]],
     );
-    let to = |kind: &str, name: &str| json!({"boundObjectRef": {"apiVersion": "v1", "kind": kind, "name": name, "uid": "x"}});
+    let to = |kind: &str, name: &str| {
+        json!({"boundObjectRef": {"apiVersion": "v1", "kind": kind, "name": name,
+        "uid": "x"}})
+    };
     check(to("Pod", "q"), expect![[r#"404 NotFound: pods "q" not found"#]]);
     check(
         to("Pod", "p"),
@@ -135,7 +141,7 @@ fn requests_that_cannot_be_fulfilled_are_refused_in_upstreams_words() {
 }
 
 #[test]
-fn a_token_ends_with_what_it_names() {
+fn a_token_is_invalidated_with_its_bound_objects() {
     block_on(async {
         let api = Api::new().await;
         let secret = "/api/v1/namespaces/a/secrets";
@@ -144,25 +150,25 @@ fn a_token_ends_with_what_it_names() {
         for (collection, path, spec) in [(ACCOUNTS, &*account, json!({})), (secret, &*format!("{secret}/s"), bound)] {
             api.call("POST", secret, r#"{"metadata":{"name":"s"}}"#).await;
             let token = token(&api, spec).await;
-            assert_eq!(who(&api, &token).await.code, 201);
+            assert_eq!(self_review(&api, &token).await.code, 201);
             assert_eq!(api.call("DELETE", path, "").await.code, 200);
-            assert_eq!(brief(&who(&api, &token).await), "401 Unauthorized: Unauthorized");
+            assert_eq!(brief(&self_review(&api, &token).await), "401 Unauthorized: Unauthorized");
             // Another object of the same name does not make the token valid again.
             let name = path.rsplit('/').next().unwrap();
             let again = json!({"metadata": {"name": name}}).to_string();
             assert_eq!(api.call("POST", collection, &again).await.code, 201);
-            assert_eq!(who(&api, &token).await.code, 401);
+            assert_eq!(self_review(&api, &token).await.code, 401);
         }
     });
 }
 
 #[test]
-fn a_token_for_others_is_none_for_the_api_server() {
+fn a_token_for_another_audience_is_refused() {
     block_on(async {
         let api = Api::new().await;
         let token = token(&api, json!({"audiences": ["vault"]})).await;
         assert_eq!(claims(&token)["aud"], json!(["vault"]));
-        assert_eq!(who(&api, &token).await.code, 401);
+        assert_eq!(self_review(&api, &token).await.code, 401);
     });
 }
 
@@ -174,7 +180,7 @@ async fn send(api: &Api, token: &str, method: &str, path: &str, body: &Value) ->
 }
 
 #[test]
-fn a_service_account_may_do_what_its_roles_say() {
+fn a_service_account_has_the_permissions_of_its_roles() {
     block_on(async {
         let api = Api::new().await;
         let token = token(&api, json!({})).await;
@@ -184,8 +190,8 @@ fn a_service_account_may_do_what_its_roles_say() {
         let pods = "/api/v1/namespaces/a/pods";
         assert_eq!(
             brief(&get(pods).await),
-            "403 Forbidden: pods is forbidden: User \"system:serviceaccount:a:robot\" cannot list resource \"pods\" in API \
-             group \"\" in the namespace \"a\""
+            "403 Forbidden: pods is forbidden: User \"system:serviceaccount:a:robot\" cannot list resource \"pods\" \
+             in API group \"\" in the namespace \"a\""
         );
         bind(&guarded, "view").await;
         assert_eq!(get(pods).await.code, 200);
@@ -218,7 +224,7 @@ async fn bind(guarded: &Api, role: &str) {
 const TOKEN_REVIEWS: &str = "/apis/authentication.k8s.io/v1/tokenreviews";
 
 #[test]
-fn components_ask_whose_a_token_is() {
+fn a_token_review_returns_the_user() {
     block_on(async {
         let api = Api::new().await;
         let token = token(&api, json!({"audiences": ["vault", "https://kubernetes.default.svc.cluster.local"]})).await;
@@ -247,7 +253,7 @@ fn components_ask_whose_a_token_is() {
 }
 
 #[test]
-fn components_ask_what_somebody_may_do() {
+fn a_subject_access_review_checks_another_user() {
     block_on(async {
         let api = Api::new().await;
         token(&api, json!({})).await;
@@ -270,7 +276,7 @@ fn components_ask_what_somebody_may_do() {
 }
 
 #[test]
-fn others_find_the_key_that_verifies_tokens() {
+fn the_public_key_is_discoverable() {
     block_on(async {
         let api = Api::new().await;
         let token = token(&api, json!({})).await;

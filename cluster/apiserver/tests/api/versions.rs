@@ -45,7 +45,7 @@ fn an_event_is_the_same_object_in_both_groups() {
 }
 
 #[test]
-fn an_autoscaler_of_version_1_keeps_what_only_version_2_has() {
+fn an_autoscaler_of_version_1_keeps_the_fields_of_version_2() {
     block_on(async {
         let api = Api::new().await;
         let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"});

@@ -22,7 +22,7 @@ fn version(object: &Value) -> i64 {
 }
 
 #[test]
-fn a_watch_tells_all_that_happens_to_what_it_selects() {
+fn a_watch_reports_every_change_of_selected_objects() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let first = put(&api, "c", r#"{"x":"1"}"#, "1").await;
@@ -48,7 +48,7 @@ fn a_watch_tells_all_that_happens_to_what_it_selects() {
 }
 
 #[test]
-fn without_a_version_a_watch_begins_with_what_is_there() {
+fn without_a_version_a_watch_begins_with_existing_objects() {
     rt::task::block_on(async {
         let api = Api::new().await;
         put(&api, "c", "{}", "1").await;
@@ -63,7 +63,7 @@ fn without_a_version_a_watch_begins_with_what_is_there() {
 }
 
 #[test]
-fn a_streamed_list_ends_in_a_bookmark_that_says_so() {
+fn a_streamed_list_ends_with_an_annotated_bookmark() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let last = put(&api, "c", "{}", "1").await;
@@ -82,7 +82,7 @@ fn a_streamed_list_ends_in_a_bookmark_that_says_so() {
 }
 
 #[test]
-fn a_watch_ends_when_it_wants_to_and_when_compaction_overtakes_it() {
+fn a_watch_ends_at_its_timeout_and_after_compaction() {
     rt::task::block_on(async {
         let api = Api::new().await;
         let mut short = api.watch(&format!("{PATH}?watch=1&timeoutSeconds=1")).await;
@@ -174,7 +174,7 @@ fn pages_are_of_one_version() {
 }
 
 #[test]
-fn pages_that_were_compacted_say_how_to_go_on() {
+fn a_compacted_page_returns_a_new_continue_token() {
     rt::task::block_on(async {
         let api = Api::new().await;
         for n in 0..4 {

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 const REGISTRATION: &str = "/apis/admissionregistration.k8s.io/v1";
 pub const MAPS: &str = "/api/v1/namespaces/a/configmaps";
 
-/// Returns the review that answers a request.
+/// Returns the AdmissionReview that responds to a request.
 pub fn answer(asked: &Received, mut response: Value) -> Value {
     response["uid"] = asked.body["request"]["uid"].clone();
     json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
@@ -44,7 +44,7 @@ pub async fn register(api: &Api, phase: &str, webhook: &Outside, resource: &str,
 }
 
 #[test]
-fn what_a_webhook_adds_to_a_pod_gets_defaults_and_a_token_and_has_no_owner() {
+fn an_injected_container_gets_defaults_and_a_token_and_has_no_owner() {
     block_on(async {
         let api = Api::new().await;
         let sidecar = json!([{"op": "add", "path": "/spec/containers/-", "value": {"name": "side", "image": "s:1"}}]);
@@ -62,8 +62,8 @@ fn what_a_webhook_adds_to_a_pod_gets_defaults_and_a_token_and_has_no_owner() {
     });
 }
 
-/// Creates a ConfigMap past a webhook at `path`. Returns the response, and the targets of the webhook's requests.
-async fn create_past(webhook: &Outside, path: &str) -> (String, Vec<String>) {
+/// Creates a ConfigMap through a webhook at `path`. Returns the response, and the targets of the webhook's requests.
+async fn create_through(webhook: &Outside, path: &str) -> (String, Vec<String>) {
     let api = Api::new().await;
     let url = format!("https://{}{path}", webhook.address);
     register(&api, "validating", webhook, "configmaps", json!({"clientConfig": {"url": url}})).await;
@@ -86,7 +86,10 @@ fn the_path_of_a_webhook_is_cleaned() {
             ("", "/"),
             ("/a%2Fb%20c/%2e%2e/d e", "/a/d%20e"),
         ] {
-            assert_eq!(create_past(&webhook, path).await, ("201".to_owned(), vec![format!("{cleaned}?timeout=10s")]));
+            assert_eq!(
+                create_through(&webhook, path).await,
+                ("201".to_owned(), vec![format!("{cleaned}?timeout=10s")])
+            );
         }
     });
 }
@@ -111,7 +114,7 @@ fn a_redirect_is_followed_if_it_keeps_the_request_and_the_server() {
         })
         .await;
         for (path, target) in [("/307", "/target"), ("/a/308", "/target?x=1"), ("/whole", "/target")] {
-            let (created, asked) = create_past(&webhook, path).await;
+            let (created, asked) = create_through(&webhook, path).await;
             assert_eq!((&*created, &asked[1..]), ("201", &[target.to_owned()][..]), "{path}");
         }
         for (path, requests, why) in [
@@ -120,7 +123,7 @@ fn a_redirect_is_followed_if_it_keeps_the_request_and_the_server() {
             ("/away", 1, "another server"),
             ("/loop", 10, "stopped after 10 redirects"),
         ] {
-            let (refused, asked) = create_past(&webhook, path).await;
+            let (refused, asked) = create_through(&webhook, path).await;
             assert!(refused.starts_with("500") && refused.contains(why), "{path}: {refused}");
             assert_eq!(asked.len(), requests, "{path}");
         }
@@ -182,7 +185,7 @@ fn a_denial_reaches_every_kind_of_write_with_its_warning() {
 }
 
 #[test]
-fn a_webhook_is_asked_again_if_the_object_changes_while_it_decides() {
+fn a_webhook_is_called_again_if_the_object_changes_during_the_call() {
     block_on(async {
         let api = Api::new().await;
         api.create(MAPS, &json!({"metadata": {"name": "m"}})).await;
@@ -213,7 +216,7 @@ fn a_webhook_is_asked_again_if_the_object_changes_while_it_decides() {
 }
 
 #[test]
-fn a_webhook_that_hangs_or_talks_nonsense_fails_by_its_policy() {
+fn timeouts_and_invalid_responses_follow_the_failure_policy() {
     block_on(async {
         let hanging = Outside::start_waiting(|_| Box::pin(std::future::pending())).await;
         let nonsense = Outside::start(|_| json!({"response": 7})).await;
@@ -254,12 +257,13 @@ fn a_webhook_for_another_version_gets_and_patches_the_object_in_its_own() {
 }
 
 #[test]
-fn a_policy_judges_by_its_parameters_and_reports_what_does_not_fit_a_type() {
+fn a_policy_uses_its_parameters_and_reports_type_errors() {
     block_on(async {
         let api = Api::new().await;
         establish(&api, &definition()).await;
         api.create(MAPS, &json!({"metadata": {"name": "limits"}, "data": {"sails": "2"}})).await;
-        let rule = json!({"operations": ["CREATE"], "apiGroups": ["sea.example"], "apiVersions": ["v1"], "resources": ["boats"]});
+        let rule = json!({"operations": ["CREATE"], "apiGroups": ["sea.example"], "apiVersions": ["v1"],
+            "resources": ["boats"]});
         let policy = |expression: &str| {
             json!({"metadata": {"name": "p"}, "spec": {
                 "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},

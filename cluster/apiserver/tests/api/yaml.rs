@@ -5,11 +5,11 @@ use rt::task::block_on;
 
 const MAPS: &str = "/api/v1/namespaces/a/configmaps";
 
-const SENT: (&str, &str) = ("content-type", "application/yaml");
-const TAKEN: (&str, &str) = ("accept", "application/yaml");
+const CONTENT_TYPE_YAML: (&str, &str) = ("content-type", "application/yaml");
+const ACCEPT_YAML: (&str, &str) = ("accept", "application/yaml");
 
 async fn create(api: &Api, query: &str, body: &str) -> Answer {
-    api.send("POST", &format!("{MAPS}{query}"), &[SENT], body.as_bytes()).await
+    api.send("POST", &format!("{MAPS}{query}"), &[CONTENT_TYPE_YAML], body.as_bytes()).await
 }
 
 #[test]
@@ -20,26 +20,32 @@ fn an_object_is_created_and_replaced_from_yaml() {
         let made = create(&api, "", manifest).await;
         assert_eq!((made.code, &made.body["data"]["a"]), (201, &"one\ntwo\n".into()));
         let replaced = api
-            .send("PUT", &format!("{MAPS}/m"), &[SENT, TAKEN], b"metadata: {name: m}\ndata: {a: \"1\", b: '2'}\n")
+            .send(
+                "PUT",
+                &format!("{MAPS}/m"),
+                &[CONTENT_TYPE_YAML, ACCEPT_YAML],
+                b"metadata: {name: m}\ndata: {a: \"1\", b: '2'}\n",
+            )
             .await;
         assert_eq!(replaced.code, 200);
         assert_eq!(replaced.headers["content-type"], "application/yaml");
         assert!(replaced.text.starts_with("apiVersion: v1\ndata:\n  a: \"1\"\n  b: \"2\"\nkind: ConfigMap\n"));
-        let deleted = api.send("DELETE", &format!("{MAPS}/m"), &[SENT], b"propagationPolicy: Background\n").await;
+        let deleted =
+            api.send("DELETE", &format!("{MAPS}/m"), &[CONTENT_TYPE_YAML], b"propagationPolicy: Background\n").await;
         assert_eq!(deleted.code, 200);
     });
 }
 
 #[test]
-fn keys_that_stand_twice_are_warned_of_or_refused() {
+fn duplicate_keys_are_warned_of_or_refused() {
     block_on(async {
         let api = Api::new().await;
         let twice = "metadata:\n  name: m\ndata:\n  a: v\n  a: w\nextra: 1\n";
         let refused = create(&api, "?fieldValidation=Strict", twice).await;
         assert_eq!(
             brief(&refused),
-            "400 BadRequest: ConfigMap in version \"v1\" cannot be handled as a ConfigMap: strict decoding error: yaml: \
-             unmarshal errors:\n  line 5: key \"a\" already set in map, unknown field \"extra\""
+            "400 BadRequest: ConfigMap in version \"v1\" cannot be handled as a ConfigMap: strict decoding error: \
+             yaml: unmarshal errors:\n  line 5: key \"a\" already set in map, unknown field \"extra\""
         );
         let warned = create(&api, "", twice).await;
         assert_eq!((warned.code, &warned.body["data"]["a"]), (201, &"w".into()));
@@ -51,7 +57,7 @@ fn keys_that_stand_twice_are_warned_of_or_refused() {
 }
 
 #[test]
-fn what_is_no_yaml_is_refused_and_patches_are_not_yaml() {
+fn invalid_yaml_and_yaml_patches_are_refused() {
     block_on(async {
         let api = Api::new().await;
         let broken = create(&api, "", "metadata: {name: m\n").await;
@@ -70,11 +76,11 @@ fn what_is_no_yaml_is_refused_and_patches_are_not_yaml() {
 }
 
 #[test]
-fn lists_tables_and_failures_are_answered_in_yaml_and_watches_are_not() {
+fn lists_tables_and_failures_support_yaml_and_watches_do_not() {
     block_on(async {
         let api = Api::new().await;
         create(&api, "", "metadata: {name: m}").await;
-        let list = api.send("GET", MAPS, &[TAKEN], b"").await;
+        let list = api.send("GET", MAPS, &[ACCEPT_YAML], b"").await;
         assert!(
             list.text.starts_with("apiVersion: v1\nitems:\n- metadata:\n    creationTimestamp: \""),
             "{}",
@@ -87,10 +93,10 @@ fn lists_tables_and_failures_are_answered_in_yaml_and_watches_are_not() {
             "{}",
             table.text
         );
-        let missing = api.send("GET", &format!("{MAPS}/x"), &[TAKEN], b"").await;
+        let missing = api.send("GET", &format!("{MAPS}/x"), &[ACCEPT_YAML], b"").await;
         assert_eq!(missing.code, 404);
         assert!(missing.text.contains("\nmessage: configmaps \"x\" not found\n"), "{}", missing.text);
-        let watch = api.send("GET", &format!("{MAPS}?watch=1"), &[TAKEN], b"").await;
+        let watch = api.send("GET", &format!("{MAPS}?watch=1"), &[ACCEPT_YAML], b"").await;
         assert_eq!(watch.code, 406);
         // As in Kubernetes, a named type comes before a wildcard.
         let any = api.send("GET", MAPS, &[("accept", "*/*, application/yaml")], b"").await;

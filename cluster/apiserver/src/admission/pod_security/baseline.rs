@@ -1,4 +1,4 @@
-//! Checks of the level `baseline`, which keeps pods from well-known ways to more rights than they should have.
+//! Checks of the level `baseline`, which prevents known privilege escalations.
 
 use super::checks::{PodView, Violation, counted, named, quoted, setters, uses};
 use api::core::v1::{HTTPGetAction, LifecycleHandler, Probe, SELinuxOptions, TCPSocketAction};
@@ -21,7 +21,7 @@ const CAPABILITIES: [&str; 13] = [
     "SYS_CHROOT",
 ];
 
-/// Types of SELinux that pods may choose, in the order in which versions of Kubernetes allowed them.
+/// SELinux types that pods may use, in the order in which Kubernetes versions allowed them.
 pub const SE_LINUX_TYPES: [&str; 5] = ["", "container_t", "container_init_t", "container_kvm_t", "container_engine_t"];
 
 /// Sysctls that pods may set, in the order in which versions of Kubernetes allowed them.
@@ -40,7 +40,7 @@ pub const SYSCTLS: [&str; 12] = [
     "net.ipv4.tcp_wmem",
 ];
 
-/// Types of profiles for AppArmor and seccomp that leave a container confined.
+/// AppArmor and seccomp profile types that keep a container confined.
 pub const CONFINED: [&str; 2] = ["RuntimeDefault", "Localhost"];
 
 /// Prefix of the annotations that set AppArmor profiles of containers.
@@ -76,7 +76,7 @@ pub(super) fn capabilities(pod: &PodView<'_>) -> Option<Violation> {
     Some(Violation { reason: "non-default capabilities", detail })
 }
 
-/// Returns which containers add capabilities that are not allowed, as a sentence.
+/// Returns a message that names the containers that add forbidden capabilities.
 pub(super) fn added_capabilities(pod: &PodView<'_>, allowed: &[&str]) -> Option<String> {
     let mut added = BTreeSet::new();
     let containers = pod.containers_with(|security| {
@@ -110,7 +110,7 @@ pub(super) fn host_ports(pod: &PodView<'_>) -> Option<Violation> {
     let mut containers = Vec::new();
     for container in &pod.containers {
         let used = container.ports.iter().filter_map(|port| port.host_port).filter(|port| *port != 0);
-        // As texts, which decide the order.
+        // The ports are sorted as strings.
         let used: Vec<String> = used.map(|port| port.to_string()).collect();
         if !used.is_empty() {
             containers.push(container.name);

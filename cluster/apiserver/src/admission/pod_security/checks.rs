@@ -1,4 +1,4 @@
-//! The checks of the Pod Security Standards, and how they add up to levels and versions.
+//! The checks of the Pod Security Standards, grouped by level and version.
 //!
 //! Each check has the name that it has upstream, and one revision for each version of Kubernetes that changed it.
 
@@ -10,7 +10,7 @@ use api::core::v1::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns how a pod violates a level, in the order in which users read it.
+/// Returns a pod's violations of a level, in the order in which they are reported.
 pub fn violations(rule: LevelVersion, pod: &PodView<'_>) -> Vec<Violation> {
     let version = match rule.version {
         Version::Minor(minor) => minor,
@@ -25,12 +25,12 @@ pub fn violations(rule: LevelVersion, pod: &PodView<'_>) -> Vec<Violation> {
     applied.iter().filter(|(check, _)| !is_replaced(check.name)).filter_map(|(_, judge)| judge(pod)).collect()
 }
 
-/// Why a check does not allow a pod.
+/// The reason why a check rejects a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The rule, in as few words as possible.
+    /// Short name of the rule.
     pub reason: &'static str,
-    /// What violates it.
+    /// The offending containers, fields or values.
     pub detail: String,
 }
 
@@ -45,22 +45,22 @@ pub fn details(violations: &[Violation]) -> String {
     texts.collect::<Vec<_>>().join(", ")
 }
 
-type Judge = fn(&PodView<'_>) -> Option<Violation>;
+type CheckFn = fn(&PodView<'_>) -> Option<Violation>;
 
 struct Check {
     name: &'static str,
     level: Level,
-    /// The minor version of Kubernetes since which each revision counts, and the revision.
-    revisions: &'static [(i64, Judge)],
-    /// A check of a lower level that is left out where this one applies.
+    /// Each revision, with the minor version of Kubernetes that introduced it.
+    revisions: &'static [(i64, CheckFn)],
+    /// A check of a lower level that this one overrides.
     replaces: Option<&'static str>,
 }
 
-const fn baseline(name: &'static str, revisions: &'static [(i64, Judge)]) -> Check {
+const fn baseline(name: &'static str, revisions: &'static [(i64, CheckFn)]) -> Check {
     Check { name, level: Level::Baseline, revisions, replaces: None }
 }
 
-const fn restricted(name: &'static str, replaces: Option<&'static str>, revisions: &'static [(i64, Judge)]) -> Check {
+const fn restricted(name: &'static str, replaces: Option<&'static str>, revisions: &'static [(i64, CheckFn)]) -> Check {
     Check { name, level: Level::Restricted, revisions, replaces }
 }
 
@@ -73,7 +73,7 @@ static CHECKS: [Check; 19] = [
     baseline("hostPorts", &[(0, b::host_ports)]),
     baseline("hostProbesAndHostLifecycle", &[(34, b::probe_hosts)]),
     baseline("privileged", &[(0, b::privileged)]),
-    baseline("procMount", &[(0, b::proc_mount), (35, |pod| pod.unless_own_users(b::proc_mount))]),
+    baseline("procMount", &[(0, b::proc_mount), (35, |pod| pod.unless_user_namespace(b::proc_mount))]),
     baseline(
         "seLinuxOptions",
         &[
@@ -104,8 +104,12 @@ static CHECKS: [Check; 19] = [
     ),
     restricted("procMount_restricted", Some("procMount"), &[(35, b::proc_mount)]),
     restricted("restrictedVolumes", Some("hostPathVolumes"), &[(0, r::volumes)]),
-    restricted("runAsNonRoot", None, &[(0, r::run_as_non_root), (35, |pod| pod.unless_own_users(r::run_as_non_root))]),
-    restricted("runAsUser", None, &[(23, r::run_as_user), (35, |pod| pod.unless_own_users(r::run_as_user))]),
+    restricted(
+        "runAsNonRoot",
+        None,
+        &[(0, r::run_as_non_root), (35, |pod| pod.unless_user_namespace(r::run_as_non_root))],
+    ),
+    restricted("runAsUser", None, &[(23, r::run_as_user), (35, |pod| pod.unless_user_namespace(r::run_as_user))]),
     restricted(
         "seccompProfile_restricted",
         Some("seccompProfile_baseline"),
@@ -119,11 +123,11 @@ pub struct PodView<'a> {
     pub annotations: &'a BTreeMap<String, String>,
     pub spec: &'a PodSpec,
     pub security: Option<&'a PodSecurityContext>,
-    /// Its containers of all sorts: for initialisation, regular and ephemeral.
+    /// Its init, regular and ephemeral containers.
     pub containers: Vec<ContainerView<'a>>,
 }
 
-/// The fields of a container of any sort that the checks look at.
+/// The fields that the checks read from any type of container.
 #[derive(Debug)]
 pub struct ContainerView<'a> {
     pub name: &'a str,
@@ -167,14 +171,14 @@ impl<'a> PodView<'a> {
         }
     }
 
-    /// Applies a check unless the pod is for Windows, where what the check asks for does not exist.
-    fn unless_windows(&self, check: Judge) -> Option<Violation> {
+    /// Applies a check unless the pod is for Windows, where the checked fields do not apply.
+    fn unless_windows(&self, check: CheckFn) -> Option<Violation> {
         let is_windows = self.spec.os.as_ref().is_some_and(|os| os.name == "windows");
         if is_windows { None } else { check(self) }
     }
 
-    /// Applies a check unless the pod has a user namespace of its own, where root has no rights on the node.
-    fn unless_own_users(&self, check: Judge) -> Option<Violation> {
+    /// Applies a check unless the pod has its own user namespace, where root has no privileges on the node.
+    fn unless_user_namespace(&self, check: CheckFn) -> Option<Violation> {
         if self.spec.host_users == Some(false) { None } else { check(self) }
     }
 
@@ -184,7 +188,7 @@ impl<'a> PodView<'a> {
         found.map(|container| container.name).collect()
     }
 
-    /// Returns who sets a field to a value that is not among those allowed, and these values.
+    /// Returns the pod and containers that set a field to a forbidden value, and these values.
     pub fn misuse(
         &self,
         of_pod: fn(&PodSecurityContext) -> Option<&str>,
@@ -203,13 +207,13 @@ impl<'a> PodView<'a> {
     }
 }
 
-/// Returns who sets something, to be joined by "and": the pod itself, and containers.
+/// Describes the pod and containers that set a field, as phrases to be joined by "and".
 pub fn setters(in_pod: bool, containers: &[&str]) -> Vec<String> {
     let pod = in_pod.then(|| "pod".to_owned());
     pod.into_iter().chain((!containers.is_empty()).then(|| named("container", containers))).collect()
 }
 
-/// Returns a noun in the right number with names in quotes, such as `containers "a", "b"`.
+/// Returns a singular or plural noun with quoted names, such as `containers "a", "b"`.
 pub fn named(noun: &str, names: &[&str]) -> String {
     format!("{} {}", counted(noun, names.len()), quoted(names))
 }
@@ -219,12 +223,12 @@ pub fn counted(noun: &str, count: usize) -> String {
     if count == 1 { noun.to_owned() } else { format!("{noun}s") }
 }
 
-/// Returns the verb that goes with that many subjects.
+/// Returns "uses" or "use", depending on the number of subjects.
 pub fn uses(count: usize) -> &'static str {
     if count == 1 { "uses" } else { "use" }
 }
 
-/// Returns texts in quotes. Quotes within them stay as they are.
+/// Quotes each string, without escaping the quotes in it.
 pub fn quoted<'a>(texts: impl IntoIterator<Item = &'a &'a str>) -> String {
     texts.into_iter().map(|text| format!("\"{text}\"")).collect::<Vec<_>>().join(", ")
 }

@@ -1,5 +1,5 @@
-//! Keeps pods to the level of the Pod Security Standards that their namespace asks for by its labels: upstream's
-//! admission plugin `PodSecurity`.
+//! Enforces the level of the Pod Security Standards that the labels of a pod's namespace select: upstream's admission
+//! plugin `PodSecurity`.
 //!
 //! ```text
 //! labels of the namespace ──policy──▶ levels and versions ┐
@@ -57,7 +57,7 @@ fn check_pod(
 ) -> Result<Vec<String>, Status> {
     match request.target.subresource {
         None | Some(Subresource::EphemeralContainers) => {}
-        // The others change nothing that the checks look at.
+        // Other subresources change no field that the checks read.
         Some(_) => return Ok(Vec::new()),
     }
     if old.is_some() {
@@ -66,7 +66,7 @@ fn check_pod(
         let revision = request.tree.get(&key).map_or(0, |kv| kv.mod_revision);
         txn.expect(key, revision);
     }
-    let Some((policy, errors)) = policy_here(request)? else {
+    let Some((policy, errors)) = namespace_policy(request)? else {
         annotate(request, "enforce-policy", "privileged:latest");
         return Ok(Vec::new());
     };
@@ -77,7 +77,7 @@ fn check_pod(
     {
         return Ok(Vec::new());
     }
-    let findings = judge(&policy, &PodView::new(metadata.annotations.as_ref(), &spec));
+    let findings = evaluate(&policy, &PodView::new(metadata.annotations.as_ref(), &spec));
     annotate(request, "enforce-policy", policy.enforce);
     report_audit(request, &policy, &findings, &errors);
     if !findings.enforce.is_empty() {
@@ -88,12 +88,12 @@ fn check_pod(
     Ok(findings.warnings(&policy))
 }
 
-/// Checks a pod template. Nothing is refused for it: the pods made from it are.
+/// Checks a pod template. It is never refused; the pods that are created from it are.
 fn check_template(request: &AdmissionRequest<'_>, new: &Stored, path: &str) -> Result<Vec<String>, Status> {
     if request.target.subresource.is_some() {
         return Ok(Vec::new());
     }
-    let Some((policy, errors)) = policy_here(request)? else { return Ok(Vec::new()) };
+    let Some((policy, errors)) = namespace_policy(request)? else { return Ok(Vec::new()) };
     if policy.audit.level == Level::Privileged && policy.warn.level == Level::Privileged && errors.is_empty() {
         return Ok(Vec::new());
     }
@@ -101,13 +101,13 @@ fn check_template(request: &AdmissionRequest<'_>, new: &Stored, path: &str) -> R
     let template = object.pointer(&format!("/{}", path.replace('.', "/"))).map(PodTemplateSpec::from_value);
     let Some(Ok(PodTemplateSpec { metadata, spec: Some(spec) })) = template else { return Ok(Vec::new()) };
     let annotations = metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
-    let findings = judge(&policy, &PodView::new(annotations, &spec));
+    let findings = evaluate(&policy, &PodView::new(annotations, &spec));
     report_audit(request, &policy, &findings, &errors);
     Ok(findings.warnings(&policy))
 }
 
 /// Returns the policy of the object's namespace, and errors of its labels, unless it allows everything.
-fn policy_here(request: &AdmissionRequest<'_>) -> Result<Option<(Policy, Vec<FieldError>)>, Status> {
+fn namespace_policy(request: &AdmissionRequest<'_>) -> Result<Option<(Policy, Vec<FieldError>)>, Status> {
     let Some(kv) = request.tree.get(&keys::namespace(&request.target.namespace)) else { return Ok(None) };
     let policy = read_policy(&Stored::of(namespaces(), kv))?;
     Ok(policy.filter(|(policy, errors)| !policy.is_privileged() || !errors.is_empty()))
@@ -131,7 +131,7 @@ fn read_policy(namespace: &Stored) -> Result<Option<(Policy, Vec<FieldError>)>, 
     Ok(metadata.labels.map(|labels| Policy::of(&labels)))
 }
 
-/// How a pod violates the level of each mode; empty if it does not.
+/// A pod's violations of each mode's level; empty if there are none.
 struct Findings {
     enforce: String,
     audit: String,
@@ -145,7 +145,7 @@ impl Findings {
     }
 }
 
-fn judge(policy: &Policy, pod: &PodView<'_>) -> Findings {
+fn evaluate(policy: &Policy, pod: &PodView<'_>) -> Findings {
     // Often all modes have the same level.
     let mut known: BTreeMap<LevelVersion, String> = BTreeMap::new();
     let mut find = |rule| known.entry(rule).or_insert_with(|| details(&violations(rule, pod))).clone();
@@ -174,8 +174,8 @@ fn annotate(request: &AdmissionRequest<'_>, name: &str, value: impl Display) {
     }
 }
 
-/// Returns whether an update adds a container or changes an image. Nothing else that can be changed matters to a check,
-/// and pods that are older than their namespace's policy stay manageable.
+/// Returns whether an update adds a container or changes an image. No other mutable field matters to a check, and pods
+/// that predate their namespace's policy can still be updated.
 fn has_new_images(old: &PodSpec, new: &PodSpec) -> bool {
     fn images(spec: &PodSpec) -> Vec<(&str, Option<&str>)> {
         let containers = spec.init_containers.iter().flatten().chain(&spec.containers);

@@ -1,4 +1,4 @@
-//! The labels of a namespace: whether they are valid, and which of its pods violate a new level.
+//! Validates the labels of a namespace, and finds its pods that violate a new level.
 
 use super::checks::{PodView, reasons, violations};
 use super::policy::{Level, LevelVersion};
@@ -14,16 +14,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::mvcc::Tree;
 
-/// Number of pods that are checked when a namespace gets a stricter level; upstream's.
+/// Maximum number of pods that are checked when a namespace gets a stricter level, as in upstream.
 const MAX_PODS: usize = 3_000;
 
-/// Time for checking them; upstream's.
-const MAX_TIME: Duration = Duration::from_secs(1);
+/// Timeout for checking them, as in upstream.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks the labels of a namespace. Returns warnings about its pods.
 ///
 /// # Errors
-/// 422 for labels that are invalid, unless they were before.
+/// 422 for invalid labels, unless they were already invalid.
 pub fn check(request: &AdmissionRequest<'_>, old: Option<&Stored>, new: &Stored) -> Result<Vec<String>, Status> {
     if request.target.subresource.is_some() {
         return Ok(Vec::new());
@@ -39,8 +39,8 @@ pub fn check(request: &AdmissionRequest<'_>, old: Option<&Stored>, new: &Stored)
     }
     let started = Instant::now();
     let namespace = &*request.target.name;
-    let pods = in_order(request.tree, namespace)?;
-    warnings(namespace, policy.enforce, &pods, || started.elapsed() > MAX_TIME)
+    let pods = prioritized_pods(request.tree, namespace)?;
+    warnings(namespace, policy.enforce, &pods, || started.elapsed() > CHECK_TIMEOUT)
 }
 
 /// Returns whether pods that were allowed may violate the new level.
@@ -49,8 +49,8 @@ fn is_stricter(old: LevelVersion, new: LevelVersion) -> bool {
 }
 
 /// Returns the pods of a namespace: first one of each controller and all that have none, then the others, which
-/// probably have the same faults.
-fn in_order(tree: &Tree, namespace: &str) -> Result<Vec<Stored>, Status> {
+/// probably have the same violations.
+fn prioritized_pods(tree: &Tree, namespace: &str) -> Result<Vec<Stored>, Status> {
     let pods = resource::find("", "Pod").expect("pods are in the table of resources");
     let (mut first_of_each, mut others, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for pod in lookup::objects(tree, pods, namespace) {
@@ -62,7 +62,7 @@ fn in_order(tree: &Tree, namespace: &str) -> Result<Vec<Stored>, Status> {
     Ok(first_of_each)
 }
 
-/// Returns which pods violate a level, one line for all that do so in the same way. Stops when it is late.
+/// Returns one warning for each group of pods with the same violations. Stops when the time is up.
 fn warnings(
     namespace: &str,
     rule: LevelVersion,
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_with_the_same_faults_share_a_line() {
+    fn pods_with_the_same_violations_share_a_warning() {
         check("a b", false, expect![[""]]);
         check(
             "b:hostPID a:hostPID",
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_runs_out_of_time_says_so() {
+    fn a_timeout_is_reported_in_the_warnings() {
         check(
             "a:hostPID b:hostPID",
             true,
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_may_forbid_more_is_checked_against_existing_pods() {
+    fn only_a_stricter_policy_is_checked_against_existing_pods() {
         let rule = |level, version| LevelVersion { level, version };
         let (latest, old) = (Version::Latest, Version::Minor(20));
         assert!(is_stricter(rule(Level::Privileged, latest), RULE));

@@ -1,4 +1,4 @@
-//! The policy of a namespace: which level of the Pod Security Standards its labels ask for, in which version.
+//! The policy of a namespace: the levels and versions of the Pod Security Standards that its labels select.
 
 use api::status::FieldError;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ pub enum Level {
     Restricted,
 }
 
-/// A version of the standards: the minor version of Kubernetes whose rules count.
+/// A version of the standards: the minor version of Kubernetes whose rules apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
     /// `v1.N`.
@@ -30,7 +30,7 @@ pub struct LevelVersion {
     pub version: Version,
 }
 
-/// What happens to pods that violate a level.
+/// The level of each mode: enforce, audit and warn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// Refuses pods that violate this level.
@@ -62,9 +62,9 @@ impl fmt::Display for LevelVersion {
 }
 
 impl Policy {
-    /// Returns the policy that a namespace's labels ask for, and errors for labels that are invalid. Without a label,
-    /// everything is privileged, but warnings follow a stricter level that is enforced. An invalid level is enforced as
-    /// `restricted`, and neither audited nor warned of.
+    /// Returns the policy that a namespace's labels select, and errors for invalid labels. Without a label, everything
+    /// is privileged, but warnings follow a stricter level that is enforced. An invalid level counts as `restricted`
+    /// for enforcement, and is ignored for audits and warnings.
     pub fn of(labels: &BTreeMap<String, String>) -> (Self, Vec<FieldError>) {
         let mut errors = Vec::new();
         let mut mode = |name: &str| {
@@ -97,7 +97,7 @@ impl Policy {
     }
 }
 
-/// Reads a label, if it is there. An invalid value is added to the errors.
+/// Reads a label, if present. An invalid value is added to the errors.
 fn read<T>(
     labels: &BTreeMap<String, String>,
     name: &str,

@@ -1,4 +1,4 @@
-//! Checks of the level `restricted`, which asks pods to give up all rights that they can do without.
+//! Checks of the level `restricted`, which requires pods to drop all unnecessary privileges.
 
 use super::baseline;
 use super::checks::{ContainerView, PodView, Violation, named, quoted, setters, uses};

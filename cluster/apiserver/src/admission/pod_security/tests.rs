@@ -1,5 +1,5 @@
 //! Upstream's test data: `facts/pod_security.tsv` has a line for each pod, with the levels and versions at which it was
-//! tried, what it is, and the message; none if it is allowed. Pods are written as edits of the line `base` there.
+//! tested, its definition, and the message, if it is refused. Pods are written as edits of the line `base` there.
 
 use super::policy::Version;
 use super::*;
@@ -39,14 +39,14 @@ fn edit(object: &mut Value, edits: &Value) {
     }
 }
 
-fn judge(rule: LevelVersion, pod: &Value) -> String {
+fn evaluate(rule: LevelVersion, pod: &Value) -> String {
     let pod: Pod = serde_json::from_value(pod.clone()).unwrap();
     let spec = pod.spec.unwrap();
     details(&violations(rule, &PodView::new(pod.metadata.annotations.as_ref(), &spec)))
 }
 
 #[test]
-fn upstreams_pods_are_judged_as_upstream_judges_them() {
+fn results_match_upstreams_test_data() {
     let facts = facts();
     let bases = facts.iter().filter(|fact| fact.name == "base");
     let bases: BTreeMap<LevelVersion, &Value> =
@@ -58,22 +58,22 @@ fn upstreams_pods_are_judged_as_upstream_judges_them() {
             if *name != "base" {
                 edit(&mut pod, object);
             }
-            assert_eq!(judge(*rule, &pod), *message, "{rule} {pod}");
+            assert_eq!(evaluate(*rule, &pod), *message, "{rule} {pod}");
             tried += 1;
         }
     }
     assert_eq!(tried, 4241);
 }
 
-/// Checks what the newest version of a level says about a pod with one container.
+/// Checks the result of a level's newest version for a pod with one container.
 fn check(level: Level, edits: Value, expected: Expect) {
     let mut pod = json!({"metadata": {}, "spec": {"containers": [{"name": "c"}]}});
     edit(&mut pod, &edits);
-    expected.assert_eq(&judge(LevelVersion { level, version: Version::Latest }, &pod).replace("), ", "),\n"));
+    expected.assert_eq(&evaluate(LevelVersion { level, version: Version::Latest }, &pod).replace("), ", "),\n"));
 }
 
 #[test]
-fn ephemeral_containers_are_judged_as_others() {
+fn ephemeral_containers_are_checked_like_others() {
     let context = json!({"privileged": true, "capabilities": {"drop": ["ALL"], "add": ["SYS_TIME", "KILL"]}});
     let container = json!([{"name": "debug", "securityContext": context}]);
     check(Level::Privileged, json!({"/spec/ephemeralContainers": container}), expect![[""]]);
@@ -97,7 +97,7 @@ fn ephemeral_containers_are_judged_as_others() {
 }
 
 #[test]
-fn a_pod_with_users_of_its_own_may_be_root() {
+fn a_pod_with_a_user_namespace_may_be_root() {
     let edits = |host_users: bool| {
         let context = json!({"runAsUser": 0, "procMount": "Unmasked"});
         json!({"/spec/hostUsers": host_users, "/spec/containers/0/securityContext": context})
@@ -120,7 +120,7 @@ fn a_pod_with_users_of_its_own_may_be_root() {
 }
 
 #[test]
-fn everything_wrong_is_named_in_the_order_of_names() {
+fn all_violations_are_listed_in_order_of_name() {
     let edits = json!({
         "/metadata/annotations": {"container.apparmor.security.beta.kubernetes.io/c": "unconfined"},
         "/spec/hostNetwork": true,
@@ -174,7 +174,7 @@ fn everything_wrong_is_named_in_the_order_of_names() {
 }
 
 #[test]
-fn only_new_images_and_containers_are_judged_in_updates() {
+fn only_new_images_and_containers_are_checked_in_updates() {
     let spec = |value: Value| serde_json::from_value::<PodSpec>(value).unwrap();
     let old =
         json!({"containers": [{"name": "a", "image": "i"}], "ephemeralContainers": [{"name": "e", "image": "i"}]});

@@ -54,7 +54,7 @@ const DELETE: Parameters = &[
     ("propagationPolicy", "string"),
 ];
 
-/// Returns the index at `/openapi/v3`, which has a hash of every document. kubectl asks for it in each command that writes.
+/// Returns the index at `/openapi/v3`, which has a hash of every document. kubectl requests it for every write.
 pub fn index(catalog: &Catalog) -> Reply {
     // Building all documents takes a tenth of a second.
     static BUILT_IN: LazyLock<BTreeMap<(&str, &str), u64>> = LazyLock::new(|| {
@@ -144,11 +144,11 @@ fn type_names(resource: &Resource) -> Vec<String> {
         format!("{META}.Status"),
         format!("{META}.WatchEvent"),
     ];
-    names.extend(resource.subresources.iter().map(|below| type_below(resource, *below).to_owned()));
+    names.extend(resource.subresources.iter().map(|below| subresource_type(resource, *below).to_owned()));
     names
 }
 
-fn type_below(resource: &Resource, below: Subresource) -> &str {
+fn subresource_type(resource: &Resource, below: Subresource) -> &str {
     match below {
         Subresource::Scale => "io.k8s.api.autoscaling.v1.Scale",
         Subresource::Binding => "io.k8s.api.core.v1.Binding",
@@ -405,7 +405,7 @@ fn add_paths(resource: &Resource, custom: Option<&CustomVersion>, paths: &mut Ma
             add_connect_paths(resource, *connect, &format!("{one}/{}", below.name()), paths);
             continue;
         }
-        let ty = type_below(resource, *below);
+        let ty = subresource_type(resource, *below);
         let operation = |action, parameters, takes| {
             Operation { action, kind: kind_of(resource, *below), parameters, takes, gives: ty, is_custom }.describe()
         };
@@ -432,7 +432,7 @@ fn add_paths(resource: &Resource, custom: Option<&CustomVersion>, paths: &mut Ma
     }
 }
 
-/// Adds the paths whose requests a backend of the object answers.
+/// Adds the paths whose requests are forwarded to a backend of the object.
 fn add_connect_paths(resource: &Resource, connect: Connect, path: &str, paths: &mut Map<String, Value>) {
     const SESSION: Parameters = &[
         ("container", "string"),
@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn what_documents_refer_to_is_in_them() {
+    fn documents_contain_all_referenced_types() {
         for (group, version) in described(Kinds::built_in()) {
             let document = document(&Catalog::default(), group, version, OpenApi::V3);
             let mut found = Vec::new();
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn kubectl_finds_what_it_looks_for() {
+    fn documents_have_the_fields_that_kubectl_reads() {
         let document = document(&Catalog::default(), "apps", "v1", OpenApi::V3);
         let patch = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
         assert!(patch["parameters"].as_array().unwrap().iter().any(|parameter| parameter["name"] == "fieldValidation"));

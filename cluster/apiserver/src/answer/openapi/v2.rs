@@ -15,7 +15,7 @@ use api::protobuf::{put_bytes, put_number};
 use crd::OpenApi;
 use serde_json::{Map, Value, json};
 
-/// Media types with which clients request protobuf. Upstream answers with the second.
+/// Media types with which clients request protobuf. Upstream responds with the second.
 const PROTOBUF: [&str; 2] = [
     "application/com.github.proto-openapi.spec.v2@v1.0+protobuf",
     "application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_get_the_form_that_they_ask_for_first() {
+    fn clients_get_their_preferred_media_type() {
         let form = |accept: &str| {
             let reply = reply(&Catalog::default(), accept, "");
             let Body::Whole(Some(bytes)) = reply.body else { panic!("it has a body") };

@@ -1,4 +1,4 @@
-//! What the claims in a provider's token say: upstream's rules, in its order and words.
+//! Maps the claims of an OIDC token to a user, with upstream's rules, order and messages.
 
 use super::HttpsProxy;
 use crate::identity::auth::User;
@@ -10,10 +10,10 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-/// Time by which a token may be used too early, for clocks that differ.
-const LEEWAY_S: i64 = 300;
+/// Allowed clock skew for a token that is not valid yet.
+const LEEWAY_SECONDS: i64 = 300;
 
-/// The provider whose tokens are accepted, and what its claims mean; upstream's `--oidc-*` flags.
+/// The provider whose tokens are accepted, and the mapping of its claims; upstream's `--oidc-*` flags.
 #[derive(Clone, Debug)]
 pub struct OidcConfig {
     /// URL of the provider, which begins with `https://`.
@@ -22,15 +22,15 @@ pub struct OidcConfig {
     pub client_id: String,
     /// Claim with the name of the user.
     pub username_claim: String,
-    /// Text before the names of users.
+    /// Prefix of user names.
     pub username_prefix: String,
     /// Claim with the groups of the user; empty for none.
     pub groups_claim: String,
-    /// Text before the names of groups.
+    /// Prefix of group names.
     pub groups_prefix: String,
     /// Claims that tokens must have, with their values.
     pub required_claims: BTreeMap<String, String>,
-    /// Accepted algorithms of signatures, such as `RS256`.
+    /// Accepted signature algorithms, such as `RS256`.
     pub signing_algs: Vec<String>,
     /// TLS settings for connections to the provider.
     pub tls: ClientTls,
@@ -46,7 +46,7 @@ struct Standard {
     nbf: Option<Value>,
 }
 
-/// A claim that is a text or a list of texts.
+/// A claim that is a string or a list of strings.
 #[derive(Default, Deserialize)]
 #[serde(untagged)]
 enum OneOrMany {
@@ -67,10 +67,10 @@ impl OneOrMany {
 }
 
 impl OidcConfig {
-    /// Returns the user that verified claims of this issuer stand for.
+    /// Returns the user for verified claims of this issuer.
     ///
     /// # Errors
-    /// The reason why they stand for nobody.
+    /// The reason why the claims are invalid.
     pub fn user(&self, claims: &Map<String, Value>, now: Timestamp) -> Result<User, String> {
         self.check(claims, now).map_err(|why| format!("oidc: verify token: oidc: {why}"))?;
         let name: String = claim(claims, &self.username_claim)
@@ -119,7 +119,7 @@ impl OidcConfig {
             return Err(format!("token is expired (Token Expiry: {})", time(exp)));
         }
         match nbf {
-            Some(nbf) if now + LEEWAY_S < nbf as i64 => {
+            Some(nbf) if now + LEEWAY_SECONDS < nbf as i64 => {
                 let now = time(now as f64);
                 Err(format!("current time {now} before the nbf (not before) time: {}", time(nbf)))
             }
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_say_who_asks() {
+    fn claims_identify_the_user() {
         check("sub", 1_500, json!({}), expect!["id:ann of system:authenticated"]);
         check(
             "sub",
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_that_do_not_fit_are_named() {
+    fn errors_name_the_invalid_claim() {
         check(
             "sub",
             2_001,
@@ -216,7 +216,8 @@ mod tests {
             699,
             json!({}),
             expect![
-                "oidc: verify token: oidc: current time 1970-01-01T00:11:39Z before the nbf (not before) time: 1970-01-01T00:16:40Z"
+                "oidc: verify token: oidc: current time 1970-01-01T00:11:39Z before the nbf (not before) time: \
+                 1970-01-01T00:16:40Z"
             ],
         );
         check(

@@ -8,9 +8,9 @@ use rt::http::Response;
 use rt::net::{Duplex, Range, TcpStream};
 use std::net::IpAddr;
 
-/// Limit for an answer. Documents of large providers have a few kilobytes.
+/// Maximum size of a response. Documents of large providers have a few kilobytes.
 const MAX_BYTES: usize = 1 << 20;
-/// Limit of requests for one document, the same as Go's.
+/// Maximum number of requests for one document, including redirects, the same as Go's.
 const MAX_REQUESTS: usize = 10;
 /// Web application firewalls refuse requests without a user agent.
 const USER_AGENT: &str = concat!("seaworthy/", env!("CARGO_PKG_VERSION"));

@@ -6,11 +6,11 @@ use rt::tls::ForeignKey;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// The keys that a provider signs with at a time.
+/// The current signing keys of a provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySet(Vec<(String, ForeignKey)>);
 
-/// The reason why a token is not accepted as one of the provider.
+/// The reason why a token's signature is not accepted.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Unverified {
     /// None of the known keys signed it. The provider may have newer ones.
@@ -44,10 +44,10 @@ struct Header {
 }
 
 impl KeySet {
-    /// Reads the provider's document. Skips keys that are for another purpose, or of an unknown kind.
+    /// Parses the provider's document. Skips keys that are for another purpose, or of an unknown type.
     ///
     /// # Errors
-    /// The reason why there is no key in it.
+    /// The reason why it contains no usable key.
     pub fn parse(document: &[u8]) -> Result<Self, String> {
         let Document { keys } = serde_json::from_slice(document).map_err(|error| format!("invalid keys: {error}"))?;
         let keys: Vec<_> =
@@ -143,32 +143,33 @@ mod tests {
     }
 
     proptest! {
-            /// Covers both verifiers: the cluster's key serves as that of a provider, too.
-            #[test]
-            fn a_token_verifies_until_it_is_edited(
-                claims in prop::collection::btree_map(".{0,8}", ".{0,20}", 0..4),
-                part in 0..3_usize,
-                // The end of a part is where base64 has padding and unused bits.
-                from_end in prop_oneof![0..2_usize, 0..100_usize],
-                removed in 0..3_usize,
-                inserted in "([A-Za-z0-9_-]|[.=+/ é]){0,2}",
-            ) {
-                let key = TokenKey::from_pem(&TokenKey::generate()?)?;
-    let config = TokenConfig { keys: rt::Live::new(vec![key.clone()]), ..TokenConfig::default() };
-                let public = key.public().unwrap();
-                let keys = KeySet(vec![(crate::identity::token::key_id(&key), ForeignKey::P256 { x: public.x.into(), y: public.y.into() })]);
-                let verify = |token: &str| {
-                    [config.signed(token), keys.verify(token, &["ES256".to_owned()]).ok().map(Value::Object)]
-                };
-                let token = config.sign(&claims).unwrap();
-                let claims = serde_json::to_value(claims)?;
-                prop_assert_eq!(verify(&token), [Some(claims.clone()), Some(claims)]);
+        /// Covers both verifiers: the cluster's key also serves as a provider's key.
+        #[test]
+        fn a_token_verifies_until_it_is_edited(
+            claims in prop::collection::btree_map(".{0,8}", ".{0,20}", 0..4),
+            part in 0..3_usize,
+            // The end of a part is where base64 has padding and unused bits.
+            from_end in prop_oneof![0..2_usize, 0..100_usize],
+            removed in 0..3_usize,
+            inserted in "([A-Za-z0-9_-]|[.=+/ é]){0,2}",
+        ) {
+            let key = TokenKey::from_pem(&TokenKey::generate()?)?;
+            let config = TokenConfig { keys: rt::Live::new(vec![key.clone()]), ..TokenConfig::default() };
+            let public = key.public().unwrap();
+            let public = ForeignKey::P256 { x: public.x.into(), y: public.y.into() };
+            let keys = KeySet(vec![(crate::identity::token::key_id(&key), public)]);
+            let verify = |token: &str| {
+                [config.signed(token), keys.verify(token, &["ES256".to_owned()]).ok().map(Value::Object)]
+            };
+            let token = config.sign(&claims).unwrap();
+            let claims = serde_json::to_value(claims)?;
+            prop_assert_eq!(verify(&token), [Some(claims.clone()), Some(claims)]);
 
-                let mut parts: Vec<String> = token.split('.').map(str::to_owned).collect();
-                let end = parts[part].len().saturating_sub(from_end);
-                parts[part].replace_range(end.saturating_sub(removed)..end, &inserted);
-                let edited = parts.join(".");
-                prop_assert!(edited == token || verify(&edited) == [None, None], "{edited}");
-            }
+            let mut parts: Vec<String> = token.split('.').map(str::to_owned).collect();
+            let end = parts[part].len().saturating_sub(from_end);
+            parts[part].replace_range(end.saturating_sub(removed)..end, &inserted);
+            let edited = parts.join(".");
+            prop_assert!(edited == token || verify(&edited) == [None, None], "{edited}");
         }
+    }
 }

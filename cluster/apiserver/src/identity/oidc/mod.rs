@@ -1,4 +1,4 @@
-//! Tokens of an outside provider of identities (OpenID Connect).
+//! Tokens of an external identity provider (OpenID Connect).
 //!
 //! ```text
 //! provider ◀── discovery, keys ── task in the background ─▶ KeySet ─▶ signature of this provider?

@@ -1,4 +1,4 @@
-//! The connection to a provider: fetches its keys in the background, and keeps them while it is away.
+//! The connection to a provider: fetches its keys in the background, and keeps them while it is unreachable.
 
 use super::claims::OidcConfig;
 use super::keys::{KeySet, Unverified};
@@ -13,29 +13,29 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Delay between two attempts to fetch the first keys, as long as upstream's, and between two that unknown keys lead to.
-const RETRY: Duration = Duration::from_secs(10);
+/// Delay between attempts to fetch the first keys, as in upstream, and between fetches caused by unknown keys.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Limit for one request to the provider, from the connection to the end of the answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// Timeout of one request to the provider, from connecting to the end of the response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Path of the description of a provider, below its URL.
+/// Path of a provider's discovery document, relative to its URL.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
 
-/// A provider of identities, with the keys that it signs with.
+/// An identity provider, with its signing keys.
 pub struct Provider {
     config: OidcConfig,
     keys: watch::Sender<Option<Arc<KeySet>>>,
     /// Wakes the task that fetches the keys.
     wanted: Notify,
-    asked: Mutex<Asked>,
+    asked: Mutex<LastRefresh>,
 }
 
-/// The last time that a token with an unknown key made this server ask for newer ones.
+/// The last refresh of the keys that was caused by a token with an unknown key.
 #[derive(Default)]
-struct Asked {
+struct LastRefresh {
     at: Option<Instant>,
-    /// True until the provider has answered, or has failed to.
+    /// True until the fetch has succeeded or failed.
     is_pending: bool,
 }
 
@@ -65,21 +65,21 @@ impl Provider {
     /// Returns the user that a token of this issuer belongs to.
     ///
     /// # Errors
-    /// The reason why it belongs to nobody, in upstream's words.
+    /// The reason why the token is invalid, in upstream's words.
     pub async fn user(&self, token: &str, now: Timestamp) -> Result<User, String> {
         let mut keys = self.keys.subscribe();
         let mut verified = self.verify(&mut keys, token);
-        if verified == Err(Unverified::UnknownKey) && self.ask() {
+        if verified == Err(Unverified::UnknownKey) && self.request_refresh() {
             mark::sometimes!("token with an unknown key of its provider");
-            // The answer of an attempt that fails leaves the keys as they are.
-            let _ = timeout(ANSWER_WITHIN * 2, keys.changed()).await;
+            // A failed fetch leaves the keys unchanged.
+            let _ = timeout(REQUEST_TIMEOUT * 2, keys.changed()).await;
             verified = self.verify(&mut keys, token);
         }
         match verified {
             Ok(claims) => self.config.user(&claims, now),
-            Err(Unverified::UnknownKey) => Err("oidc: verify token: failed to verify signature: failed to verify id \
-                                                token signature"
-                .to_owned()),
+            Err(Unverified::UnknownKey) => {
+                Err("oidc: verify token: failed to verify signature: failed to verify id token signature".to_owned())
+            }
             Err(Unverified::Refused(why)) => Err(why),
         }
     }
@@ -94,11 +94,11 @@ impl Provider {
         known.verify(token, &self.config.signing_algs)
     }
 
-    /// Asks for newer keys, unless that was just done. Returns whether an answer is to be expected.
-    fn ask(&self) -> bool {
+    /// Requests a refresh of the keys, unless there was one recently. Returns whether a refresh is pending.
+    fn request_refresh(&self) -> bool {
         let mut asked = lock(&self.asked);
-        if !asked.is_pending && asked.at.is_none_or(|at| at.elapsed() >= RETRY) {
-            *asked = Asked { at: Some(Instant::now()), is_pending: true };
+        if !asked.is_pending && asked.at.is_none_or(|at| at.elapsed() >= RETRY_DELAY) {
+            *asked = LastRefresh { at: Some(Instant::now()), is_pending: true };
             self.wanted.notify_one();
         }
         asked.is_pending
@@ -124,7 +124,7 @@ impl Provider {
             if is_known {
                 self.wanted.notified().await;
             } else {
-                sleep(RETRY).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -144,7 +144,7 @@ impl Provider {
     }
 
     async fn get(&self, url: &str) -> Result<Vec<u8>, String> {
-        let answer = timeout(ANSWER_WITHIN, super::fetch::get(&self.config, url)).await;
+        let answer = timeout(REQUEST_TIMEOUT, super::fetch::get(&self.config, url)).await;
         answer.unwrap_or_else(|_| Err("the provider takes too long".to_owned())).map_err(|why| format!("{url}: {why}"))
     }
 }

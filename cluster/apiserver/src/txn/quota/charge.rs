@@ -1,4 +1,4 @@
-//! The decision on a charge: a pure function over quotas and what a write uses. Order and words of the refusals are
+//! Computes a charge: a pure function of the quotas and a write's usage. The order and messages of refusals are
 //! upstream's.
 
 use super::Refusal;
@@ -10,8 +10,8 @@ use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The parts of a ResourceQuota on which a charge depends. Each write in a namespace reads all of its quotas, so texts are
-/// borrowed, and only the quantities that the write changes are parsed.
+/// The parts of a ResourceQuota on which a charge depends. Each write in a namespace reads all of its quotas, so
+/// strings are borrowed, and only the quantities that the write changes are parsed.
 #[derive(Deserialize)]
 pub(super) struct Quota<'a> {
     #[serde(borrow)]
@@ -61,16 +61,16 @@ fn scopes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ResourceQuotaSpe
     Ok(ResourceQuotaSpec { hard: None, scopes, scope_selector })
 }
 
-/// What an object uses after and before a write.
+/// An object's usage after and before a write.
 #[derive(Debug)]
 pub struct Usage {
     pub resource: Arc<Resource>,
     pub new: Footprint,
     /// `None` if the object is new.
     pub old: Option<Footprint>,
-    /// The object, if it is a pod: quotas require that its containers specify what is limited.
+    /// The object, if it is a pod: quotas require its containers to specify the limited resources.
     pub pod: Option<Box<Pod>>,
-    /// Whether the write reports what is used already. It is charged and never refused.
+    /// Whether the write reports existing usage. It is charged and never refused.
     pub is_reported: bool,
 }
 
@@ -132,7 +132,7 @@ pub(super) fn charge<'a>(quotas: Vec<Quota<'a>>, usage: &Usage) -> Result<Vec<Ch
 /// Returns whether a quota limits the object.
 ///
 /// # Errors
-/// The object does not specify what the quota limits, or the quota's usage is not known yet.
+/// The object does not specify a limited resource, or the quota's usage is not known yet.
 fn limits(quota: &Quota<'_>, usage: &Usage) -> Result<bool, Refusal> {
     let Quota { metadata: Named { name: Text(name) }, spec, status } = quota;
     let limited = || status.hard.keys().map(|name| &*name.0).filter(|name| quota::tracks(&usage.resource, name));
@@ -152,7 +152,7 @@ fn limits(quota: &Quota<'_>, usage: &Usage) -> Result<bool, Refusal> {
 
 /// Returns the resources of a quota whose usage the write increases.
 fn requests<'a>(quota: &Quota<'_>, usage: &'a Usage) -> Vec<Request<'a>> {
-    // A quota that did not limit the object before pays for all of it.
+    // A quota that did not select the object before is charged in full.
     let old = usage.old.as_ref().filter(|old| old.is_selected(&quota.spec));
     let amount = |list: &List<'_>, name: &str| Quantity::parse(&list.get(name)?.0).ok();
     let request = |(name, new): (&'a String, &Quantity)| {
@@ -176,8 +176,8 @@ mod tests {
         Value::Object(pairs.map(|(name, amount)| (name.to_owned(), amount.into())).collect())
     }
 
-    /// Checks the charge for a pod with one container. Each quota is `[SCOPE] hard / used`, the pod its requests; before an
-    /// arrow are those of its old state. A `!` stands for a deadline.
+    /// Checks the charge for a pod with one container. Each quota is written as `[SCOPE] hard / used`, and the pod as
+    /// its requests; those of its old state precede an arrow. A `!` stands for a deadline.
     fn check(quotas: &[&str], pod: &str, expected: Expect) {
         let quota = |(index, text): (usize, &&str)| {
             let (hard, used) = text.split_once('/').unwrap();
@@ -226,20 +226,21 @@ mod tests {
             &["cpu=2 memory=1Gi pods=9 / cpu=1500m memory=1Gi pods=1"],
             "cpu=1 memory=1Mi",
             expect![
-                "exceeded quota: q0, requested: cpu=1,memory=1Mi, used: cpu=1500m,memory=1Gi, limited: cpu=2,memory=1Gi"
+                "exceeded quota: q0, requested: cpu=1,memory=1Mi, used: cpu=1500m,memory=1Gi, limited: \
+                 cpu=2,memory=1Gi"
             ],
         );
     }
 
     #[test]
-    fn only_quotas_that_select_the_pod_pay() {
+    fn only_quotas_that_select_the_pod_are_charged() {
         let quotas = ["BestEffort pods=1 / pods=1", "NotBestEffort pods=1 / pods=0", "services=0 / services=0"];
         check(&quotas, "cpu=1", expect!["q1 pods=1"]);
         check(&quotas, "", expect!["exceeded quota: q0, requested: pods=1, used: pods=1, limited: pods=1"]);
     }
 
     #[test]
-    fn what_is_limited_must_be_specified_and_its_usage_known() {
+    fn limited_resources_must_be_specified_and_their_usage_known() {
         check(&["cpu=1 / cpu=0"], "memory=1", expect!["failed quota: q0: must specify cpu for: c"]);
         check(
             &["cpu=1 pods=1 / pods=0"],
@@ -251,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_pays_for_the_difference() {
+    fn an_update_is_charged_the_difference() {
         check(&["cpu=3 pods=1 / cpu=1 pods=1"], "cpu=1 -> cpu=3", expect!["q0 cpu=3 pods=1"]);
         check(&["cpu=3 pods=1 / cpu=3 pods=1"], "cpu=3 -> cpu=1", expect![""]);
         // An exceeded limit does not matter to a change that adds nothing to it.

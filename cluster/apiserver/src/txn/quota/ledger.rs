@@ -1,5 +1,5 @@
-//! The quotas of a namespace as the next write will find them: those of a tree, with the charges of earlier writes that the
-//! store has not confirmed yet.
+//! The quotas of a namespace as the next write will see them: those of a tree, plus the charges of earlier writes that
+//! the store has not confirmed yet.
 
 use super::charge::{Charge, List, Usage, charge};
 use crate::storage::keys;
@@ -15,7 +15,7 @@ use store::mvcc::{Span, Tree, Version};
 
 /// The quotas of a namespace.
 pub struct Ledger {
-    /// The first key and the end of their collection.
+    /// The key range of their collection.
     keys: (Bytes, Bytes),
     /// Revision of the tree.
     revision: i64,
@@ -62,7 +62,7 @@ impl Ledger {
         self.entries.iter().any(|entry| entry.is_charged)
     }
 
-    /// Charges a write. Returns the changes to the quotas, which apply only if the store has what the ledger had.
+    /// Charges a write. Returns the changes to the quotas, which apply only if the store matches the ledger.
     ///
     /// # Errors
     /// A quota does not allow the write or cannot be read. The ledger is unchanged.
@@ -76,7 +76,7 @@ impl Ledger {
         for (index, value) in values {
             let entry = &mut self.entries[index];
             if !entry.is_charged {
-                // The put must not bring back a quota that has been deleted.
+                // The put must not recreate a deleted quota.
                 txn.expect(entry.key.clone(), entry.quota.revision);
             }
             txn.put(entry.key.clone(), value.clone());

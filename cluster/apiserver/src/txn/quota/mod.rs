@@ -1,6 +1,6 @@
 //! Charges to ResourceQuotas, which are part of the transaction of the write that causes them.
 //!
-//! `admission::quota` measures what a write uses. The charge is computed again if the write waits for others.
+//! `admission::quota` measures a write's usage. The charge is computed again if the write waits for others.
 
 mod charge;
 mod ledger;

@@ -77,7 +77,7 @@ fn normalize(value: &mut Value) {
     }
 }
 
-/// Answers as the webhook of `record.py` does.
+/// Responds as the webhook of `record.py` does.
 fn webhook(asked: Received) -> Value {
     let mut review = match asked.target.split('?').next() {
         Some("/hook/allow") => answer(&asked, json!({"allowed": true})),
@@ -137,9 +137,9 @@ fn the_level_metadata_does_not_reveal_the_patch_of_a_webhook() {
 }
 
 /// Quotes the request in an error, or panics if it is empty.
-struct Careless;
+struct FailingExtension;
 
-impl Extension for Careless {
+impl Extension for FailingExtension {
     fn answer<'a>(&'a self, asked: ExtensionRequest<'a>) -> Option<BoxFuture<'a, Result<ExtensionResponse, Status>>> {
         assert!(!asked.body.is_empty(), "this panic is part of the test");
         Some(Box::pin(async move { Err(Status::bad_request(String::from_utf8_lossy(asked.body))) }))
@@ -161,7 +161,7 @@ fn a_request_is_recorded_however_it_ends_and_own_endpoints_without_bodies() {
         register(&audited.plain, "validating", &silent, "configmaps", json!({})).await;
         drop(futures::future::select(Box::pin(audited.create("c", 1)), Box::pin(called.notified())).await);
         drop(watch);
-        assert!(audited.api.core.extension.set(Arc::new(Careless)).is_ok());
+        assert!(audited.api.core.extension.set(Arc::new(FailingExtension)).is_ok());
         let api = audited.api.clone();
         assert!(rt::task::spawn("panics", async move { api.send("GET", "/x", &ANN, b"").await }).await.is_err());
         assert!(
