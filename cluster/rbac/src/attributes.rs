@@ -1,4 +1,4 @@
-//! A request as authorizers see it: its user, and the action that it asks for.
+//! The attributes of a request that authorizers check: its user and its action.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ impl User {
     }
 }
 
-/// The action that a request asks for.
+/// The action of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attributes<'a> {
     /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete` or `deletecollection`; for paths that are not
@@ -55,7 +55,7 @@ pub struct Attributes<'a> {
 }
 
 impl Attributes<'_> {
-    /// Returns whether the request is about a resource, and not about another path.
+    /// Returns whether the request is for a resource, as opposed to a non-resource path.
     pub fn is_resource(&self) -> bool {
         !self.resource.is_empty()
     }

@@ -45,7 +45,7 @@ fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
 pub enum Grant {
     /// The user is an administrator, or the authorizer allows everything.
     Always,
-    /// The user is a node, and the request is about what belongs to it.
+    /// The user is a node, and the requested object belongs to it.
     Node,
     /// The binding grants a role that allows it.
     Binding(Arc<Binding>),
@@ -75,7 +75,7 @@ impl Grant {
 const SERVICE_ACCOUNT: &str = "ServiceAccount";
 
 impl SubjectRef {
-    /// Returns the user name that it stands for; `None` for a group and for what stands for nobody.
+    /// Returns the subject's user name; `None` for a group or an invalid subject.
     fn user(&self, binding_namespace: &str) -> Option<String> {
         match &*self.kind {
             "User" => Some(self.name.clone()),
@@ -87,7 +87,8 @@ impl SubjectRef {
         }
     }
 
-    /// Returns whether it stands for a user in a binding of this namespace, which is empty for ClusterRoleBindings.
+    /// Returns whether the subject matches a user, in a binding of this namespace, which is empty for
+    /// ClusterRoleBindings.
     pub fn is(&self, user: &User, binding_namespace: &str) -> bool {
         if self.kind == "Group" {
             return user.is_in(&self.name);
@@ -152,7 +153,7 @@ impl RoleIndex {
     /// Decides a request.
     ///
     /// # Errors
-    /// The reason for the refusal: roles that bindings of the user name but that do not exist. Usually empty.
+    /// The reason for the denial, which lists the missing roles that the user's bindings refer to. Usually empty.
     pub fn authorize(&self, user: &User, asked: &Attributes<'_>) -> Result<Grant, String> {
         if user.is_in(MASTERS) {
             return Ok(Grant::Always);
@@ -167,7 +168,7 @@ impl RoleIndex {
         }
     }
 
-    /// Returns the rules that a user has in a namespace, or only those for the whole cluster if it is empty. There may be
+    /// Returns the rules that a user has in a namespace, or only the cluster-wide ones if it is empty. There may be
     /// duplicates.
     pub fn rules(&self, user: &User, namespace: &str) -> Vec<PolicyRule> {
         let bindings = self.bindings_of(user, namespace);
@@ -267,8 +268,8 @@ mod tests {
         }])
     }
 
-    /// Creates a binding from `namespace/name role subject...`, in which a role begins with its kind, as in `Role:edit`, and
-    /// so do subjects.
+    /// Creates a binding from `namespace/name role subject...`. The role and the subjects begin with their kind, as in
+    /// `Role:edit`.
     fn binding(text: &str) -> Binding {
         let mut words = text.split(' ');
         let (namespace, name) = words.next().unwrap().split_once('/').unwrap();
@@ -315,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn rights_come_from_bindings_of_the_user_and_the_groups() {
+    fn permissions_come_from_bindings_of_the_user_and_its_groups() {
         let index = index();
         let (ann, dev) = (User::new("ann", &[]), User::new("eve", &["x", "dev"]));
         check(
@@ -350,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_account_is_one_of_a_namespace() {
+    fn a_service_account_subject_is_namespaced() {
         let index = index();
         let robot = |namespace: &str| User::new(&format!("{SERVICE_ACCOUNT_PREFIX}{namespace}:robot"), &[]);
         check(
@@ -370,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_away_is_gone() {
+    fn removed_roles_and_bindings_grant_nothing() {
         let mut index = index();
         let (ann, dev) = (User::new("ann", &[]), User::new("eve", &["dev"]));
         index.remove_binding("", "all");

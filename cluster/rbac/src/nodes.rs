@@ -1,4 +1,4 @@
-//! The rights of nodes: a node reaches its own objects and those that its pods name, and no more.
+//! Node authorization: a node may access only its own objects and those that its pods refer to.
 //!
 //! ```text
 //! n1 ◀─ Pod ◀─┬─ Secret, ConfigMap, ServiceAccount, ResourceClaim
@@ -6,7 +6,7 @@
 //! n1 ◀─ VolumeAttachment, ResourceSlice
 //! ```
 //!
-//! What a node may write is not decided here but at admission, which sees the objects.
+//! The contents of a node's writes are checked at admission, which sees the objects.
 
 use crate::attributes::{Attributes, User};
 use crate::index::Grant;
@@ -20,14 +20,13 @@ const NODE_PREFIX: &str = "system:node:";
 /// Namespace of the nodes' Leases.
 const LEASES: &str = "kube-node-lease";
 
-/// Returns the name of the node that a user stands for; `None` if the user is no node, and an empty string if it is an
-/// unknown one.
+/// Returns the node name of a user; `None` if the user is not a node, and an empty string if it is an unknown one.
 pub fn node_name(user: &User) -> Option<&str> {
     user.is_in(NODES).then(|| user.name.strip_prefix(NODE_PREFIX).unwrap_or_default())
 }
 
-/// Returns whether a request is one of a node's network for the certificates of Ingresses, which roles cannot single out among
-/// Secrets.
+/// Returns whether a node's network component requests the certificates of Ingresses. Roles cannot distinguish those
+/// from other Secrets.
 pub fn reads_certificates(user: &User, asked: &Attributes<'_>) -> bool {
     ["seaworthy:node-networks", "seaworthy:nodes-before-roles"].into_iter().any(|group| user.is_in(group))
         && matches!(asked.verb, "list" | "watch")
@@ -35,7 +34,7 @@ pub fn reads_certificates(user: &User, asked: &Attributes<'_>) -> bool {
         && asked.requires("type", "kubernetes.io/tls")
 }
 
-/// An object that nodes reach because it is related to them.
+/// An object that nodes may access because it is related to them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Object {
     /// Resource: its name in paths, which is unique among these kinds.
@@ -70,7 +69,7 @@ struct Volume {
 #[derive(Debug, Default)]
 pub struct NodeGraph {
     pods: BTreeMap<(String, String), PodReferences>,
-    /// Nodes that reach an object through their pods, with the number of such pods.
+    /// Nodes that may access an object through their pods, with the number of such pods.
     reached: BTreeMap<Object, BTreeMap<String, usize>>,
     volumes: BTreeMap<String, Volume>,
     /// Names of the PersistentVolumes that name a Secret.
@@ -80,7 +79,7 @@ pub struct NodeGraph {
 }
 
 impl NodeGraph {
-    /// Sets what a pod refers to, or removes the pod. A pod without a node counts as removed.
+    /// Sets the references of a pod, or removes the pod. A pod without a node counts as removed.
     pub fn set_pod(&mut self, namespace: &str, name: &str, references: Option<PodReferences>) {
         let key = (namespace.to_owned(), name.to_owned());
         if let Some(PodReferences { node, objects }) = self.pods.remove(&key) {
@@ -105,7 +104,7 @@ impl NodeGraph {
         }
     }
 
-    /// Returns whether a pod is known, so that it need not be read again: what it refers to does not change once it is bound.
+    /// Returns whether a pod is known, so that it need not be read again: the references of a bound pod do not change.
     pub fn has_pod(&self, namespace: &str, name: &str) -> bool {
         self.pods.contains_key(&(namespace.to_owned(), name.to_owned()))
     }
@@ -137,8 +136,8 @@ impl NodeGraph {
         }
     }
 
-    /// Decides a request of the node `node`. `rules` are those that all nodes have alike, for resources that are not
-    /// related to single nodes.
+    /// Decides a request of the node `node`. `rules` apply to all nodes, for resources that are not related to single
+    /// nodes.
     ///
     /// # Errors
     /// The reason for the refusal, in upstream's words; may be empty.
@@ -256,17 +255,15 @@ fn own_slices(node: &str, asked: &Attributes<'_>) -> Checked {
         "list" | "watch" | "deletecollection" => {
             Err("can only list/watch/deletecollection resourceslices with nodeName field selector")
         }
-        _ => Err(
-            "only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch, delete, \
-                  deletecollection",
-        ),
+        _ => Err("only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch, \
+                  delete, deletecollection"),
     }
 }
 
 fn own_node(node: &str, asked: &Attributes<'_>) -> Result<Grant, String> {
     match (asked.subresource, asked.verb) {
         ("", "create" | "update" | "patch") | ("status", "update" | "patch") => Ok(Grant::Node),
-        // A node may ask for its object before that exists.
+        // A node may request its Node before that exists.
         ("", "get" | "list" | "watch") if asked.name == node => Ok(Grant::Node),
         ("", "get" | "list" | "watch") if asked.name.is_empty() => {
             Err(format!("node '{node}' cannot read all nodes, only its own Node object"))
@@ -331,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_reads_what_its_pods_name() {
+    fn a_node_reads_the_objects_that_its_pods_refer_to() {
         let graph = graph();
         check(&graph, "get secrets a/s1", expect!["yes"]);
         check(&graph, "watch secrets a/s1", expect!["yes"]);
@@ -351,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_pod_named_is_out_of_reach_when_it_is_gone() {
+    fn access_ends_when_the_pod_is_deleted() {
         let mut graph = graph();
         graph.set_pod("a", "p1", None);
         for gone in ["get secrets a/s1", "get secrets a/mount", "get persistentvolumes /v1", "get pods a/p1"] {

@@ -1,14 +1,14 @@
 //! The roles and bindings that every cluster has.
 //!
-//! `facts/policy.tsv` holds upstream's, and `facts/seaworthy.tsv` those of components that upstream does not have. Their
-//! columns, separated by tabs, are the object, the kind of the row and its values; `-` stands for nothing and `core` for the
+//! `facts/policy.tsv` holds upstream's, and `facts/seaworthy.tsv` those of components that upstream does not have.
+//! Their columns, separated by tabs, are the object, the kind of the row and its values; `-` means empty and `core` the
 //! core group:
 //!
 //! | row | values |
 //! |---|---|
 //! | `object` | begins an object |
 //! | `rule` | verbs, API groups, resources, resource names, paths |
-//! | `part-of`, `aggregates` | for ClusterRoles: the role that gathers this one; the role that this one gathers for |
+//! | `part-of`, `aggregates` | for ClusterRoles: the role that this one is aggregated to; the label that it selects |
 //! | `role` | for bindings: kind and name |
 //! | `subject` | for bindings: kind, namespace, name |
 
@@ -19,7 +19,7 @@ use std::sync::LazyLock;
 const UPSTREAM: &str = include_str!("../facts/policy.tsv");
 const OWN: &str = include_str!("../facts/seaworthy.tsv");
 
-/// Prefix of the labels by which one ClusterRole gathers the rules of others. The gathering role's name follows.
+/// Prefix of the labels by which a ClusterRole aggregates the rules of others. The aggregating role's name follows.
 pub const AGGREGATE: &str = "rbac.authorization.k8s.io/aggregate-to-";
 
 /// A role that every cluster has.
@@ -28,11 +28,11 @@ pub struct DefaultRole {
     /// Namespace; empty for a ClusterRole.
     pub namespace: String,
     pub name: String,
-    /// Its own rules, without those that it gathers from others.
+    /// Its own rules, without aggregated ones.
     pub rules: Vec<PolicyRule>,
     /// Suffixes of [`AGGREGATE`] for its labels.
     pub part_of: Vec<String>,
-    /// Suffixes of [`AGGREGATE`] for the labels of the roles that it gathers.
+    /// Suffixes of [`AGGREGATE`] for the labels of the roles that it aggregates.
     pub aggregates: Vec<String>,
 }
 
@@ -44,7 +44,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Returns the rules of a role, with those that it gathers from other default roles.
+    /// Returns the rules of a role, including those aggregated from other default roles.
     pub fn gathered(&self, role: &DefaultRole) -> Vec<PolicyRule> {
         let mut rules = role.rules.clone();
         for part in &self.roles {
@@ -82,7 +82,7 @@ pub fn index() -> &'static RoleIndex {
     &INDEX
 }
 
-/// Returns the rules that all nodes have alike: those of upstream's role `system:node`.
+/// Returns the rules that apply to all nodes: those of upstream's role `system:node`.
 pub fn rules_of_nodes() -> &'static [PolicyRule] {
     static RULES: LazyLock<&[PolicyRule]> = LazyLock::new(|| {
         let role = defaults().roles.iter().find(|role| role.name == "system:node");
@@ -91,7 +91,7 @@ pub fn rules_of_nodes() -> &'static [PolicyRule] {
     &RULES
 }
 
-/// Adds a row. Panics for one of another form, which is a mistake in the table.
+/// Adds a row. Panics if it is malformed, which is a bug in the table.
 fn read(policy: &mut Policy, row: &[&str]) {
     let list = |cell: &str| -> Vec<String> {
         let texts = cell.split(',').filter(|text| *text != "-");

@@ -1,10 +1,10 @@
-//! Rules of roles: what they allow, and whether some rules include others.
+//! Policy rules: matching them against requests, and checking whether some rules cover others.
 
 use crate::attributes::Attributes;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Stands for every verb, group, resource or path.
+/// Wildcard for every verb, group, resource or path.
 const ALL: &str = "*";
 
 /// Verbs, and the objects or the paths that they are allowed for: `PolicyRule` in `rbac.authorization.k8s.io/v1`.
@@ -16,10 +16,10 @@ pub struct PolicyRule {
     /// Resources, such as `pods`, `pods/log` or `*/scale`.
     #[serde(deserialize_with = "list", skip_serializing_if = "Vec::is_empty")]
     pub resources: Vec<String>,
-    /// Names of objects; none stands for all.
+    /// Names of objects; an empty list matches all.
     #[serde(deserialize_with = "list", skip_serializing_if = "Vec::is_empty")]
     pub resource_names: Vec<String>,
-    /// Paths that are not resources. `*` at the end stands for any rest.
+    /// Non-resource paths. A trailing `*` matches any suffix.
     #[serde(rename = "nonResourceURLs", deserialize_with = "list", skip_serializing_if = "Vec::is_empty")]
     pub non_resource_urls: Vec<String>,
     #[serde(deserialize_with = "list")]
@@ -101,7 +101,7 @@ impl PolicyRule {
 #[derive(Debug)]
 pub(crate) struct Rules {
     rules: Vec<PolicyRule>,
-    /// For each rule, the bits of the resources that it may be about. A decision reads these and skips most rules.
+    /// For each rule, a bit mask of the resources that it may match. A decision uses these to skip most rules.
     resources: Vec<u64>,
 }
 
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_allows_what_it_names() {
+    fn a_rule_allows_only_matching_requests() {
         for (rule, allowed, refused) in [
             ("get,list core pods", "get pods", "watch pods"),
             ("get core pods", "get pods x", "get pods/log x"),
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_listed_by_resource() {
+    fn missing_permissions_are_listed_by_resource() {
         check(&["* * *"], "get,list core,apps pods,deployments/scale a", expect![""]);
         check(&["get core pods"], "get core pods a", expect![""]);
         check(
