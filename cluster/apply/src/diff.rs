@@ -1,6 +1,7 @@
 //! Finds the paths at which two objects differ, from their text. Equal parts are skipped without being parsed.
 //!
-//! **Invariant:** the result is that of comparing the parsed objects (`the_diff_of_text_equals_a_naive_diff_of_values`).
+//! **Invariant:** the result is that of comparing the parsed objects
+//! (`the_diff_of_text_equals_a_naive_diff_of_values`).
 
 use crate::json::{self, Form, MAX_DEPTH, Members};
 use crate::label::{self, Items, Label};
@@ -34,7 +35,7 @@ fn compare(node: Node<'_>, old: Side<'_>, new: Side<'_>, depth: usize) -> Change
     }
     let shape = |side: Side<'_>| side.map(|text| node.shape(Form::of_text(text)));
     let after = shape(new);
-    // An untyped value can change its form. Then the parts of the old one go and those of the new one come.
+    // An untyped value can change its form. Then the old parts count as removed and the new ones as added.
     let before = shape(old).filter(|before| after.is_none_or(|after| discriminant(&after) != discriminant(before)));
     let (old_text, new_text) = (old.unwrap_or_default(), new.unwrap_or_default());
     let either = |has_parts: fn(&[u8]) -> bool| depth < MAX_DEPTH && (has_parts(old_text) || has_parts(new_text));

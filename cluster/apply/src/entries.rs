@@ -20,7 +20,7 @@ use std::io::Write;
 const VERSION: u8 = 1;
 
 /// Maximum length of a subresource's name in bytes, the same as upstream's.
-const MAX_SUBRESOURCE: usize = 256;
+const MAX_SUBRESOURCE_BYTES: usize = 256;
 
 /// The operation of an entry, in the order in which entries are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +55,7 @@ pub struct Entry<'a> {
     pub owner: Owner<'a>,
     /// The text of FieldsV1.
     pub fields: Vec<u8>,
-    /// The same as it is stored, unless the entry is new.
+    /// The stored form of `fields`, unless the entry is new.
     packed: Option<&'a [u8]>,
 }
 
@@ -107,7 +107,7 @@ fn write_number(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
-/// Decodes stored ownership. Damaged bytes have no entries.
+/// Decodes stored ownership. Corrupt bytes decode to no entries.
 pub fn decode(stored: &[u8]) -> Vec<Entry<'_>> {
     let mut entries = Vec::new();
     let complete = each_entry(stored, |owner, packed| {
@@ -119,7 +119,7 @@ pub fn decode(stored: &[u8]) -> Vec<Entry<'_>> {
     complete.map(|()| entries).unwrap_or_default()
 }
 
-/// Calls `visit` with the owner and the packed fields of each entry. Returns `None` at the first sign of damage.
+/// Calls `visit` with the owner and the packed fields of each entry. Returns `None` if the data is corrupt.
 fn each_entry<'a>(stored: &'a [u8], mut visit: impl FnMut(Owner<'a>, &'a [u8]) -> Option<()>) -> Option<()> {
     let mut rest = stored.strip_prefix(&[VERSION])?;
     while !rest.is_empty() {
@@ -154,7 +154,7 @@ fn read_text<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     rest.split_off(..length)
 }
 
-/// Appends the value of `metadata.managedFields`: `[...]`. Bytes whose framing is damaged are written as `[]`.
+/// Appends the value of `metadata.managedFields`: `[...]`. Bytes whose framing is corrupt are written as `[]`.
 pub fn write_json(stored: &[u8], out: &mut Vec<u8>) {
     out.push(b'[');
     let start = out.len();
@@ -210,7 +210,7 @@ pub fn from_value(managed_fields: &Value) -> Result<Vec<u8>, String> {
     convert(managed_fields).map(encode)
 }
 
-/// Converts a client's entries. Of several with one identity, the last counts.
+/// Converts a client's entries. Of several with the same identity, the last wins.
 pub fn convert(managed_fields: &Value) -> Result<Vec<Entry<'_>>, String> {
     if !managed_fields.is_array() && !managed_fields.is_null() {
         return Err("managedFields must be a list".to_owned());
@@ -240,7 +240,7 @@ fn convert_owner(entry: &Value, index: usize) -> Result<Owner<'_>, String> {
         "" => return Err(format!("missing fieldsType in managed fields entry {index}")),
         other => return Err(format!("invalid fieldsType {other:?} in managed fields entry {index}")),
     }
-    if !validate_manager(manager).is_empty() || subresource.len() > MAX_SUBRESOURCE {
+    if !validate_manager(manager).is_empty() || subresource.len() > MAX_SUBRESOURCE_BYTES {
         return Err(format!("invalid manager or subresource in managed fields entry {index}"));
     }
     let time = entry["time"].as_str().map(str::parse::<Timestamp>).transpose();

@@ -1,6 +1,6 @@
 //! Reads compact JSON in place, as slices of its text.
 //!
-//! The input is what serde_json wrote: no white space, and one spelling for each string. Anything else gives
+//! The input is the output of serde_json: no white space, and one encoding for each string. Anything else gives
 //! meaningless results, but never a panic or an endless loop.
 
 use serde_json::Value;
@@ -119,7 +119,7 @@ pub fn each_difference<'a>(
     mut new: Members<'a>,
     mut visit: impl FnMut(&'a [u8], Option<&'a [u8]>, Option<&'a [u8]>),
 ) {
-    // While the names are in step, an equal member is scanned on one side only, and an equal tail not at all.
+    // While the names match, an equal member is scanned on one side only, and an equal tail not at all.
     while !old.is_empty() && !new.is_empty() {
         if old.0 == new.0 {
             return;
@@ -148,7 +148,7 @@ pub fn each_difference<'a>(
     }
 }
 
-/// Returns true if two values are equal but for the order of members and the spelling of numbers.
+/// Returns true if two values are equal, ignoring the order of members and the notation of numbers.
 pub fn equal(a: &[u8], b: &[u8], depth: usize) -> bool {
     if a == b || depth > MAX_DEPTH {
         return a == b;
@@ -175,7 +175,7 @@ pub fn without_zero_fraction(scalar: &[u8]) -> &[u8] {
     scalar.strip_suffix(b".0").unwrap_or(scalar)
 }
 
-/// Returns the string that the text between two quotes stands for.
+/// Unescapes the content of a JSON string.
 pub fn unescape(text: &[u8]) -> Cow<'_, str> {
     if text.contains(&b'\\') {
         Cow::Owned(serde_json::from_slice(&[b"\"", text, b"\""].concat()).unwrap_or_default())

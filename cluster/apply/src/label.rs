@@ -1,7 +1,8 @@
 //! Names the steps of a path as FieldsV1 does: `f:name` for a member, `k:{"port":80}` for an item with keys, `v:"red"`
 //! for a value in a set, and `i:0` for a position, which only clients write.
 //!
-//! **Invariant:** a step has one spelling, so labels are compared as bytes (`labels_from_clients_are_respelled`).
+//! **Invariant:** a step has one canonical form, so labels are compared as bytes
+//! (`labels_from_clients_are_normalized`).
 
 use crate::json::{self, Form, Members};
 use crate::schema::List;
@@ -24,12 +25,12 @@ pub fn member(name: &str) -> Label {
     escaped_member(&quoted[1..quoted.len() - 1])
 }
 
-/// Returns the name of the member that a label stands for, unless it stands for an item.
+/// Returns the member name in a label, or `None` for the label of an item.
 pub fn member_name(label: &[u8]) -> Option<Cow<'_, str>> {
     label.strip_prefix(b"f:").map(json::unescape)
 }
 
-/// The means to label the items of one associative list.
+/// Computes labels for the items of one associative list.
 pub struct Items<'a> {
     /// The keys, sorted by name, with their defaults.
     keys: Vec<(&'a str, Option<&'a Value>)>,
@@ -106,7 +107,7 @@ fn key_label<'k>(keys: impl Iterator<Item = (&'k str, Cow<'k, [u8]>)>) -> Option
     Some(label)
 }
 
-/// Appends JSON as Go spells it, escaped once more because a label is itself a string.
+/// Appends JSON as Go encodes it, escaped once more because a label is itself a string.
 fn embed(text: &[u8], label: &mut Label) {
     for &byte in json::without_zero_fraction(text) {
         match byte {
@@ -166,8 +167,8 @@ fn display_value(value: &Value) -> String {
     }
 }
 
-/// Returns bytes that sort as upstream sorts the labels of items: strings before their extensions, and natural numbers by
-/// their value.
+/// Returns bytes that sort as upstream sorts the labels of items: strings before their extensions, and natural numbers
+/// by their value.
 pub fn sort_key(label: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(label.len() + 4);
     let (mut rest, mut quoted) = (label, false);

@@ -5,11 +5,12 @@
 //! live object, configuration, stored ownership ──apply──▶ merged object, stored ownership
 //! ```
 //!
-//! "Stored ownership" is the encoding of all entries of `metadata.managedFields` that is kept beside an object. Empty bytes
-//! mean no entries. The behaviour is that of Kubernetes' field manager and structured-merge-diff, with these differences:
+//! "Stored ownership" is the encoding of all entries of `metadata.managedFields` that is kept beside an object. Empty
+//! bytes mean no entries. The behaviour is that of Kubernetes' field manager and structured-merge-diff, with these
+//! differences:
 //!
-//! - Entries keep their `apiVersion`, but paths are compared across versions without conversion. A field that has different
-//!   paths in two versions has separate owners, and the entries of a version that is no longer served stay.
+//! - Entries keep their `apiVersion`, but paths are compared across versions without conversion. A field that has
+//!   different paths in two versions has separate owners, and the entries of a version that is no longer served stay.
 //! - If an updated object does not fit its schema, the parts that fit are tracked. Upstream drops all managed fields.
 //! - After a schema makes a value atomic, an update adapts only the entries that it changes. An apply adapts all.
 //! - Entries that a client sends with an invalid manager name are ignored like other invalid ones, and not refused.

@@ -1,4 +1,4 @@
-//! The author of a write, and the rules for its name.
+//! The field manager of a write, and the rules for its name.
 
 use crate::entries::{Operation, Owner};
 use api::Timestamp;
@@ -7,9 +7,9 @@ use api::status::FieldError;
 use std::borrow::Cow;
 
 /// Maximum length of a manager's name in bytes, the same as upstream's.
-const MAX_NAME: usize = 128;
+const MAX_NAME_BYTES: usize = 128;
 
-/// The author and the circumstances of a write.
+/// The manager and the context of a write.
 #[derive(Clone, Copy, Debug)]
 pub struct Writer<'a> {
     /// See [`manager_name`]. An empty name is recorded as `unknown`.
@@ -37,22 +37,23 @@ pub fn manager_name<'a>(field_manager: &'a str, user_agent: &'a str) -> Cow<'a, 
         return field_manager.into();
     }
     let product = user_agent.split('/').next().unwrap_or_default();
-    if product.len() <= MAX_NAME && product.chars().all(go::is_printable) {
+    if product.len() <= MAX_NAME_BYTES && product.chars().all(go::is_printable) {
         return product.into();
     }
-    let mut name: String = product.chars().filter(|character| go::is_printable(*character)).take(MAX_NAME).collect();
-    name.truncate(name.floor_char_boundary(MAX_NAME));
+    let mut name: String =
+        product.chars().filter(|character| go::is_printable(*character)).take(MAX_NAME_BYTES).collect();
+    name.truncate(name.floor_char_boundary(MAX_NAME_BYTES));
     name.into()
 }
 
 /// Validates the parameter `fieldManager`. An empty one is valid, although an apply requires one.
 pub fn validate_manager(field_manager: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    if field_manager.len() > MAX_NAME {
-        errors.push(FieldError::too_long("fieldManager", MAX_NAME));
+    if field_manager.len() > MAX_NAME_BYTES {
+        errors.push(FieldError::too_long("fieldManager", MAX_NAME_BYTES));
     }
     // Each error repeats the name, so only the characters within the limit are reported.
-    for (position, character) in field_manager.char_indices().take(MAX_NAME) {
+    for (position, character) in field_manager.char_indices().take(MAX_NAME_BYTES) {
         if !go::is_printable(character) {
             let why = format!("invalid character U+{:04X} (at position {position})", u32::from(character));
             errors.push(FieldError::invalid("fieldManager", go::Quoted(field_manager), &why));

@@ -1,4 +1,4 @@
-//! The stored form of FieldsV1: its JSON text, with control characters in place of what recurs in it.
+//! The stored form of FieldsV1: its JSON text, with control characters in place of frequent substrings.
 //!
 //! JSON text has no control characters, so any text can be packed, and unpacking is a series of copies. The tables are
 //! part of the store's format and never change (`the_packed_form_is_stable`).
@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 const OPEN_FIELD: u8 = 0;
 const LEAF_FIELD: u8 = 1;
 
-/// Texts that the bytes from [`FIRST_PHRASE`] on stand for. Of two that begin alike, the longer comes first.
+/// Strings that the bytes from [`FIRST_PHRASE`] on encode. Of two with a common prefix, the longer comes first.
 const PHRASES: [&[u8]; 8] = [
     br#"".":{},"#,
     br#""k:{\"name\":\""#,
@@ -52,7 +52,7 @@ const NAMES: [&str; 167] = [
     "workingDir",
 ];
 
-/// `"f:NAME":{},` and its length for each of [`NAMES`]. The texts are padded, because a copy of a fixed size needs no call.
+/// `"f:NAME":{},` and its length for each of [`NAMES`]. The strings are padded, because a fixed-size copy is inlined.
 static LEAVES: LazyLock<[([u8; 48], usize); NAMES.len()]> = LazyLock::new(|| {
     NAMES.map(|name| {
         let (text, mut padded) = (format!(r#""f:{name}":{{}},"#), [0; 48]);
@@ -90,7 +90,7 @@ fn known_field(text: &[u8]) -> Option<(u8, &[u8])> {
     Some((u8::try_from(index).ok()?, rest.strip_prefix(br#"":{"#)?))
 }
 
-/// Appends the text of a packed form. Returns `None` if that is damaged.
+/// Appends the unpacked text. Returns `None` if the input is corrupt.
 pub fn unpack(mut packed: &[u8], out: &mut Vec<u8>) -> Option<()> {
     while let Some(&byte) = packed.split_off_first() {
         match byte {
@@ -126,7 +126,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_unpacked_as_it_was(text in r#"("f:|"k:\{|":\{|\},|"\.|\\"|"|spec|name|type|\}|é){0,30}"#) {
+        fn packing_round_trips_any_text(text in r#"("f:|"k:\{|":\{|\},|"\.|\\"|"|spec|name|type|\}|é){0,30}"#) {
             let mut unpacked = Vec::new();
             assert_eq!(unpack(&pack(text.as_bytes()), &mut unpacked), Some(()));
             assert_eq!(unpacked, text.as_bytes());

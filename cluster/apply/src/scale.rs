@@ -10,9 +10,9 @@ fn replicas_of_scale() -> Set {
     Set::of_path(["spec", "replicas"].into_iter())
 }
 
-/// Returns the stored ownership of an object's Scale. `replicas` is the path in the object, such as `["spec", "replicas"]`.
-/// Pass the result to [`update`](crate::update()) or [`apply`](crate::apply()) with the schema of Scale, `autoscaling/v1`
-/// and the subresource `scale`.
+/// Returns the stored ownership of an object's Scale. `replicas` is the path in the object, such as `["spec",
+/// "replicas"]`. Pass the result to [`update`](crate::update()) or [`apply`](crate::apply()) with the schema of Scale,
+/// `autoscaling/v1` and the subresource `scale`.
 pub fn to_scale(parent: &[u8], replicas: &[&str]) -> Vec<u8> {
     let replicas = Set::of_path(replicas.iter().copied());
     let owners = entries::decode(parent).into_iter().filter(|entry| replicas.is_within(&entry.fields));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 
-/// The way in which the objects of a kind are merged. Cheap to clone.
+/// The merge schema of a kind. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Schema(Root);
 
@@ -24,7 +24,8 @@ impl Schema {
         Self(Root::BuiltIn(ty))
     }
 
-    /// Builds the schema of a custom kind from its `openAPIV3Schema`. For `Null`, all fields but the metadata are deduced.
+    /// Builds the schema of a custom kind from its `openAPIV3Schema`. For `Null`, all fields but the metadata are
+    /// deduced.
     pub fn custom(open_api: &Value) -> Self {
         Self(Root::Custom(Arc::new(Custom::new(open_api, false, 0))))
     }
@@ -91,7 +92,7 @@ pub enum Node<'a> {
     Deduced,
 }
 
-/// The way in which one value is treated, given its schema and its form.
+/// The merge strategy of one value, given its schema and its form.
 #[derive(Clone, Copy)]
 pub enum Shape<'a> {
     Scalar(Scalar),

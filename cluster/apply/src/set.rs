@@ -8,7 +8,7 @@ use crate::schema::{Node, Shape};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Fields of the metadata that nobody owns.
+/// Fields of the metadata that have no owner.
 const UNOWNED_METADATA: [&[u8]; 9] = [
     b"f:clusterName",
     b"f:creationTimestamp",

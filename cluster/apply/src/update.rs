@@ -25,10 +25,10 @@ pub struct Update<'a> {
     pub new: &'a [u8],
     /// The stored ownership before the write.
     pub stored: &'a [u8],
-    /// The `metadata.managedFields` of the client's object, if it has any. Passing the stored ones is the same as `None`.
-    /// Valid entries replace the stored ones. `[{}]` removes them all, and so does `[]` for a built-in kind.
+    /// The `metadata.managedFields` of the client's object, if it has any. Passing the stored ones is the same as
+    /// `None`. Valid entries replace the stored ones. `[{}]` removes them all, and so does `[]` for a built-in kind.
     pub sent: Option<&'a Value>,
-    /// The object before and after admission. The writer owns only what it wrote itself, whatever admission added to it.
+    /// The object before and after admission. The writer does not own the fields that admission added.
     pub unowned: Option<(&'a Value, &'a Value)>,
 }
 
@@ -63,7 +63,7 @@ pub fn update<'a>(schema: &Schema, writer: &Writer<'_>, update: &Update<'a>) -> 
 fn replacement<'a>(schema: &Schema, sent: &'a Value, stored: &[Entry<'_>]) -> Option<Vec<Entry<'a>>> {
     let is_blank = |entry: &Value| entry.as_object().is_some_and(|map| map.values().all(|v| v.is_null() || v == ""));
     match sent.as_array()?.as_slice() {
-        // Upstream drops an empty list from the metadata of a custom object before it looks at it.
+        // Upstream drops an empty list from the metadata of a custom object before it reads the entries.
         [] => (!schema.is_custom()).then(Vec::new),
         [only] if is_blank(only) => Some(Vec::new()),
         list if entries::are_echoed(stored, list) => None,

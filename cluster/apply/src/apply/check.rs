@@ -1,6 +1,6 @@
-//! Checks that a value has the types and the list keys that merging relies on, and words the errors as upstream does.
+//! Checks that a value has the types and the list keys that merging relies on. Errors have upstream's messages.
 
-use super::MAX_REPORT;
+use super::MAX_REPORT_BYTES;
 use crate::json::Form;
 use crate::label::{self, Items, Label, Unidentified};
 use crate::schema::{List, Map, Node, Scalar, Shape};
@@ -92,7 +92,7 @@ impl Checker {
     }
 
     fn fail(&mut self, why: &str) {
-        if self.size < MAX_REPORT {
+        if self.size < MAX_REPORT_BYTES {
             let path: String = self.path.iter().map(|label| label::display(label)).collect();
             self.size += path.len() + why.len();
             self.errors.push(if path.is_empty() { why.to_owned() } else { format!("{path}: {why}") });
@@ -105,8 +105,8 @@ fn explain(list: &List<'_>, why: Unidentified) -> String {
     let text = match (why, keys.is_empty()) {
         (Unidentified::NoKeys, _) => {
             return format!(
-                "associative list with keys has an element that omits all key fields [{}] \
-                 (and doesn't have default values for any key fields)",
+                "associative list with keys has an element that omits all key fields [{}] (and doesn't have default \
+                 values for any key fields)",
                 keys.join(" ")
             );
         }

@@ -1,12 +1,12 @@
 //! Reports the fields that an apply would take from other managers.
 
-use super::MAX_REPORT;
+use super::MAX_REPORT_BYTES;
 use crate::entries::{Operation, Owner};
 use crate::set::Set;
 use api::Status;
 use api::go;
 
-/// Returns a 409 if one of the `contested` paths has an owner. It counts all conflicts, even if it cannot list them all.
+/// Returns a 409 if one of the `contested` paths has an owner. It counts all conflicts, even those it cannot list.
 pub fn check(others: &[(Owner<'_>, Set)], contested: &Set) -> Result<(), Status> {
     let mut others: Vec<_> = others.iter().collect();
     others.sort_by_key(|(owner, _)| owner.identity());
@@ -15,7 +15,7 @@ pub fn check(others: &[(Owner<'_>, Set)], contested: &Set) -> Result<(), Status>
         let mut paths = Vec::new();
         set.intersection(contested).each_path(&mut String::new(), &mut |path| {
             count += 1;
-            if size < MAX_REPORT {
+            if size < MAX_REPORT_BYTES {
                 size += path.len();
                 paths.push(path.to_owned());
             }

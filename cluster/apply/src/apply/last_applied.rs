@@ -1,4 +1,4 @@
-//! Lets kubectl move between client-side and server-side apply, by the annotation in which it keeps its last configuration.
+//! Lets kubectl move between client-side and server-side apply, using its last-applied-configuration annotation.
 
 use super::check::{Duplicates, check};
 use super::fields;
@@ -8,13 +8,13 @@ use crate::schema::Node;
 use crate::set::Set;
 use serde_json::{Map, Value};
 
-/// The only manager that gets this treatment.
+/// The only manager to which this applies.
 pub const KUBECTL: &str = "kubectl";
 
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Maximum size of all annotations in bytes, beyond which validation refuses the object.
-const MAX_ANNOTATIONS: usize = 256 * 1024;
+const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
 
 fn annotation(object: &Value) -> Option<&str> {
     object["metadata"]["annotations"][ANNOTATION].as_str().filter(|text| !text.is_empty())
@@ -51,7 +51,7 @@ pub fn refresh(object: &mut Value, configuration: &Value) {
     let Some(annotations) = annotations(object) else { return };
     annotations.insert(ANNOTATION.to_owned(), text.into());
     let size: usize = annotations.iter().map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum();
-    if size > MAX_ANNOTATIONS {
+    if size > MAX_ANNOTATION_BYTES {
         annotations.remove(ANNOTATION);
     }
 }

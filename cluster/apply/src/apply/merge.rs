@@ -6,7 +6,8 @@ use crate::schema::{List, Node, Shape};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns the merged value. `live` is `Null` if it is absent. A null in the configuration keeps the parts of a granular value.
+/// Returns the merged value. `live` is `Null` if it is absent. A null in the configuration keeps the parts of a
+/// granular value.
 pub fn merge(node: Node<'_>, live: Value, configuration: &Value) -> Value {
     match (node.shape(Form::of(configuration)), live) {
         (Shape::Map(map), Value::Object(mut members)) if !map.atomic && !members.is_empty() => {

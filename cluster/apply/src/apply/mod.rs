@@ -1,7 +1,7 @@
 //! Server-side apply.
 //!
 //! ```text
-//! configuration ─check─▶ merge into the live object ─▶ prune what the applier gave up ─▶ diff ─▶ conflicts, or new owners
+//! configuration ─check─▶ merge into the live object ─▶ prune dropped fields ─▶ diff ─▶ conflicts, or new owners
 //! ```
 //!
 //! The recursion over values is bounded by the parsers that made them: see [`api::schema::MAX_DEPTH`].
@@ -27,9 +27,9 @@ use serde_json::Value;
 /// The manager of the fields that an object without managed fields has when it is first applied.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
-/// Size in bytes after which a status lists no further conflicts or errors. Each repeats its whole path, so a long key with
-/// many fields below it could otherwise make a response that is quadratic in the size of the request.
-const MAX_REPORT: usize = 256 * 1024;
+/// Size in bytes after which a status lists no further conflicts or errors. Each repeats its whole path, so a long key
+/// with many fields below it could otherwise make a response that is quadratic in the size of the request.
+const MAX_REPORT_BYTES: usize = 256 * 1024;
 
 /// A server-side apply.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +57,8 @@ pub struct Applied {
 /// Merges a configuration into an object.
 ///
 /// # Errors
-/// The status for the client: 409 for conflicts, 400 for a wrong type or managed fields, 500 if it does not fit the schema.
+/// The status for the client: 409 for conflicts, 400 for a wrong type or managed fields, 500 if it does not fit the
+/// schema.
 pub fn apply(schema: &Schema, writer: &Writer<'_>, apply: &Apply<'_>) -> Result<Applied, Status> {
     check_request(schema, writer, apply)?;
     let root = schema.root();

@@ -1,4 +1,4 @@
-//! Removes the fields that an applier no longer applies, unless somebody else owns them.
+//! Removes the fields that an applier no longer applies, unless another manager owns them.
 
 use super::fields::{self, with_declared_parents};
 use crate::json::Form;
@@ -7,9 +7,9 @@ use crate::schema::{Node, Shape};
 use crate::set::Set;
 use serde_json::Value;
 
-/// Prunes a merged object. `previous` is what the applier owned before; `owned` is what anybody owns now.
+/// Prunes a merged object. `previous` has the applier's former fields, and `owned` all fields that have an owner now.
 ///
-/// A struct or a list item goes as a whole, with the defaults in it, once its last owner lets go of it.
+/// A struct or a list item is removed as a whole, including its defaults, once its last owner drops it.
 pub fn prune(root: Node<'_>, object: &mut Value, previous: Set, owned: Set) {
     let (previous, owned) = (with_declared_parents(root, previous), with_declared_parents(root, owned));
     if previous.intersection(&owned) == previous {
@@ -25,7 +25,7 @@ pub fn prune(root: Node<'_>, object: &mut Value, previous: Set, owned: Set) {
     };
     let mut abandoned = lost_by_removing(&previous);
     abandoned.subtract(&owned);
-    // Fields that the applier never owned stay, unless they are inside of something that goes.
+    // Fields that the applier never owned stay, unless they are inside a removed value.
     let removed = lost_by_removing(&abandoned).intersection(&previous);
     remove(root, object, &removed);
 }

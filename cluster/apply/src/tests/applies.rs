@@ -89,7 +89,7 @@ fn merged_items_come_in_the_order_of_the_configuration() {
 }
 
 #[test]
-fn an_item_goes_with_the_fields_that_others_added_to_it() {
+fn an_item_is_removed_with_the_fields_that_others_added() {
     Server::new(built_in("core.v1.Pod"), "v1", "Pod")
         .apply("one", "spec: {containers: [{name: a}, {name: b}]}")
         .update("editor", "spec: {containers: [{name: a, image: i}, {name: b, image: j}]}")
@@ -102,7 +102,7 @@ fn an_item_goes_with_the_fields_that_others_added_to_it() {
 }
 
 #[test]
-fn a_null_clears_what_the_applier_owned_and_keeps_the_rest() {
+fn a_null_clears_only_the_appliers_fields() {
     Server::widget()
         .apply("one", "spec: {size: 1, colours: [red], free: {a: 1}}")
         .apply("two", "spec: {colours: [blue]}")
@@ -166,7 +166,7 @@ fn fields_from_before_the_first_apply_get_an_owner() {
 }
 
 #[test]
-fn kubectl_takes_over_what_it_last_applied_on_the_client() {
+fn kubectl_takes_over_the_fields_of_its_client_side_apply() {
     let last = r#"{"apiVersion":"example.com/v1","kind":"Widget","spec":{"size":1,"steps":["cut"]}}"#;
     let metadata = json!({"annotations": {"kubectl.kubernetes.io/last-applied-configuration": last}});
     Server::widget()
@@ -242,7 +242,7 @@ fn a_configuration_that_does_not_fit_is_refused() {
 }
 
 #[test]
-fn an_apply_of_a_value_that_the_server_respells_changes_only_a_time() {
+fn applying_a_value_that_the_server_normalizes_changes_only_a_time() {
     let mut server = Server::widget();
     let first = server.apply("one", "spec: {free: 1000m}").stored.clone();
     server.object.as_mut().unwrap()["spec"]["free"] = "1".into();

@@ -1,4 +1,4 @@
-//! A stand-in for the API server, which holds one object and writes down what happens to it.
+//! A fake API server, which holds one object and logs its changes.
 
 mod applies;
 mod properties;
@@ -115,7 +115,7 @@ impl Server {
         self
     }
 
-    /// Writes down the object without its type and name, and its owners.
+    /// Logs the object without its type and name, and its owners.
     fn show(&mut self) -> &mut Self {
         let mut object = self.object.clone().unwrap();
         object["metadata"].as_object_mut().unwrap().remove("name");

@@ -91,7 +91,7 @@ fn reversed(value: &Value) -> String {
     }
 }
 
-/// Removes empty maps and lists. As upstream, an apply that empties one prunes it, and the next apply puts it back.
+/// Removes empty maps and lists. As upstream, an apply that empties one prunes it, and the next apply restores it.
 fn without_empty_parts(value: Value) -> Option<Value> {
     let value = match value {
         Value::Object(map) => {

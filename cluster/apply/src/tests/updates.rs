@@ -31,7 +31,7 @@ status: {replicas: 1}
 }
 
 #[test]
-fn an_update_takes_what_it_changes_and_a_removal_leaves_no_owner() {
+fn an_update_owns_changed_fields_and_a_removal_leaves_no_owner() {
     Server::widget()
         .apply("one", "spec: {size: 1, steps: [cut], colours: [red]}")
         .update("editor", "spec: {size: 2, steps: [cut], colours: [red, blue]}")
@@ -92,7 +92,7 @@ fn an_empty_list_does_not_reset_the_entries_of_a_custom_object() {
 }
 
 #[test]
-fn labels_from_clients_are_respelled() {
+fn labels_from_clients_are_normalized() {
     let fields = json!({"k:{ \"b\": 1.0, \"a\": \"<\" }": {}, "v:\"\\u0061\"": {".": {}}, "x:later": {}, "i:+1": null});
     let served = to_value(&from_value(&json!([entry("m", fields)])).unwrap()).unwrap();
     assert_eq!(served, json!([entry("m", json!({"k:{\"a\":\"\\u003c\",\"b\":1}": {}, "v:\"a\"": {}, "i:1": {}}))]));
@@ -124,7 +124,7 @@ fn the_oldest_of_more_than_ten_updaters_are_merged() {
 }
 
 #[test]
-fn the_writer_does_not_own_what_admission_added() {
+fn the_writer_does_not_own_fields_added_by_admission() {
     let server = Server::widget();
     let before = yaml("spec: {steps: [own], colours: [own]}");
     let after = yaml("spec: {steps: [own, added], colours: [own, added], ports: [{port: 1}]}");
