@@ -1,9 +1,9 @@
-//! The questions that expressions put to the caller's authorizer, and its answers.
+//! The authorization checks that expressions send to the caller's authorizer, and its decisions.
 
-/// A question of `check(verb)`.
+/// An authorization check made by `check(verb)`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessCheck {
-    /// The namespace and name given to `authorizer.serviceAccount()`. `None` asks about the user of the request.
+    /// The namespace and name given to `authorizer.serviceAccount()`. `None` checks the user of the request.
     pub service_account: Option<(String, String)>,
     pub verb: String,
     pub target: AccessTarget,
@@ -31,7 +31,7 @@ pub struct ResourceCheck {
     pub label_selector: String,
 }
 
-/// An authorizer's answer.
+/// An authorizer's decision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     pub allowed: bool,

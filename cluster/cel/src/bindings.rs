@@ -103,7 +103,7 @@ impl<'a> Bindings<'a> {
     ) -> Option<Outcome<Value<'a>>> {
         let lazy = self.lazy.get(name).filter(|_| parent == LAZY_PARENT)?;
         if lazy.result.get().is_none() {
-            // Upstream runs any number of variables before it looks at the request's budget.
+            // Upstream runs any number of variables before it checks the request's budget.
             if self.lazy_cost.get() > crate::REQUEST_COST_BUDGET {
                 return Some(Err(EvalError::CostLimit));
             }

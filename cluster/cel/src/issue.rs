@@ -1,9 +1,9 @@
-//! Errors of compilation, printed with their place in the source.
+//! Compile errors, printed with their position in the source.
 
-/// The most errors that are printed, as upstream.
-const ISSUES_MAX: usize = 100;
+/// Maximum number of errors that are printed, as upstream.
+const MAX_ISSUES: usize = 100;
 /// Longer lines are not quoted, as upstream.
-const SNIPPET_MAX_BYTES: usize = 16_384;
+const MAX_SNIPPET_BYTES: usize = 16_384;
 
 #[derive(Debug)]
 pub(crate) struct Issue {
@@ -25,7 +25,7 @@ impl Issue {
         let before = before.rsplit('\n').next().unwrap_or_default();
         let after = after.split('\n').next().unwrap_or_default();
         let heading = format!("ERROR: <input>:{line}:{}: {}", before.chars().count() + 1, self.message);
-        if source.is_empty() || before.len() + after.len() > SNIPPET_MAX_BYTES {
+        if source.is_empty() || before.len() + after.len() > MAX_SNIPPET_BYTES {
             return heading;
         }
         let dots: String = before.chars().map(|c| if c.is_ascii() { '.' } else { '．' }).collect();
@@ -36,8 +36,8 @@ impl Issue {
 
 /// Prints `issues` in the order of the source.
 pub(crate) fn render(mut issues: Vec<Issue>, source: &str) -> String {
-    let hidden = issues.len().saturating_sub(ISSUES_MAX);
-    issues.truncate(ISSUES_MAX);
+    let hidden = issues.len().saturating_sub(MAX_ISSUES);
+    issues.truncate(MAX_ISSUES);
     issues.sort_by_key(|issue| issue.at);
     let mut lines: Vec<String> = issues.iter().map(|issue| issue.render(source)).collect();
     if hidden > 0 {

@@ -10,17 +10,18 @@
 //! ```
 //!
 //! **Invariant:** results, errors and costs are those of cel-go in Kubernetes' environment
-//! (`answers_differ_from_upstream_only_where_recorded`; `workloads/differences.txt` lists the exceptions).
+//! (`results_differ_from_upstream_only_where_recorded`; `workloads/differences.txt` lists the exceptions).
 //!
 //! **Invariant:** the time, memory and stack of an evaluation are bounded by counted steps, never by a clock
-//! (`work_that_upstream_leaves_free_reaches_the_limit`).
+//! (`work_that_upstream_does_not_charge_reaches_the_limit`).
 //!
 //! # Why not the crates `cel` and `kube-cel`
 //!
 //! The interpreter of `cel` 0.15 has no hook at which steps could be counted or a comprehension stopped, and its maps
-//! are hash maps, so a macro visits them in another order in each run. It has no type checker, which the cost model
-//! depends on. `kube-cel` 0.8 is written against the values of `cel` 0.13. That leaves the parser, which cannot be had
-//! without the rest of the crate and the ANTLR runtime. Libraries do serve for regular expressions, calendars and time
+//! are hash maps, so a macro visits them in a different order in each run. It has no type checker, which the cost model
+//! depends on. `kube-cel` 0.8 is written against the values of `cel` 0.13. That leaves the parser, which cannot be used
+//! without the rest of the crate and the ANTLR runtime. Libraries are used for regular expressions, calendars and time
+//! zones, semantic versions and Base64.
 //! zones, semantic versions and Base64.
 
 mod access;

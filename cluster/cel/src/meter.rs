@@ -1,8 +1,8 @@
 //! Counts the steps of one evaluation.
 //!
-//! Upstream's cost leaves some work free: joining or comparing long lists, counting a string's characters, a loop with
-//! a constant body. It relies on a deadline to end such evaluations. Here that work is counted too, in finer units, and
-//! an evaluation costs the larger of the two counts. For ordinary expressions that is upstream's cost.
+//! Upstream does not charge for some work: joining or comparing long lists, counting a string's characters, a loop with
+//! a constant body. It relies on a deadline to stop such evaluations. Here that work is counted too, in finer units,
+//! and an evaluation costs the larger of the two counts. For ordinary expressions that is upstream's cost.
 
 use std::cell::Cell;
 
@@ -10,11 +10,11 @@ use crate::program::EvalError;
 
 /// The work that equals one unit of cost. A unit of work is about a nanosecond, so Kubernetes' limit is about a second.
 const WORK_PER_COST: u64 = 1000;
-/// The work that costs nothing, so that short evaluations cost exactly what they do upstream.
+/// The amount of work that is not charged, so that short evaluations cost exactly the same as upstream.
 const FREE_WORK: u64 = 100 * WORK_PER_COST;
 /// The work of visiting a node or a value.
 pub(crate) const STEP_WORK: u64 = 50;
-/// The work of keeping a byte. With it, Kubernetes' limit allows an evaluation 50 MB.
+/// The work of allocating a byte. With it, Kubernetes' limit allows an evaluation 50 MB.
 const BYTE_WORK: u64 = 20;
 /// The bytes that are counted for an item of a list.
 const ITEM_BYTES: usize = 32;

@@ -1,20 +1,18 @@
-//! Does once, at compilation, the work that is the same in every evaluation: it builds constant lists and maps,
-//! converts constants and compiles constant patterns. Upstream does the same, and what is prepared costs nothing
-//! afterwards.
+//! Constant folding at compile time: builds constant lists and maps, converts constants and compiles constant patterns.
+//! Upstream does the same, and folded expressions cost nothing at runtime.
 
 use crate::bindings::Bindings;
 use crate::eval::Interpreter;
 use crate::meter::{Meter, Outcome};
-use crate::regex::{COMPILED_MAX_BYTES, Regex};
+use crate::regex::{MAX_COMPILED_BYTES, Regex};
 use crate::tree::{Expr, Op};
 use crate::value::{Entries, Map, Value};
 
 const CONVERSIONS: [&str; 10] =
     ["bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"];
 
-/// The memory of a program's patterns after which no more are compiled ahead. The others are compiled, and paid for, in
-/// each evaluation.
-const PATTERNS_MAX_BYTES: usize = COMPILED_MAX_BYTES;
+/// Maximum memory of a program's precompiled patterns. Further patterns are compiled, and charged, in each evaluation.
+const MAX_PATTERNS_BYTES: usize = MAX_COMPILED_BYTES;
 
 pub(crate) fn prepare(expr: &mut Expr) -> Outcome<()> {
     Preparation { meter: Meter::new(crate::CALL_COST_LIMIT), pattern_bytes: 0 }.visit(expr)
@@ -37,7 +35,7 @@ impl Preparation {
         let is_constant = match &mut expr.op {
             Op::TypeName(_) | Op::List(_) | Op::Map(_) => true,
             Op::Call(call) if matches!(&*call.name, "matches" | "find" | "findAll") => {
-                if let Some(pattern) = expr.args[1].constant_text().filter(|_| self.pattern_bytes < PATTERNS_MAX_BYTES)
+                if let Some(pattern) = expr.args[1].constant_text().filter(|_| self.pattern_bytes < MAX_PATTERNS_BYTES)
                 {
                     let regex = Regex::new(pattern).map_err(|error| error.to_string())?;
                     self.pattern_bytes += call.regex.insert(regex).memory_bytes();

@@ -13,7 +13,7 @@ use crate::types::Type;
 use crate::value::Value;
 use crate::{check, cost, issue, prepare, syntax};
 
-/// The variables that expressions may use. All of Kubernetes' libraries are always there.
+/// The variables that expressions may use. All of Kubernetes' libraries are always available.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     variables: BTreeMap<String, Shape>,
@@ -95,7 +95,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// Returns the type of the result, which is `Type::Dyn` if only an evaluation can tell.
+    /// Returns the type of the result, which is `Type::Dyn` if it is known only at runtime.
     pub fn result_type(&self) -> &Type {
         &self.tree.ty
     }
@@ -136,7 +136,7 @@ pub struct Evaluation {
     pub cost: u64,
 }
 
-/// The result of an expression, as far as Kubernetes has a use for it.
+/// The result of an expression, reduced to the types that Kubernetes uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     Null,

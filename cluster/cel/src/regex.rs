@@ -1,8 +1,7 @@
 //! Regular expressions in the syntax of RE2, as Go reads it, matched in linear time.
 //!
-//! `regex-syntax` reads a slightly different language, so patterns are respelled first: `\d`, `\s`, `\w` and `\b` are
-//! ASCII, `\Q..\E` quotes, classes neither nest nor have operators, and a brace that is no repetition stands for
-//! itself.
+//! `regex-syntax` reads a slightly different language, so patterns are translated first: `\d`, `\s`, `\w` and `\b` are
+//! ASCII, `\Q..\E` quotes, classes neither nest nor have operators, and a brace that is not a repetition is a literal.
 
 use std::fmt;
 use std::ops::Range;
@@ -13,14 +12,14 @@ use regex_automata::nfa::thompson::{Compiler, Config, WhichCaptures};
 use regex_syntax::ast::ErrorKind;
 use regex_syntax::hir::{Hir, HirKind};
 
-/// The longest pattern. The longest in well-known CRDs have a few kilobytes.
-const PATTERN_MAX_BYTES: usize = 32 * 1024;
-/// The most memory of a compiled pattern. It is enough for `\p{L}{1,253}`.
-pub(crate) const COMPILED_MAX_BYTES: usize = 8 * 1024 * 1024;
-/// The deepest nesting of groups, classes and repetitions, over which the compiler recurses.
-const NESTING_MAX: u32 = 64;
-/// The largest count of a repetition, as in Go.
-const REPETITIONS_MAX: u64 = 1000;
+/// Maximum size of a pattern. The longest in well-known CRDs have a few kilobytes.
+const MAX_PATTERN_BYTES: usize = 32 * 1024;
+/// Maximum memory of a compiled pattern. It is enough for `\p{L}{1,253}`.
+pub(crate) const MAX_COMPILED_BYTES: usize = 8 * 1024 * 1024;
+/// Maximum nesting of groups, classes and repetitions, over which the compiler recurses.
+const MAX_NESTING: u32 = 64;
+/// Maximum count of a repetition, as in Go.
+const MAX_REPETITIONS: u64 = 1000;
 
 /// A compiled regular expression.
 #[derive(Clone, Debug)]
@@ -33,7 +32,7 @@ pub struct Regex {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegexError {
     Invalid(String),
-    /// The pattern or its automaton exceeds a limit. Finding that out can take long.
+    /// The pattern or its automaton exceeds a limit. Detecting that can be slow.
     TooLarge(String),
 }
 
@@ -51,7 +50,7 @@ impl Regex {
     /// The pattern is invalid or too large.
     pub fn new(pattern: &str) -> Result<Self, RegexError> {
         let hir = parse(pattern)?;
-        let config = Config::new().nfa_size_limit(Some(COMPILED_MAX_BYTES)).which_captures(WhichCaptures::Implicit);
+        let config = Config::new().nfa_size_limit(Some(MAX_COMPILED_BYTES)).which_captures(WhichCaptures::Implicit);
         let automaton = Compiler::new().configure(config).build_from_hir(&hir).ok();
         let machine = automaton.and_then(|automaton| PikeVM::new_from_nfa(automaton).ok());
         Ok(Self { machine: machine.ok_or_else(|| too_large(pattern))?, positions: positions(&hir) })
@@ -70,7 +69,7 @@ impl Regex {
             .map(|found| found.range())
     }
 
-    /// Returns a bound of the steps that a search in `text` takes.
+    /// Returns an upper bound on the steps of a search in `text`.
     pub fn steps(&self, text: &str) -> u64 {
         let setup = self.machine.get_nfa().states().len() as u64;
         (text.len() as u64 + 1).saturating_mul(self.positions).saturating_add(setup)
@@ -94,15 +93,15 @@ fn too_large(pattern: &str) -> RegexError {
 }
 
 fn parse(pattern: &str) -> Result<Hir, RegexError> {
-    if pattern.len() > PATTERN_MAX_BYTES {
+    if pattern.len() > MAX_PATTERN_BYTES {
         return Err(too_large(pattern));
     }
     parse_syntax(pattern).map_err(RegexError::Invalid)
 }
 
 fn parse_syntax(pattern: &str) -> Result<Hir, String> {
-    let respelled = respell(pattern)?;
-    let mut parser = regex_syntax::ParserBuilder::new().nest_limit(NESTING_MAX).octal(true).build();
+    let respelled = translate(pattern)?;
+    let mut parser = regex_syntax::ParserBuilder::new().nest_limit(MAX_NESTING).octal(true).build();
     parser.parse(&respelled).map_err(|error| {
         let regex_syntax::Error::Parse(error) = error else { return message("invalid character class range", pattern) };
         let (start, end) = (error.span().start.offset, error.span().end.offset);
@@ -122,7 +121,7 @@ fn parse_syntax(pattern: &str) -> Result<Hir, String> {
     })
 }
 
-fn respell(pattern: &str) -> Result<String, String> {
+fn translate(pattern: &str) -> Result<String, String> {
     let mut out = String::new();
     let mut rest = pattern;
     while let Some(c) = rest.chars().next() {
@@ -135,8 +134,8 @@ fn respell(pattern: &str) -> Result<String, String> {
             continue;
         }
         rest = match c {
-            '\\' => respell_escape(rest, &mut out)?,
-            '[' => respell_class(rest, &mut out)?,
+            '\\' => translate_escape(rest, &mut out)?,
+            '[' => translate_class(rest, &mut out)?,
             '(' if rest.starts_with("(?") => {
                 out.push_str("(?");
                 &rest[2..]
@@ -160,7 +159,7 @@ fn repetition(text: &str) -> Result<Option<usize>, String> {
             return Ok(None);
         }
         length = counts.len() + 2;
-        if counts.split_terminator(',').any(|count| !count.parse().is_ok_and(|n: u64| n <= REPETITIONS_MAX)) {
+        if counts.split_terminator(',').any(|count| !count.parse().is_ok_and(|n: u64| n <= MAX_REPETITIONS)) {
             return Err(message("invalid repeat count", &text[..length]));
         }
     } else if !text.starts_with(['*', '+', '?']) {
@@ -169,8 +168,8 @@ fn repetition(text: &str) -> Result<Option<usize>, String> {
     Ok(Some(length + usize::from(text[length..].starts_with('?'))))
 }
 
-/// Respells the escape sequence at the start of `text` and returns what follows it.
-fn respell_escape<'p>(text: &'p str, out: &mut String) -> Result<&'p str, String> {
+/// Translates the escape sequence at the start of `text` and returns the remaining text.
+fn translate_escape<'p>(text: &'p str, out: &mut String) -> Result<&'p str, String> {
     let c = text[1..].chars().next().ok_or_else(|| message("trailing backslash at end of expression", ""))?;
     let (sequence, rest) = text.split_at(1 + c.len_utf8());
     out.push_str(match c {
@@ -204,8 +203,8 @@ fn respell_escape<'p>(text: &'p str, out: &mut String) -> Result<&'p str, String
     Ok(rest)
 }
 
-/// Respells the class at the start of `text` and returns what follows it.
-fn respell_class<'p>(text: &'p str, out: &mut String) -> Result<&'p str, String> {
+/// Translates the class at the start of `text` and returns the remaining text.
+fn translate_class<'p>(text: &'p str, out: &mut String) -> Result<&'p str, String> {
     let (opening, mut rest) = text.split_at(if text.starts_with("[^") { 2 } else { 1 });
     out.push_str(opening);
     let start = out.len();
@@ -220,7 +219,7 @@ fn respell_class<'p>(text: &'p str, out: &mut String) -> Result<&'p str, String>
             true
         } else if c == '\\' {
             let is_set = rest[1..].starts_with(['d', 'D', 's', 'S', 'w', 'W', 'p', 'P']);
-            rest = respell_escape(rest, out)?;
+            rest = translate_escape(rest, out)?;
             is_set
         } else {
             rest = &rest[c.len_utf8()..];
@@ -240,7 +239,7 @@ fn respell_class<'p>(text: &'p str, out: &mut String) -> Result<&'p str, String>
     }
 }
 
-/// Returns how many places of the pattern a search can be at, with repetitions written out.
+/// Returns the number of positions in the pattern, with repetitions expanded.
 fn positions(hir: &Hir) -> u64 {
     match hir.kind() {
         HirKind::Empty | HirKind::Class(_) | HirKind::Look(_) => 1,

@@ -1,18 +1,18 @@
-//! Declarations of variables: a type, the largest size that it can have, and the way to read it from JSON.
+//! Declarations of variables: a type, its maximum size, and how it is read from JSON.
 //!
-//! The constructors take what an OpenAPI schema says and derive the rest as Kubernetes does: a size that the schema
-//! leaves open is the most that fits into one request.
+//! The constructors take the keywords of an OpenAPI schema and derive the rest as Kubernetes does: a size that the
+//! schema does not bound is the maximum that fits into one request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::types::{Opaque, Type};
 
-/// The largest request that the API server takes, and so the bound of every size that a schema leaves open.
+/// Maximum size of a request to the API server, and so the bound of every size that a schema does not bound.
 pub const REQUEST_MAX_BYTES: u64 = 3 * 1024 * 1024;
 
-/// The room in a request between a pair of quotes or brackets.
-const CONTENT_MAX_BYTES: u64 = REQUEST_MAX_BYTES - 2;
+/// Maximum size of the content between a pair of quotes or brackets in a request.
+const MAX_CONTENT_BYTES: u64 = REQUEST_MAX_BYTES - 2;
 
 /// Words that CEL reserves. A property with such a name is selected as `__name__`.
 pub(crate) const RESERVED: [&str; 21] = [
@@ -78,7 +78,7 @@ pub struct Field {
     /// The name in JSON, not escaped.
     pub name: String,
     pub shape: Shape,
-    /// True if every request must spell the property out: it is required and has no default.
+    /// True if every request must contain the property: it is required and has no default.
     pub required: bool,
 }
 
@@ -115,7 +115,7 @@ impl Shape {
 
     /// Declares a value of which only the type is known, such as the result of another program.
     pub fn of(ty: Type) -> Self {
-        Self::new(Kind::Plain, ty, CONTENT_MAX_BYTES, 1)
+        Self::new(Kind::Plain, ty, MAX_CONTENT_BYTES, 1)
     }
 
     /// Declares `x-kubernetes-int-or-string`, which has the type `dyn`.
@@ -150,7 +150,7 @@ impl Shape {
 
     /// Declares a string of the format `byte`, read as `bytes`.
     pub fn bytes(max_length: Option<u64>) -> Self {
-        Self::new(Kind::Plain, Type::Bytes, max_length.unwrap_or(CONTENT_MAX_BYTES), 2)
+        Self::new(Kind::Plain, Type::Bytes, max_length.unwrap_or(MAX_CONTENT_BYTES), 2)
     }
 
     /// Declares a string of the format `duration`, read as a duration.
@@ -170,7 +170,7 @@ impl Shape {
 
     /// Declares a list with the schema's `maxItems`.
     pub fn list(item: Shape, max_items: Option<u64>, list_type: ListType) -> Self {
-        let max_size = max_items.unwrap_or(CONTENT_MAX_BYTES / (item.min_serialized_bytes() + 1));
+        let max_size = max_items.unwrap_or(MAX_CONTENT_BYTES / (item.min_serialized_bytes() + 1));
         let ty = Type::list(item.ty().clone());
         Self::new(Kind::List(item, list_type), ty, max_size, 2)
     }
@@ -178,7 +178,7 @@ impl Shape {
     /// Declares a map from strings (`additionalProperties`) with the schema's `maxProperties`.
     pub fn map(value: Shape, max_properties: Option<u64>) -> Self {
         // An entry takes two quotes, a key of at least two characters, a colon and a comma.
-        let max_size = max_properties.unwrap_or(CONTENT_MAX_BYTES / (value.min_serialized_bytes() + 6));
+        let max_size = max_properties.unwrap_or(MAX_CONTENT_BYTES / (value.min_serialized_bytes() + 6));
         let ty = Type::map(Type::String, value.ty().clone());
         Self::new(Kind::Map(value), ty, max_size, 2)
     }
@@ -230,7 +230,7 @@ impl Shape {
         &self.0.ty
     }
 
-    /// Returns the most items of a list, entries of a map, or bytes of a string.
+    /// Returns the maximum number of items of a list, entries of a map, or bytes of a string.
     pub fn max_size(&self) -> u64 {
         self.0.max_size
     }
@@ -271,7 +271,7 @@ impl Shape {
 
 /// `maxLength` counts characters, of up to four bytes each.
 fn string_bytes(max_length: Option<u64>) -> u64 {
-    max_length.map_or(CONTENT_MAX_BYTES, |length| length.saturating_mul(4))
+    max_length.map_or(MAX_CONTENT_BYTES, |length| length.saturating_mul(4))
 }
 
 /// Returns the identifier by which expressions select the property `name`, or `None` if they cannot.

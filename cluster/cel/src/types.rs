@@ -31,7 +31,7 @@ pub enum Type {
     Error,
 }
 
-/// The types of Kubernetes' libraries, which only their functions can look into.
+/// The types of Kubernetes' libraries, which only their functions can inspect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opaque {
     Url,
@@ -105,7 +105,7 @@ impl Type {
         }
     }
 
-    /// Returns the type that the identifier `name` stands for.
+    /// Returns the type that the identifier `name` denotes.
     pub(crate) fn named(name: &str) -> Option<Type> {
         static NAMED: LazyLock<Vec<Type>> = LazyLock::new(|| {
             use Type::{Bool, Bytes, Double, Duration, Dyn, Int, Meta, Null, String, Timestamp, Uint};

@@ -10,10 +10,12 @@ use crate::types::Type;
 /// Validates a tree with final types. The arguments of `format` may mix types.
 pub(super) fn validate(expr: &Expr, mut may_mix: bool, issues: &mut Vec<Issue>) {
     match &expr.op {
-        Op::List(optional) if !may_mix => issues.extend(misfits(expr.args.iter().zip(optional).collect()).take(1)),
+        Op::List(optional) if !may_mix => {
+            issues.extend(mixed_type_issues(expr.args.iter().zip(optional).collect()).take(1))
+        }
         Op::Map(optional) if !may_mix => {
-            issues.extend(misfits(expr.args.iter().step_by(2).map(|key| (key, &false)).collect()));
-            issues.extend(misfits(expr.args.iter().skip(1).step_by(2).zip(optional).collect()));
+            issues.extend(mixed_type_issues(expr.args.iter().step_by(2).map(|key| (key, &false)).collect()));
+            issues.extend(mixed_type_issues(expr.args.iter().skip(1).step_by(2).zip(optional).collect()));
         }
         Op::Call(call) if call.name == "format" => {
             may_mix = true;
@@ -26,7 +28,7 @@ pub(super) fn validate(expr: &Expr, mut may_mix: bool, issues: &mut Vec<Issue>) 
 }
 
 /// Returns an issue for each element whose type is not that of the first.
-fn misfits<'e>(elements: Vec<(&'e Expr, &'e bool)>) -> impl Iterator<Item = Issue> {
+fn mixed_type_issues<'e>(elements: Vec<(&'e Expr, &'e bool)>) -> impl Iterator<Item = Issue> {
     let mut first = None;
     elements.into_iter().filter_map(move |(element, optional)| {
         let ty = if *optional { element.ty.without_optional().0 } else { &element.ty };

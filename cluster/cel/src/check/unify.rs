@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::types::Type;
 
-/// The most nodes of a type that are looked at. A few macros can double a type again and again, and no schema has one
-/// this large. Beyond it, types are `dyn` and are checked during evaluation.
-const TYPE_NODES_MAX: usize = 32;
+/// Maximum number of nodes of a type that are inspected. A few macros can double a type repeatedly, and no schema has
+/// one this large. Beyond it, types are `dyn` and are checked during evaluation.
+const MAX_TYPE_NODES: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Inference {
@@ -22,11 +22,11 @@ impl Inference {
         Type::Parameter(self.bound.len() - 1)
     }
 
-    /// Returns true if each pair of an actual and a wanted type fits. If not, nothing is learned.
+    /// Returns true if each actual type is assignable to its wanted type. If not, no parameter is bound.
     pub(crate) fn assign(&mut self, pairs: &[(&Type, &Type)]) -> bool {
         self.undo.clear();
         let fits = pairs.iter().all(|(actual, wanted)| {
-            self.steps_left = TYPE_NODES_MAX;
+            self.steps_left = MAX_TYPE_NODES;
             self.fit(actual, wanted)
         });
         while !fits && let Some((parameter, former)) = self.undo.pop() {
@@ -69,12 +69,12 @@ impl Inference {
 
     /// Replaces the parameters that are known.
     pub(crate) fn resolve(&self, ty: &Type) -> Type {
-        self.substitute(ty, false, &mut { TYPE_NODES_MAX })
+        self.substitute(ty, false, &mut { MAX_TYPE_NODES })
     }
 
     /// Replaces all parameters, the unknown ones with `dyn`.
     pub(crate) fn finish(&self, ty: &Type) -> Type {
-        self.substitute(ty, true, &mut { TYPE_NODES_MAX })
+        self.substitute(ty, true, &mut { MAX_TYPE_NODES })
     }
 
     fn substitute(&self, ty: &Type, is_final: bool, nodes_left: &mut usize) -> Type {

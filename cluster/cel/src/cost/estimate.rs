@@ -1,4 +1,4 @@
-//! Estimates the most that an expression can cost, from the sizes that its variables are declared with.
+//! Estimates the maximum cost of an expression from the declared sizes of its variables.
 
 use super::{CHARACTER, calls, loop_condition, loop_step, new_list, scale};
 use crate::eval::{LIST_COST, MAP_COST};
@@ -11,7 +11,7 @@ pub(crate) fn estimate(expr: &Expr, root: Option<&Shape>) -> u64 {
     Estimator { root, locals: Vec::new() }.visit(expr).cost
 }
 
-/// The facts that are known about an expression before it runs.
+/// The static estimate of an expression's cost and size.
 #[derive(Clone, Default)]
 pub(super) struct Estimate {
     pub cost: u64,
@@ -27,15 +27,15 @@ pub(super) struct Size {
     pub max: u64,
 }
 
-/// The place among the declarations that a value comes from.
+/// The declaration that a value comes from.
 #[derive(Clone, Default)]
 enum Origin {
-    /// The value is computed. Upstream takes a part of such a value to be as large as `self`. That is an accident, but
-    /// CRDs that fit their budget only because of it must be accepted here too.
+    /// The value is computed. Upstream assumes that a part of such a value is as large as `self`. That is accidental,
+    /// but CRDs that fit their budget only because of it must be accepted here too.
     #[default]
     Computed,
     Declared(Shape),
-    /// A part of a variable about which its declaration says nothing.
+    /// A part of a variable that its declaration does not describe.
     Undeclared,
 }
 
@@ -89,7 +89,7 @@ impl Estimate {
 
 struct Estimator<'s> {
     root: Option<&'s Shape>,
-    /// For each variable of a macro, its origin and the size that it has if nothing else tells.
+    /// For each variable of a macro, its origin and its default size.
     locals: Vec<Estimate>,
 }
 

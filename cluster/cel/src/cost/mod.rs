@@ -1,4 +1,4 @@
-//! Upstream's cost model: what a call costs when it runs, and the most that an expression can cost.
+//! Upstream's cost model: the runtime cost of a call, and the maximum cost of an expression.
 //!
 //! The figures are those of cel-go 0.26 and of Kubernetes' libraries. They are part of the API: they decide which CRDs
 //! and objects are accepted.
@@ -15,7 +15,7 @@ use crate::value::{Foreign, Value};
 
 /// The cost of reading one character.
 const CHARACTER: f64 = 0.1;
-/// The states that a character of a pattern is assumed to make.
+/// The assumed number of automaton states per character of a pattern.
 const PATTERN_CHARACTER: f64 = 0.25;
 /// The cost of an authorization check, which allows two in one expression.
 const CHECK_COST: u64 = 350_000;
@@ -71,8 +71,8 @@ pub(crate) enum Cost {
 }
 
 impl Cost {
-    /// Returns the formula for a call whose overload is chosen as it runs. Upstream then knows only those formulas that
-    /// go by the function's name.
+    /// Returns the formula for a call whose overload is chosen at runtime. Upstream then applies only the formulas that
+    /// are keyed by the function's name.
     pub(crate) fn when_dispatched(self) -> Self {
         match self {
             Self::Shorter | Self::Concatenate | Self::Member | Self::Encode | Self::Decode | Self::Sort => Self::Unit,
@@ -134,7 +134,7 @@ pub(crate) fn of_sorting(length: u64, first: Option<&Value<'_>>) -> u64 {
     new_list((length.saturating_mul(length) as f64 * factor) as u64)
 }
 
-/// Returns the cost of asking, before each element, if a macro goes on.
+/// Returns the cost of a macro's loop condition, which is evaluated before each element.
 pub(crate) fn loop_condition(kind: Macro) -> u64 {
     match kind {
         Macro::All => 2,

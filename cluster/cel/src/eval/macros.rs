@@ -1,4 +1,4 @@
-//! Evaluates macros. Each is charged what the comprehension costs that upstream expands it into.
+//! Evaluates macros. Each is charged the cost of the comprehension that upstream expands it into.
 
 use super::{Interpreter, LIST_COST, Verdict};
 use crate::cost;
@@ -14,7 +14,7 @@ enum Range<'a> {
     Map(Map<'a>, Vec<Value<'a>>),
 }
 
-/// A macro over a list or map, while it runs.
+/// A running macro over a list or map.
 struct Pass<'e, 'a> {
     kind: Macro,
     range: Range<'a>,
@@ -38,7 +38,7 @@ impl<'a> Interpreter<'_, 'a> {
                 self.pass(kind, receiver, variables, expr).and_then(|pass| self.quantify(&pass))
             }
             Macro::ExistsOne | Macro::Filter => {
-                self.pass(kind, receiver, variables, expr).and_then(|pass| self.sift(&pass))
+                self.pass(kind, receiver, variables, expr).and_then(|pass| self.evaluate_filter(&pass))
             }
             Macro::Map | Macro::SortBy | Macro::TransformMap | Macro::TransformMapEntry => {
                 self.pass(kind, receiver, variables, expr).and_then(|pass| self.transform(&pass))
@@ -112,7 +112,7 @@ impl<'a> Interpreter<'_, 'a> {
         verdict.result.map(Value::Bool)
     }
 
-    fn sift(&mut self, pass: &Pass<'_, 'a>) -> Outcome<Value<'a>> {
+    fn evaluate_filter(&mut self, pass: &Pass<'_, 'a>) -> Outcome<Value<'a>> {
         let mut kept = Vec::new();
         for index in 0..pass.length {
             self.bind(pass, index)?;

@@ -1,4 +1,4 @@
-//! The interpreter. It walks the checked tree and charges each node what it costs in cel-go's optimised programs.
+//! The interpreter. It walks the checked tree and charges each node its cost in cel-go's optimised programs.
 
 mod macros;
 
@@ -9,7 +9,7 @@ use crate::cost::Cost;
 use crate::library::{Args, convert};
 use crate::meter::{Meter, Outcome, STEP_WORK};
 use crate::program::EvalError;
-use crate::syntax::HEIGHT_MAX;
+use crate::syntax::MAX_HEIGHT;
 use crate::tree::{Call, Expr, Op, Selection};
 use crate::value::{Entries, List, Text, Value, no_overload};
 
@@ -19,8 +19,8 @@ pub(crate) const LIST_COST: u64 = 10;
 pub(crate) const MAP_COST: u64 = 30;
 /// The depth that a lazy variable adds, for the stack frames between its use and its own tree.
 const LAZY_DEPTH: usize = 2;
-/// The deepest recursion, through lazy variables too. One expression never reaches it.
-const DEPTH_MAX: usize = HEIGHT_MAX + 50;
+/// Maximum recursion depth, including lazy variables. A single expression never reaches it.
+const MAX_DEPTH: usize = MAX_HEIGHT + 50;
 
 pub(crate) struct Interpreter<'i, 'a> {
     bindings: &'i Bindings<'a>,
@@ -44,7 +44,7 @@ impl<'i, 'a> Interpreter<'i, 'a> {
     /// Evaluates `expr` without its [`root_cost`], as a link in a chain of selections, an index or a branch.
     fn resolve(&mut self, expr: &Expr) -> Outcome<Value<'a>> {
         self.meter.work(STEP_WORK)?;
-        if self.depth > DEPTH_MAX {
+        if self.depth > MAX_DEPTH {
             return Err("variables nest too deeply".into());
         }
         self.depth += 1;

@@ -42,7 +42,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Amount {
     value: Quantity,
-    /// True if the last digit of its notation counts whole units. Upstream takes `1.5k` for an integer, but not
+    /// True if the last digit of its notation counts whole units. Upstream treats `1.5k` as an integer, but not
     /// `1000m`.
     has_whole_steps: bool,
 }
@@ -69,7 +69,7 @@ impl PartialEq for Amount {
     }
 }
 
-/// Returns the quantity that an argument is, spells or counts.
+/// Converts an argument, which is a quantity, a string or an integer, to a quantity.
 fn quantity(args: &Args<'_, '_>, index: usize) -> Outcome<Amount> {
     match &args.values[index] {
         Value::Int(number) => Ok(Amount { value: Quantity::of(*number), has_whole_steps: true }),

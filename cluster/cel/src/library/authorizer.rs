@@ -1,4 +1,4 @@
-//! Kubernetes' functions that build an authorization check and put it to the caller's authorizer.
+//! Kubernetes' functions that build an authorization check and send it to the caller's authorizer.
 
 use api::names;
 

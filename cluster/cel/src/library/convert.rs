@@ -44,7 +44,7 @@ fn unconvertible(ty: &str) -> EvalError {
     format!("type conversion error from 'string' to '{ty}'").into()
 }
 
-/// Returns the argument, and counts the work of parsing it, which upstream leaves free.
+/// Returns the argument, and counts the work of parsing it, which upstream does not charge.
 fn parsed_text<'c>(args: &Args<'c, '_>) -> Outcome<&'c str> {
     args.meter.allocate(args.values[0].bytes())?;
     args.text(0)
@@ -88,17 +88,17 @@ fn to_uint<'a>(args: &Args<'_, 'a>) -> Outcome<Value<'a>> {
     }))
 }
 
-/// Returns a scalar as `string()` spells it, and any other value as the name of its type.
+/// Formats a scalar as `string()` does, and any other value as the name of its type.
 pub(crate) fn describe(value: &Value<'_>) -> String {
     match value {
         Value::Null => "null".into(),
         Value::Bool(value) => value.to_string(),
         Value::Int(number) => number.to_string(),
         Value::Uint(number) => number.to_string(),
-        Value::Double(number) => spell_double(*number),
+        Value::Double(number) => format_double(*number),
         Value::String(text) => text.as_str().to_owned(),
-        Value::Timestamp(moment) => time::spell_timestamp(*moment),
-        Value::Duration(nanos) => time::spell_duration(*nanos),
+        Value::Timestamp(moment) => time::format_timestamp(*moment),
+        Value::Duration(nanos) => time::format_duration(*nanos),
         Value::Type(ty) => ty.runtime_name().to_owned(),
         Value::Foreign(foreign) if let Foreign::Ip(address) = **foreign => address.to_string(),
         Value::Foreign(foreign) if let Foreign::Cidr(network) = **foreign => network.to_string(),
@@ -106,8 +106,8 @@ pub(crate) fn describe(value: &Value<'_>) -> String {
     }
 }
 
-/// Spells a double as Go's `%g` does.
-fn spell_double(number: f64) -> String {
+/// Formats a double as Go's `%g` does.
+fn format_double(number: f64) -> String {
     if number.is_infinite() {
         return if number > 0.0 { "+Inf" } else { "-Inf" }.into();
     }

@@ -8,15 +8,15 @@ use crate::value::{List, Value};
 
 /// The digits after the decimal point if a clause names no precision.
 const DEFAULT_PRECISION: usize = 6;
-/// The largest precision. No double has more digits after its decimal point.
-const PRECISION_MAX: usize = 1074;
+/// Maximum precision. No double has more digits after its decimal point.
+const MAX_PRECISION: usize = 1074;
 
 pub(crate) enum Piece<'t> {
     Text(&'t str),
     Clause { verb: char, precision: usize },
 }
 
-/// Splits a template into its text and its clauses. It ends after the first error.
+/// Splits a template into its text and its clauses. The iterator ends after the first error.
 pub(crate) fn pieces(mut rest: &str) -> impl Iterator<Item = Result<Piece<'_>, String>> {
     std::iter::from_fn(move || {
         let text = std::mem::take(&mut rest);
@@ -32,7 +32,7 @@ pub(crate) fn pieces(mut rest: &str) -> impl Iterator<Item = Result<Piece<'_>, S
     })
 }
 
-/// Parses what follows a percent sign.
+/// Parses the clause after a percent sign.
 fn clause(text: &str) -> Result<(Piece<'_>, &str), String> {
     let invalid = |problem: &str| format!("could not parse formatting clause: {problem}");
     if let Some(rest) = text.strip_prefix('%') {
@@ -45,7 +45,7 @@ fn clause(text: &str) -> Result<(Piece<'_>, &str), String> {
         if rest.is_empty() {
             return Err(invalid("error while parsing precision: could not find end of precision specifier"));
         }
-        precision = (digits.parse().ok().filter(|precision| *precision <= PRECISION_MAX))
+        precision = (digits.parse().ok().filter(|precision| *precision <= MAX_PRECISION))
             .ok_or_else(|| invalid(&format!("error while parsing precision: invalid precision {digits:?}")))?;
     }
     match rest.chars().next() {
@@ -146,7 +146,7 @@ fn real(verb: char, precision: usize, number: f64) -> String {
     if !number.is_finite() {
         return format!("{sign}{}", if number.is_nan() { "NaN" } else { "∞" });
     }
-    // Upstream takes the precision of `%e` for a width, and so always prints six digits.
+    // Upstream treats the precision of `%e` as a width, and so always prints six digits.
     if let ('e', Some((digits, exponent))) = (verb, split_exponent(&format!("{number:.DEFAULT_PRECISION$e}"))) {
         let raised = |c: char| c.to_digit(10).and_then(|digit| "⁰¹²³⁴⁵⁶⁷⁸⁹".chars().nth(digit as usize)).unwrap_or('⁻');
         let exponent = format!("{}{:02}", if exponent < 0 { "-" } else { "" }, exponent.abs());
@@ -160,7 +160,7 @@ fn real(verb: char, precision: usize, number: f64) -> String {
     format!("{sign}{digits}")
 }
 
-/// Prints a list, a map or one of their elements, about as a literal of CEL.
+/// Prints a list, a map or one of their elements, roughly as a CEL literal.
 fn nested(value: &Value<'_>, out: &mut String, meter: &Meter) -> Outcome<()> {
     let text = match value {
         Value::List(list) => {

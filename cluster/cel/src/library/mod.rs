@@ -119,7 +119,7 @@ fn parse_type(text: &str) -> Option<Type> {
 }
 
 impl Overload {
-    /// Returns true if the arguments have the parameters' types. A list is judged by its first item, as upstream.
+    /// Returns true if the arguments have the parameters' types. Only the first item of a list is checked, as upstream.
     pub(crate) fn accepts(&self, values: &[Value<'_>], meter: &Meter) -> bool {
         self.parameters.iter().zip(values).all(|(ty, value)| has_type(value, ty, meter))
     }

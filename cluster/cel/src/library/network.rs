@@ -42,7 +42,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     }),
 ];
 
-/// Returns the address that an argument is or spells.
+/// Converts an argument, which is an address or a string, to an address.
 fn ip(args: &Args<'_, '_>, index: usize) -> Outcome<IpAddr> {
     if let Ok(Foreign::Ip(address)) = args.foreign(index) {
         return Ok(*address);
@@ -60,7 +60,7 @@ fn ip(args: &Args<'_, '_>, index: usize) -> Outcome<IpAddr> {
     }
 }
 
-/// Returns the network that an argument is or spells. Go's `netip.ParsePrefix` is stricter than the API's validation.
+/// Converts a CIDR or a string argument to a network. Go's `netip.ParsePrefix` is stricter than the API's validation.
 fn cidr(args: &Args<'_, '_>, index: usize) -> Outcome<IpNet> {
     if let Ok(Foreign::Cidr(network)) = args.foreign(index) {
         return Ok(*network);

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::{Args, Function, convert, format};
 use crate::cost::Cost::{Affix, Contains, Find, Join, Matches, Quote, Replace, Rewrite, Scan, Split, Traverse, Unit};
 use crate::meter::Outcome;
-use crate::regex::{COMPILED_MAX_BYTES, Regex};
+use crate::regex::{MAX_COMPILED_BYTES, Regex};
 use crate::value::Value;
 
 /// The work of parsing a byte of a pattern.
@@ -46,7 +46,7 @@ fn regex<'c>(args: &Args<'c, '_>, error_prefix: &str) -> Outcome<Cow<'c, Regex>>
             args.meter.work(args.text(1)?.len() as u64 * PATTERN_BYTE_WORK)?;
             let compiled = Regex::new(args.text(1)?);
             args.meter
-                .work(compiled.as_ref().map_or(COMPILED_MAX_BYTES, Regex::memory_bytes) as u64 * SEARCH_STEP_WORK)?;
+                .work(compiled.as_ref().map_or(MAX_COMPILED_BYTES, Regex::memory_bytes) as u64 * SEARCH_STEP_WORK)?;
             Cow::Owned(compiled.map_err(|error| format!("{error_prefix}{error}"))?)
         }
     };

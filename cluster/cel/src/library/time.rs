@@ -23,7 +23,7 @@ const HOUR: i64 = 60 * MINUTE;
 /// The work of reading a time zone from the database.
 const ZONE_WORK: u64 = 20_000;
 
-/// Spells the signatures of a part of a timestamp, in UTC and in a time zone.
+/// Generates the signatures of an accessor for a part of a timestamp, in UTC and in a time zone.
 macro_rules! part {
     ($name:literal) => {
         concat!("timestamp:", $name, "() int; timestamp:", $name, "(string) int")
@@ -107,18 +107,18 @@ pub(super) fn timestamp(nanos: i128, offset_seconds: i32) -> Outcome<Value<'stat
     Ok(Value::Timestamp(Moment { seconds: seconds.ok_or("timestamp overflow")?, nanos, offset_seconds }))
 }
 
-pub(super) fn spell_timestamp(moment: Moment) -> String {
+pub(super) fn format_timestamp(moment: Moment) -> String {
     let (clock, minutes) = (moment.civil(moment.offset_seconds), moment.offset_seconds.abs() / 60);
     let sign = if moment.offset_seconds < 0 { '-' } else { '+' };
     if minutes == 0 { format!("{clock}Z") } else { format!("{clock}{sign}{:02}:{:02}", minutes / 60, minutes % 60) }
 }
 
-pub(super) fn spell_duration(nanos: i64) -> String {
+pub(super) fn format_duration(nanos: i64) -> String {
     format!("{}s", (nanos / SECOND) as f64 + (nanos % SECOND) as f64 / SECOND as f64)
 }
 
 /// Returns true if `text` is `template` with a digit for each 0.
-fn follows(text: &str, template: &str) -> bool {
+fn matches_template(text: &str, template: &str) -> bool {
     let fits = |(c, wanted): (u8, u8)| if wanted == b'0' { c.is_ascii_digit() } else { c == wanted };
     text.len() == template.len() && text.bytes().zip(template.bytes()).all(fits)
 }
@@ -127,7 +127,7 @@ fn split_digits(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
 
-/// Returns the part of `unit` that the digits after a decimal point stand for.
+/// Returns the fraction of `unit` given by the digits after a decimal point.
 fn fraction_of(unit: i64, digits: &str) -> i128 {
     digits.bytes().take(18).rev().fold(0, |sum, digit| (sum + i128::from(digit - b'0') * i128::from(unit)) / 10)
 }
@@ -136,12 +136,15 @@ fn fraction_of(unit: i64, digits: &str) -> i128 {
 pub(crate) fn parse_timestamp(text: &str) -> Option<Value<'static>> {
     let (clock, rest) = text.split_at_checked(19)?;
     let (fraction, zone) = rest.strip_prefix('.').map_or(("", rest), split_digits);
-    if !follows(clock, "0000-00-00T00:00:00") || clock.ends_with("60") || rest.starts_with('.') == fraction.is_empty() {
+    if !matches_template(clock, "0000-00-00T00:00:00")
+        || clock.ends_with("60")
+        || rest.starts_with('.') == fraction.is_empty()
+    {
         return None;
     }
     let offset = match zone {
         "Z" => 0,
-        _ if follows(zone, "+00:00") || follows(zone, "-00:00") => {
+        _ if matches_template(zone, "+00:00") || matches_template(zone, "-00:00") => {
             parse_offset(zone).filter(|s| s.abs() <= 25 * 3600)?
         }
         _ => return None,
@@ -152,7 +155,7 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<Value<'static>> {
 
 /// Parses OpenAPI's format `date`.
 pub(crate) fn parse_date(text: &str) -> Option<Value<'static>> {
-    follows(text, "0000-00-00").then(|| parse_timestamp(&format!("{text}T00:00:00Z")))?
+    matches_template(text, "0000-00-00").then(|| parse_timestamp(&format!("{text}T00:00:00Z")))?
 }
 
 /// Parses OpenAPI's format `date-time`, whose zone may be missing.

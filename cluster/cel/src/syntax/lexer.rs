@@ -52,7 +52,7 @@ pub(super) fn tokens(source: &str) -> Result<Vec<Token<'_>>, Issue> {
     }
 }
 
-/// Returns the first token's kind and length, or the length of the text that is no token.
+/// Returns the first token's kind and length, or the length of the invalid text.
 fn token(text: &str) -> Result<(Kind, usize), usize> {
     if text.strip_prefix('.').unwrap_or(text).starts_with(|c: char| c.is_ascii_digit()) {
         return Ok(number(text.as_bytes()));

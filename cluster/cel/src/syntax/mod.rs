@@ -1,6 +1,6 @@
 //! The parser. It stops at the first error, where upstream's recovers and may report more.
 //!
-//! **Invariant:** no tree is higher than [`HEIGHT_MAX`], so every later pass may recurse
+//! **Invariant:** no tree is higher than [`MAX_HEIGHT`], so every later pass may recurse
 //! (`the_deepest_expressions_fit_into_half_a_stack`).
 
 mod lexer;
@@ -13,17 +13,17 @@ use crate::shape::RESERVED;
 use crate::tree::{Expr, Op, Selection};
 use crate::value::Value;
 
-/// The most characters of an expression, as upstream.
-const SOURCE_MAX_CHARS: usize = 100_000;
-/// The longest chain of operators, selections and calls, as upstream. Terms of `&&` and `||` do not add up.
-pub(crate) const HEIGHT_MAX: usize = 250;
-/// The deepest nesting of brackets. Upstream allows 250, but a level takes several of the parser's stack frames.
-const NESTING_MAX: usize = 100;
+/// Maximum number of characters of an expression, as upstream.
+const MAX_SOURCE_CHARS: usize = 100_000;
+/// Maximum length of a chain of operators, selections and calls, as upstream. Terms of `&&` and `||` do not add up.
+pub(crate) const MAX_HEIGHT: usize = 250;
+/// Maximum nesting of brackets. Upstream allows 250, but a level takes several of the parser's stack frames.
+const MAX_NESTING: usize = 100;
 
 const OPERAND_TOKENS: &str =
     "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
 
-/// The binary operators, from the loosest to the tightest.
+/// The binary operators, from the lowest precedence to the highest.
 const PRECEDENCE: [&[&str]; 5] =
     [&["||"], &["&&"], &["==", "!=", "<", "<=", ">", ">=", "in"], &["+", "-"], &["*", "/", "%"]];
 
@@ -31,8 +31,8 @@ type Parsed = Result<Expr, Issue>;
 
 pub(crate) fn parse(source: &str) -> Parsed {
     let size = source.chars().count();
-    if size > SOURCE_MAX_CHARS {
-        let message = format!("expression code point size exceeds limit: size: {size}, limit {SOURCE_MAX_CHARS}");
+    if size > MAX_SOURCE_CHARS {
+        let message = format!("expression code point size exceeds limit: size: {size}, limit {MAX_SOURCE_CHARS}");
         return Err(Issue { at: None, message });
     }
     let mut parser = Parser { tokens: lexer::tokens(source)?, next: 0, nesting: 0 };
@@ -53,8 +53,8 @@ struct Parser<'s> {
 impl<'s> Parser<'s> {
     fn expression(&mut self) -> Parsed {
         self.nesting += 1;
-        if self.nesting > NESTING_MAX {
-            return Err(too_deep(NESTING_MAX));
+        if self.nesting > MAX_NESTING {
+            return Err(too_deep(MAX_NESTING));
         }
         let mut expr = self.binary(0)?;
         if let Some(at) = self.take("?") {
@@ -81,7 +81,7 @@ impl<'s> Parser<'s> {
 
     fn binary(&mut self, loosest: usize) -> Parsed {
         let mut left = self.unary()?;
-        while let Some(level) = (loosest..PRECEDENCE.len()).find(|&l| PRECEDENCE[l].iter().any(|s| self.sees(0, s))) {
+        while let Some(level) = (loosest..PRECEDENCE.len()).find(|&l| PRECEDENCE[l].iter().any(|s| self.is_at(0, s))) {
             let (symbol, at) = self.advance();
             // The right side recurses without a bracket, once for each level of precedence.
             self.nesting += 1;
@@ -94,9 +94,9 @@ impl<'s> Parser<'s> {
 
     fn unary(&mut self) -> Parsed {
         let at = self.peek(0).at;
-        let symbol = if self.sees(0, "!") { "!" } else { "-" };
+        let symbol = if self.is_at(0, "!") { "!" } else { "-" };
         let mut is_applied = false;
-        let is_sign = self.sees_negative_number();
+        let is_sign = self.is_at_negative_number();
         while !is_sign && self.take(symbol).is_some() {
             is_applied = !is_applied;
         }
@@ -109,7 +109,7 @@ impl<'s> Parser<'s> {
     }
 
     fn suffixes(&mut self, mut expr: Expr) -> Parsed {
-        while self.sees(0, ".") || self.sees(0, "[") {
+        while self.is_at(0, ".") || self.is_at(0, "[") {
             let (symbol, at) = self.advance();
             let optional = self.take("?").is_some();
             let next = if symbol == "." { self.member(expr, optional, at) } else { self.index(expr, optional, at) };
@@ -134,7 +134,7 @@ impl<'s> Parser<'s> {
             return Err(Issue::new(token.at, format!("Syntax error: no viable alternative at input '.{text}'")));
         }
         let (name, _) = self.advance();
-        if !optional && self.sees(0, "(") {
+        if !optional && self.is_at(0, "(") {
             return self.call(name, vec![operand]);
         }
         let selection = if optional { Selection::Optional } else { Selection::Plain };
@@ -144,7 +144,7 @@ impl<'s> Parser<'s> {
     fn call(&mut self, name: &str, mut args: Vec<Expr>) -> Parsed {
         let has_receiver = !args.is_empty();
         let (_, at) = self.advance();
-        let mut has_more = !self.sees(0, ")");
+        let mut has_more = !self.is_at(0, ")");
         while has_more {
             args.push(self.expression()?);
             has_more = self.take(",").is_some();
@@ -157,7 +157,7 @@ impl<'s> Parser<'s> {
         if self.take("(").is_some() {
             return self.expression().and_then(|inner| self.expect(")").map(|()| inner));
         }
-        if self.sees(0, "[") || self.sees(0, "{") {
+        if self.is_at(0, "[") || self.is_at(0, "{") {
             return self.aggregate();
         }
         if self.peek(1).kind == Kind::Identifier {
@@ -170,7 +170,7 @@ impl<'s> Parser<'s> {
         if RESERVED.contains(&name) {
             return Err(Issue::new(at, format!("reserved identifier: {name}")));
         }
-        if self.sees(0, "(") {
+        if self.is_at(0, "(") {
             self.call(name, Vec::new())
         } else {
             Ok(Expr::new(Op::Name(name.into()), Vec::new(), at))
@@ -182,7 +182,7 @@ impl<'s> Parser<'s> {
         let is_map = opening == "{";
         let closing = if is_map { "}" } else { "]" };
         let (mut args, mut optional) = (Vec::new(), Vec::new());
-        while !self.sees(0, closing) {
+        while !self.is_at(0, closing) {
             optional.push(self.take("?").is_some());
             args.push(self.expression()?);
             if is_map {
@@ -201,7 +201,7 @@ impl<'s> Parser<'s> {
 
     fn literal(&mut self) -> Parsed {
         let at = self.peek(0).at;
-        let is_negative = self.sees_negative_number() && self.take("-").is_some();
+        let is_negative = self.is_at_negative_number() && self.take("-").is_some();
         let Token { kind, text, .. } = self.peek(0);
         let invalid = |ty: &str| Issue::new(at, format!("invalid {ty} literal"));
         let value = match (kind, *text) {
@@ -231,25 +231,25 @@ impl<'s> Parser<'s> {
         &self.tokens[(self.next + ahead).min(self.tokens.len() - 1)]
     }
 
-    fn sees(&self, ahead: usize, symbol: &str) -> bool {
+    fn is_at(&self, ahead: usize, symbol: &str) -> bool {
         let token = self.peek(ahead);
         token.text == symbol && token.kind == Kind::Symbol
     }
 
-    fn sees_negative_number(&self) -> bool {
-        self.sees(0, "-") && matches!(self.peek(1).kind, Kind::Int | Kind::Double)
+    fn is_at_negative_number(&self) -> bool {
+        self.is_at(0, "-") && matches!(self.peek(1).kind, Kind::Int | Kind::Double)
     }
 
-    /// Passes the next token and returns its text and offset.
+    /// Consumes the next token and returns its text and offset.
     fn advance(&mut self) -> (&'s str, usize) {
         let Token { text, at, .. } = *self.peek(0);
         self.next += 1;
         (text, at)
     }
 
-    /// Passes the next token if it is `symbol`, and returns its offset.
+    /// Consumes the next token if it is `symbol`, and returns its offset.
     fn take(&mut self, symbol: &str) -> Option<usize> {
-        self.sees(0, symbol).then(|| self.advance().1)
+        self.is_at(0, symbol).then(|| self.advance().1)
     }
 
     fn expect(&mut self, symbol: &str) -> Result<(), Issue> {
@@ -260,7 +260,7 @@ impl<'s> Parser<'s> {
         if token.kind == Kind::End && symbol == ")" {
             return Err(Issue::new(token.at, "Syntax error: missing ')' at '<EOF>'"));
         }
-        Err(self.unexpected(if self.sees(1, symbol) { "extraneous" } else { "mismatched" }, &format!("'{symbol}'")))
+        Err(self.unexpected(if self.is_at(1, symbol) { "extraneous" } else { "mismatched" }, &format!("'{symbol}'")))
     }
 
     fn unexpected(&self, adjective: &str, expected: &str) -> Issue {
@@ -288,7 +288,7 @@ fn magnitude(text: &str) -> Option<u64> {
 }
 
 fn bounded(expr: Expr) -> Parsed {
-    if expr.height > HEIGHT_MAX {
+    if expr.height > MAX_HEIGHT {
         Err(Issue { at: None, message: "max recursion depth exceeded".into() })
     } else {
         Ok(expr)

@@ -128,7 +128,7 @@ impl<'a> List<'a> {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Map<'a> {
-    /// A map, or an object if the shape says so.
+    /// A map, or an object if the shape declares one.
     Json(&'a serde_json::Map<String, Json>, Option<Shape>),
     Built {
         entries: Arc<Entries<'a>>,
@@ -140,12 +140,12 @@ pub(crate) enum Map<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Entries<'a>(BTreeMap<Key<'a>, (Value<'a>, Value<'a>)>);
 
-/// A key in the form under which equal numbers of different types are the same.
+/// A normalized key, under which equal numbers of different types are the same.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key<'a> {
     Bool(bool),
     Integer(i128),
-    /// The bits of a double that is no integer.
+    /// The bits of a double that is not an integer.
     Fraction(u64),
     String(Text<'a>),
 }

@@ -53,12 +53,12 @@ fn order(a: &Value<'_>, b: &Value<'_>) -> Option<Ordering> {
 
 /// The list on the left decides if order matters, as upstream.
 fn lists_equal<'a>(a: &List<'a>, b: &List<'a>, meter: &Meter) -> Outcome<bool> {
-    let places = if *a.list_type() == ListType::Atomic { None } else { Some(places(a, meter)?) };
+    let indexes = if *a.list_type() == ListType::Atomic { None } else { Some(indexes_by_identity(a, meter)?) };
     for index in 0..b.len() {
         let item = b.get(index, meter)?;
-        let place = match &places {
+        let place = match &indexes {
             None => Some(index),
-            Some(places) => places.get(&identity(&item, a.list_type(), meter)?).copied(),
+            Some(indexes) => indexes.get(&identity(&item, a.list_type(), meter)?).copied(),
         };
         let Some(place) = place else { return Ok(false) };
         if !equal(&a.get(place, meter)?, &item, meter)? {
@@ -89,16 +89,16 @@ fn maps_equal<'a>(a: &Map<'a>, b: &Map<'a>, meter: &Meter) -> Outcome<bool> {
     Ok(true)
 }
 
-/// Evaluates `a + b`. A set gains the items that it lacks, and a map list also takes over those whose keys it has.
+/// Evaluates `a + b`. A set gains the missing items, and a map list also replaces those with matching keys.
 pub(crate) fn concatenate<'a>(a: &List<'a>, b: &List<'a>, meter: &Meter) -> Outcome<Value<'a>> {
     let mut items = a.to_vec(meter)?;
     if *a.list_type() == ListType::Atomic {
         items.extend(b.to_vec(meter)?);
         return List::build(items);
     }
-    let mut places = places(a, meter)?;
+    let mut indexes = indexes_by_identity(a, meter)?;
     for item in b.to_vec(meter)? {
-        let place = *places.entry(identity(&item, a.list_type(), meter)?).or_insert(items.len());
+        let place = *indexes.entry(identity(&item, a.list_type(), meter)?).or_insert(items.len());
         match items.get_mut(place) {
             Some(known) => *known = item,
             None => items.push(item),
@@ -108,12 +108,12 @@ pub(crate) fn concatenate<'a>(a: &List<'a>, b: &List<'a>, meter: &Meter) -> Outc
 }
 
 /// Returns the index of each item by its identity.
-fn places(list: &List<'_>, meter: &Meter) -> Outcome<BTreeMap<String, usize>> {
+fn indexes_by_identity(list: &List<'_>, meter: &Meter) -> Outcome<BTreeMap<String, usize>> {
     let identities = list.iter(meter).map(|item| identity(&item?, list.list_type(), meter));
     identities.enumerate().map(|(index, identity)| Ok((identity?, index))).collect()
 }
 
-/// Returns a text that is the same for two items exactly if they are the same member of a set or map list.
+/// Returns a string that is equal for two items if and only if they are the same member of a set or map list.
 fn identity(item: &Value<'_>, list_type: &ListType, meter: &Meter) -> Outcome<String> {
     let mut out = String::new();
     if let (ListType::Map(keys), Value::Map(object)) = (list_type, item) {
@@ -122,26 +122,26 @@ fn identity(item: &Value<'_>, list_type: &ListType, meter: &Meter) -> Outcome<St
                 Map::Json(map, _) => map.get(key).map(|json| view(json, None, meter)).transpose()?,
                 Map::Built { .. } => object.get(&Value::text(key), meter)?,
             };
-            spell(&value.unwrap_or(Value::Null), &mut out, meter)?;
+            write_identity(&value.unwrap_or(Value::Null), &mut out, meter)?;
         }
     } else {
-        spell(item, &mut out, meter)?;
+        write_identity(item, &mut out, meter)?;
     }
     Ok(out)
 }
 
-fn spell(value: &Value<'_>, out: &mut String, meter: &Meter) -> Outcome<()> {
+fn write_identity(value: &Value<'_>, out: &mut String, meter: &Meter) -> Outcome<()> {
     meter.allocate(value.bytes() + 1)?;
     match value {
         Value::List(list) => {
             out.push('[');
-            list.iter(meter).try_for_each(|item| spell(&item?, out, meter))?;
+            list.iter(meter).try_for_each(|item| write_identity(&item?, out, meter))?;
         }
         Value::Map(map) => {
             out.push('{');
             for key in map.keys(meter)? {
-                spell(&key, out, meter)?;
-                spell(&map.require(&key, meter)?, out, meter)?;
+                write_identity(&key, out, meter)?;
+                write_identity(&map.require(&key, meter)?, out, meter)?;
             }
         }
         Value::String(text) => out.push_str(&format!("{:?}", text.as_str())),

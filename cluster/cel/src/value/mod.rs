@@ -18,8 +18,8 @@ use crate::meter::Outcome;
 use crate::program::EvalError;
 use crate::types::{Opaque, Type};
 
-/// The deepest nesting of values that an expression builds. Comparing and dropping them recurses.
-const DEPTH_MAX: u8 = 64;
+/// Maximum nesting of values that an expression builds. Comparing and dropping them recurses.
+const MAX_DEPTH: u8 = 64;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Value<'a> {
@@ -163,11 +163,11 @@ impl<'a> Value<'a> {
 /// Returns the depth of a container of `elements`.
 fn depth_around<'v, 'a: 'v>(elements: impl Iterator<Item = &'v Value<'a>>) -> Outcome<u8> {
     let depth = elements.map(Value::depth).max().unwrap_or(0) + 1;
-    if depth > DEPTH_MAX { Err(format!("values nest more than {DEPTH_MAX} levels deep").into()) } else { Ok(depth) }
+    if depth > MAX_DEPTH { Err(format!("values nest more than {MAX_DEPTH} levels deep").into()) } else { Ok(depth) }
 }
 
 impl Foreign {
-    /// Returns about how much text the value holds.
+    /// Returns the approximate size of the text that the value holds.
     fn bytes(&self) -> usize {
         match self {
             Self::Url(url) => url.bytes(),

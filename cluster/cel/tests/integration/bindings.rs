@@ -18,7 +18,7 @@ fn programs_can_be_shared_between_threads() {
 }
 
 #[test]
-fn a_variable_of_a_macro_hides_a_declared_one() {
+fn a_macro_variable_shadows_a_declared_one() {
     let environment = Environment::new().variable("oldSelf", Shape::integer());
     assert!(environment.compile("[1].all(x, x == oldSelf)").unwrap().references("oldSelf"));
     assert!(!environment.compile("[1].all(oldSelf, oldSelf == 1)").unwrap().references("oldSelf"));
@@ -49,7 +49,7 @@ fn a_macro_visits_a_map_in_the_order_of_its_keys() {
 }
 
 #[test]
-fn a_lazy_variable_is_paid_for_once_and_fails_only_when_used() {
+fn a_lazy_variable_is_charged_once_and_fails_only_when_used() {
     let sum = Environment::new().compile("1 + 1 + 1").unwrap();
     let failing = Environment::new().compile("1 / 0").unwrap();
     let environment =
@@ -88,8 +88,9 @@ fn checks_reach_the_authorizer_and_the_third_exceeds_the_limit() {
 
     assert_eq!(evaluate("authorizer.path('/healthz').check('get').allowed()"), holds(350_003));
     assert_eq!(evaluate("!authorizer.requestResource.labelSelector('a=b').check('list').errored()"), holds(350_114));
-    let source = "authorizer.serviceAccount('n', 's').group('apps').resource('deployments').subresource('scale')\
-                  .namespace('x').name('y').fieldSelector('f=g').check('patch').reason()";
+    let source = "authorizer.serviceAccount('n', \
+                  's').group('apps').resource('deployments').subresource('scale').namespace('x').name('y').\
+                  fieldSelector('f=g').check('patch').reason()";
     assert_eq!(evaluate(source).result, Ok(Output::String("by a role".into())));
     let scale = ResourceCheck {
         group: "apps".into(),

@@ -78,13 +78,13 @@ fn a_long_chain_of_variables_ends_in_an_error() {
 }
 
 #[test]
-fn values_cannot_be_nested_without_end() {
+fn the_nesting_of_values_is_bounded() {
     let source = nest("", "[1]", ".map(x, dyn([[[x]]]))", 100);
     assert_eq!(run(&source, &Value::Null), Err("values nest more than 64 levels deep".into()));
 }
 
 #[test]
-fn work_that_upstream_leaves_free_reaches_the_limit() {
+fn work_that_upstream_does_not_charge_reaches_the_limit() {
     let object = json!({"text": "a".repeat(100_000), "list": vec![0; 20_000]});
     let doubled = nest("", "[1]", ".map(x, {1: x, 2: x})", 50);
     for source in [

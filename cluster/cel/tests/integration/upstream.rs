@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 const DIFFERENCES: &str = include_str!("../../../../workloads/differences.txt");
 
 #[test]
-fn answers_differ_from_upstream_only_where_recorded() {
+fn results_differ_from_upstream_only_where_recorded() {
     let (mut environment, mut group) = (Environment::new(), Value::Null);
     let (mut cases, mut differences) = (0, BTreeSet::new());
     for line in include_str!("../../facts/cases.jsonl").lines() {
@@ -21,8 +21,8 @@ fn answers_differ_from_upstream_only_where_recorded() {
             continue;
         };
         cases += 1;
-        let mut ours = answer(&environment, &source, &group["self"], theirs.get("cost").is_some());
-        // Upstream goes on to evaluate the other arguments of a call after one has failed.
+        let mut ours = evaluate_case(&environment, &source, &group["self"], theirs.get("cost").is_some());
+        // Upstream still evaluates the other arguments of a call after one has failed.
         if theirs.get("error").is_some() {
             theirs.as_object_mut().unwrap().remove("cost");
             ours.remove("cost");
@@ -47,7 +47,7 @@ fn answers_differ_from_upstream_only_where_recorded() {
     );
 }
 
-fn answer(environment: &Environment, source: &str, object: &Value, evaluate: bool) -> Map<String, Value> {
+fn evaluate_case(environment: &Environment, source: &str, object: &Value, evaluate: bool) -> Map<String, Value> {
     let mut facts = Vec::new();
     match environment.compile(source) {
         Err(error) => facts.push(("invalid", json!(error.to_string()))),
