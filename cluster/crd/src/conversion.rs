@@ -62,12 +62,12 @@ impl Review<'_> {
         }))
     }
 
-    /// Checks the webhook's answer, and returns all objects in the target version, in their order.
+    /// Checks the webhook's response, and returns all objects in the target version, in their order.
     ///
     /// # Errors
-    /// The webhook failed or broke the rules. The text is the message of a 500.
-    pub fn converted(&self, answer: Value) -> Result<Vec<Value>, String> {
-        let converted = self.unpack(answer).map_err(|why| self.failure(&why))?;
+    /// The webhook failed or its response is invalid. The text is the message of a 500.
+    pub fn converted(&self, response: Value) -> Result<Vec<Value>, String> {
+        let converted = self.unpack(response).map_err(|why| self.failure(&why))?;
         let (count, expected) = (converted.len(), self.sent().count());
         if count != expected {
             return Err(format!("{} returned {count} objects, expected {expected}", self.subject()));
@@ -107,16 +107,16 @@ impl Review<'_> {
         )
     }
 
-    /// Returns the objects of an answer. Version v1beta1 does not require its type or the UID.
-    fn unpack(&self, mut answer: Value) -> Result<Vec<Value>, String> {
+    /// Returns the objects of a response. Version v1beta1 does not require its type or the UID.
+    fn unpack(&self, mut response: Value) -> Result<Vec<Value>, String> {
         let strict = self.version()? == "v1";
-        let (api_version, kind) = (text(&answer["apiVersion"]), text(&answer["kind"]));
+        let (api_version, kind) = (text(&response["apiVersion"]), text(&response["kind"]));
         if strict && (api_version != format!("{GROUP}/v1") || kind != "ConversionReview") {
             let slash = if api_version.contains('/') { "" } else { "/" };
             let found = format!("{slash}{api_version}, Kind={kind}");
             return Err(format!("expected webhook response of {GROUP}/v1, Kind=ConversionReview, got {found}"));
         }
-        let mut response = remove(&mut answer, "response").filter(Value::is_object).ok_or("no response provided")?;
+        let mut response = remove(&mut response, "response").filter(Value::is_object).ok_or("no response provided")?;
         if strict && response["uid"] != self.uid {
             return Err(format!("expected response.uid={}, got {}", Quoted(self.uid), Quoted(text(&response["uid"]))));
         }

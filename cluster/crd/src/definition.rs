@@ -97,7 +97,7 @@ impl Names {
     }
 }
 
-/// The way in which objects are converted between versions.
+/// The strategy for converting objects between versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Conversion {
     /// Only `apiVersion` changes.

@@ -26,7 +26,7 @@ pub(crate) fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
     Value::Object(fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
 }
 
-/// Returns a field for writing. Turns `value` into an object if it is none, and adds the field as null if it is absent.
+/// Returns a field for writing. Turns `value` into an object if necessary, and adds the field as null if it is absent.
 pub(crate) fn entry<'a>(value: &'a mut Value, name: &str) -> &'a mut Value {
     if !value.is_object() {
         *value = Value::Object(Map::new());

@@ -10,7 +10,7 @@
 //! Everything here is pure. Objects are JSON values that are at most [`api::schema::MAX_DEPTH`] levels deep.
 //!
 //! The functions that prepare a write validate the metadata too, because upstream mixes its errors with the others. The
-//! server does what needs a server: names from `generateName`, UIDs, creation times, versions and managed fields.
+//! server sets the rest: names from `generateName`, UIDs, creation times, versions and managed fields.
 //!
 //! Where upstream's order of errors is that of a Go map, which is random, they are sorted by the names of fields.
 //!

@@ -15,7 +15,7 @@ use api::go::{Quoted, aggregate};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The finalizer that holds a definition until its objects are gone.
+/// The finalizer that keeps a definition until its objects are deleted.
 pub const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 /// Returns the next `status` of a definition, or `None` if it is up to date. `others` are the other definitions; those
@@ -28,7 +28,7 @@ pub fn next_status(crd: &Value, others: &[&Value], now: Timestamp) -> Option<Val
     let accepted = conflict.is_none();
     let (reason, message) = conflict.unwrap_or(("NoConflicts", "no conflicts found".to_owned()));
     set_condition(&mut status, "NamesAccepted", Condition::new(accepted, reason, &message), now);
-    // A definition stays established, under its old names, if it asks for new ones that are taken.
+    // A definition stays established, under its old names, if it requests new ones that are taken.
     if !is_established(crd) {
         let condition = if !accepted {
             Condition::new(false, "NotAccepted", "not all names are accepted")
@@ -59,7 +59,7 @@ pub fn next_status(crd: &Value, others: &[&Value], now: Timestamp) -> Option<Val
     (status != crd["status"]).then_some(status)
 }
 
-/// Returns the names that a definition has from now on, and the reason and message of the last conflict.
+/// Returns the accepted names of a definition, and the reason and message of the last conflict.
 fn accept_names(crd: &Value, others: &[&Value]) -> (Names, Option<(&'static str, String)>) {
     let (mut resources, mut kinds) = (BTreeSet::new(), BTreeSet::new());
     for other in others {

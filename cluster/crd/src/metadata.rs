@@ -66,7 +66,7 @@ pub(crate) fn finalizers(object: &Value) -> impl Iterator<Item = &str> {
     crate::json::list(&object["metadata"]["finalizers"]).iter().map(text)
 }
 
-/// Checks the name of a kind, which is a DNS label in any case of letters.
+/// Checks the name of a kind, which is a DNS label that may have upper-case letters.
 pub(crate) fn validate_kind(kind: &str, path: &dyn std::fmt::Display, errors: &mut Errors) {
     let reasons = names::dns1035_label(&kind.to_lowercase());
     if !reasons.is_empty() {

@@ -2,8 +2,9 @@
 
 use api::field::{Errors, ROOT};
 
-/// Limit on the steps of validating one request, about a second of work. A step is a value that meets a keyword, or a
-/// byte of a string. The largest body takes a few million with any schema that was not built to be slow.
+/// Maximum number of steps for validating one request, about a second of work. A step checks one value against one
+/// keyword, or reads one byte of a string. The largest body takes a few million with any schema that was not built to
+/// be slow.
 const MAX_STEPS: usize = 50_000_000;
 
 /// The steps that the validation of a request has taken.
@@ -17,7 +18,7 @@ impl Steps {
         self.0 <= MAX_STEPS
     }
 
-    /// Reports an error if validation was cut short. Upstream has no such limit.
+    /// Reports an error if validation exceeded the limit. Upstream has no such limit.
     pub(crate) fn report(&self, errors: &mut Errors) {
         if self.0 > MAX_STEPS {
             errors.forbidden(&ROOT, format_args!("validation takes more than {MAX_STEPS} steps; simplify the schema"));

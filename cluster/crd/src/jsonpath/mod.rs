@@ -7,7 +7,7 @@ mod parse;
 use serde_json::Value;
 use std::cmp::Ordering;
 
-/// Limit on the values that the paths of one row visit: five times those of the largest object. `..` and unions
+/// Maximum number of values that the paths of one row visit: five times those of the largest object. `..` and unions
 /// multiply the values with every use.
 pub(crate) const MAX_STEPS: usize = 1_000_000;
 
@@ -33,7 +33,7 @@ enum Step {
     /// `[?(@.a < 1)]`
     Compare(JsonPath, String, JsonPath),
     Literal(Value),
-    /// A word without a meaning. It fails only when it is evaluated.
+    /// An unknown identifier. It fails only when it is evaluated.
     Unknown,
 }
 
@@ -109,7 +109,7 @@ fn children(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten().chain(value.as_object().into_iter().flat_map(|map| map.values()))
 }
 
-/// Adds a value and all below it that have children.
+/// Adds a value and all its descendants that have children.
 fn descend<'a>(value: &'a Value, out: &mut Vec<&'a Value>, steps_left: &mut usize) -> Option<()> {
     *steps_left = steps_left.checked_sub(1)?;
     out.extend(children(value).next().map(|_| value));

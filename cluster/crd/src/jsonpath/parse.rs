@@ -3,7 +3,7 @@
 use super::{JsonPath, Step};
 use api::go::unescape;
 
-/// Limit on brackets within brackets. The grammar has no use for more than a union within a filter.
+/// Maximum nesting of brackets. The grammar needs no more than a union within a filter.
 const MAX_NESTING: usize = 4;
 
 const OPERATOR: [char; 4] = ['!', '<', '>', '='];
@@ -68,7 +68,7 @@ fn closing_quote(text: &str, quote: char) -> Option<usize> {
     text.match_indices(quote).map(|(end, _)| end).find(|end| !text[..*end].ends_with('\\'))
 }
 
-/// Parses what follows a dot, and returns the rest. A backslash takes the next character into the name.
+/// Parses the text after a dot, and returns the rest. A backslash escapes the next character of the name.
 fn dots<'a>(mut text: &'a str, steps: &mut Vec<Step>) -> Option<&'a str> {
     if let Some(after) = text.strip_prefix('.') {
         if matches!(steps.last(), Some(Step::Descendants)) {
@@ -114,7 +114,7 @@ fn brackets(inside: &str, nesting: usize, steps: &mut Vec<Step>) -> Option<()> {
     Some(())
 }
 
-/// Parses what follows `[?(`, and returns the rest.
+/// Parses the text after `[?(`, and returns the rest.
 fn filter<'a>(text: &'a str, nesting: usize, steps: &mut Vec<Step>) -> Option<&'a str> {
     let mut end = text.find([')', '"', '\''])?;
     if let Some(quote) = text[end..].chars().next().filter(|c| *c != ')') {

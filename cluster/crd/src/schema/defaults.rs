@@ -5,8 +5,8 @@ use super::{Additional, META_FIELDS, Schema, embedded};
 use crate::metadata;
 use serde_json::Value;
 
-/// Limit on what defaults may add to one object: the size of the largest request. Defaults apply to the items of other
-/// defaults, so a small schema can describe an object of any size.
+/// Maximum size that defaults may add to one object: the size of the largest request. Defaults apply to the items of
+/// other defaults, so a small schema can describe an object of any size.
 pub(crate) const MAX_ADDED_BYTES: usize = 3 * 1024 * 1024;
 
 /// Sets the defaults. Returns false if it stopped at [`MAX_ADDED_BYTES`].

@@ -40,7 +40,7 @@ pub(crate) fn decode_resource(
     Ok(())
 }
 
-/// Does the same as [`decode`] for a value that cannot be refused: drops what is malformed.
+/// Like [`decode`], but for a value that cannot be refused: drops malformed fields.
 pub(crate) fn repair(schema: &Schema, value: &mut Value) {
     let repaired = for_resources(schema, value, &ROOT, &mut |resource, _| {
         resource.retain(|name, value| value.is_string() || !matches!(&name[..], "apiVersion" | "kind"));

@@ -33,7 +33,7 @@ pub(crate) fn find(format: &str) -> Option<Check> {
         "mac" => is_mac,
         "password" => |_| true,
         "rgbcolor" => is_rgb_color,
-        "ssn" => |text| fits(&text.replace(' ', "-"), "000-00-0000"),
+        "ssn" => |text| matches_template(&text.replace(' ', "-"), "000-00-0000"),
         "uri" => |text| Url::parse_request(text).is_ok(),
         "uuid" => |text| uuid_version(text).is_some(),
         "uuid3" => |text| matches!(uuid_version(text), Some((b'3', _))),
@@ -51,8 +51,8 @@ fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|c| c.is_ascii_digit())
 }
 
-/// Returns whether a text has a form in which `0` stands for any digit.
-fn fits(text: &str, form: &str) -> bool {
+/// Returns whether a string matches a template in which `0` matches any digit.
+fn matches_template(text: &str, form: &str) -> bool {
     let same = |(c, form): (u8, u8)| if form == b'0' { c.is_ascii_digit() } else { c == form };
     text.len() == form.len() && text.bytes().zip(form.bytes()).all(same)
 }
@@ -101,7 +101,7 @@ fn uuid_version(text: &str) -> Option<(u8, bool)> {
 }
 
 fn is_date(text: &str) -> bool {
-    fits(text, "0000-00-00") && text.parse::<api::k8s_openapi::jiff::civil::Date>().is_ok()
+    matches_template(text, "0000-00-00") && text.parse::<api::k8s_openapi::jiff::civil::Date>().is_ok()
 }
 
 fn is_date_time(text: &str) -> bool {
@@ -109,15 +109,19 @@ fn is_date_time(text: &str) -> bool {
     let mut parts = text.split('t');
     let (Some(date), Some(time)) = (parts.next(), parts.next()) else { return false };
     let offset = || time.split_at_checked(time.len().checked_sub(6)?);
-    let offset = || offset().filter(|(_, zone)| fits(zone, "+00:00") || fits(zone, "-00:00")).map(|(time, _)| time);
+    let offset = || {
+        offset()
+            .filter(|(_, zone)| matches_template(zone, "+00:00") || matches_template(zone, "-00:00"))
+            .map(|(time, _)| time)
+    };
     let Some((clock, fraction)) = time.strip_suffix('z').or_else(offset).and_then(|time| time.split_at_checked(8))
     else {
         return false;
     };
-    // Any character may stand before the fraction.
+    // Any character may precede the fraction.
     let mut fraction = fraction.chars();
     is_date(date)
-        && fits(clock, "00:00:00")
+        && matches_template(clock, "00:00:00")
         && clock.split(':').zip([23, 59, 59]).all(|(digits, limit)| is_at_most(digits, limit))
         && (fraction.next().is_none() || is_digits(fraction.as_str()))
 }

@@ -29,7 +29,7 @@ pub(crate) fn validate(schema: &Schema, value: &Value, path: &Path<'_>, errors: 
     schema.for_children(value, path, &mut |schema, value, path| validate(schema, value, path, errors));
 }
 
-/// Returns the key fields of an item. Goes through the item, as the schema can name many more keys than it has fields.
+/// Returns the key fields of an item. Iterates over the item, as the schema can name many more keys than it has fields.
 fn key(schema: &Schema, item: &Value) -> Value {
     let fields = item.as_object().into_iter().flatten().filter(|(name, _)| schema.key_names.contains(*name));
     Value::Object(fields.map(|(name, value)| (name.clone(), value.clone())).collect())

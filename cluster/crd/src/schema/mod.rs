@@ -1,4 +1,4 @@
-//! OpenAPI schemas of custom resources, and all that they do to a value.
+//! OpenAPI schemas of custom resources: pruning, defaulting and validation of values.
 //!
 //! ```text
 //! value ──prune──▶ ──embedded──▶ ──defaults──▶ ──values, lists, embedded, rules──▶ errors
@@ -34,7 +34,7 @@ pub(crate) const META_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 pub(crate) struct Schema {
     /// The keywords that are present, except for `example` and `externalDocs`, which have no effect.
     pub keywords: Vec<String>,
-    /// A number that no other node of the schema has. The root has 0.
+    /// A number that is unique within the schema. The root has 0.
     pub id: usize,
     pub ty: String,
     pub format: String,
@@ -170,7 +170,7 @@ impl Schema {
         })
     }
 
-    /// Sets the fields that follow from the keywords and from the children.
+    /// Sets the fields that are derived from the keywords and from the children.
     fn summarize(&mut self) {
         self.format_check = formats::find(&self.format);
         self.enumeration_steps = self.enumeration.iter().map(|value| 1 + value.to_string().len() / 32).sum();
@@ -207,7 +207,7 @@ impl Schema {
         }
     }
 
-    /// Returns the schema of an object's field, be it a property or an entry of a map.
+    /// Returns the schema of an object's field, which is a property or an entry of a map.
     pub(crate) fn field(&self, name: &str) -> Option<&Schema> {
         self.properties.get(name).or_else(|| self.map_values())
     }
@@ -247,7 +247,7 @@ impl Schema {
         self.items.as_deref().into_iter().chain(self.properties.values()).chain(self.map_values())
     }
 
-    /// Calls a function for this node and all below it, including those in `allOf` and its like.
+    /// Calls a function for this node and all its descendants, including those in `allOf` and the other junctors.
     pub(crate) fn visit<'a>(&'a self, visit: &mut dyn FnMut(&'a Schema)) {
         visit(self);
         let branches = self.all_of.iter().chain(&self.any_of).chain(&self.one_of).chain(self.not.as_deref());

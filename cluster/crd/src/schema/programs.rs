@@ -6,7 +6,7 @@ use cel::{CompileError, Environment, Field, ListType, Program, Shape, Type};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// A rule as the schema has it.
+/// A rule as written in the schema.
 #[derive(Debug)]
 pub(crate) struct Rule {
     pub source: String,
@@ -15,7 +15,7 @@ pub(crate) struct Rule {
     pub reason: Option<String>,
     pub field_path: String,
     pub optional_old_self: Option<bool>,
-    /// All of the rule, which errors show.
+    /// The complete rule, for error messages.
     pub json: Value,
 }
 
@@ -144,8 +144,8 @@ impl Schema {
         Shape::object(&format!("selfType{}", self.id), fields)
     }
 
-    /// Returns whether a resource declares all that rules may see of its type and metadata. Only then do its own
-    /// declarations count, with their bounds.
+    /// Returns whether a resource declares all fields of its type and metadata that rules may see. Only then are its
+    /// own declarations used, with their bounds.
     fn declares_type_and_names(&self) -> bool {
         let has_string = |schema: &Schema, name: &str| schema.properties.get(name).is_some_and(|it| it.ty == "string");
         let has_names = |metadata: &Schema| has_string(metadata, "name") && has_string(metadata, "generateName");

@@ -1,7 +1,7 @@
 //! Evaluates the CEL rules of a schema on a value, within the cost budget of a request.
 //!
 //! On an update, a rule without `oldSelf` that fails on an unchanged value is only a warning (ratcheting). A value that
-//! has no old value counts as unchanged if the nearest value around it that has one is unchanged.
+//! has no old value counts as unchanged if its nearest ancestor that has one is unchanged.
 
 use super::Schema;
 use super::correlation::{OldItems, is_unchanged};
@@ -21,7 +21,7 @@ const EVALUATION_STEPS: usize = 20;
 
 const OUT_OF_BUDGET: &str = "due to running out of cost budget, no further validation rules will be run";
 
-/// A run of rules.
+/// Evaluates rules within a cost budget.
 pub(crate) struct Evaluator<'a> {
     /// The cost that is left, or `None` once the rules have been stopped.
     pub budget: Option<u64>,
@@ -38,7 +38,7 @@ struct Change<'a> {
     unchanged: OnceCell<bool>,
 }
 
-/// A value with its place.
+/// A value with its schema and path.
 #[derive(Clone, Copy)]
 struct Node<'a> {
     schema: &'a Schema,
@@ -47,7 +47,7 @@ struct Node<'a> {
     path: &'a Path<'a>,
     /// False if errors are never ratcheted here.
     ratchets: bool,
-    /// The change of this value or, if it has no old value, of the nearest one around it.
+    /// The change of this value or, if it has no old value, of its nearest ancestor that has one.
     change: Option<&'a Change<'a>>,
 }
 

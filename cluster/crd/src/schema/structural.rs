@@ -1,4 +1,4 @@
-//! The conditions for a structural schema: every value has one type, which is declared outside of `anyOf` and its like.
+//! The conditions for a structural schema: every value has one type, declared outside of junctors such as `anyOf`.
 
 use super::{Additional, Schema};
 use crate::steps::Steps;
@@ -17,7 +17,7 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ("definitions", "definitions"),
 ];
 
-/// Keywords that must not appear within `anyOf` and its like, with upstream's word for their zero value.
+/// Keywords that must not appear within junctors such as `anyOf`, with upstream's word for their zero value.
 const STRUCTURE: [(&str, &str); 12] = [
     ("type", "empty"),
     ("default", "undefined"),
@@ -37,8 +37,8 @@ const STRUCTURE: [(&str, &str); 12] = [
 /// definition within two million states, or about a hundred megabytes.
 const STEPS_PER_STATE: usize = 25;
 
-/// The steps for a pattern that is refused for its size, which shows only after most of the work.
-const STEPS_OF_OVERSIZED: usize = 5_000_000;
+/// The steps for a pattern that is refused for its size, which is detected only after most of the work.
+const OVERSIZED_PATTERN_STEPS: usize = 5_000_000;
 
 pub(crate) fn is_structural(schema: &Schema) -> bool {
     unsupported(schema).is_none() && violations(schema, &ROOT).is_empty()
@@ -81,7 +81,7 @@ pub(crate) fn check_patterns(schema: &Schema, path: &Path<'_>, steps: &mut Steps
                 steps.take((regex.steps("") as usize).saturating_mul(STEPS_PER_STATE));
             }
             Err(error) => {
-                steps.take(if matches!(error, RegexError::TooLarge(_)) { STEPS_OF_OVERSIZED } else { 0 });
+                steps.take(if matches!(error, RegexError::TooLarge(_)) { OVERSIZED_PATTERN_STEPS } else { 0 });
                 let why = format!("must be a valid regular expression, but isn't: {error}");
                 errors.invalid_text(&path.child("pattern"), &schema.pattern, why);
             }
@@ -182,7 +182,7 @@ fn is_exempt(branch: &Schema, parent: &Schema) -> bool {
     is_int_or_string(&parent.any_of) && parent.any_of.iter().any(|exempt| exempt.id == branch.id)
 }
 
-/// Checks that a node within `anyOf` or its like only validates values.
+/// Checks that a node within a junctor such as `anyOf` only validates values.
 fn check_branch(schema: &Schema, exempt_any_of: bool, path: &Path<'_>, errors: &mut Errors) {
     for_branches(schema, path, &mut |branch, path| {
         if !(exempt_any_of && is_exempt(branch, schema)) {

@@ -1,6 +1,6 @@
-//! OpenAPI's validation of values: types, bounds, formats, enums, and `anyOf` and its like.
+//! OpenAPI's validation of values: types, bounds, formats, enums, and junctors such as `anyOf`.
 //!
-//! On an update, a value that is unchanged is not validated (ratcheting), except within `anyOf` and its like.
+//! On an update, a value that is unchanged is not validated (ratcheting), except within junctors.
 //!
 //! If no branch of `anyOf` or `oneOf` accepts a value, upstream reports the errors of the branch that has the highest
 //! score. The functions here return that score, which roughly counts the checks that applied.
@@ -14,7 +14,7 @@ use serde_json::{Map, Number, Value};
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
-/// The steps that it takes to visit a value, in relation to reading one byte.
+/// The steps for visiting a value, where reading one byte is one step.
 const VISIT_STEPS: usize = 10;
 
 /// The share of a search's worst case that counts. Few states of a pattern are active at once, and the worst case would
@@ -24,7 +24,7 @@ const SEARCH_DISCOUNT: usize = 8;
 /// The largest number below which a float holds every integer.
 const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_991.0;
 
-/// A run of validation.
+/// Validates values against a schema.
 pub(crate) struct Validator<'a> {
     /// The path of the value. The fields of errors begin with it, but the names in their messages do not.
     pub base: &'a Path<'a>,
@@ -108,7 +108,7 @@ impl Validator<'_> {
     }
 
     fn check_enum(&mut self, schema: &Schema, value: &Value, at: At<'_>, errors: &mut Errors) {
-        // Upstream converts the value to the type of each candidate, which cuts off a fraction.
+        // Upstream converts the value to the type of each candidate, which truncates a fraction.
         let matches = |allowed: &Value| match (value.as_f64(), allowed.as_i64()) {
             (Some(float), Some(integer)) if !value.is_i64() => float as i64 == integer,
             _ => !value.is_null() && value == allowed,
@@ -259,7 +259,7 @@ impl Validator<'_> {
         for branch in branches {
             let outcome = self.attempt(branch, value, name);
             if !self.steps.take(0) {
-                // The request fails for its steps, and there is nothing to say about this value.
+                // The request fails for exceeding the step limit, so this value gets no error.
                 return (1, Outcome::default());
             }
             let is_valid = outcome.errors.is_empty();
@@ -299,7 +299,7 @@ impl Outcome {
 fn check_number(schema: &Schema, number: &Number, at: At<'_>, errors: &mut Errors) -> usize {
     let value = Value::Number(number.clone());
     let (integer, float) = (number.as_i64(), number.as_f64().unwrap_or_default());
-    // For an integer, upstream cuts off the fraction of the bound.
+    // For an integer, upstream truncates the fraction of the bound.
     let print = |bound: f64| if integer.is_some() { (bound as i64).to_string() } else { Float(bound).to_string() };
     let compare = |bound: f64| integer.map_or_else(|| float.total_cmp(&bound), |integer| integer.cmp(&(bound as i64)));
     if let Some(factor) = schema.multiple_of {
@@ -333,13 +333,13 @@ fn check_number(schema: &Schema, number: &Number, at: At<'_>, errors: &mut Error
     2
 }
 
-/// Returns whether a float counts as an integer. Upstream forgives a small error above a positive one.
+/// Returns whether a float counts as an integer. Upstream tolerates a small error above a positive one.
 fn is_integral(float: f64) -> bool {
     let whole = float.trunc();
     float.abs() <= MAX_EXACT_FLOAT && (float == whole || whole > 0.0 && (float - whole) / (float + whole) < 1e-9)
 }
 
-/// The place of a value. It prints as the field of an error.
+/// The location of a value. It prints as the field of an error.
 #[derive(Clone, Copy)]
 struct At<'a> {
     base: &'a Path<'a>,

@@ -31,7 +31,7 @@ fn visit(
     if let Some(items) = &schema.items {
         visit(items, &path.child("items"), in_meta.map(|place| place.index(0)).as_ref(), evaluator, errors);
     }
-    // Upstream does not look at the defaults under `additionalProperties`.
+    // Upstream does not validate the defaults under `additionalProperties`.
     for (name, property) in &schema.properties {
         let begins = schema.is_resource() && META_FIELDS.contains(&name.as_str());
         let in_meta = if begins { Some(&ROOT) } else { in_meta }.map(|place| place.child(name));
@@ -76,7 +76,7 @@ fn validate_default(
     errors.extend(found.into_vec());
 }
 
-/// Validates a resource that has only this value, at this place, and a type.
+/// Validates a resource that has only a type and this value at this path.
 fn check_in_resource(mut value: Value, mut place: &Path<'_>) -> Result<(), String> {
     loop {
         (value, place) = match place {

@@ -127,7 +127,7 @@ fn record_storage_version(crd: &mut Value) {
     }
 }
 
-/// Validates the metadata, and that the name is `PLURAL.GROUP`. Upstream asks the same of `generateName`.
+/// Validates the metadata, and that the name is `PLURAL.GROUP`. Upstream requires the same of `generateName`.
 fn validate_new_metadata(crd: &Value, errors: &mut Errors) {
     let mut general = Errors::default();
     metadata::validate_create(crd, false, &mut general);
@@ -143,7 +143,7 @@ fn validate_new_metadata(crd: &Value, errors: &mut Errors) {
     errors.extend(general);
 }
 
-/// Validates what upstream checks after the spec.
+/// Runs the checks that upstream runs after those of the spec.
 fn validate_rest(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
     validate_accepted_names(crd, errors);
     validate_stored_versions(crd, errors);

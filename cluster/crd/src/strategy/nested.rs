@@ -22,7 +22,7 @@ fn decode(schema: &mut Value) -> Result<(), String> {
     decode_below(schema)
 }
 
-/// Goes through a schema that is decoded except for the fields with several types.
+/// Walks a schema that is decoded except for the fields with several types.
 fn decode_below(schema: &mut Value) -> Result<(), String> {
     let Value::Object(keywords) = schema else { return Ok(()) };
     for (keyword, value) in keywords {
@@ -38,7 +38,7 @@ fn decode_below(schema: &mut Value) -> Result<(), String> {
             _ => {}
         }
     }
-    // Upstream takes any other value of `items` for none.
+    // Upstream treats any other value of `items` as absent.
     if !schema["items"].is_object() && crate::json::list(&schema["items"]).is_empty() {
         crate::json::remove(schema, "items");
     }

@@ -10,8 +10,8 @@ use std::cmp::Reverse;
 const EXPRESSION_COST_LIMIT: u64 = 10_000_000;
 const SCHEMA_COST_LIMIT: u64 = 100_000_000;
 
-/// The number of expressions that are named if a schema costs too much.
-const MAX_CULPRITS: usize = 4;
+/// Maximum number of expressions that are reported if a schema exceeds its cost limit.
+const MAX_REPORTED_EXPRESSIONS: usize = 4;
 
 const REASONS: [&str; 4] = ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
 
@@ -106,11 +106,11 @@ impl Costs {
             errors.forbidden(path, format_args!("estimated {name} cost {}", excess(cost, EXPRESSION_COST_LIMIT)));
         }
         self.total = self.total.saturating_add(cost);
-        let is_among_highest = self.culprits.get(MAX_CULPRITS - 1).is_none_or(|(lowest, _)| cost > *lowest);
+        let is_among_highest = self.culprits.get(MAX_REPORTED_EXPRESSIONS - 1).is_none_or(|(lowest, _)| cost > *lowest);
         if cost >= SCHEMA_COST_LIMIT / 100 && is_among_highest {
             self.culprits.push((cost, path.to_string()));
             self.culprits.sort_by_key(|(cost, _)| Reverse(*cost));
-            self.culprits.truncate(MAX_CULPRITS);
+            self.culprits.truncate(MAX_REPORTED_EXPRESSIONS);
         }
     }
 

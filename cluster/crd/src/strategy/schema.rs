@@ -15,8 +15,8 @@ const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "st
 
 /// The keywords that the root may have next to the subresource `status`, by their names in upstream's message.
 const ALLOWED_WITH_STATUS: &str = "Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum \
-    MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs \
-    Example XPreserveUnknownFields XValidations";
+                                   MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required \
+                                   Items Properties ExternalDocs Example XPreserveUnknownFields XValidations";
 
 /// Checks that the root has no keyword that would prevent validating the status on its own.
 pub(super) fn validate_root_for_status(json: &Value, path: &Path<'_>, errors: &mut Errors) {
@@ -61,19 +61,19 @@ pub(super) fn validate(
     walk.node(schema, path, Context { compiles, cardinality: Some(1), ..Context::default() });
     let Walk { rule_errors, costs, .. } = walk;
     errors.extend(rule_errors.into_vec());
-    // Most unsupported keywords have had a better message by now.
+    // Most unsupported keywords have already been reported with a better message.
     if let Some(why) = unsupported.filter(|_| root_is_valid && errors.len() == at_start) {
         errors.invalid_text(path, "", why);
     }
     costs.report(path, errors);
 }
 
-/// The facts that a node inherits from those above it.
+/// The context that a node inherits from its ancestors.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Context<'a> {
     /// True if rules can be compiled here.
     compiles: bool,
-    /// The most values that an object can have for this node, if the lists and maps above it have bounds.
+    /// Maximum number of values that an object can have for this node, if the lists and maps above it have bounds.
     pub cardinality: Option<u64>,
     /// The outermost list whose items have no old values.
     pub uncorrelated: Option<&'a Path<'a>>,

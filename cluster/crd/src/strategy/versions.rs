@@ -44,7 +44,7 @@ impl<'a> Versions<'a> {
         }
     }
 
-    /// Validates the list, and of each version what is its own.
+    /// Validates the list, and the parts of each version that are not shared.
     pub(super) fn validate_each(&self, evaluator: &mut Evaluator<'_>, errors: &mut Errors) {
         let path = SPEC.child("versions");
         for (i, version) in self.all.iter().enumerate() {
@@ -66,7 +66,7 @@ impl<'a> Versions<'a> {
         }
     }
 
-    /// Validates what is the same in all versions.
+    /// Validates the parts that all versions share.
     pub(super) fn validate_shared(&self, evaluator: &mut Evaluator<'_>, errors: &mut Errors) {
         if let Some(first) = self.all.first() {
             self.validate_parts(first, true, &SPEC, evaluator, errors);

@@ -75,7 +75,7 @@ fn a_column_that_multiplies_values_is_empty() {
 }
 
 #[test]
-fn a_scale_is_set_only_where_it_can_be() {
+fn a_scale_is_set_only_on_a_valid_path() {
     let set = |path: &str, spec: &str, scale: Option<&str>| {
         let mut version = yaml(
             "{subresources: {scale: {statusReplicasPath: .status.count}},

@@ -11,8 +11,8 @@ fn versions_sort_by_maturity_and_then_by_number() {
     assert_eq!(names, sorted);
 }
 
-/// Converts a list of two widgets, one of which has the target version, with a webhook that patches what it returns.
-fn convert(review_version: &str, object_patch: &str, answer_patch: &str) -> Result<Vec<Value>, String> {
+/// Converts a list of two widgets, one of which has the target version, with a webhook whose response is patched.
+fn convert(review_version: &str, object_patch: &str, response_patch: &str) -> Result<Vec<Value>, String> {
     let metadata = yaml("{metadata: {uid: u, labels: {a: b}, generation: 1}}");
     let objects = [merged(widget(1.into()), yaml("{apiVersion: example.com/v2}")), merged(widget(2.into()), metadata)];
     let review_versions = &["v9".to_owned(), review_version.to_owned()];
@@ -29,7 +29,7 @@ fn convert(review_version: &str, object_patch: &str, answer_patch: &str) -> Resu
     object["apiVersion"] = answer["request"]["desiredAPIVersion"].take();
     answer["response"] = yaml("{uid: r, result: {status: Success}}");
     answer["response"]["convertedObjects"] = [merged(object, yaml(object_patch))].into();
-    review.converted(merged(answer, yaml(answer_patch)))
+    review.converted(merged(answer, yaml(response_patch)))
 }
 
 #[test]
@@ -42,13 +42,13 @@ fn a_webhook_changes_no_metadata_but_labels_and_annotations() {
 }
 
 #[test]
-fn only_v1_requires_the_type_and_uid_of_the_answer() {
+fn only_v1_requires_the_type_and_uid_of_the_response() {
     assert!(convert("v1beta1", "{}", "{kind: null, response: {uid: null}}").is_ok());
     assert_eq!(convert("v2", "{}", "{}").unwrap_err(), "no supported conversion review versions");
 }
 
 #[test]
-fn answers_that_break_the_rules_are_refused() {
+fn invalid_webhook_responses_are_refused() {
     let cases = [
         ("{}", "{apiVersion: null, kind: null}"),
         ("{}", "{response: 1}"),

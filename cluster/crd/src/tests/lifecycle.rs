@@ -143,7 +143,8 @@ fn a_definition_from_an_older_release_is_served_without_its_schema() {
 
 #[test]
 fn a_deprecated_version_recommends_the_best_newer_one() {
-    let versions = "[{name: v1beta1, deprecated: true}, {name: v1, served: true}, {name: v2, served: true}, {name: v3},
+    let versions = "[{name: v1beta1, deprecated: true}, {name: v1, served: true}, {name: v2, served: true}, {name: \
+                    v3},
         {name: v4, deprecated: true}, {name: v5, deprecated: true, deprecationWarning: mine}]";
     let definition = Definition::parse(&widgets(yaml(&format!("{{spec: {{versions: {versions}}}}}"))));
     let warnings: Vec<_> = definition.versions.iter().filter_map(|it| it.deprecation_warning.as_deref()).collect();
@@ -153,8 +154,8 @@ fn a_deprecated_version_recommends_the_best_newer_one() {
 
 #[test]
 fn selectable_fields_are_text_and_empty_if_absent() {
-    let version =
-        "{selectableFields: [{jsonPath: .spec.a}, {jsonPath: .spec.b}], schema: {openAPIV3Schema: {properties:
+    let version = "{selectableFields: [{jsonPath: .spec.a}, {jsonPath: .spec.b}], schema: {openAPIV3Schema: \
+                   {properties:
         {spec: {type: object, properties: {a: {type: integer}, b: {type: string}, c: {type: string}}}}}}}";
     let (definition, object) = (Definition::parse(&created(with_version(yaml(version)))), widget(yaml("{a: 7, c: x}")));
     let values = ["spec.a", "spec.b", "spec.c"].map(|label| definition.versions[0].field(&object, label));

@@ -1,7 +1,7 @@
-//! Compares this crate with the answers of k8s.io/apiextensions-apiserver 0.35.12, as recorded in `answers/`.
+//! Compares this crate with the responses of k8s.io/apiextensions-apiserver 0.35.12, as recorded in `answers/`.
 //!
-//! A line of those files is a request with an argument in YAML. The indented lines after it are upstream's answer.
-//! Answers must come from a real server: do not write the output of this crate into the files.
+//! A line of those files is a request with an argument in YAML. The indented lines after it are upstream's response.
+//! Responses must come from a real server: do not write the output of this crate into the files.
 //!
 //! | request | effect |
 //! |---|---|
@@ -28,7 +28,7 @@ fn objects_are_served_as_upstream_does() {
 }
 
 #[test]
-fn formats_accept_what_upstream_accepts() {
+fn formats_accept_the_same_values_as_upstream() {
     replay(include_str!("answers/formats.txt"));
 }
 

@@ -44,7 +44,7 @@ pub struct Version {
     structural: OnceLock<Option<Schema>>,
 }
 
-/// The facts of a definition that all its versions need.
+/// The parts of a definition that all its versions need.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub group: String,
@@ -156,8 +156,8 @@ impl Version {
         }
     }
 
-    /// Prunes an object that was stored in this version, and sets defaults, as many as the limit on their size allows.
-    /// Upstream does so for the answer to a write too, which then has the defaults of a status that was dropped.
+    /// Prunes an object that was stored in this version, and sets defaults up to the limit on their size. Upstream does
+    /// so for the response to a write too, which then has the defaults of a status that was dropped.
     pub fn read_stored(&self, object: &mut Value) {
         self.prune(object);
         if let Some(schema) = self.structural() {

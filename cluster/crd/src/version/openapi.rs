@@ -62,13 +62,13 @@ impl Version {
     }
 }
 
-/// Rewrites a node and all below it.
+/// Rewrites a node and all its descendants.
 fn publish(schema: &mut Value, format: OpenApi) {
     remove(schema, "example");
     remove(schema, "externalDocs");
     match format {
         OpenApi::V2 => reduce_to_v2(schema),
-        OpenApi::V3 => spell_out_int_or_string(schema),
+        OpenApi::V3 => expand_int_or_string(schema),
     }
     for (keyword, value) in schema.as_object_mut().into_iter().flatten() {
         match (keyword.as_str(), value) {
@@ -86,7 +86,7 @@ fn publish(schema: &mut Value, format: OpenApi) {
     }
 }
 
-/// Removes what version 2 cannot express, and with it what would then refuse valid objects.
+/// Removes the keywords that version 2 cannot express, and those that would then refuse valid objects.
 fn reduce_to_v2(schema: &mut Value) {
     let (nullable, preserves) = (flag(&schema["nullable"]), flag(&schema["x-kubernetes-preserve-unknown-fields"]));
     for keyword in BRANCHES.into_iter().chain(["not", "nullable", "default"]) {
@@ -99,15 +99,15 @@ fn reduce_to_v2(schema: &mut Value) {
     if nullable || preserves && (schema["type"] == "array" || schema["type"] == "object") {
         remove(schema, "type");
     }
-    // Clients of version 2 take a null for an absent field.
+    // Clients of version 2 treat a null as an absent field.
     let is_nullable = |field: &Value| flag(&field["nullable"]) || flag(&schema["additionalProperties"]["nullable"]);
     let is_kept = |name: &&Value| !is_nullable(&schema["properties"][name.as_str().unwrap_or_default()]);
     let required: Vec<Value> = list(&schema["required"]).iter().filter(is_kept).cloned().collect();
     replace(schema, "required", (!required.is_empty()).then(|| required.into()));
 }
 
-/// Adds the `anyOf` that says the same as `x-kubernetes-int-or-string`, for tools that do not know the extension.
-fn spell_out_int_or_string(schema: &mut Value) {
+/// Adds the `anyOf` that is equivalent to `x-kubernetes-int-or-string`, for tools that do not know the extension.
+fn expand_int_or_string(schema: &mut Value) {
     if !flag(&schema["x-kubernetes-int-or-string"]) {
         return;
     }

@@ -74,7 +74,7 @@ impl Version {
         self.scale_paths.as_ref().map(|paths| names(&paths.spec_replicas).collect())
     }
 
-    /// Returns the Scale of an object, for a GET or as the answer to an update.
+    /// Returns the Scale of an object, for a GET or as the response to an update.
     ///
     /// # Errors
     /// 500 if the object has no replicas, or fields of the wrong types.
@@ -142,7 +142,7 @@ fn names(path: &str) -> impl Iterator<Item = &str> {
     path.strip_prefix('.').unwrap_or(path).split('.')
 }
 
-/// Returns the value at a path, which has to have a type of Go. The error is upstream's.
+/// Returns the value at a path, which must have the Go type `expected`. The error is upstream's.
 fn find<'a>(mut value: &'a Value, path: &str, expected: &str) -> Result<Option<&'a Value>, String> {
     let wrong = |depth: usize, value: &Value, expected: &str| {
         let (path, ty) = (names(path).take(depth).collect::<Vec<_>>().join("."), type_name(value));

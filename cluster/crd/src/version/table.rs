@@ -7,7 +7,7 @@ use api::Timestamp;
 use api::go::{Json, Plain};
 use serde_json::Value;
 
-/// Limit on the text of one row. Any number of columns can show the same large value.
+/// Maximum size of the text of one row. Any number of columns can show the same large value.
 const MAX_ROW_BYTES: usize = 3 * 1024 * 1024;
 
 /// A column of a table.

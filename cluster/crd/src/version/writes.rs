@@ -115,7 +115,7 @@ fn content(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten().filter(|(name, _)| *name != "metadata")
 }
 
-/// Ends the validation of an object. Returns the errors of rules that were ratcheted, as warnings.
+/// Runs the last steps of an object's validation. Returns the errors of rules that were ratcheted, as warnings.
 fn validate_lists_and_rules(
     schema: &Schema,
     object: &Value,
@@ -155,8 +155,8 @@ fn warn_of_finalizers(object: &Value, old: Option<&Value>, warnings: &mut Vec<St
         if !name.contains('/') && !is_standard && names::qualified_name(name).is_empty() {
             let path = if name.contains('.') { " including a path (/)" } else { "" };
             warnings.push(format!(
-                "metadata.finalizers: {}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts \
-                 with other finalizer writers",
+                "metadata.finalizers: {}: prefer a domain-qualified finalizer name{path} to avoid accidental \
+                 conflicts with other finalizer writers",
                 Quoted(name)
             ));
         }
