@@ -46,12 +46,16 @@ impl Configuration {
             let (webhooks, spec) = (&object["webhooks"], &object["spec"]);
             let parse = |phase| move |source: &Value| Webhook::parse_all(name, spec::read(source), phase);
             match object["kind"].as_str().unwrap_or_default() {
-                MUTATING => carry(&self.mutating, &mut new.mutating, name, webhooks, parse(Phase::Mutating)),
-                VALIDATING => carry(&self.validating, &mut new.validating, name, webhooks, parse(Phase::Validating)),
-                POLICY => carry(&self.policies, &mut new.policies, name, spec, |it| Policy::new(name, spec::read(it))),
-                BINDING => {
-                    carry(&self.bindings, &mut new.bindings, name, spec, |it| Binding::new(name, spec::read(it)))
+                MUTATING => reuse_or_parse(&self.mutating, &mut new.mutating, name, webhooks, parse(Phase::Mutating)),
+                VALIDATING => {
+                    reuse_or_parse(&self.validating, &mut new.validating, name, webhooks, parse(Phase::Validating))
                 }
+                POLICY => reuse_or_parse(&self.policies, &mut new.policies, name, spec, |it| {
+                    Policy::new(name, spec::read(it))
+                }),
+                BINDING => reuse_or_parse(&self.bindings, &mut new.bindings, name, spec, |it| {
+                    Binding::new(name, spec::read(it))
+                }),
                 _ => {}
             }
         }
@@ -77,8 +81,8 @@ impl Configuration {
         Mutation::new(webhooks(&self.mutating).collect())
     }
 
-    /// Returns the policies that apply to a request. Evaluate all of them, for their warnings, and answer with the
-    /// first denial. They come after validation and before the validating webhooks.
+    /// Returns the policies that apply to a request. Evaluate all of them, for their warnings, and respond with the
+    /// first denial. They run after validation and before the validating webhooks.
     pub fn policies<'a>(&'a self, request: &Request<'a>, objects: Objects<'_>) -> Vec<MatchedPolicy<'a>> {
         if is_exempt_from_policies(&request.resource.group, &request.resource.plural) {
             return Vec::new();
@@ -86,7 +90,7 @@ impl Configuration {
         self.bound.iter().filter_map(|(policy, bindings)| policy.matches(bindings, request, objects)).collect()
     }
 
-    /// Returns the validating webhooks that apply to a request. Call them concurrently, and answer with the first
+    /// Returns the validating webhooks that apply to a request. Call them concurrently, and respond with the first
     /// denial.
     ///
     /// # Errors
@@ -111,7 +115,13 @@ fn is_exempt_from_policies(group: &str, resource: &str) -> bool {
 }
 
 /// Adds an object to `new`, and parses it unless `old` has it with the same source.
-fn carry<T>(old: &ByName<T>, new: &mut ByName<T>, name: &str, source: &Value, parse: impl FnOnce(&Value) -> T) {
+fn reuse_or_parse<T>(
+    old: &ByName<T>,
+    new: &mut ByName<T>,
+    name: &str,
+    source: &Value,
+    parse: impl FnOnce(&Value) -> T,
+) {
     let unchanged = old.get(name).filter(|(known, _)| **known == *source).cloned();
     new.insert(name.to_owned(), unchanged.unwrap_or_else(|| (Arc::new(source.clone()), Arc::new(parse(source)))));
 }

@@ -1,4 +1,4 @@
-//! Admission webhooks and ValidatingAdmissionPolicies as pure functions: what they match, are asked, and decide.
+//! Admission webhooks and ValidatingAdmissionPolicies as pure functions: matching, requests and decisions.
 //!
 //! The module `admission` of the crate `apiserver` calls these functions and the webhooks. It also has the built-in
 //! admission plugins, such as LimitRanger and PodSecurity.
@@ -7,13 +7,13 @@
 //! stored objects ──rebuilt──▶ Configuration ──could_match──▶ no: nothing else to do
 //!                                  │
 //!   1. mutation ──next──▶ Step::Webhook ─┐
-//!   3. validating_webhooks ──────────────┴▶ MatchedWebhook ──call──▶ Call ──(HTTPS)──▶ Outcome ──judge──▶ patched object
+//!   3. validating_webhooks ──────────────┴▶ MatchedWebhook ──call──▶ Call ──HTTPS──▶ Outcome ──judge──▶ patched object
 //!   2. policies ──────────────────────────▶ MatchedPolicy ──evaluate──▶ allowed or denied
 //! ```
 //!
-//! The API server does all I/O: it reads the store, converts objects, sends the calls and applies their time limits.
-//! Matching has two steps because conversion can be a call too: a match first tells the version that it needs, and is
-//! then given the objects in that version. Every `Err(Status)` is the answer to the client.
+//! The API server does all I/O: it reads the store, converts objects, sends the calls and applies their timeouts.
+//! Matching has two steps because conversion can be a call too: a match first reports the version that it needs, and is
+//! then given the objects in that version. Every `Err(Status)` is the response to the client.
 //!
 //! [`validate`] checks the expressions of a configuration that is being written, and [`policy_status`] computes the
 //! status of a policy. Behaviour and messages follow `k8s.io/apiserver/pkg/admission/plugin` 0.35.

@@ -3,10 +3,10 @@
 use crate::warnings::Warnings;
 use std::collections::BTreeMap;
 
-/// Limit on the annotations that webhooks and policies add to one request, the same as for those of an object.
+/// Maximum size of the annotations that webhooks and policies add to one request, the same as for those of an object.
 const MAX_BYTES: usize = 256 << 10;
 
-/// The remarks on a request. They are kept if it is denied.
+/// The warnings and audit annotations of a request. They are kept if it is denied.
 #[derive(Debug, Default)]
 pub struct Remarks {
     pub warnings: Warnings,

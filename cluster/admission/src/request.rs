@@ -63,7 +63,7 @@ pub struct Objects<'a> {
 /// The authorizer behind the variable `authorizer` of expressions. The user is not always that of the request.
 pub type Authorize<'a> = &'a dyn Fn(&User, &Attributes<'_>) -> Decision;
 
-/// The answer of an authorizer.
+/// The decision of an authorizer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     pub allowed: bool,

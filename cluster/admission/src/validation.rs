@@ -1,4 +1,4 @@
-//! The validation of webhook configurations, policies and bindings beyond the rules of `api`: above all, their
+//! The validation of webhook configurations, policies and bindings beyond the rules of `api`, mainly of their
 //! expressions.
 
 use crate::configuration::{BINDING, MUTATING, POLICY, VALIDATING};
@@ -10,7 +10,7 @@ use api::status::FieldError;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// Limit on the `valueExpression` of an audit annotation. Upstream's.
+/// Maximum size of the `valueExpression` of an audit annotation, as in upstream.
 const MAX_VALUE_EXPRESSION_BYTES: usize = 5 * 1024;
 
 /// Returns the errors of an object of the [`KINDS`](crate::KINDS), to be added to those that `api` finds. Objects of
@@ -163,7 +163,7 @@ fn check_audit_annotation(
     }
 }
 
-/// Returns whether a required text has content. Reports white space; `api` reports a text that is empty.
+/// Returns whether a required string has content. Reports one that is only white space; `api` reports an empty one.
 fn is_given(field: &str, text: &str, why: &str, errors: &mut Errors) -> bool {
     if is_blank(text) {
         errors.required(&field, why);

@@ -1,8 +1,8 @@
 //! The warnings that webhooks and policies send to a client, within upstream's limits.
 
-/// Limit on the characters of all warnings, which become headers of the response. Upstream's.
+/// Maximum number of characters of all warnings, which become headers of the response, as in upstream.
 const MAX_TOTAL_CHARS: usize = 4 * 1024;
-/// Limit on the characters of each warning once the total is exceeded. Upstream's.
+/// Maximum number of characters of each warning once the total is exceeded, as in upstream.
 const MAX_TRUNCATED_CHARS: usize = 256;
 
 /// The distinct warnings of a request, in order. They are also sent if the request is denied.

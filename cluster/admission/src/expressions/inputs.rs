@@ -68,7 +68,7 @@ impl<'a> Inputs<'a> {
         let attributes = match &check.target {
             AccessTarget::Path(path) => Attributes { verb: &check.verb, path, ..Attributes::default() },
             AccessTarget::Resource(it) => {
-                // Without the selector, the question is a broader one, which is safe.
+                // Without the selector, the check is broader, which is safe.
                 fields = Fields::parse(&it.field_selector).unwrap_or_default();
                 let required = fields.requirements.iter().filter(|field| field.equal);
                 Attributes {

@@ -14,11 +14,11 @@ use cel::{Output, Program, Type};
 #[derive(Debug)]
 pub struct Expression {
     pub source: String,
-    /// The program, or upstream's reason why there is none.
+    /// The program, or upstream's message for its compile error.
     pub program: Result<Program, String>,
 }
 
-/// The type that an expression must have. As upstream, `dyn` is not good enough.
+/// The type that an expression must have. As upstream, `dyn` is not accepted.
 #[derive(Clone, Copy, Debug)]
 enum Returns {
     Bool,
@@ -94,7 +94,7 @@ impl Conditions {
     /// Returns whether all conditions are true.
     ///
     /// # Errors
-    /// None is false, and some fail. The failure policy decides.
+    /// No condition is false, and at least one has an error. The failure policy decides.
     pub fn hold(&self, inputs: &Inputs<'_>) -> Result<bool, String> {
         if self.0.is_empty() {
             return Ok(true);

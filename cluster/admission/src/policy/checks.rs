@@ -4,10 +4,10 @@ use crate::expressions::{Budget, Conditions, Declarations, Evaluated, Expression
 use crate::spec;
 use cel::{Output, REQUEST_COST_BUDGET};
 
-/// Limit on the result of a `messageExpression`. Upstream's.
+/// Maximum size of the result of a `messageExpression`, as in upstream.
 const MAX_MESSAGE_BYTES: usize = 5 * 1024;
 
-/// Length at which the value of an audit annotation is cut. Upstream's.
+/// Length at which the value of an audit annotation is truncated, as in upstream.
 const MAX_ANNOTATION_BYTES: usize = 10 * 1024;
 
 /// An HTTP status code with its reason.

@@ -1,4 +1,4 @@
-//! ValidatingAdmissionPolicies and their bindings: which of them apply to a request, and what their failures lead to.
+//! ValidatingAdmissionPolicies and their bindings: matching them to a request, and acting on their failures.
 //!
 //! A policy runs once for each binding that matches and each object of parameters that the binding selects.
 
@@ -118,7 +118,8 @@ impl Binding {
         }
     }
 
-    /// Returns whether a run can leave a remark. Only the first denial is reported, but every remark is.
+    /// Returns whether a run can add a warning or an audit annotation. Only the first denial is reported, but all of
+    /// these are.
     fn may_remark(&self, remarks: &Remarks) -> bool {
         self.warns || remarks.annotations.is_some()
     }

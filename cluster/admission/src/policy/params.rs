@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// The stored objects that can be parameters.
 pub trait Params {
-    /// Returns whether objects of the kind are in namespaces, or `None` if the kind is not served in that version.
+    /// Returns whether the kind is namespaced, or `None` if it is not served in that version.
     fn is_namespaced(&self, kind: &ParamKind) -> Option<bool>;
 
     /// Returns the objects of a kind in a namespace, which is empty for cluster-scoped kinds. With a `name`, returns
@@ -20,7 +20,7 @@ pub trait Params {
     fn list(&self, kind: &ParamKind, namespace: &str, name: Option<&str>) -> Result<Vec<Value>, Status>;
 }
 
-/// The place where a policy finds its parameters.
+/// The source of a policy's parameters.
 pub enum Source<'a> {
     Nowhere,
     Kind { kind: &'a ParamKind, namespaced: bool, params: &'a dyn Params },

@@ -8,7 +8,7 @@ use cel::{Field, ListType, Shape};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Limit on the kinds that a policy is checked against. Upstream's.
+/// Maximum number of kinds that a policy is checked against, as in upstream.
 const MAX_KINDS: usize = 10;
 
 /// Returns the new `status` of a stored policy, or `None` if it is up to date.
@@ -43,7 +43,7 @@ fn warnings(spec: &spec::Policy, served: &[&Resource], custom: &dyn Fn(&Resource
         shape(served.iter().find(|it| it.kind == wanted.kind && it.api_version() == wanted.api_version)?)
     });
     let mut kinds = served.to_vec();
-    kinds.retain(|resource| spec.match_constraints.resource_rules.iter().any(|rule| spells_out(rule, resource)));
+    kinds.retain(|resource| spec.match_constraints.resource_rules.iter().any(|rule| names_exactly(rule, resource)));
     kinds.sort_by_key(|resource| (&resource.group, &resource.version, &resource.kind));
     let mut checkers = Vec::new();
     for resource in kinds.into_iter().take(MAX_KINDS) {
@@ -70,14 +70,14 @@ fn warnings(spec: &spec::Policy, served: &[&Resource], custom: &dyn Fn(&Resource
 }
 
 /// Returns whether a rule names a resource without wildcards.
-fn spells_out(rule: &Rule, resource: &Resource) -> bool {
+fn names_exactly(rule: &Rule, resource: &Resource) -> bool {
     let has = |names: &[String], wanted: &str| names.iter().any(|name| name == wanted);
     has(&rule.api_groups, &resource.group)
         && has(&rule.api_versions, &resource.version)
         && has(&rule.resources, &resource.plural)
 }
 
-/// The shapes of built-in types by name, made as they are needed.
+/// The shapes of built-in types by name, built on demand.
 #[derive(Default)]
 struct BuiltIn(BTreeMap<&'static str, Shape>);
 

@@ -50,7 +50,7 @@ fn rules_match_by_operation_version_resource_and_scope() {
 }
 
 #[test]
-fn the_version_of_the_request_is_preferred_and_exact_takes_no_other() {
+fn the_requested_version_is_preferred_and_exact_matches_no_other() {
     let rules = [rule("* x.io/v3 widgets"), rule("* x.io/v2 widgets")];
     assert_eq!(outcome(json!({"rules": rules}), &case("CREATE x.io/v1 widgets")), "call in x.io/v3");
     assert_eq!(outcome(json!({"rules": rules}), &case("CREATE x.io/v2 widgets")), "call");
@@ -73,7 +73,7 @@ fn namespace_selectors_read_the_namespace_or_the_object_that_is_one() {
 }
 
 #[test]
-fn a_missing_namespace_is_an_error_only_if_it_decides() {
+fn a_missing_namespace_is_an_error_only_if_it_affects_the_match() {
     let case = Case { namespace: None, ..case("CREATE v1 pods") };
     let selector = json!({"matchLabels": {"a": "b"}});
     assert_eq!(outcome(json!({}), &case), "call");
@@ -123,7 +123,7 @@ fn nothing_could_match_without_a_rule_or_a_binding() {
 }
 
 #[test]
-fn rebuilding_parses_only_what_has_changed() {
+fn rebuilding_parses_only_changed_objects() {
     fn shared<T: Send + Sync>(value: T) -> T {
         value
     }

@@ -99,7 +99,7 @@ impl Case {
     }
 }
 
-/// Allows only the verb `get`, and gives the question as the reason.
+/// Allows only the verb `get`, and returns the checked attributes as the reason.
 fn authorize(user: &User, it: &Attributes<'_>) -> Decision {
     let reason =
         format!("{} {} {}/{} {}/{}{}", user.name, it.verb, it.group, it.resource, it.namespace, it.name, it.path);

@@ -41,7 +41,7 @@ fn webhooks_run_once_in_the_order_of_their_configurations_if_nothing_changes() {
 }
 
 #[test]
-fn a_webhook_is_reinvoked_only_if_it_asks_and_its_output_has_changed() {
+fn a_webhook_is_reinvoked_only_if_enabled_and_its_output_has_changed() {
     assert_eq!(steps("a br c1 dr", false), "abcd|b");
     assert_eq!(steps("ar1", false), "a|");
     assert_eq!(steps("ar1 b", true), "ab|a");

@@ -88,7 +88,10 @@ fn a_message_expression_falls_back_to_the_message() {
 fn variables_build_on_each_other_and_run_only_if_used() {
     let variables = [("n", "object.spec.replicas"), ("odd", "variables.n % 2 == 1"), ("broken", "object.x")];
     let variables = variables.map(|(name, expression)| json!({"name": name, "expression": expression}));
-    let spec = |source| json!({"variables": variables, "validations": [{"expression": source, "messageExpression": "string(variables.n)"}]});
+    let spec = |source| {
+        json!({"variables": variables,
+        "validations": [{"expression": source, "messageExpression": "string(variables.n)"}]})
+    };
     assert_eq!(verdict(spec("variables.odd"), json!({})), "allowed");
     assert_eq!(verdict(spec("!variables.odd"), json!({})), "422 Invalid: 3");
     let why = "resulted in error: composited variable \"broken\" fails to evaluate: no such key: x";

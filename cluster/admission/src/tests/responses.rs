@@ -1,4 +1,4 @@
-//! The judgement of what webhooks answer.
+//! Tests of the handling of webhook responses.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn mutator(changes: Value) -> Value {
     mutating("m", &[webhook(changes)])
 }
 
-/// Returns an answer that allows the request, with changes.
+/// Returns a response that allows the request, with changes.
 fn review(changes: Value) -> String {
     let response = merged(json!({"uid": "u1", "allowed": true}), changes);
     json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}).to_string()
@@ -102,7 +102,7 @@ fn a_call_without_a_review_fails() {
 }
 
 #[test]
-fn a_review_that_does_not_answer_the_call_fails() {
+fn a_review_that_does_not_match_the_call_fails() {
     let check = |kind: fn(Value) -> Value, body: &str, why: &str| {
         check_fails(kind, ok(body), &format!("received invalid webhook response: {why}"));
     };

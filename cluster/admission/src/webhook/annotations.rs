@@ -30,7 +30,7 @@ impl Call<'_> {
         format!("{prefix}.webhook.admission.k8s.io/round_{round}_index_{index}")
     }
 
-    /// Returns the first fields of a value. They keep upstream's order, because people search these values as text.
+    /// Returns the first fields of a value. They keep upstream's order, because users search these values as text.
     fn names(&self) -> String {
         format!(r#""configuration":{},"webhook":{}"#, json!(self.webhook.configuration), json!(self.webhook.name))
     }

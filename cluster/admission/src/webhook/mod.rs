@@ -19,7 +19,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use std::time::Duration;
 
-/// The timeout of a webhook that sets none, and the longest that it may set. Upstream's.
+/// The default and the maximum timeout of a webhook, as in upstream.
 const DEFAULT_TIMEOUT_SECONDS: i32 = 10;
 const MAX_TIMEOUT_SECONDS: i32 = 30;
 
@@ -51,7 +51,7 @@ enum ReviewVersion {
     V1Beta1,
 }
 
-/// The way to reach a webhook. Calls with equal clients can share connections.
+/// The connection settings of a webhook. Calls with equal clients can share connections.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Client {
     pub endpoint: Endpoint,
@@ -78,7 +78,7 @@ pub struct MatchedWebhook<'a> {
     position: Position,
 }
 
-/// The place of a call among those of its request, which the keys of audit annotations name.
+/// The position of a call among those of its request, as it appears in the keys of audit annotations.
 #[derive(Clone, Copy, Debug, Default)]
 struct Position {
     round: usize,
@@ -89,7 +89,7 @@ struct Position {
 #[derive(Clone, Debug)]
 pub struct Call<'a> {
     pub client: &'a Client,
-    /// The limit on the whole call, from connecting to the last byte.
+    /// The timeout of the whole call, from connecting to the last byte.
     pub timeout: Duration,
     /// The AdmissionReview. [`Call::judge`] does not read it, so it can be taken.
     pub body: Vec<u8>,

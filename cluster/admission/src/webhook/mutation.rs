@@ -15,18 +15,18 @@ pub struct Mutation<'a> {
     /// Index of the next webhook to consider.
     next: usize,
     round: Round,
-    /// The object at the last step, to notice changes.
+    /// The object at the last step, for detecting changes.
     seen: Option<Value>,
     /// Index of the webhook that has been called since the last step.
     called: Option<usize>,
 }
 
-/// The next thing to do for a request.
+/// The next step of a request's mutation.
 #[derive(Clone, Copy, Debug)]
 pub enum Step<'a> {
     /// Call this webhook. If a call was sent, whatever its outcome, report it with [`Mutation::called`].
     Webhook(MatchedWebhook<'a>),
-    /// Run the built-in mutations again, so that they apply to what webhooks have added.
+    /// Run the built-in mutations again, so that they apply to the fields that webhooks have added.
     BuiltIn,
     /// The object is final.
     Done,
@@ -57,7 +57,7 @@ impl<'a> Mutation<'a> {
     /// # Errors
     /// A webhook selects namespaces and that of the request does not exist, or its selector is invalid.
     pub fn next(&mut self, request: &Request<'a>, objects: Objects<'_>) -> Result<Step<'a>, Status> {
-        self.notice_changes(objects.object);
+        self.detect_changes(objects.object);
         let step = self.advance(request, objects)?;
         if self.seen.is_none() && !matches!(step, Step::Done) {
             self.seen = objects.object.cloned();
@@ -70,7 +70,7 @@ impl<'a> Mutation<'a> {
         self.called = self.next.checked_sub(1);
     }
 
-    fn notice_changes(&mut self, object: Option<&Value>) {
+    fn detect_changes(&mut self, object: Option<&Value>) {
         if self.seen.take_if(|seen| Some(&*seen) != object).is_some() {
             if self.round != Round::Second {
                 self.round = Round::First { changed: true };

@@ -3,7 +3,7 @@
 use api::patch::{self, JsonPatchError};
 use serde_json::Value;
 
-/// Limit on a patched object, and on what a patch may copy. It is upstream's limit on the body of a request.
+/// Maximum size of a patched object, and of the values that a patch copies. It is upstream's limit on a request body.
 pub const MAX_OBJECT_BYTES: usize = 3 << 20;
 
 /// Returns the operations of a patch. Webhooks in Go send `null` for none.
@@ -22,7 +22,7 @@ pub fn apply(object: &Value, operations: &[Value]) -> Result<Value, String> {
     if let Some(field) = ["apiVersion", "kind"].into_iter().find(|field| patched[field] != object[field]) {
         return Err(format!("the patch changes the {field} of the object"));
     }
-    // Without this limit, each webhook could add to what the one before it returned.
+    // Without this limit, each webhook could grow the output of the previous one.
     if patched.to_string().len() > MAX_OBJECT_BYTES {
         return Err(format!("the patched object is larger than {MAX_OBJECT_BYTES} bytes"));
     }

@@ -1,4 +1,4 @@
-//! The judgement of what a webhook answered. Nothing in an answer is trusted.
+//! Validates and applies the response of a webhook. Nothing in a response is trusted.
 
 use super::patch::{self, MAX_OBJECT_BYTES};
 use super::{Call, Phase, ReviewVersion, internal};
@@ -13,13 +13,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Limit on the body of a response. Many webhooks echo the request with both objects, and add a patch in base64.
+/// Maximum size of a response body. Many webhooks echo the request with both objects, and add a patch in base64.
 pub const MAX_RESPONSE_BYTES: usize = 4 * MAX_OBJECT_BYTES;
-/// Limit on the part of a response that is quoted in an error. Upstream's.
+/// Maximum size of the part of a response that is quoted in an error, as in upstream.
 const MAX_QUOTED_BYTES: usize = 2048;
-/// Limit on the message of a denial, and on its details. It has room for the reports of policy engines.
+/// Maximum size of the message of a denial, and of its details. It has room for the reports of policy engines.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
-/// Limit on the warnings that are read from a response. No more distinct ones can be sent to the client.
+/// Maximum number of warnings that are read from a response. No more distinct ones can be sent to the client.
 const MAX_WARNINGS: usize = 4096;
 
 /// The reasons that clients know. Any other becomes upstream's unknown reason, which is empty.
@@ -85,9 +85,9 @@ struct Denial {
 }
 
 impl Call<'_> {
-    /// Judges the outcome of the call. `object` is the one that was sent. Returns `None` if the request is allowed as
-    /// it is, which includes failures that are ignored. Otherwise returns the patched object, of the same version and
-    /// kind: decode and default it like a body, and answer with [`Status::internal`] if that fails.
+    /// Evaluates the outcome of the call. `object` is the one that was sent. Returns `None` if the request is allowed
+    /// unchanged, which includes failures that are ignored. Otherwise returns the patched object, of the same version
+    /// and kind: decode and default it like a body, and respond with [`Status::internal`] if that fails.
     ///
     /// # Errors
     /// The webhook denies the request; the call failed and its failure policy is `Fail`; or its patch does not apply,
@@ -161,7 +161,7 @@ impl Call<'_> {
         self.webhook.failed(why)
     }
 
-    /// Checks that a review answers this call. Upstream checks almost nothing in v1beta1.
+    /// Checks that a review is the response to this call. Upstream checks almost nothing in v1beta1.
     fn verify(&self, review: Review) -> Result<Response, String> {
         let response = review.response.ok_or("webhook response was absent")?;
         if self.version == ReviewVersion::V1Beta1 {
@@ -234,10 +234,9 @@ fn http_error(code: u16, body: &[u8]) -> String {
         422 => "the server rejected our request due to an error in our request".to_owned(),
         429 => "the server has received too many requests and has asked us to try again later".to_owned(),
         503 => "the server is currently unable to handle the request".to_owned(),
-        504 => {
-            "the server was unable to return a response in the time allotted, but may still be processing the request"
-                .to_owned()
-        }
+        504 => "the server was unable to return a response in the time allotted, but may still be processing the \
+                request"
+            .to_owned(),
         500.. => format!("an error on the server ({text:?}) has prevented the request from succeeding"),
         _ => format!("the server responded with the status code {code} but did not return more information"),
     }
