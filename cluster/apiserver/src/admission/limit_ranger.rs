@@ -312,8 +312,7 @@ mod tests {
             &bounds,
             "cpu=50m/cpu=2 cpu=50m/cpu=2",
             expect![
-                "[minimum cpu usage per Container is 100m, but request is 50m, maximum cpu usage per Container is 1, \
-                 but limit is 2]"
+                "[minimum cpu usage per Container is 100m, but request is 50m, maximum cpu usage per Container is 1, but limit is 2]"
             ],
         );
         check(
@@ -321,8 +320,7 @@ mod tests {
             &bounds,
             "/",
             expect![
-                "[minimum cpu usage per Container is 100m.  No request is specified, maximum cpu usage per Container \
-                 is 1.  No limit is specified]"
+                "[minimum cpu usage per Container is 100m.  No request is specified, maximum cpu usage per Container is 1.  No limit is specified]"
             ],
         );
         check(
@@ -390,8 +388,7 @@ mod tests {
             range("Container", &[("default", "cpu=1,memory=1Gi"), ("defaultRequest", "cpu=500m,memory=1Gi")]);
         let mut pod = spec("cpu=1/ /memory=2Gi");
         expect![
-            "LimitRanger plugin set: memory request for container c0; cpu, memory limit for container c0; cpu, memory \
-             request for container c1; cpu limit for container c1"
+            "LimitRanger plugin set: memory request for container c0; cpu, memory limit for container c0; cpu, memory request for container c1; cpu limit for container c1"
         ]
         .assert_eq(&merge(&defaults, &mut pod).unwrap_or_default());
         assert_eq!(merge(&defaults, &mut pod), None);

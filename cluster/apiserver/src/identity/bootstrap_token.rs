@@ -114,8 +114,7 @@ mod tests {
                 ("expiration", "1970-01-01T00:00:01Z"),
             ],
             expect![
-                "system:bootstrap:abcdef of system:bootstrappers, system:bootstrappers:a, system:bootstrappers:a:b, \
-                 system:authenticated"
+                "system:bootstrap:abcdef of system:bootstrappers, system:bootstrappers:a, system:bootstrappers:a:b, system:authenticated"
             ],
         );
         check_values(

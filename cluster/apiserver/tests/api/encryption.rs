@@ -64,9 +64,7 @@ fn a_missing_key_is_an_error_on_every_path() {
         let body = api.create(SECRETS, &secret("s")).await.to_string();
         let error = brief(&keyless.call("GET", &format!("{SECRETS}/s"), "").await);
         expect![
-            "500 InternalError: Internal error occurred: cannot decrypt the Secret a/s: this server lacks the \
-             encryption key a7937b64b8caa58f; add it to the file of --encryption-key-file from another server's, and \
-             restart this server"
+            "500 InternalError: Internal error occurred: cannot decrypt the Secret a/s: this server lacks the encryption key a7937b64b8caa58f; add it to the file of --encryption-key-file from another server's, and restart this server"
         ]
         .assert_eq(&error);
         let selected = "?labelSelector=app";

@@ -216,8 +216,7 @@ mod tests {
             699,
             json!({}),
             expect![
-                "oidc: verify token: oidc: current time 1970-01-01T00:11:39Z before the nbf (not before) time: \
-                 1970-01-01T00:16:40Z"
+                "oidc: verify token: oidc: current time 1970-01-01T00:11:39Z before the nbf (not before) time: 1970-01-01T00:16:40Z"
             ],
         );
         check(

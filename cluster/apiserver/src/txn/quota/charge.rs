@@ -226,8 +226,7 @@ mod tests {
             &["cpu=2 memory=1Gi pods=9 / cpu=1500m memory=1Gi pods=1"],
             "cpu=1 memory=1Mi",
             expect![
-                "exceeded quota: q0, requested: cpu=1,memory=1Mi, used: cpu=1500m,memory=1Gi, limited: \
-                 cpu=2,memory=1Gi"
+                "exceeded quota: q0, requested: cpu=1,memory=1Mi, used: cpu=1500m,memory=1Gi, limited: cpu=2,memory=1Gi"
             ],
         );
     }
