@@ -12,7 +12,7 @@ fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=SEAWORTHY_BUILD");
     if env::var_os("SEAWORTHY_BUILD").is_none()
-        && let Some(build) = of_repository()
+        && let Some(build) = repository_commit()
     {
         println!("cargo::rustc-env=SEAWORTHY_BUILD={build}");
     }
@@ -20,7 +20,7 @@ fn main() {
 
 /// Returns the commit and its date, or `None` if git does not track this file: an archive may be unpacked within
 /// another repository.
-fn of_repository() -> Option<String> {
+fn repository_commit() -> Option<String> {
     git(&["ls-files", "--error-unmatch", "build.rs"])?;
     // These files change when another commit is checked out or made: HEAD, and its reflog or, if none is kept, the
     // branch.

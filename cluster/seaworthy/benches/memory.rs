@@ -1,4 +1,4 @@
-//! Measures whether a server gives memory back: `cargo bench -p seaworthy --bench memory [-- MINUTES]`.
+//! Measures whether a server releases memory: `cargo bench -p seaworthy --bench memory [-- MINUTES]`.
 //!
 //! Starts a cluster in one process, writes a ConfigMap of a megabyte 1,000 times, creates 10,000 pods, and creates,
 //! updates and deletes small objects for MINUTES, 10 by default. Then it deletes everything and waits until the history
@@ -21,15 +21,15 @@ const LARGE_UPDATES: usize = 1_000;
 const LARGE_BYTES: usize = 1_000_000;
 const PODS: usize = 10_000;
 const MINUTES: u64 = 10;
-/// Limit for the memory after, as a multiple of the memory before.
-const MOST: f64 = 1.5;
+/// Maximum ratio of the final memory to the initial memory.
+const MAX_GROWTH: f64 = 1.5;
 /// Number of concurrent requests.
-const AT_ONCE: usize = 16;
-/// History is kept for five minutes. Compaction, a snapshot and the return of free memory follow within four more.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(9 * 60);
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CONCURRENCY: usize = 16;
+/// History is kept for five minutes. Compaction, a snapshot and the release of free memory follow within four more.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(9 * 60);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A cluster in a process and a folder of its own.
+/// A cluster with its own process and directory.
 struct Cluster {
     dir: PathBuf,
     process: Child,
@@ -112,7 +112,7 @@ async fn churn(client: &Client, worker: usize, until: Instant) -> anyhow::Result
 async fn delete_all<T: Object>(client: &Client) -> anyhow::Result<()> {
     let all = client.list::<T>("default", &ListOptions::default()).await?.items;
     let now = DeleteOptions { grace_s: Some(0), ..DeleteOptions::default() };
-    for some in all.chunks(AT_ONCE) {
+    for some in all.chunks(CONCURRENCY) {
         for deleted in join_all(some.iter().map(|it| client.delete::<T>("default", it.name(), &now))).await {
             deleted?;
         }
@@ -131,8 +131,8 @@ async fn measure(minutes: u64) -> anyhow::Result<ExitCode> {
         large = client.update(&large).await?;
     }
     println!("after {LARGE_UPDATES} writes of a megabyte: {} MB", cluster.memory().0);
-    for first in (0..PODS).step_by(AT_ONCE) {
-        let pods: Vec<Pod> = (first..first + AT_ONCE).map(pod).collect();
+    for first in (0..PODS).step_by(CONCURRENCY) {
+        let pods: Vec<Pod> = (first..first + CONCURRENCY).map(pod).collect();
         for made in join_all(pods.iter().map(|pod| client.create(pod))).await {
             made?;
         }
@@ -140,7 +140,7 @@ async fn measure(minutes: u64) -> anyhow::Result<ExitCode> {
     println!("with {PODS} pods: {} MB", cluster.memory().0);
     let until = Instant::now() + Duration::from_secs(minutes * 60);
     let mut writes = 0;
-    for done in join_all((0..AT_ONCE).map(|worker| churn(&client, worker, until))).await {
+    for done in join_all((0..CONCURRENCY).map(|worker| churn(&client, worker, until))).await {
         writes += done?;
     }
     println!("after {minutes} minutes with {writes} more writes: {} MB", cluster.memory().0);
@@ -149,8 +149,8 @@ async fn measure(minutes: u64) -> anyhow::Result<ExitCode> {
     let deleted = Instant::now();
     let mut after = cluster.memory();
     let mut told = Duration::ZERO;
-    while after.0 as f64 > before as f64 * MOST && deleted.elapsed() < FORGOTTEN_AFTER {
-        sleep(LOOK_EVERY).await;
+    while after.0 as f64 > before as f64 * MAX_GROWTH && deleted.elapsed() < RELEASE_TIMEOUT {
+        sleep(POLL_INTERVAL).await;
         after = cluster.memory();
         if deleted.elapsed() >= told + Duration::from_secs(60) {
             told = deleted.elapsed();
@@ -161,7 +161,7 @@ async fn measure(minutes: u64) -> anyhow::Result<ExitCode> {
     let ratio = left as f64 / before.max(1) as f64;
     println!("at its peak: {peak} MB");
     println!("{} s after all was deleted: {left} MB, {ratio:.2} times as much as before", deleted.elapsed().as_secs());
-    Ok(if ratio <= MOST { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if ratio <= MAX_GROWTH { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn main() -> ExitCode {

@@ -16,9 +16,9 @@ use seaworthy::Authority;
 use std::time::Duration;
 
 /// Number of objects in a list.
-const LISTED: usize = 100;
+const LIST_SIZE: usize = 100;
 
-/// Path of these objects.
+/// API path of the ConfigMaps.
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 #[derive(Parser)]
@@ -40,14 +40,14 @@ struct Arguments {
 
 /// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Asked {
+enum RequestKind {
     Livez,
     Create,
     Get,
     List,
 }
 
-impl Asked {
+impl RequestKind {
     const ALL: [Self; 4] = [Self::Livez, Self::Create, Self::Get, Self::List];
 
     /// Returns the request with this number.
@@ -55,7 +55,7 @@ impl Asked {
         match self {
             Self::Livez => (Method::GET, "/livez".to_owned(), String::new()),
             Self::Create => (Method::POST, MAPS.to_owned(), object(&format!("made-{number}"), "made")),
-            Self::Get => (Method::GET, format!("{MAPS}/listed-{}", number % LISTED), String::new()),
+            Self::Get => (Method::GET, format!("{MAPS}/listed-{}", number % LIST_SIZE), String::new()),
             Self::List => (Method::GET, format!("{MAPS}?labelSelector=latency%3Dlisted"), String::new()),
         }
     }
@@ -75,45 +75,45 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
     let tls = authority.client("latency", Some("system:masters"), Timestamp::now())?;
     let client = Client::new(ClientConfig { tls, ..ClientConfig::new(vec![arguments.server], "latency") });
     clean(&client).await?;
-    for number in 0..LISTED {
-        ask(&client, (Method::POST, MAPS.to_owned(), object(&format!("listed-{number}"), "listed"))).await?;
+    for number in 0..LIST_SIZE {
+        send_request(&client, (Method::POST, MAPS.to_owned(), object(&format!("listed-{number}"), "listed"))).await?;
     }
-    println!("{} requests of each kind; a list has {LISTED} objects", arguments.requests);
+    println!("{} requests of each kind; a list has {LIST_SIZE} objects", arguments.requests);
     println!("clients  request     p50 ms   p99 ms   x livez   requests/s");
     for clients in arguments.clients {
         let mut baseline = None;
-        for asked in Asked::ALL {
+        for kind in RequestKind::ALL {
             let began = Instant::now();
-            let mut times = pass(&client, asked, clients, arguments.requests).await?;
+            let mut times = pass(&client, kind, clients, arguments.requests).await?;
             let seconds = began.elapsed().as_secs_f64();
             times.sort();
             let at = |percent: usize| times[(times.len() - 1) * percent / 100].as_secs_f64() * 1_000.0;
             let livez = *baseline.get_or_insert(at(50));
             println!(
                 "{clients:>7}  {:<8}  {:>8.3} {:>8.3}  {:>8.2}  {:>11.0}",
-                format!("{asked:?}").to_lowercase(),
+                format!("{kind:?}").to_lowercase(),
                 at(50),
                 at(99),
                 at(50) / livez,
                 times.len() as f64 / seconds
             );
         }
-        clean_made(&client).await?;
+        delete_created(&client).await?;
     }
     clean(&client).await
 }
 
 /// Sends the requests from concurrent clients, and returns the duration of each request.
-async fn pass(client: &Client, asked: Asked, clients: usize, requests: usize) -> anyhow::Result<Vec<Duration>> {
+async fn pass(client: &Client, kind: RequestKind, clients: usize, requests: usize) -> anyhow::Result<Vec<Duration>> {
     let mut tasks = Vec::new();
     for place in 0..clients {
         let client = client.clone();
         let mine = async move {
             let mut times = Vec::new();
             for number in (place..requests).step_by(clients) {
-                let request = asked.request(number);
+                let request = kind.request(number);
                 let began = Instant::now();
-                ask(&client, request).await?;
+                send_request(&client, request).await?;
                 times.push(began.elapsed());
             }
             anyhow::Ok(times)
@@ -127,16 +127,16 @@ async fn pass(client: &Client, asked: Asked, clients: usize, requests: usize) ->
     Ok(times)
 }
 
-async fn ask(client: &Client, (method, path, body): (Method, String, String)) -> anyhow::Result<()> {
+async fn send_request(client: &Client, (method, path, body): (Method, String, String)) -> anyhow::Result<()> {
     let answer = client.request(method, &path, JSON, body.into()).await?;
     ensure!((200..300).contains(&answer.code), "{path}: {} {}", answer.code, String::from_utf8_lossy(&answer.body));
     Ok(())
 }
 
-async fn clean_made(client: &Client) -> anyhow::Result<()> {
-    ask(client, (Method::DELETE, format!("{MAPS}?labelSelector=latency%3Dmade"), String::new())).await
+async fn delete_created(client: &Client) -> anyhow::Result<()> {
+    send_request(client, (Method::DELETE, format!("{MAPS}?labelSelector=latency%3Dmade"), String::new())).await
 }
 
 async fn clean(client: &Client) -> anyhow::Result<()> {
-    ask(client, (Method::DELETE, format!("{MAPS}?labelSelector=latency"), String::new())).await
+    send_request(client, (Method::DELETE, format!("{MAPS}?labelSelector=latency"), String::new())).await
 }

@@ -85,16 +85,16 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
         create(&client, &arguments.image, &format!("many-{number}")).await?;
     }
     let began = Instant::now();
-    while client.list::<Pod>("default", &ListOptions::default()).await?.items.iter().any(|pod| !runs(pod)) {
+    while client.list::<Pod>("default", &ListOptions::default()).await?.items.iter().any(|pod| !is_running(pod)) {
         ensure!(began.elapsed() < Duration::from_secs(600), "the pods do not come to run");
         sleep(Duration::from_secs(1)).await;
     }
     println!("{} pods run after {:.0} s", arguments.pods, began.elapsed().as_secs_f64());
-    // Wait until the work that the starts have caused is over.
+    // Wait for the background work from the starts to finish.
     sleep(Duration::from_secs(20)).await;
-    let (before, began) = (processor_seconds(arguments.pid)?, Instant::now());
+    let (before, began) = (cpu_seconds(arguments.pid)?, Instant::now());
     sleep(Duration::from_secs(arguments.seconds)).await;
-    let share = (processor_seconds(arguments.pid)? - before) / began.elapsed().as_secs_f64();
+    let share = (cpu_seconds(arguments.pid)? - before) / began.elapsed().as_secs_f64();
     println!("the agent then uses {:.2} % of a core and {:.0} MB", share * 100.0, resident_mb(arguments.pid)?);
     for number in 0..arguments.pods {
         delete(&client, &format!("many-{number}")).await?;
@@ -102,7 +102,7 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Times the creation and start of a sandbox with a container, and removes them. `files` is a folder for the node's
+/// Times the creation and start of a sandbox with a container, and removes them. `files` is a directory for the node's
 /// files that the container mounts.
 async fn start_directly(runtime: &Cri, image: &str, files: &str, number: usize) -> anyhow::Result<f64> {
     let uid = format!("direct-{number}");
@@ -157,7 +157,7 @@ async fn start_directly(runtime: &Cri, image: &str, files: &str, number: usize) 
 /// Times a pod from its creation until the API reports it as running, and deletes it.
 async fn start_pod(client: &Client, image: &str, number: usize) -> anyhow::Result<f64> {
     let name = format!("one-{number}");
-    // Polling would take processor time from the start, which the baseline does not lose.
+    // Watch instead of polling, which would use CPU time that the baseline does not.
     let options = WatchOptions { field_selector: format!("metadata.name={name}"), ..WatchOptions::default() };
     let mut events = client.watch::<Pod>("default", &options).await?;
     let began = Instant::now();
@@ -165,7 +165,7 @@ async fn start_pod(client: &Client, image: &str, number: usize) -> anyhow::Resul
     loop {
         let event = timeout(Duration::from_secs(60), events.next()).await.ok().flatten();
         let event = event.with_context(|| format!("{name} does not come to run"))??;
-        if matches!(event, WatchEvent::Added(pod) | WatchEvent::Modified(pod) if runs(&pod)) {
+        if matches!(event, WatchEvent::Added(pod) | WatchEvent::Modified(pod) if is_running(&pod)) {
             break;
         }
     }
@@ -177,7 +177,7 @@ async fn start_pod(client: &Client, image: &str, number: usize) -> anyhow::Resul
     Ok(took)
 }
 
-fn runs(pod: &Pod) -> bool {
+fn is_running(pod: &Pod) -> bool {
     pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"))
 }
 
@@ -201,9 +201,8 @@ fn median(mut times: Vec<f64>) -> f64 {
     times.get(times.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// Returns the user and system time of a process: the 14th and 15th word of its `stat`, of which the second may contain
-/// blanks.
-fn processor_seconds(pid: u32) -> anyhow::Result<f64> {
+/// Returns the user and system time of a process: fields 14 and 15 of its `stat`. Field 2 may contain spaces.
+fn cpu_seconds(pid: u32) -> anyhow::Result<f64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).context("the agent's process is gone")?;
     let words = stat.rsplit_once(") ").context("no stat of a process")?.1.split(' ');
     let ticks: f64 = words.skip(11).take(2).filter_map(|word| word.parse::<f64>().ok()).sum();

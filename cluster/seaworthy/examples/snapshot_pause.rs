@@ -5,8 +5,8 @@
 //! cargo run --release -p seaworthy --example snapshot_pause -- --data-dir ./pause --megabytes 1000
 //! ```
 //!
-//! Use a cluster that you can discard: it keeps the ConfigMaps that fill it. The snapshot goes to the store's own disk, which
-//! is the worst case.
+//! Use a disposable cluster: the ConfigMaps that fill it are not deleted. The snapshot is written to the store's own
+//! disk, which is the worst case.
 
 use clap::Parser;
 use client::{Client, JSON, Method};
@@ -15,7 +15,7 @@ use seaworthy::{AdminClient, backup};
 use std::time::Duration;
 
 /// Time for the store to finish compacting its log after it was filled.
-const SETTLE: Duration = Duration::from_secs(20);
+const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 #[derive(Parser)]
 #[command(about = "Measures how long writes take during a snapshot")]
@@ -38,7 +38,7 @@ async fn measure(Arguments { data_dir, megabytes }: Arguments) -> anyhow::Result
     for _ in 0..megabytes * 10 {
         create(&client, 100_000).await?;
     }
-    sleep(SETTLE).await;
+    sleep(SETTLE_TIME).await;
 
     let began = Instant::now();
     let saving =

@@ -1,4 +1,4 @@
-//! The program's allocator. Objects of the API consist of many small allocations, for which mimalloc is much faster than the
+//! The global allocator. API objects consist of many small allocations, for which mimalloc is much faster than the
 //! allocators of glibc and musl.
 
 #![expect(unsafe_code, reason = "mimalloc and madvise have only C interfaces")]
@@ -11,7 +11,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const MADV_NOHUGEPAGE: c_int = 15;
 
 unsafe extern "C" {
-    /// The signature of version 2, which numbers arenas from 1.
+    /// The signature in mimalloc 2, which numbers arenas from 1.
     fn mi_arena_area(arena: c_int, size: *mut usize) -> *mut c_void;
     fn madvise(start: *mut c_void, size: usize, advice: c_int) -> c_int;
 }
@@ -28,8 +28,9 @@ pub fn configure() {
     });
 }
 
-/// Each thread's heap would take at least one huge page, and the kernel would fill returned memory again to form huge pages.
-/// mimalloc's own option disables them for the whole process, which containers would inherit.
+/// Disables huge pages for the arenas. Otherwise each thread's heap takes at least one huge page, and the kernel
+/// refills released memory to form huge pages. mimalloc's own option disables them for the whole process, which
+/// containers would inherit.
 fn avoid_huge_pages() {
     for arena in 1.. {
         let mut size = 0;

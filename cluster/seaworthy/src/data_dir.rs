@@ -10,8 +10,8 @@
 //! agent.json       an agent's certificates                  nodes/NAME/        a node's state
 //! ```
 //!
-//! **Invariant:** a directory that is refused is left as it was, but for the lock's empty file
-//! (`a_directory_of_something_else_is_refused_and_left_as_it_was` in tests/integration/up.rs).
+//! **Invariant:** a refused directory is left unchanged, except for the empty lock file
+//! (`a_foreign_directory_is_refused_and_left_unchanged` in tests/integration/up.rs).
 
 use remedy::Remedy;
 use roles::files;
@@ -39,7 +39,7 @@ impl Purpose {
     /// Returns whether a directory with these files can have this purpose. Those of `up` look like a server's.
     fn fits(self, names: &[String]) -> bool {
         let has = |wanted: [&str; 2]| names.iter().any(|name| wanted.contains(&name.as_str()));
-        let is_new = names.iter().all(|name| name == VERSION || OF_A_NEW_DIRECTORY.contains(&name.as_str()));
+        let is_new = names.iter().all(|name| name == VERSION || ALLOWED_IN_NEW_DIR.contains(&name.as_str()));
         is_new
             || match self {
                 Purpose::Up => false,
@@ -54,7 +54,7 @@ pub(crate) const VERSION: &str = "VERSION";
 /// Marks a directory that a restore or a recovery is writing. Its first line is that command.
 pub(crate) const UNFINISHED: &str = "UNFINISHED";
 /// The files that a directory may contain and still count as new.
-pub(crate) const OF_A_NEW_DIRECTORY: [&str; 3] = [LOCK, ".VERSION.tmp", "lost+found"];
+pub(crate) const ALLOWED_IN_NEW_DIR: [&str; 3] = [LOCK, ".VERSION.tmp", "lost+found"];
 
 /// A data directory that is locked for this process. Dropping it unlocks it.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ pub(crate) struct DataDir {
     _lock: DirLock,
 }
 
-/// The reason why a directory cannot be used, as a sentence for the operator.
+/// An error opening a data directory. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// Another process uses it.
@@ -78,10 +78,10 @@ pub enum DataDirError {
         /// The content of its VERSION.
         found: String,
     },
-    /// Its VERSION is empty or cut off, and its other files do not show its purpose.
+    /// Its VERSION is empty or truncated, and its other files do not show its purpose.
     #[error(
-        "{path}/VERSION is empty or cut off; if this command has created the directory, write the line {line:?} to that \
-         file, and otherwise choose another directory with --data-dir"
+        "{path}/VERSION is empty or cut off; if this command has created the directory, write the line {line:?} to \
+         that file, and otherwise choose another directory with --data-dir"
     )]
     Unmarked { path: String, line: &'static str },
     /// It has no VERSION, but other files.
@@ -117,7 +117,7 @@ impl DataDir {
         let version = files::read(&dir, VERSION).await.map_err(io)?;
         if version.is_none() && !dir.exists(UNFINISHED).await.map_err(io)? {
             let names = dir.list().await.map_err(io)?;
-            if let Some(found) = names.into_iter().find(|name| !OF_A_NEW_DIRECTORY.contains(&name.as_str())) {
+            if let Some(found) = names.into_iter().find(|name| !ALLOWED_IN_NEW_DIR.contains(&name.as_str())) {
                 return Err(DataDirError::NotOurs { path: path.to_owned(), found });
             }
         }

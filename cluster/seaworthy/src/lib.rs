@@ -1,7 +1,7 @@
 //! Seaworthy: the program around the [`roles`] of the orchestrator.
 //!
-//! The same [`cli::run`] runs on a real machine and on a simulated host; only it knows of arguments, environment variables
-//! and signals. The binary adds `main.rs`, `allocator.rs` and `logs.rs`.
+//! The same [`cli::run`] runs on a real machine and on a simulated host. No other module handles arguments, environment
+//! variables or signals. The binary adds `main.rs`, `allocator.rs` and `logs.rs`.
 //!
 //! | module | job |
 //! |---|---|

@@ -10,7 +10,7 @@ const SILENT: &str = "mark=off,lead=off,effect=off,container=off";
 /// Starts logging in `format`, with `filter`.
 ///
 /// # Errors
-/// Returns the mistake in the filter.
+/// Fails if the filter is invalid.
 pub fn start(format: LogFormat, filter: &str) -> Result<(), String> {
     let filter = EnvFilter::try_new(format!("{SILENT},{filter}"))
         .map_err(|error| format!("--log {filter} is not a valid log filter: {error}"))?;

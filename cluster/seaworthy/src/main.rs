@@ -1,4 +1,4 @@
-//! The `seaworthy` binary: the allocator, the logs and the commit around [`cli::run`].
+//! The `seaworthy` binary. It adds the allocator, logging and build information to [`cli::run`].
 
 use seaworthy::Build;
 use seaworthy::cli::{self, Program};

@@ -6,14 +6,14 @@
 //!                                        └─▶ kubeconfig                                    controllers, scheduler
 //! ```
 //!
-//! Everything is in the data directory, so the process may end in any way and continue where it was: pods keep their
-//! UIDs, and hollow containers seem to have continued to run.
+//! All state is in the data directory, so the process can be killed at any time and resume later: pods keep their UIDs,
+//! and hollow containers appear to have kept running.
 //!
 //! The lock on the data directory proves that no other server exists. So the roles start in order without retries, and
 //! take their Leases in a new epoch without waiting for a predecessor.
 //!
-//! **Invariant:** only the API server listens, and hollow nodes and their pods on loopback; nobody is served without a
-//! token or a certificate (`nothing_is_open_wider_than_it_must_be` in tests/integration/up.rs).
+//! **Invariant:** only the API server listens, and hollow nodes and their pods on loopback; no request is served
+//! without a token or a certificate (`ports_and_file_permissions_are_minimal` in tests/integration/up.rs).
 
 use crate::data_dir::{DataDir, DataDirError, Purpose};
 use crate::pki::MASTERS;
@@ -40,7 +40,7 @@ use std::time::Duration;
 use store::server::{MemberConfig, StopReason};
 
 /// Interval between checks whether the nodes are ready, too short for a person to notice.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Configuration of a whole cluster in one process.
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ pub struct UpConfig {
     pub data_dir: String,
     /// Address on which the API server listens, `ip:port`; port 0 picks a free one.
     pub listen: String,
-    /// Further names and addresses by which clients reach it.
+    /// Additional names and addresses by which clients reach it.
     pub names: Vec<String>,
     /// Number of hollow nodes. With real containers, this machine is the only node.
     pub nodes: u32,
@@ -82,10 +82,10 @@ impl UpConfig {
     }
 }
 
-/// The reason why a cluster does not start or cannot continue, as a sentence for the operator.
+/// An error starting or running a cluster. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum UpError {
-    /// The configuration is wrong.
+    /// The configuration is invalid.
     #[error("{0}")]
     Config(String),
     /// The address cannot be listened on.
@@ -130,7 +130,7 @@ impl Up {
             check(&config)?;
             config.runtime.check().await?;
             let machines = machines(&config).await?;
-            // Begins with a check that changes nothing: a port in use must not leave a directory behind.
+            // Run the read-only check first: a port in use must not leave a directory behind.
             let listen = free_address(&config.listen).await?;
             let data = DataDir::open(&config.data_dir, Purpose::Up).await?;
             let stage = Stage::enter(&data.dir, false).await?;
@@ -138,7 +138,7 @@ impl Up {
             let address = reached_at(listen);
             let api_server = address.to_string();
             let kubeconfig = config.kubeconfig.clone().unwrap_or_else(|| format!("{}/kubeconfig", config.data_dir));
-            // Real pods reach the API server at their node's address, also if it listens on all addresses.
+            // Real pods reach the API server at their node's address, even if it listens on all addresses.
             let node_ip = machines.first().filter(|_| config.runtime.is_real()).map(|machine| machine.ip);
             let own = Named { name: up_address().name, peer: up_address().peer, api: api_server.clone() };
             let ranges = Ranges { pods: config.pods, services: config.services };
@@ -184,7 +184,7 @@ impl Up {
         &self.kubeconfig
     }
 
-    /// Returns a client that may do anything.
+    /// Returns a client with administrator rights.
     pub fn admin(&self) -> &Client {
         &self.admin
     }
@@ -209,12 +209,12 @@ impl Up {
                     Err(error) => tracing::debug!(%error, "cannot list nodes yet"),
                 }
                 // The cost of a list grows with the number of nodes.
-                sleep(LOOK_EVERY.max(Duration::from_millis(self.nodes.len() as u64))).await;
+                sleep(POLL_INTERVAL.max(Duration::from_millis(self.nodes.len() as u64))).await;
             }
         })
     }
 
-    /// Waits until the cluster cannot continue, and returns the reason. May be dropped and called again.
+    /// Waits until the cluster cannot continue, and returns the reason. Cancel safe.
     pub async fn failed(&self) -> UpError {
         self.launched.failed().await.into()
     }
@@ -296,7 +296,7 @@ async fn agent(
     agent.network_tls = authority.client(&network, Some(networks), now)?;
     agent.server_tls = Some(authority.node_server(node, agent.ip, now)?);
     agent.keys = Some(authority.network_keys(node, now)?);
-    // Hollow containers have no network of their own, and this machine's is left alone.
+    // Hollow containers have no network of their own, and must not change the host's.
     agent.serves_services = false;
     Agent::start(agent).await.map_err(|error| UpError::Node { node: node.clone(), error })
 }

@@ -1,4 +1,4 @@
-//! An agent on EC2: its name, its proof of identity, its Node's facts and its logins to ECR.
+//! An agent on EC2: its name, proof of identity, Node metadata and ECR credentials.
 
 use crate::agent::AgentProcessError;
 use crate::agent::process::AgentProcessConfig;
@@ -15,10 +15,10 @@ use rt::time::{Instant, sleep};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Limit of the wait for the authority in a bucket. The nodes of a new cluster boot before its servers publish it.
+/// Timeout for the CA certificate to appear in a bucket. A new cluster's nodes boot before its servers publish it.
 const AUTHORITY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Limit for the file with the authority, which holds one or two certificates.
+/// Maximum size of the CA file, which holds one or two certificates.
 const MAX_AUTHORITY_BYTES: usize = 1 << 20;
 
 /// The settings of an agent on AWS.
@@ -29,7 +29,7 @@ pub struct NodeSettings {
     pub authority: Option<String>,
 }
 
-/// Connects to AWS if the agent is to run there, and gives the node the ID and address of its instance.
+/// Connects to AWS if it is configured, and sets the node's name and address from its instance.
 pub(crate) async fn connect(config: &mut AgentProcessConfig) -> Result<Option<Aws>, AgentProcessError> {
     let Some(settings) = &config.aws else { return Ok(None) };
     if config.registration.provider_id.is_some() {
@@ -46,7 +46,7 @@ pub(crate) async fn connect(config: &mut AgentProcessConfig) -> Result<Option<Aw
     Ok(Some(aws))
 }
 
-/// Gives an agent the facts of its instance, logins to ECR, volumes and spot notices.
+/// Configures an agent with instance metadata, ECR credentials, volumes and spot interruption notices.
 pub(crate) fn equip(aws: Aws, agent: &mut AgentConfig) {
     let (machine, registration) = (aws.machine(), &mut agent.registration);
     let labels = [
@@ -81,7 +81,7 @@ impl CredentialProvider for Ecr {
     }
 }
 
-/// Returns a token that pins the authority, and whose secret is a new proof of this instance's identity.
+/// Returns a token that pins the CA. Its secret is a new proof of this instance's identity.
 pub(crate) async fn join_token(aws: &Aws, authority: &str) -> Result<JoinToken, AgentProcessError> {
     let invalid = |error: &dyn std::error::Error| {
         AgentProcessError::Config(format!(

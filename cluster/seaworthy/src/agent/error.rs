@@ -1,4 +1,4 @@
-//! The error of an agent's process.
+//! Errors of the agent process.
 
 use crate::data_dir::DataDirError;
 use crate::pki::join::JoinError;
@@ -6,10 +6,10 @@ use roles::{AgentError, RuntimeError};
 use rt::tls::TlsError;
 use std::io;
 
-/// The reason why an agent does not start or cannot be removed, as a sentence for the operator.
+/// An error starting or removing an agent. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentProcessError {
-    /// The configuration is wrong.
+    /// The configuration is invalid.
     #[error("{0}")]
     Config(String),
     /// The data directory cannot be used.

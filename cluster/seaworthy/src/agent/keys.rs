@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! token, machine-secret ── join ─▶ agent.json ─▶ ClientTls, ServerTls
-//!                                      ▲── renewed when a third of their life is left, or when a server says so at a check-in
+//!                                      ▲── renewed with a third of their lifetime left, or at a server's request
 //! ```
 //!
 //! [`crate::server::nodes`] is the servers' side.
@@ -30,15 +30,15 @@ use std::net::IpAddr;
 use std::time::Duration;
 use telemetry::{Metric, Registry};
 
-/// File in the data directory that holds what the agent received.
+/// File in the data directory that holds the join response.
 const FILE: &str = "agent.json";
 /// File with the secret by which servers recognize this machine if it has no valid certificate.
 const SECRET_FILE: &str = "machine-secret";
 
 /// Interval between check-ins. Each step of a rotation of the authority waits for one.
-const CHECK_EVERY: Duration = Duration::from_secs(3);
-/// Pause after a renewal that did not help, and between warnings.
-const PAUSE: Duration = Duration::from_secs(60);
+const CHECK_IN_INTERVAL: Duration = Duration::from_secs(3);
+/// Delay after an ineffective renewal, and between warnings.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 const CLIENT_TTL: Metric<0> =
     Metric::gauge("kubelet_certificate_manager_client_ttl_seconds", &[], "Time until the client certificate expires.");
@@ -56,16 +56,16 @@ pub(crate) struct AgentKeys {
     servers: Servers,
     credential: Option<Credential>,
     dir: Dir,
-    kept: Kept,
+    saved: SavedState,
     caller: Caller,
-    /// The age of the certificates is no reason to renew them before this time.
+    /// Certificates are not renewed for their age before this time.
     paused_until: Instant,
-    /// The earlier generation whose server has answered last, and when.
+    /// The older generation whose server responded most recently, and the time of that response.
     refused: Option<(u64, Instant)>,
-    /// Tells this process from others with the same credentials.
+    /// Distinguishes this process from others with the same credentials.
     process: String,
     standby: Live<bool>,
-    /// Time of the last warning of copies, while there are any.
+    /// Time of the last warning about clones, while there are any.
     warned_of_clones: Option<Instant>,
     recorder: Recorder,
     client: ClientTls,
@@ -75,7 +75,7 @@ pub(crate) struct AgentKeys {
     metrics: Registry,
 }
 
-/// The means by which an agent without a valid certificate joins.
+/// The credential with which an agent joins if it has no valid certificate.
 enum Credential {
     Token(JoinToken),
     Instance { aws: Aws, authority: String },
@@ -100,7 +100,7 @@ impl Credential {
 
 /// The contents of [`FILE`].
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct SavedState {
     #[serde(flatten)]
     has: JoinResponse,
     /// Hashes of retired authorities. Their keys may have leaked, so a token that pins one is not used.
@@ -109,7 +109,7 @@ struct Kept {
 }
 
 impl AgentKeys {
-    /// Reads what this agent received at an earlier start, or joins. `node_dir` is the directory of its node.
+    /// Loads the certificates saved by an earlier run, or joins the cluster. `node_dir` is the node's directory.
     ///
     /// # Errors
     /// Fails if there are neither certificates nor a token, or if joining fails.
@@ -121,27 +121,27 @@ impl AgentKeys {
         node_dir: &str,
     ) -> Result<Self, AgentProcessError> {
         let dir = data.dir.clone();
-        let kept: Option<Kept> =
+        let saved: Option<SavedState> =
             read(&dir, FILE).await?.as_deref().map(serde_json::from_str).transpose().map_err(|error| {
                 AgentProcessError::Config(format!("{}/{FILE} is damaged: {error}; {}", dir.path(), Remedy::RejoinAgent))
             })?;
-        let kept = kept.filter(|kept| is_for(&kept.has, &config.node));
+        let saved = saved.filter(|saved| is_for(&saved.has, &config.node));
         let machine = machine_secret(&dir).await?;
         let is_real = config.runtime.is_real();
         let request = JoinRequest { name: config.node.clone(), ip: Some(ip), machine, past: None, is_real };
         let io = |error| AgentProcessError::Io { file: node_dir.to_owned(), error };
         let credential = Credential::of(config, aws);
-        let (kept, servers) = match (kept, &credential) {
-            (Some(kept), _) if kept.has.agent_server.is_some() || credential.is_none() => {
-                (kept, known_servers::load(node_dir, config.servers.clone()).await.map_err(io)?)
+        let (saved, servers) = match (saved, &credential) {
+            (Some(saved), _) if saved.has.agent_server.is_some() || credential.is_none() => {
+                (saved, known_servers::load(node_dir, config.servers.clone()).await.map_err(io)?)
             }
-            (kept, Some(credential)) => {
+            (saved, Some(credential)) => {
                 let (servers, token) = (Servers::new(config.servers.clone()), &credential.token().await?);
-                let request = JoinRequest { past: kept.and_then(|kept| kept.has.agent), ..request.clone() };
+                let request = JoinRequest { past: saved.and_then(|saved| saved.has.agent), ..request.clone() };
                 let has = Caller::with_token(&servers, token, Role::Agent)?.join(Role::Agent, &request).await?;
-                // Replaces what the node knew of another cluster.
+                // Overwrites any servers saved from another cluster.
                 known_servers::save(node_dir, &servers.learned()).await.map_err(io)?;
-                (keep(&dir, Kept { has, retired: BTreeSet::new() }).await?, servers)
+                (save_state(&dir, SavedState { has, retired: BTreeSet::new() }).await?, servers)
             }
             (_, None) if aws.is_some() => {
                 return Err(AgentProcessError::Config("joining needs --aws-authority or a token".to_owned()));
@@ -154,16 +154,16 @@ impl AgentKeys {
             }
         };
         if servers.learned().addresses.is_empty() {
-            servers.set_addresses(kept.has.servers.clone());
+            servers.set_addresses(saved.has.servers.clone());
         }
-        let (client, network, server) = secured(&kept.has)?;
+        let (client, network, server) = tls_configs(&saved.has)?;
         if server.is_none() {
             tracing::warn!(
                 "this agent has no server certificate, so kubectl logs and exec do not work; {}",
                 Remedy::GiveAgentToken
             );
         }
-        let shared = NetworkKeys::new(&kept.has.authority, network_keys(&kept.has)?.clone());
+        let shared = NetworkKeys::new(&saved.has.authority, network_keys(&saved.has)?.clone());
         let caller = Caller::with_certificate(&servers, &client);
         let events = ClientConfig { tls: client.clone(), ..ClientConfig::new(Vec::new(), "kubelet") };
         let recorder = Recorder::new(Client::with_servers(events, &servers), "kubelet", &config.node);
@@ -172,7 +172,7 @@ impl AgentKeys {
             servers,
             credential,
             dir,
-            kept,
+            saved,
             caller,
             paused_until: Instant::now(),
             refused: None,
@@ -188,9 +188,9 @@ impl AgentKeys {
         })
     }
 
-    /// Gives an agent its cluster's ranges, and the servers and the certificates, which stay current.
+    /// Configures an agent with the cluster's CIDR ranges, and with servers and certificates that are kept up to date.
     pub(crate) fn equip(&self, agent: &mut roles::AgentConfig) {
-        let (pods, services) = (self.kept.has.pod_cidr.parse().ok(), self.kept.has.service_cidr.parse().ok());
+        let (pods, services) = (self.saved.has.pod_cidr.parse().ok(), self.saved.has.service_cidr.parse().ok());
         for warning in super::ranges::adopt(&mut agent.runtime, pods, services) {
             tracing::warn!("{warning}");
         }
@@ -208,11 +208,11 @@ impl AgentKeys {
         let mut warned: Vec<(Option<Discriminant<JoinError>>, Instant)> = Vec::new();
         loop {
             let outcome = self.renew_if_due().await;
-            self.record_metrics(outcome.is_err() && is_aged(&self.kept.has));
+            self.record_metrics(outcome.is_err() && needs_renewal(&self.saved.has));
             if let Some(generation) = self.servers.take_refused() {
                 self.refused = Some((generation, Instant::now()));
             }
-            match outcome.map_err(|error| self.blame_generation(error)) {
+            match outcome.map_err(|error| self.explain_generation_mismatch(error)) {
                 Ok(()) => {
                     warned.clear();
                     self.refused = None;
@@ -220,20 +220,20 @@ impl AgentKeys {
                 Err(error) => {
                     let cause =
                         if let AgentProcessError::Join(error) = &error { Some(discriminant(error)) } else { None };
-                    warned.retain(|(_, at)| at.elapsed() < PAUSE);
+                    warned.retain(|(_, at)| at.elapsed() < RETRY_DELAY);
                     if warned.iter().all(|(known, _)| *known != cause) {
                         warn(&error);
                         warned.push((cause, Instant::now()));
                     }
                 }
             }
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_IN_INTERVAL).await;
         }
     }
 
-    /// Replaces the error of an outage during which servers of an earlier generation answer.
-    fn blame_generation(&self, error: AgentProcessError) -> AgentProcessError {
-        let refused = self.refused.filter(|(_, at)| at.elapsed() < PAUSE);
+    /// Replaces an outage error with a more specific one if servers of an older generation are responding.
+    fn explain_generation_mismatch(&self, error: AgentProcessError) -> AgentProcessError {
+        let refused = self.refused.filter(|(_, at)| at.elapsed() < RETRY_DELAY);
         match (&error, self.servers.learned().generation, refused) {
             (
                 AgentProcessError::Join(JoinError::Unreachable(_) | JoinError::Untrusted { .. }),
@@ -246,7 +246,7 @@ impl AgentKeys {
 
     fn record_metrics(&self, renewal_failed: bool) {
         RENEW_ERRORS.into_iter().for_each(|metric| self.metrics.add(metric, [], renewal_failed.into()));
-        for (metric, keys) in [(CLIENT_TTL, &self.kept.has.agent), (SERVER_TTL, &self.kept.has.agent_server)] {
+        for (metric, keys) in [(CLIENT_TTL, &self.saved.has.agent), (SERVER_TTL, &self.saved.has.agent_server)] {
             if let Some(certificate) = keys.as_ref().and_then(|keys| tls::read(&keys.certificate).ok()) {
                 let left_ns = certificate.validity.until.unix_ns.saturating_sub(Timestamp::now().unix_ns);
                 self.metrics.set(metric, [], left_ns / 1_000_000_000);
@@ -255,14 +255,14 @@ impl AgentKeys {
     }
 
     async fn renew_if_due(&mut self) -> Result<(), AgentProcessError> {
-        let is_due = Instant::now() >= self.paused_until && (is_aged(&self.kept.has) || self.is_incomplete());
+        let is_due = Instant::now() >= self.paused_until && (needs_renewal(&self.saved.has) || self.is_incomplete());
         let answer = match if is_due { Ok(true) } else { self.check_in().await } {
             Ok(false) => return Ok(()),
             Ok(true) => self.caller.post(Role::Agent.name(), &self.request).await,
             Err(error) => Err(error),
         };
         if let Err(JoinError::Untrusted { server, .. }) = &answer {
-            for hash in &self.kept.retired {
+            for hash in &self.saved.retired {
                 if has_authority(server, hash).await {
                     return Err(JoinError::Retired(server.clone()).into());
                 }
@@ -272,10 +272,10 @@ impl AgentKeys {
             // The certificate expired, or its authority was retired, while the machine was off.
             (Err(error @ (JoinError::Expired | JoinError::Untrusted { .. })), Some(credential)) => {
                 let token = &credential.token().await?;
-                if self.kept.retired.contains(&token.hash) {
+                if self.saved.retired.contains(&token.hash) {
                     return Err(error.into());
                 }
-                let request = JoinRequest { past: self.kept.has.agent.clone(), ..self.request.clone() };
+                let request = JoinRequest { past: self.saved.has.agent.clone(), ..self.request.clone() };
                 match Caller::with_token(&self.servers, token, Role::Agent)?.post(Role::Agent.name(), &request).await {
                     // A new copy of the token is not enough: the agent reads it only at its start.
                     Err(JoinError::Foreign(_)) => return Err(error.into()),
@@ -286,29 +286,29 @@ impl AgentKeys {
         };
         self.install(has).await?;
         tracing::info!("renewed this agent's certificates");
-        if is_aged(&self.kept.has) {
+        if needs_renewal(&self.saved.has) {
             tracing::warn!(
                 "new certificates already seem old; compare the clock of this machine with the servers', and {}",
                 Remedy::CorrectClock
             );
         }
-        if is_aged(&self.kept.has) || self.is_incomplete() {
-            self.paused_until = Instant::now() + PAUSE;
+        if needs_renewal(&self.saved.has) || self.is_incomplete() {
+            self.paused_until = Instant::now() + RETRY_DELAY;
         }
         Ok(self.check_in().await.map(drop)?)
     }
 
-    /// Reports the certificates on disk, and returns whether the servers would issue other ones.
+    /// Reports the certificates on disk, and returns whether the servers would issue different ones.
     async fn check_in(&mut self) -> Result<bool, JoinError> {
         let report = CheckIn {
             node: self.request.clone(),
-            trust: self.kept.has.trust.clone(),
+            trust: self.saved.has.trust.clone(),
             names: self.serving_names(),
             process: self.process.clone(),
         };
         match self.caller.post("check", &report).await {
             Ok(Checked { renew, clones, stand_by }) => {
-                self.face_clones(clones, stand_by);
+                self.handle_clones(clones, stand_by);
                 Ok(renew)
             }
             // Older servers have no such path.
@@ -317,7 +317,7 @@ impl AgentKeys {
         }
     }
 
-    fn face_clones(&mut self, clones: Option<Clones>, stand_by: bool) {
+    fn handle_clones(&mut self, clones: Option<Clones>, stand_by: bool) {
         if self.standby.get() != stand_by {
             self.standby.set(stand_by);
             self.warned_of_clones = None;
@@ -326,7 +326,7 @@ impl AgentKeys {
             self.warned_of_clones = None;
             return;
         };
-        if self.warned_of_clones.is_some_and(|at| at.elapsed() < PAUSE) {
+        if self.warned_of_clones.is_some_and(|at| at.elapsed() < RETRY_DELAY) {
             return;
         }
         self.warned_of_clones = Some(Instant::now());
@@ -345,26 +345,26 @@ impl AgentKeys {
     }
 
     fn serving_names(&self) -> Vec<String> {
-        let certificate = self.kept.has.agent_server.as_ref().and_then(|keys| tls::read(&keys.certificate).ok());
+        let certificate = self.saved.has.agent_server.as_ref().and_then(|keys| tls::read(&keys.certificate).ok());
         certificate.map(|it| it.names).unwrap_or_default()
     }
 
-    /// Returns whether the node's network or its present address has no certificate.
+    /// Returns whether a certificate is missing for the node's network or for its current address.
     fn is_incomplete(&self) -> bool {
         let names = self.serving_names();
         let is_named = |ip: IpAddr| names.contains(&ip.to_string()) || names.contains(&apiserver::node_alias(ip));
-        self.kept.has.agent_network.is_none() || !self.request.ip.is_some_and(is_named)
+        self.saved.has.agent_network.is_none() || !self.request.ip.is_some_and(is_named)
     }
 
     async fn install(&mut self, has: JoinResponse) -> Result<(), AgentProcessError> {
-        let (client, network, server) = secured(&has)?;
-        let mut retired = self.kept.retired.clone();
-        retired.insert(public_key_hash(&self.kept.has.authority)?);
+        let (client, network, server) = tls_configs(&has)?;
+        let mut retired = self.saved.retired.clone();
+        retired.insert(public_key_hash(&self.saved.has.authority)?);
         retired.remove(&public_key_hash(&has.authority)?);
-        self.kept = keep(&self.dir, Kept { has, retired }).await?;
+        self.saved = save_state(&self.dir, SavedState { has, retired }).await?;
         self.client.renew(&client);
         self.network.renew(&network);
-        self.shared.set(&self.kept.has.authority, network_keys(&self.kept.has)?.clone());
+        self.shared.set(&self.saved.has.authority, network_keys(&self.saved.has)?.clone());
         if let (Some(shown), Some(newer)) = (&self.server, server) {
             shown.renew(&newer);
         }
@@ -384,31 +384,31 @@ fn warn(error: &AgentProcessError) {
     }
 }
 
-fn is_for(welcome: &JoinResponse, node: &str) -> bool {
-    welcome
+fn is_for(response: &JoinResponse, node: &str) -> bool {
+    response
         .agent
         .iter()
         .flat_map(|keys| tls::read(&keys.certificate))
         .any(|it| it.subject.common_name == node_user(node))
 }
 
-fn is_aged(welcome: &JoinResponse) -> bool {
-    welcome.agent.as_ref().is_none_or(|keys| is_old(&keys.certificate, Timestamp::now()).unwrap_or(true))
+fn needs_renewal(response: &JoinResponse) -> bool {
+    response.agent.as_ref().is_none_or(|keys| is_old(&keys.certificate, Timestamp::now()).unwrap_or(true))
 }
 
-/// Returns the keys of the node's network: the node's own if its servers are from before roles.
-fn network_keys(welcome: &JoinResponse) -> Result<&Keys, AgentProcessError> {
-    let keys = welcome.agent_network.as_ref().or(welcome.agent.as_ref());
+/// Returns the keys for the node's network, or the node's own keys if the servers predate the separate role.
+fn network_keys(response: &JoinResponse) -> Result<&Keys, AgentProcessError> {
+    let keys = response.agent_network.as_ref().or(response.agent.as_ref());
     Ok(keys.ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?)
 }
 
 /// Returns the TLS settings of the agent, of its node's network, and of the agent's own server.
-fn secured(welcome: &JoinResponse) -> Result<(ClientTls, ClientTls, Option<ServerTls>), AgentProcessError> {
-    let keys = welcome.agent.as_ref().ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
-    let shown = |keys: &Keys| ServerTls::new(&Pair::from(keys), &welcome.authority);
-    let server: Option<Result<ServerTls, TlsError>> = welcome.agent_server.as_ref().map(shown);
-    let client = |keys: &Keys| ClientTls::new(&welcome.authority, Some(&keys.into()));
-    Ok((client(keys)?, client(network_keys(welcome)?)?, server.transpose()?))
+fn tls_configs(response: &JoinResponse) -> Result<(ClientTls, ClientTls, Option<ServerTls>), AgentProcessError> {
+    let keys = response.agent.as_ref().ok_or_else(|| JoinError::NotUnderstood("it contains no keys".to_owned()))?;
+    let shown = |keys: &Keys| ServerTls::new(&Pair::from(keys), &response.authority);
+    let server: Option<Result<ServerTls, TlsError>> = response.agent_server.as_ref().map(shown);
+    let client = |keys: &Keys| ClientTls::new(&response.authority, Some(&keys.into()));
+    Ok((client(keys)?, client(network_keys(response)?)?, server.transpose()?))
 }
 
 /// Reads or creates the secret. It is durable before the first request, whose response may be lost.
@@ -420,8 +420,8 @@ async fn machine_secret(dir: &Dir) -> Result<String, AgentProcessError> {
     write(dir, SECRET_FILE, &secret).await.map(|()| secret)
 }
 
-async fn keep(dir: &Dir, kept: Kept) -> Result<Kept, AgentProcessError> {
-    write(dir, FILE, &serde_json::to_string(&kept).expect("texts have a form in JSON")).await.map(|()| kept)
+async fn save_state(dir: &Dir, saved: SavedState) -> Result<SavedState, AgentProcessError> {
+    write(dir, FILE, &serde_json::to_string(&saved).expect("texts have a form in JSON")).await.map(|()| saved)
 }
 
 async fn read(dir: &Dir, name: &str) -> Result<Option<String>, AgentProcessError> {

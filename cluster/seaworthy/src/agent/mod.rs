@@ -1,4 +1,4 @@
-//! An agent as a process of its own: it joins, keeps its certificates current, and runs [`roles::Agent`].
+//! The standalone agent process: it joins the cluster, renews its certificates, and runs [`roles::Agent`].
 
 pub mod aws;
 mod error;

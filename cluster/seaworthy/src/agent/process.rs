@@ -1,10 +1,10 @@
-//! The agent of a node as a process of its own.
+//! Runs a node's agent as a standalone process.
 //!
 //! ```text
-//! n1 ── join ─▶ any server;  n1 ── TLS, its certificate ─▶ whichever API server answers
+//! n1 ── join ─▶ any server;  n1 ── TLS, its certificate ─▶ any available API server
 //! ```
 //!
-//! An agent that has joined needs no token any more.
+//! Once an agent has joined, it no longer needs a token.
 
 use crate::agent::AgentProcessError;
 use crate::agent::aws::{self, NodeSettings};
@@ -27,9 +27,9 @@ pub struct AgentProcessConfig {
     pub ip: Option<IpAddr>,
     pub runtime: RuntimeConfig,
     pub data_dir: String,
-    /// `host:port` of API servers. The agent is told of the others when it joins.
+    /// `host:port` of API servers. The agent discovers the others when it joins.
     pub servers: Vec<String>,
-    /// Token to join with if there is no certificate or only an old one.
+    /// Token to join with if the certificate is missing or outdated.
     pub token: Option<JoinToken>,
     pub registration: Registration,
 }
@@ -65,7 +65,7 @@ impl AgentProcess {
             if let Some(aws) = aws {
                 aws::equip(aws, &mut agent);
             }
-            // Hollow containers have no network of their own, and this machine's is left alone.
+            // Hollow containers have no network of their own, and must not change the host's.
             agent.serves_services = false;
             let agent = Agent::start(agent).await?;
             let renewal = rt::task::spawn("certificates", keys.renew()).abort_on_drop();

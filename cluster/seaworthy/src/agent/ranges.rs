@@ -1,4 +1,4 @@
-//! Fits an agent's ranges of pods and Services to those that its servers have named. Pure.
+//! Reconciles an agent's pod and Service CIDR ranges with those reported by its servers. Does no I/O.
 
 use apiserver::ServiceCidr;
 use roles::{PodRange, RuntimeConfig};
@@ -6,7 +6,7 @@ use roles::{PodRange, RuntimeConfig};
 /// Replaces default ranges by the cluster's, and returns a warning for each mismatch that remains. Other ranges stay,
 /// because a CNI plugin may have its own.
 pub(super) fn adopt(runtime: &mut RuntimeConfig, pods: Option<PodRange>, services: Option<ServiceCidr>) -> Vec<String> {
-    // The servers may have left a hollow range since they named it.
+    // The servers may have switched away from a hollow range since they reported it.
     let pods = pods.filter(|pods| !pods.is_hollow());
     if !runtime.is_real() {
         let warning = |pods| {
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
     use roles::RuntimeKind::{self, Containerd, Hollow};
 
-    /// Returns the agent's ranges and its number of warnings, in a cluster with the Services of 10.50.0.0/16.
+    /// Returns the agent's ranges and its number of warnings, in a cluster whose Service CIDR is 10.50.0.0/16.
     fn check(kind: RuntimeKind, own: &str, cluster: &str) -> String {
         let mut runtime = RuntimeConfig { kind, pods: own.parse().unwrap(), ..RuntimeConfig::default() };
         let warnings = adopt(&mut runtime, cluster.parse().ok(), "10.50.0.0/16".parse().ok());
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_default_gives_way_to_the_range_of_the_cluster() {
+    fn cluster_range_replaces_only_the_default() {
         assert_eq!(check(Containerd, "10.244.0.0/16", "172.20.0.0/16"), "172.20.0.0/16 10.50.0.0/16 0");
         assert_eq!(check(Containerd, "10.42.0.0/16", "172.20.0.0/16"), "10.42.0.0/16 10.50.0.0/16 1");
         assert_eq!(check(Containerd, "10.244.0.0/16", "127.64.0.0/10"), "10.244.0.0/16 10.50.0.0/16 0");

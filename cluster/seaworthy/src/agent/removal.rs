@@ -1,13 +1,13 @@
-//! Removes what the nodes of a stopped process have left on this machine.
+//! Cleans up the nodes of a stopped process on this machine.
 
 use super::AgentProcessError;
 use crate::data_dir::DataDir;
 use rt::task::BoxFuture;
 
-/// Ends the real containers of all nodes in a data directory, as [`roles::end_nodes`] describes. Returns the number of pods.
+/// Stops the real containers of all nodes in a data directory; see [`roles::end_nodes`]. Returns the number of pods.
 ///
 /// # Errors
-/// Fails if a process uses the directory, or if something does not end.
+/// Fails if the directory is in use, or if a container or process cannot be stopped.
 pub fn end_containers(data_dir: &str) -> BoxFuture<'_, Result<usize, AgentProcessError>> {
     Box::pin(async move {
         let io = |error| AgentProcessError::Io { file: data_dir.to_owned(), error };
@@ -18,11 +18,11 @@ pub fn end_containers(data_dir: &str) -> BoxFuture<'_, Result<usize, AgentProces
     })
 }
 
-/// Removes the nodes in a data directory with everything that they have on this machine: containers, images, rules, routes
-/// and the directory itself. Returns the number of pods.
+/// Removes the nodes in a data directory with their containers, images, rules and routes, and then the directory
+/// itself. Returns the number of pods.
 ///
 /// # Errors
-/// Those of [`end_containers`].
+/// Same as [`end_containers`].
 pub fn uninstall_node(data_dir: &str) -> BoxFuture<'_, Result<usize, AgentProcessError>> {
     Box::pin(async move {
         let ended = end_containers(data_dir).await?;

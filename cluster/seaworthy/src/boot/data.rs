@@ -12,13 +12,13 @@ use rt::task::BoxFuture;
 use rt::time::{Timestamp, timeout};
 use std::time::Duration;
 
-/// Time limit of an attempt to join. It outlasts an election and the handshakes with servers that are off.
+/// Timeout of a join attempt. Long enough for an election and for handshakes with servers that are down.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The next step towards a data directory that a server can start from.
 enum Step<'a> {
     Resume,
-    /// Offers new keys to the bucket, which takes only the first offer.
+    /// Uploads new keys to the bucket. Only the first upload succeeds.
     Offer,
     Found(&'a PreparedCluster),
     /// Fetches the keys from another server, to replace the member of this name.
@@ -29,7 +29,7 @@ enum Step<'a> {
     AwaitRestore(&'a RestoreRequest),
 }
 
-/// `is_used` says that the directory which the records select has been part of a cluster.
+/// Plans the next step. `is_used` is true if the directory that the records select has been part of a cluster.
 fn plan<'a>(records: &'a Records, name: &str, is_used: bool) -> Step<'a> {
     match (records.pending_restore(), &records.marker) {
         (Some(request), _) if request.server != name => Step::AwaitRestore(request),
@@ -43,8 +43,8 @@ fn plan<'a>(records: &'a Records, name: &str, is_used: bool) -> Step<'a> {
     }
 }
 
-/// Prepares a data directory below `volume` for the server `own`, one of `servers`, and returns its path. Waits as long as
-/// necessary, and logs why.
+/// Prepares a data directory under `volume` for the server `own`, one of `servers`, and returns its path. Retries
+/// indefinitely, and logs each reason.
 pub fn prepare<'a>(bucket: &'a Bucket, own: &'a Named, servers: &'a [Named], volume: &'a str) -> BoxFuture<'a, String> {
     Box::pin(repeat(move || step(bucket, own, servers, volume)))
 }
@@ -68,7 +68,7 @@ async fn step(bucket: &Bucket, own: &Named, servers: &[Named], volume: &str) -> 
             Ok(Some(path))
         }
         Step::Join => {
-            place_to_join(&fetch_keys(bucket, name, servers).await?, &path).await?;
+            prepare_join_dir(&fetch_keys(bucket, name, servers).await?, &path).await?;
             tracing::info!("{name} has no data, and joins the cluster as a new member");
             Ok(Some(path))
         }
@@ -100,7 +100,7 @@ async fn fetch_keys(bucket: &Bucket, name: &str, servers: &[Named]) -> Result<Ke
     Ok(answer.map_err(|_| BootError::NoMajority(apis.join(" or ")))??)
 }
 
-async fn place_to_join(keyring: &Keyring, path: &str) -> Result<(), ServerProcessError> {
+async fn prepare_join_dir(keyring: &Keyring, path: &str) -> Result<(), ServerProcessError> {
     let data = DataDir::open(path, Purpose::Server).await?;
     Stage::enter(&data.dir, true).await?;
     Ok(keyring.write(&data.dir, None).await?)

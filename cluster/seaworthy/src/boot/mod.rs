@@ -6,10 +6,10 @@
 //!                                    └───────────── records, in the cluster's bucket ◀──────┘
 //! ```
 //!
-//! Both steps look, decide with a pure function, act and look again, so an interrupted boot is simply repeated.
+//! Both steps loop: observe, decide with a pure function, act. An interrupted boot can therefore simply be repeated.
 //!
 //! **Invariant:** a bucket's cluster is founded once (`an_empty_volume_founds_only_before_the_marker`).
-//! **Invariant:** a requested restore is completed once, by one server (`one_server_restores_once_and_the_others_join`).
+//! **Invariant:** a requested restore runs once, on one server (`one_server_restores_once_and_the_others_join`).
 //! **Invariant:** no volume is taken from another instance (`a_volume_is_attached_only_when_it_is_free`).
 
 mod data;
@@ -24,11 +24,11 @@ use crate::server::aws::records::BucketError;
 use crate::server::backup::BackupError;
 use std::time::Duration;
 
-/// Bounds of the pause between attempts. The cluster lacks a server meanwhile, so even the longest is short.
-const MIN_PAUSE: Duration = Duration::from_millis(500);
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// Bounds of the retry delay. The cluster is one server short meanwhile, so even the maximum is small.
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
-/// The reason why a step cannot be finished now, as a sentence for the operator.
+/// An error that blocks a step for now. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 enum BootError {
     #[error("{0}")]
@@ -43,7 +43,8 @@ enum BootError {
     #[error("cannot rejoin the cluster: {0}")]
     Join(#[from] JoinError),
     #[error(
-        "cannot restore: {0}. Request another snapshot, or delete restore.json from the bucket to return to the old data"
+        "cannot restore: {0}. Request another snapshot, or delete restore.json from the bucket to return to the old \
+         data"
     )]
     Restore(BackupError),
     #[error("cannot use the volume {volume} yet: {error}")]
@@ -54,16 +55,16 @@ enum BootError {
     Process(#[from] ServerProcessError),
 }
 
-/// Repeats a step until it returns a value. A machine has nothing else to do, and every cause can be repaired from outside.
+/// Retries a step until it returns a value. The machine has no other work, and every cause can be fixed externally.
 async fn repeat<T, F: Future<Output = Result<Option<T>, BootError>>>(step: impl Fn() -> F) -> T {
-    let mut pause = MIN_PAUSE;
+    let mut pause = MIN_BACKOFF;
     loop {
         match step().await {
             Ok(Some(done)) => return done,
-            Ok(None) => pause = MIN_PAUSE,
+            Ok(None) => pause = MIN_BACKOFF,
             Err(error) => {
                 tracing::warn!("{error}");
-                pause = MAX_PAUSE.min(pause * 2);
+                pause = MAX_BACKOFF.min(pause * 2);
             }
         }
         rt::time::sleep(pause).await;

@@ -8,7 +8,7 @@ use linux::Linux;
 use rt::task::BoxFuture;
 use std::io;
 
-/// The first name that AWS recommends for data volumes. A server has no other.
+/// The first device name that AWS recommends for data volumes. A server has only one data volume.
 const DEVICE: &str = "/dev/sdf";
 
 #[derive(Debug, PartialEq, Eq)]
@@ -28,7 +28,8 @@ fn plan<'a>(volumes: &'a [Volume], instance: &str, zone: &str) -> Step<'a> {
         [volume] => volume,
         [] => {
             return Step::Wait(format!(
-                "found no intact server volume in {zone}; if it has failed, delete it, and then run `tofu apply` for a new one"
+                "found no intact server volume in {zone}; if it has failed, delete it, and then run `tofu apply` for \
+                 a new one"
             ));
         }
         [first, second, ..] => {
@@ -46,8 +47,8 @@ fn plan<'a>(volumes: &'a [Volume], instance: &str, zone: &str) -> Step<'a> {
     }
 }
 
-/// Attaches this server's volume, formats it if it is surely empty, and mounts it at `target`. Waits as long as necessary,
-/// and logs why.
+/// Attaches this server's volume, formats it if it is known to be empty, and mounts it at `target`. Retries
+/// indefinitely, and logs each reason.
 pub fn mount<'a>(aws: &'a Aws, target: &'a str) -> BoxFuture<'a, ()> {
     Box::pin(repeat(move || step(aws, target)))
 }

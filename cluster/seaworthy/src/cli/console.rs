@@ -1,14 +1,14 @@
-//! What a command shares with its user: standard streams, environment variables, named files and exit codes.
+//! A command's interface to its user: standard streams, environment variables, files and exit codes.
 
 use anyhow::Context;
 use rt::process::{self, Stream, variable};
 use store::server::StopReason;
 
-/// Exit code if the command has done its work.
+/// Exit code if the command succeeded.
 pub const SUCCESS: u8 = 0;
-/// Exit code if the arguments are right and the command failed.
+/// Exit code if the arguments are valid but the command failed.
 pub const FAILED: u8 = 1;
-/// Exit code if the arguments are wrong and nothing was done.
+/// Exit code if the arguments are invalid and nothing was done.
 pub const USAGE: u8 = 2;
 /// Exit code if a server was removed or its data directory is refused, which a restart does not fix.
 pub const REFUSED: u8 = 3;
@@ -37,7 +37,7 @@ pub fn ended(stopped: StopReason) -> u8 {
     }
 }
 
-/// Prints the help, the version or the mistake with which parsing ended, and returns the exit code.
+/// Prints the help, version or usage error that clap returned, and returns the exit code.
 pub fn not_parsed(error: &clap::Error) -> u8 {
     let (stream, code) = if error.use_stderr() { (Stream::Error, USAGE) } else { (Stream::Output, SUCCESS) };
     let styled = error.render();
@@ -48,7 +48,7 @@ pub fn not_parsed(error: &clap::Error) -> u8 {
     code
 }
 
-/// Decides on colors by clap's rules. Clap itself would ask the real process.
+/// Decides by clap's rules whether to use colors. Clap itself would inspect the real process.
 fn has_colors(is_terminal: bool, variable: impl Fn(&str) -> Option<String>) -> bool {
     let is_set = |name| variable(name).is_some_and(|value| !value.is_empty());
     let is_wanted = match variable("CLICOLOR") {
@@ -58,7 +58,7 @@ fn has_colors(is_terminal: bool, variable: impl Fn(&str) -> Option<String>) -> b
     !is_set("NO_COLOR") && (is_set("CLICOLOR_FORCE") || (is_terminal && is_wanted))
 }
 
-/// Returns the environment variables that say where a user's data is kept.
+/// Returns the environment variables that locate the user's data directory.
 pub fn homes() -> [Option<String>; 2] {
     ["XDG_DATA_HOME", "HOME"].map(variable)
 }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn terminals_get_colors_unless_the_environment_says_otherwise() {
+    fn terminals_get_colors_unless_overridden_by_the_environment() {
         let check = |is_terminal, environment: &str| {
             let pairs = || environment.split(' ').filter_map(|pair| pair.split_once('='));
             has_colors(is_terminal, |name| pairs().find(|pair| pair.0 == name).map(|pair| pair.1.to_owned()))

@@ -23,11 +23,11 @@ use std::time::Duration;
 /// The parts of the program that only its binary has.
 #[derive(Clone, Debug)]
 pub struct Program {
-    /// The commit that it was built from.
+    /// The commit that the binary was built from.
     pub build: Build,
-    /// Its path, because agents start it a second time as their gateway.
+    /// Path of the binary, which agents run again as their gateway.
     pub path: Option<String>,
-    /// Starts logging in a format and with a filter, or returns the mistake in the filter.
+    /// Starts logging with a format and a filter. Fails if the filter is invalid.
     pub start_logs: fn(LogFormat, &str) -> Result<(), String>,
 }
 
@@ -52,7 +52,7 @@ pub fn command() -> clap::Command {
 }
 
 fn command_of(build: &Build) -> clap::Command {
-    // Clap takes only static text, and a process needs it at most twice.
+    // Clap needs a static string. Leaking is fine, since this runs at most twice per process.
     command().version(&*version::text(build).leak())
 }
 

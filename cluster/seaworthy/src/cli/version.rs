@@ -2,10 +2,10 @@
 
 use apiserver::Build;
 
-/// Returns the version of this release, with the commit and its day if they are known.
+/// Returns the version of this release, with the commit and its date if they are known.
 pub fn text(Build { commit, date }: &Build) -> String {
     let version = env!("CARGO_PKG_VERSION");
-    // Abbreviated as people write commits.
+    // Use the customary short form of the hash.
     let short = commit.get(..12).unwrap_or(commit);
     match date.split_once('T') {
         Some((day, _)) if !commit.is_empty() => format!("{version} ({short} {day})"),

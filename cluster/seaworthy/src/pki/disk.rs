@@ -1,13 +1,13 @@
 //! The files of a keyring.
 //!
 //! ```text
-//! keys.json                                        the keyring without its encryption keys; replacing it commits a change
-//! encryption-keys, or --encryption-key-file        one encryption key a line
+//! keys.json                                        the keyring without encryption keys; replacing it commits a change
+//! encryption-keys, or --encryption-key-file        one encryption key per line
 //! authority.pem, token, join.json, token-key.pem   copies of single keys, for operators and for older versions
 //! ```
 //!
-//! **Invariant:** an encryption key leaves its file only after this keyring has retired it, so a file of another cluster loses
-//! nothing (`a_missing_or_foreign_key_file_is_reported_and_loses_nothing`).
+//! **Invariant:** an encryption key is removed from its file only after this keyring has retired it, so another
+//! cluster's file loses nothing (`a_missing_or_foreign_key_file_is_reported_and_loses_nothing`).
 
 use crate::pki::identity::{self, IdentityError};
 use crate::pki::join::Secrets;
@@ -31,11 +31,11 @@ const TOKEN_KEY_FILE: &str = "token-key.pem";
 #[derive(Serialize, Deserialize)]
 struct Stored {
     keyring: Keyring,
-    /// Remembered, so that a forgotten flag does not bring the keys back into the data directory.
+    /// Persisted, so that omitting the flag does not move the keys back into the data directory.
     key_file: Option<String>,
 }
 
-/// The places of a server's keys.
+/// The locations of a server's key files.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyFiles {
     dir: Dir,
@@ -73,7 +73,7 @@ impl Keyring {
 }
 
 impl KeyFiles {
-    /// Returns the places in a data directory. Without `key_file`, the encryption keys stay where they are.
+    /// Locates the key files of a data directory. Without `key_file`, the encryption keys stay where they are.
     pub(crate) async fn locate(dir: &Dir, key_file: Option<&str>) -> Result<Self, IdentityError> {
         let remembered = stored(dir).await?.and_then(|stored| stored.key_file);
         // The next start may have another working directory.
@@ -127,7 +127,7 @@ impl KeyFiles {
 
         all.retain(|key| needed.contains(key) || !keyring.retired.contains(&Fingerprint::of(key)));
         self.write_encryption_keys(&all).await?;
-        // The header shows if the operator has named the default file itself, by whatever path.
+        // The header reveals whether `key_file` is the default file itself under another path.
         if self.key_file.is_some() && read(dir, KEY_FILE).await?.is_some_and(|text| !text.starts_with(&self.header())) {
             dir.remove(KEY_FILE).await.map_err(io(dir, KEY_FILE))?;
         }
@@ -137,7 +137,7 @@ impl KeyFiles {
         replace(dir, AUTHORITY_FILE, keyring.serving_authority()).await
     }
 
-    /// Returns the keys in the named and the default key file, whoever has put them there.
+    /// Returns all keys in the configured and the default key file, regardless of their origin.
     pub(crate) async fn encryption_keys(&self) -> Result<Vec<String>, IdentityError> {
         let mut keys = Vec::new();
         for file in self.key_file.iter().chain([&path(&self.dir, KEY_FILE)]) {
@@ -160,7 +160,7 @@ impl KeyFiles {
         replace(&dir, name, &text).await
     }
 
-    /// Returns the first line of a key file that the operator has named.
+    /// Returns the first line of a custom key file.
     fn header(&self) -> String {
         self.key_file
             .as_ref()
@@ -179,14 +179,14 @@ async fn stored(dir: &Dir) -> Result<Option<Stored>, IdentityError> {
     intact.map(Some).ok_or_else(|| IdentityError::DamagedCopy(path(dir, KEYRING_FILE)))
 }
 
-/// Builds a keyring from the files of single keys, as older versions left them. The manifest corrects what is made up here.
+/// Builds a keyring from the single-key files of older versions. The manifest later corrects any keys generated here.
 async fn import(dir: &Dir, now: Timestamp) -> Result<Keyring, IdentityError> {
     let (mut keyring, copies) = (Keyring::default(), copies(dir).await?);
     for kind in KeyKind::REQUIRED {
         let key = match copies.iter().find(|copy| copy.0 == kind) {
             Some((_, _, key)) => key.clone(),
-            // The first version had no such key. The authority's is the only one that its servers share without asking each
-            // other. A token cannot pass for a certificate, whose signed data begins with a byte that no token begins with.
+            // The first version had no such key, and the CA key is the only one that its servers already share. Reusing
+            // it is safe: a certificate's signed data starts with a byte that no token starts with.
             None if kind == KeyKind::ServiceAccountKey => keyring.roots().issuer.key,
             None => kind.generate(now)?,
         };

@@ -1,7 +1,8 @@
 //! The cluster's certificate authority, and the certificates that it issues to components.
 //!
-//! Certificates are made at each start and renewed while the process runs ([`crate::pki::renewal`]). They stay in memory, so no
-//! certificate gets old, and no key of theirs is left on disk. [`crate::server::keys`] keeps and rotates the authority itself.
+//! Certificates are issued at each start and renewed while the process runs ([`crate::pki::renewal`]). They stay in
+//! memory, so none expires and no private key of theirs is left on disk. [`crate::server::keys`] stores and rotates the
+//! authority itself.
 
 use crate::pki::join::{network_user, node_user};
 use crate::pki::keyring::{KeyKind, Keyring};
@@ -23,12 +24,12 @@ use store::server::PeerTls;
 /// Organization in the certificates of the store's members.
 const MEMBERS: &str = "seaworthy:members";
 /// Lifetimes of certificates, as in Kubernetes.
-const AUTHORITY_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-const CERTIFICATE_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
+const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Line at which the key begins in the authority's file.
-const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
+const KEY_HEADER: &str = "-----BEGIN PRIVATE KEY-----";
 
-/// The reason why an identity cannot be read or made, as a sentence for the operator.
+/// An error reading or creating an identity. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// A file cannot be read or written.
@@ -40,7 +41,7 @@ pub enum IdentityError {
     /// The only file with a key is invalid.
     #[error("{0} is damaged; copy this one file from another server or a backup")]
     Damaged(String),
-    /// A file is invalid whose keys are elsewhere too.
+    /// A file is invalid, but its keys are also stored elsewhere.
     #[error("{0} is damaged; {remedy} with the cluster's keys", remedy = Remedy::MoveFileAway)]
     DamagedCopy(String),
     /// A file has a key that the other servers do not.
@@ -49,15 +50,17 @@ pub enum IdentityError {
         Remedy::MoveFileAway
     )]
     Edited { file: String, kind: KeyKind },
-    /// The key file is missing, or of another cluster or time.
+    /// The key file is missing, outdated, or from another cluster.
     #[error(
         "{0} does not hold the key that encrypts this cluster's Secrets, and no other server has supplied it; set \
-         --encryption-key-file to the right file, start another server first, or {remedy}", remedy = Remedy::RestoreSnapshot
+         --encryption-key-file to the right file, start another server first, or {remedy}",
+        remedy = Remedy::RestoreSnapshot
     )]
     NoEncryptionKey(String),
-    /// The key file has other content.
+    /// The key file does not contain encryption keys.
     #[error(
-        "{0} is damaged or is not a file of encryption keys; move it away, or choose another with --encryption-key-file"
+        "{0} is damaged or is not a file of encryption keys; move it away, or choose another with \
+         --encryption-key-file"
     )]
     NotKeyFile(String),
     /// A cryptographic operation failed.
@@ -65,7 +68,7 @@ pub enum IdentityError {
     Tls(#[from] TlsError),
 }
 
-/// The cluster's certificate authority. Its clones follow a rotation together.
+/// The cluster's certificate authority. Clones share state, so a rotation affects all of them.
 #[derive(Clone, Debug)]
 pub struct Authority {
     roots: Live<Arc<Roots>>,
@@ -77,8 +80,8 @@ pub struct Authority {
 pub(crate) struct Roots {
     /// Signs the certificates of clients, nodes and members of the store.
     pub(crate) issuer: Pair,
-    /// Signs the certificates of API servers. It is the old authority until that is retired, so that whoever trusts only that
-    /// one can still connect and learn of the new one.
+    /// Signs the certificates of API servers. Remains the old authority until it is retired, so that clients that trust
+    /// only the old one can still connect and fetch the new one.
     pub(crate) serving: Pair,
     /// The certificates of all trusted authorities, beginning with the serving one.
     pub(crate) bundle: String,
@@ -115,15 +118,15 @@ impl Authority {
         self.roots.get().issuer.clone()
     }
 
-    /// Returns a short text that changes with each step of a rotation, and is the same on all servers.
+    /// Returns a short string that changes with each step of a rotation, and is the same on all servers.
     pub(crate) fn revision(&self) -> String {
         let roots = self.roots.get();
         format!("{:016x}", rt::hash::fnv64(format!("{}{}", roots.bundle, roots.issuer.certificate)))
     }
 
-    /// Returns the end of the certificates of this process.
+    /// Returns the expiry time of this process's certificates.
     pub(crate) fn certificates_end(&self) -> Timestamp {
-        validity(rt::lock(&self.issued).at, CERTIFICATE_LIFE).until
+        validity(rt::lock(&self.issued).at, CERTIFICATE_LIFETIME).until
     }
 
     /// Returns whether the agent of a node runs in this process, and so follows rotations at once.
@@ -131,13 +134,13 @@ impl Authority {
         rt::lock(&self.issued).nodes.contains(node)
     }
 
-    /// Issues the certificates of this process again if they are due. Returns whether they were.
+    /// Reissues this process's certificates if they are due. Returns whether they were.
     pub(crate) fn renew_if_due(&self, now: Timestamp) -> Result<bool, TlsError> {
         let mut issued = rt::lock(&self.issued);
         if is_due(issued.at, now) { issued.renew(&self.roots.get(), now).map(|()| true) } else { Ok(false) }
     }
 
-    /// Changes to other authorities, and issues the certificates of this process again.
+    /// Switches to `roots`, and reissues this process's certificates.
     pub(crate) fn rotate(&self, roots: Roots, now: Timestamp) -> Result<(), TlsError> {
         let mut issued = rt::lock(&self.issued);
         if roots != *self.roots.get() {
@@ -154,7 +157,7 @@ impl Authority {
         make: impl Fn(&Roots, Timestamp) -> Result<T, TlsError> + Send + Sync + 'static,
         renew: fn(&T, &T),
     ) -> Result<T, TlsError> {
-        // Locked first, so that no rotation falls between making and registering.
+        // Lock first, so that no rotation can happen between issuing and registering.
         let mut issued = rt::lock(&self.issued);
         let made = make(&self.roots.get(), now)?;
         let shown = made.clone();
@@ -183,7 +186,7 @@ impl Authority {
             usage: Usage::Server,
         };
         let make = move |roots: &Roots, now| {
-            let pair = tls::issue(&roots.serving, &wanted, validity(now, CERTIFICATE_LIFE))?;
+            let pair = tls::issue(&roots.serving, &wanted, validity(now, CERTIFICATE_LIFETIME))?;
             ServerTls::with_http2(&chain(pair, &roots.serving), &roots.bundle)
         };
         self.issued(now, make, ServerTls::renew)
@@ -202,7 +205,7 @@ impl Authority {
             usage: Usage::Peer,
         };
         let make = move |roots: &Roots, now| {
-            let pair = tls::issue(&roots.issuer, &wanted, validity(now, CERTIFICATE_LIFE))?;
+            let pair = tls::issue(&roots.issuer, &wanted, validity(now, CERTIFICATE_LIFETIME))?;
             let client = ClientTls::new(&roots.bundle, Some(&pair))?;
             let server = ServerTls::new(&chain(pair, &roots.issuer), &roots.bundle)?;
             Ok(PeerTls { server, client, organization: MEMBERS.to_owned() })
@@ -218,7 +221,7 @@ impl Authority {
         self.tagged_pair((node_user(node), "system:nodes"), tag, now)
     }
 
-    /// Does the same for a node's network.
+    /// Issues the client certificate of a node's network, like [`Self::node_pair`].
     pub(crate) fn network_pair(&self, node: &str, tag: &str, now: Timestamp) -> Result<Pair, TlsError> {
         self.tagged_pair(network_user(node), tag, now)
     }
@@ -227,7 +230,7 @@ impl Authority {
         let names = if tag.is_empty() { Vec::new() } else { vec![tag.to_owned()] };
         let wanted =
             CertificateRequest { common_name, organization: Some(group.to_owned()), names, usage: Usage::Client };
-        tls::issue(&self.issuer(), &wanted, validity(now, CERTIFICATE_LIFE))
+        tls::issue(&self.issuer(), &wanted, validity(now, CERTIFICATE_LIFETIME))
     }
 
     /// Issues the certificate of the agent's own server, which is reached by `names`.
@@ -235,7 +238,7 @@ impl Authority {
         node_server_pair(&self.issuer(), node, names, now)
     }
 
-    /// Does the same for an agent in this process, and registers the certificate for renewal.
+    /// Issues the serving certificate of an agent in this process, and registers it for renewal.
     pub(crate) fn node_server(&self, node: &str, ip: IpAddr, now: Timestamp) -> Result<ServerTls, TlsError> {
         let node = node.to_owned();
         rt::lock(&self.issued).nodes.insert(node.clone());
@@ -294,7 +297,7 @@ fn node_server_pair(authority: &Pair, node: &str, names: Vec<String>, now: Times
         names,
         usage: Usage::Server,
     };
-    tls::issue(authority, &wanted, validity(now, CERTIFICATE_LIFE))
+    tls::issue(authority, &wanted, validity(now, CERTIFICATE_LIFETIME))
 }
 
 fn client_pair(authority: &Pair, user: &str, group: Option<&str>, now: Timestamp) -> Result<Pair, TlsError> {
@@ -304,18 +307,18 @@ fn client_pair(authority: &Pair, user: &str, group: Option<&str>, now: Timestamp
         names: Vec::new(),
         usage: Usage::Client,
     };
-    tls::issue(authority, &wanted, validity(now, CERTIFICATE_LIFE))
+    tls::issue(authority, &wanted, validity(now, CERTIFICATE_LIFETIME))
 }
 
 /// Creates an authority, and returns its certificate and key in PEM.
 pub(crate) fn new_authority(now: Timestamp) -> Result<String, TlsError> {
-    // Each has its own name, by which a certificate shows its issuer during a rotation.
+    // A unique name identifies the issuer of a certificate during a rotation.
     let name = format!("seaworthy-ca-{}", hex::encode(rt::random::secret::<4>("authority")));
-    let Pair { certificate, key } = tls::authority(&name, validity(now, AUTHORITY_LIFE))?;
+    let Pair { certificate, key } = tls::authority(&name, validity(now, AUTHORITY_LIFETIME))?;
     Ok(certificate + &key)
 }
 
-/// Returns 256 bits of the system's randomness, in hexadecimal.
+/// Returns 256 random bits from the operating system, in hexadecimal.
 pub(crate) fn secret() -> String {
     hex::encode(rt::random::secret::<32>("secret"))
 }
@@ -329,23 +332,23 @@ pub(crate) fn is_old(certificate: &str, now: Timestamp) -> Result<bool, TlsError
     Ok(is_due(Timestamp { unix_ns: from.unix_ns.saturating_add(nanoseconds(BEFORE)) }, now))
 }
 
-/// Returns whether a server has issued a certificate by itself, and not for a CertificateSigningRequest. The signers grant a
-/// year at most, and in every release a server's own certificates last for a year and [`BEFORE`].
+/// Returns whether a server issued a certificate directly, rather than for a CertificateSigningRequest. The signers
+/// grant at most a year, while in every release a server's own certificates last for a year plus [`BEFORE`].
 pub(crate) fn is_issued_by_server(subject: &Subject) -> bool {
     let validity = subject.valid_from.zip(subject.valid_until);
-    validity.is_some_and(|(from, until)| until.unix_ns.saturating_sub(from.unix_ns) > nanoseconds(CERTIFICATE_LIFE))
+    validity.is_some_and(|(from, until)| until.unix_ns.saturating_sub(from.unix_ns) > nanoseconds(CERTIFICATE_LIFETIME))
 }
 
-/// Returns whether a certificate that was issued at `issued` has to be renewed: a third of its life is left, or it is
-/// not valid yet because the clock was wrong.
+/// Returns whether a certificate that was issued at `issued` has to be renewed: a third of its lifetime is left, or it
+/// is not valid yet because the clock was wrong.
 pub(crate) fn is_due(issued: Timestamp, now: Timestamp) -> bool {
     let age_ns = now.unix_ns.saturating_sub(issued.unix_ns);
-    age_ns > nanoseconds(CERTIFICATE_LIFE * 2 / 3) || age_ns < -nanoseconds(BEFORE)
+    age_ns > nanoseconds(CERTIFICATE_LIFETIME * 2 / 3) || age_ns < -nanoseconds(BEFORE)
 }
 
 /// Splits the PEM of an authority into certificate and key.
 pub(crate) fn split(pem: &str) -> Pair {
-    let (certificate, key) = pem.split_at(pem.find(KEY_BEGINS).unwrap_or(pem.len()));
+    let (certificate, key) = pem.split_at(pem.find(KEY_HEADER).unwrap_or(pem.len()));
     Pair { certificate: certificate.to_owned(), key: key.to_owned() }
 }
 

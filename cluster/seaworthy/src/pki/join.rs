@@ -6,14 +6,14 @@
 //!   joiner ◀── the authority's certificate, a certificate of its own, all servers ──────────────
 //! ```
 //!
-//! An agent that has joined authenticates with its certificate when it asks for the next one.
+//! An agent that has joined authenticates with its certificate when it requests the next one.
 //!
 //! There are two tokens. The one for agents grants the certificate of a node. The one for servers grants everything
 //! that a server has, including the authority's key. Both are made at the first start of the first server and are in
 //! its data directory.
 //!
-//! **Limit:** anybody who has the token for agents can add nodes at any address, under names that are free. The server makes
-//! the keys and sends them over TLS.
+//! **Limit:** the agent token allows adding nodes at any address, under any unused name. The server generates the keys
+//! and sends them over TLS.
 
 use crate::pki::keyring::Keyring;
 use api::Status;
@@ -34,27 +34,27 @@ use std::time::Duration;
 /// Prefix of the paths for joining the cluster.
 pub(crate) const JOIN: &str = "/seaworthy/join/";
 
-/// Attribute of a user who has shown a join token, an instance's proof, or a node's certificate from joining.
-/// A name alone proves nothing, because signers and identity providers also hand out names.
+/// Attribute of a user who has presented a join token, an instance's proof, or a node certificate issued on joining. A
+/// name alone proves nothing, because signers and identity providers also assign names.
 pub(crate) const PROVEN: &str = "seaworthy.dev/proven";
 
 /// Group of the identities under which nodes run their network.
 const NODE_NETWORKS: &str = "seaworthy:node-networks";
 
 /// The version of the tokens' format.
-const FORM: &str = "sw1";
+const FORMAT_VERSION: &str = "sw1";
 
 /// Delay between attempts to reach a server, which may still be starting.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Time limit for the TLS handshake with a server.
-const HANDSHAKE: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time limit for reaching any server.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Time between warnings of a join that waits. Machines that boot together need less.
-const WARN_EVERY: Duration = Duration::from_secs(15);
+/// Interval between warnings while a join is pending. Machines that boot together join faster than this.
+const WARN_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The role in which a process joins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub struct JoinToken {
     pub role: Role,
     /// Hash of the authority's public key.
     pub hash: String,
-    /// The secret by which the servers recognize it.
+    /// The secret that the servers verify.
     pub secret: String,
 }
 
@@ -100,14 +100,14 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-/// Error for a text that is not a token, as a sentence for the operator that leaves out the text itself.
+/// An error parsing a token. Its message is meant for the operator, and omits the input.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the token is not of the form sw1.ROLE.HASH.SECRET; copy the whole token")]
 pub struct TokenError;
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{FORM}.{}.{}.{}", self.role.name(), self.hash, self.secret)
+        write!(f, "{FORMAT_VERSION}.{}.{}.{}", self.role.name(), self.hash, self.secret)
     }
 }
 
@@ -118,7 +118,7 @@ impl FromStr for JoinToken {
         let parts: Vec<&str> = text.trim().split('.').collect();
         let is_hex = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         match parts[..] {
-            [FORM, role, hash, secret] if hash.len() == 64 && is_hex(hash) && is_hex(secret) => {
+            [FORMAT_VERSION, role, hash, secret] if hash.len() == 64 && is_hex(hash) && is_hex(secret) => {
                 let role = Role::ALL.into_iter().find(|known| known.name() == role).ok_or(TokenError)?;
                 Ok(Self { role, hash: hash.to_owned(), secret: secret.to_owned() })
             }
@@ -127,7 +127,7 @@ impl FromStr for JoinToken {
     }
 }
 
-/// Returns the user name and the group under which a node's network asks the API server: service proxy, network policies,
+/// Returns the user and group with which a node's network calls the API server: service proxy, network policies,
 /// routes, cluster DNS and Ingresses.
 pub(crate) fn network_user(node: &str) -> (String, &'static str) {
     (format!("seaworthy:node-network:{node}"), NODE_NETWORKS)
@@ -170,7 +170,7 @@ pub(crate) struct JoinRequest {
     /// An agent's expired certificate. It identifies a machine whose secret the servers have not learned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) past: Option<Keys>,
-    /// True if the agent runs real containers. Older agents do not say.
+    /// True if the agent runs real containers. Older agents omit it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_real: bool,
 }
@@ -193,7 +193,7 @@ pub(crate) struct JoinResponse {
     /// Client certificate of an agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) agent: Option<Keys>,
-    /// Client certificate for the network of an agent's node. Servers from before roles send none.
+    /// Client certificate for the network of an agent's node. Servers that predate the separate role omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) agent_network: Option<Keys>,
     /// Certificate of an agent's own server, if the agent has sent its address.
@@ -209,11 +209,11 @@ pub(crate) struct JoinResponse {
 pub(crate) struct CheckIn {
     #[serde(flatten)]
     pub(crate) node: JoinRequest,
-    /// The revision of the authorities that they came with.
+    /// The revision of the authorities that issued the certificates.
     pub(crate) trust: String,
     /// The names in the certificate of its server.
     pub(crate) names: Vec<String>,
-    /// A text that the agent draws at its start. Older agents have none.
+    /// A random ID that the agent generates at startup. Older agents omit it.
     #[serde(default)]
     pub(crate) process: String,
 }
@@ -225,7 +225,7 @@ pub(crate) struct Checked {
     /// Present if several agents run as this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) clones: Option<Clones>,
-    /// True if another of them runs the node.
+    /// True if another of these agents runs the node.
     #[serde(default)]
     pub(crate) stand_by: bool,
 }
@@ -233,7 +233,7 @@ pub(crate) struct Checked {
 /// Running agents that share a node's identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Clones {
-    /// The address of the one that runs the node.
+    /// The address of the agent that runs the node.
     pub(crate) original: String,
     /// The addresses of the others.
     pub(crate) copies: Vec<String>,
@@ -271,7 +271,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Status> {
     wrong.map_or(Ok(()), |wrong| Err(Status::bad_request(format!("the name {name:?} {wrong}"))))
 }
 
-/// The reason why a process cannot join, as a sentence for the operator.
+/// An error joining a cluster. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// The token is for another role.
@@ -287,10 +287,10 @@ pub enum JoinError {
         /// The role in which the process joins.
         needs: Role,
     },
-    /// No server answers.
+    /// No server responds.
     #[error("cannot reach a server to join: {0}; check the addresses, and that the token is from this cluster")]
     Unreachable(String),
-    /// A server is of another cluster, or pretends to be of this one.
+    /// A server belongs to another cluster, or impersonates this one.
     #[error(
         "the certificate authority of the server at {0} does not match the token; {remedy}", remedy = Remedy::CopyToken
     )]
@@ -320,16 +320,16 @@ pub enum JoinError {
         /// The error of the handshake.
         error: String,
     },
-    /// A server has an authority that the agent has seen retired.
+    /// A server uses an authority that the agent knows to be retired.
     #[error(
         "this agent refuses the server at {0}, whose certificate authority was retired; if the cluster was restored from an \
          older snapshot, {remedy}", remedy = Remedy::RejoinAgent
     )]
     Retired(String),
-    /// The only servers that answer are from before a restore that the agent has seen.
+    /// The only responding servers predate a restore that the agent has seen.
     #[error(
-        "no server is available in generation {own}, and this agent refuses those of the earlier generation {refused}; if \
-         the restored cluster was a test or is gone for good, {}",
+        "no server is available in generation {own}, and this agent refuses those of the earlier generation \
+         {refused}; if the restored cluster was a test or is gone for good, {}",
         Remedy::RejoinAgent
     )]
     EarlierGeneration {
@@ -345,7 +345,7 @@ pub enum JoinError {
         Remedy::CorrectClock
     )]
     Expired,
-    /// The node was revoked, or has another machine.
+    /// The node was revoked, or belongs to another machine.
     #[error("{0}; to join again, {remedy}", remedy = Remedy::ReplaceNode)]
     ShutOut(String),
     /// A server has refused the request.
@@ -388,12 +388,12 @@ pub(crate) fn warn_of_waiting(role: Role, error: &dyn fmt::Display) {
     tracing::warn!("this {} is waiting to join: {error}. If that server is gone, {remedy}", role.name());
 }
 
-/// A client of the paths for joining.
+/// A client of the join endpoints.
 pub(crate) struct Caller {
     client: Client,
     servers: Servers,
     tls: ClientTls,
-    /// The authority's hash in the token; `None` for an agent that shows its certificate.
+    /// The authority's hash in the token; `None` for an agent that presents its certificate.
     pinned: Option<String>,
     /// True if the token's secret is the proof of an EC2 instance.
     is_instance: bool,
@@ -422,32 +422,32 @@ impl Caller {
         Self { client: Client::with_servers(config, servers), servers: servers.clone(), tls, pinned, is_instance }
     }
 
-    /// Sends a request to join until a server decides it, for [`TIMEOUT`] at most.
+    /// Retries a join request until a server accepts or rejects it, for at most [`JOIN_TIMEOUT`].
     pub(crate) async fn join(&self, role: Role, request: &JoinRequest) -> Result<JoinResponse, JoinError> {
         let began = Instant::now();
         let mut warned = began;
-        let welcome: JoinResponse = loop {
+        let response: JoinResponse = loop {
             match self.post(role.name(), request).await {
-                Err(JoinError::Unreachable(error)) if began.elapsed() < TIMEOUT => {
-                    if warned.elapsed() < WARN_EVERY {
+                Err(JoinError::Unreachable(error)) if began.elapsed() < JOIN_TIMEOUT => {
+                    if warned.elapsed() < WARN_INTERVAL {
                         tracing::info!(error, "waiting to join, which needs a running majority of the servers");
                     } else {
                         warned = Instant::now();
                         warn_of_waiting(role, &error);
                     }
-                    sleep(RETRY).await;
+                    sleep(RETRY_DELAY).await;
                 }
                 decided => break decided?,
             }
         };
-        // The response has to name the authority that has secured the connection.
-        let named = public_key_hash(&welcome.authority)?;
+        // The response must contain the authority that secured the connection.
+        let named = public_key_hash(&response.authority)?;
         if self.pinned.as_ref().is_some_and(|pinned| *pinned != named) {
             return Err(JoinError::NotUnderstood(
                 "it names a certificate authority other than the server's".to_owned(),
             ));
         }
-        Ok(welcome)
+        Ok(response)
     }
 
     /// Sends one request to a path below [`JOIN`].
@@ -475,10 +475,10 @@ impl Caller {
         })
     }
 
-    /// Returns the error for the first server that answers but cannot prove that it belongs to the cluster.
+    /// Returns the error for the first server that responds but cannot prove that it belongs to the cluster.
     async fn unverified(&self) -> Option<JoinError> {
         for server in self.servers.addresses() {
-            let handshake = timeout(HANDSHAKE, TcpStream::connect_secured(&server, &self.tls)).await;
+            let handshake = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect_secured(&server, &self.tls)).await;
             let Ok(Err(error)) = handshake else { continue };
             if rt::tls::is_outside_validity(&error) {
                 return Some(JoinError::Clock { server, error: error.to_string() });
@@ -498,7 +498,7 @@ impl Caller {
 /// Returns whether the server at `address` has the authority with this hash. Sends nothing after the handshake.
 pub(crate) async fn has_authority(address: &str, hash: &str) -> bool {
     let Ok(tls) = ClientTls::pinned(hash) else { return false };
-    matches!(timeout(HANDSHAKE, TcpStream::connect_secured(address, &tls)).await, Ok(Ok(_)))
+    matches!(timeout(HANDSHAKE_TIMEOUT, TcpStream::connect_secured(address, &tls)).await, Ok(Ok(_)))
 }
 
 #[cfg(test)]
@@ -506,7 +506,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_reads_as_it_is_written_and_nothing_else_does() {
+    fn tokens_round_trip_and_invalid_ones_are_rejected() {
         let token = JoinToken { role: Role::Agent, hash: "0a".repeat(32), secret: "ff00".to_owned() };
         let text = token.to_string();
         assert_eq!(text, format!("sw1.agent.{}.ff00", "0a".repeat(32)));

@@ -1,4 +1,4 @@
-//! All keys that the servers of a cluster share, as a value.
+//! The keys that the servers of a cluster share.
 
 use crate::pki::identity::{self, Roots};
 use crate::pki::join::{ForServer, JoinToken, Role, Secrets};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Number of dropped keys that are remembered. They only serve to recognize files that have missed a rotation.
+/// Maximum number of retired keys to remember. They are only used to recognize files that have missed a rotation.
 const MAX_RETIRED: usize = 256;
 
 /// The purpose of a shared key.
@@ -34,7 +34,7 @@ impl KeyKind {
     pub(crate) const REQUIRED: [Self; 5] =
         [Self::ServerToken, Self::AgentToken, Self::AdminToken, Self::Authority, Self::ServiceAccountKey];
 
-    /// The kinds that end with the authority which they pin.
+    /// The kinds that pin the authority, and so are replaced when it is retired.
     pub const JOIN_TOKENS: [Self; 2] = [Self::ServerToken, Self::AgentToken];
 
     pub(crate) fn all() -> impl Iterator<Item = Self> {
@@ -105,11 +105,11 @@ impl Slot {
 pub(crate) struct Keyring {
     pub(crate) slots: BTreeMap<KeyKind, Slot>,
     pub(crate) keys: BTreeMap<Fingerprint, String>,
-    /// Dropped keys, the latest first.
+    /// Retired keys, newest first.
     pub(crate) retired: Vec<Fingerprint>,
     /// The hashes by which join tokens pinned the dropped authorities.
     former_authorities: BTreeSet<String>,
-    /// True once these keys have followed a manifest, which proves that the cluster exists.
+    /// True once these keys have been synced with a manifest, which proves that the cluster exists.
     pub(crate) published: bool,
 }
 
@@ -140,7 +140,7 @@ impl Keyring {
         self.retired.truncate(MAX_RETIRED);
     }
 
-    /// Takes the keys from `offered` that a slot names.
+    /// Adds the keys in `offered` that a slot refers to.
     pub(crate) fn complete(&mut self, offered: &[String]) {
         for key in offered {
             let fingerprint = Fingerprint::of(key);
@@ -150,8 +150,8 @@ impl Keyring {
         }
     }
 
-    /// Takes missing keys from another server, and each slot whose rotation has passed this keyring by. This is for a server
-    /// that cannot read the manifest yet.
+    /// Copies missing keys from another server's keyring, along with each slot whose rotation this keyring has missed.
+    /// Used by a server that cannot read the manifest yet.
     pub(crate) fn catch_up_with(&mut self, other: &Self) {
         let offered: Vec<String> = other.keys.values().cloned().collect();
         self.complete(&offered);
@@ -182,7 +182,7 @@ impl Keyring {
         self.keys.get(fingerprint?).map(String::as_str)
     }
 
-    /// Returns the key in use, or an empty text if there is none.
+    /// Returns the key in use, or an empty string if there is none.
     pub(crate) fn current(&self, kind: KeyKind) -> &str {
         self.key(self.slot(kind).current.as_ref()).unwrap_or_default()
     }
@@ -204,7 +204,7 @@ impl Keyring {
         Some(rt::tls::read(self.key(new)?).ok()?.validity)
     }
 
-    /// Returns whether the next authority was made by a wrong clock, so that no client would accept it at `now`.
+    /// Returns whether the next authority was created with a wrong clock, so that no client would accept it at `now`.
     pub(crate) fn is_next_authority_invalid(&self, now: Timestamp) -> bool {
         self.slot(KeyKind::Authority).next.is_some()
             && self.new_authority().is_some_and(|validity| !(validity.from..validity.until).contains(&now))
@@ -235,7 +235,7 @@ impl Keyring {
         Ok(JoinToken { role, hash, secret: self.join_secrets().of(role).to_owned() })
     }
 
-    /// Returns whether the hash of a public key, as in a join token, is that of a present or former authority of this cluster.
+    /// Returns whether a public key hash, as in a join token, belongs to a current or former authority of this cluster.
     pub(crate) fn recognizes(&self, hash: &str) -> bool {
         self.authority_hashes().any(|own| own == hash)
     }
@@ -246,7 +246,7 @@ impl Keyring {
         trusted.chain(self.former_authorities.iter().cloned())
     }
 
-    /// Returns whether the required keys are there and match their fingerprints.
+    /// Returns whether the required keys are present and match their fingerprints.
     pub(crate) fn is_intact(&self) -> bool {
         KeyKind::REQUIRED.into_iter().all(|kind| self.slot(kind).current.is_some() && self.holds(self.slot(kind)))
             && self.keys.iter().all(|(fingerprint, key)| Fingerprint::of(key) == *fingerprint)

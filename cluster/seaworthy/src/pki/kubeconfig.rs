@@ -13,7 +13,7 @@ use std::io;
 const NAME: &str = "seaworthy";
 
 /// First line of a kubeconfig, by which this program recognizes its own files.
-const MARK: &str = "# Written by seaworthy, which replaces this file as a whole.";
+const HEADER_LINE: &str = "# Written by seaworthy, which replaces this file as a whole.";
 
 /// The credentials of a client.
 #[derive(Clone, Debug)]
@@ -24,17 +24,18 @@ pub enum KubeconfigCredentials {
 
 /// Returns a kubeconfig for the API server at `server`, `host:port`, whose certificate is from `authority` (in PEM).
 ///
-/// Clients verify a name that no node can have, since a node may hold a certificate for an address that a server took later.
-pub fn text(server: &str, authority: &str, shows: &KubeconfigCredentials) -> String {
+/// Clients verify a name that no node can have, since a node may hold a certificate for an address later reused by a
+/// server.
+pub fn text(server: &str, authority: &str, credentials: &KubeconfigCredentials) -> String {
     let data = |pem: &str| STANDARD.encode(pem);
-    let user = match shows {
+    let user = match credentials {
         KubeconfigCredentials::Token(token) => format!("token: {token}"),
         KubeconfigCredentials::Certificate(pair) => {
             format!("client-certificate-data: {}\n    client-key-data: {}", data(&pair.certificate), data(&pair.key))
         }
     };
     format!(
-        "{MARK}
+        "{HEADER_LINE}
 apiVersion: v1
 kind: Config
 clusters:
@@ -58,10 +59,10 @@ current-context: {NAME}
     )
 }
 
-/// The reason why a kubeconfig was not written, as a sentence for the operator.
+/// An error writing a kubeconfig. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// Somebody else wrote the file.
+    /// The existing file was not written by this program.
     #[error("{0} was not written by seaworthy and is not overwritten; {remedy}", remedy = Remedy::MoveFileAway)]
     Foreign(String),
     /// Reading or writing the file failed.
@@ -69,7 +70,7 @@ pub enum WriteError {
     Io { path: String, error: io::Error },
 }
 
-/// Writes a kubeconfig to `path`, readable by its owner only, unless somebody else has written the file there.
+/// Writes a kubeconfig to `path`, readable by its owner only. Does not overwrite a file from another program.
 ///
 /// # Errors
 /// If this fails, nothing was written.
@@ -79,12 +80,14 @@ pub fn write<'a>(path: &'a str, text: &'a str) -> BoxFuture<'a, Result<(), Write
         let (dir, name) = files::split(path);
         let dir = Dir::open(dir).await.map_err(io)?;
         let foreign = || WriteError::Foreign(path.to_owned());
-        let there = files::read(&dir, name).await;
-        match there.map_err(|error| if error.kind() == io::ErrorKind::InvalidData { foreign() } else { io(error) })? {
-            Some(there) if there == text => Ok(()),
-            Some(there) if !there.starts_with(MARK) && !files::is_remnant(&there, MARK) => {
-                let ours = updated(&there, text).ok_or_else(foreign)?;
-                if ours == there { Ok(()) } else { files::replace(&dir, name, &ours).await.map_err(io) }
+        let existing = files::read(&dir, name).await;
+        match existing
+            .map_err(|error| if error.kind() == io::ErrorKind::InvalidData { foreign() } else { io(error) })?
+        {
+            Some(existing) if existing == text => Ok(()),
+            Some(existing) if !existing.starts_with(HEADER_LINE) && !files::is_remnant(&existing, HEADER_LINE) => {
+                let ours = updated(&existing, text).ok_or_else(foreign)?;
+                if ours == existing { Ok(()) } else { files::replace(&dir, name, &ours).await.map_err(io) }
             }
             Some(_) | None => files::replace(&dir, name, text).await.map_err(io),
         }
@@ -93,14 +96,14 @@ pub fn write<'a>(path: &'a str, text: &'a str) -> BoxFuture<'a, Result<(), Write
 
 /// Updates the server's address in a kubeconfig that `kubectl config` has rewritten, which drops the first line.
 /// Returns `None` if the file does not have this cluster and this user's credentials.
-fn updated(there: &str, text: &str) -> Option<String> {
+fn updated(existing: &str, text: &str) -> Option<String> {
     let value = |line: &str, key: &str| line.trim_start_matches([' ', '-']).strip_prefix(key).map(str::to_owned);
     let find = |key: &str| text.lines().find_map(|line| value(line, key));
     let authority = find("certificate-authority-data: ")?;
     let credential = find("token: ").or_else(|| find("client-certificate-data: "))?;
     let server = find("server: ")?;
-    let is_known = there.contains(&credential);
-    let mut lines: Vec<String> = there.lines().map(str::to_owned).collect();
+    let is_known = existing.contains(&credential);
+    let mut lines: Vec<String> = existing.lines().map(str::to_owned).collect();
     let at = lines.iter().position(|line| value(line, "certificate-authority-data: ").as_ref() == Some(&authority))?;
     let beside = [at.checked_sub(1)?, at + 1];
     let at = beside.into_iter().find(|at| lines.get(*at).is_some_and(|line| value(line, "server: ").is_some()))?;

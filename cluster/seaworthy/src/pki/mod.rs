@@ -1,4 +1,4 @@
-//! Credentials: the certificate authority, the shared keys as a value and as files, join tokens and kubeconfigs.
+//! Credentials: the certificate authority, the shared keys and their files, join tokens and kubeconfigs.
 //!
 //! Servers and agents both use these. The rotation of keys on running servers is in [`crate::keys`].
 

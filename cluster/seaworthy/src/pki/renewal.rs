@@ -1,7 +1,7 @@
 //! Renews the certificates that a server has issued to itself, while it runs.
 //!
 //! ```text
-//! Authority::server, client, peer ─▶ Issued ─ a third of their life is left, or a rotation ─▶ all anew
+//! Authority::server, client, peer ─▶ Issued ─ a third of the lifetime is left, or a rotation ─▶ reissue all
 //! ```
 //!
 //! Agents request new certificates from a server: see [`crate::agent::keys`].
@@ -13,14 +13,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-/// Interval between checks of the clock. Somebody may set it, and then servers accept no new connections until the
-/// renewal.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// Interval between checks of the clock. If the clock is changed, servers accept no new connections until the renewal.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Issues a certificate again with an authority.
+/// A callback that reissues a certificate from the given authorities.
 type Renew = Box<dyn Fn(&Roots, Timestamp) -> Result<(), TlsError> + Send + Sync>;
 
-/// The certificates that a process presents, a few from its start.
+/// The few certificates that a process issues to itself at startup.
 pub(crate) struct Issued {
     /// Time of the last renewal.
     pub(crate) at: Timestamp,
@@ -54,7 +53,7 @@ impl fmt::Debug for Issued {
 /// Renews the certificates that `authority` has issued in this process, whenever they are due.
 pub(crate) async fn run(authority: Authority) {
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
         match authority.renew_if_due(Timestamp::now()) {
             Ok(false) => {}
             Ok(true) => tracing::info!("renewed this server's certificates"),

@@ -1,4 +1,4 @@
-//! The roles that are bound to a user, for whoever hands out a kubeconfig.
+//! Looks up the roles that are bound to a user, to show them when a kubeconfig is issued.
 
 use crate::pki::disk::TOKEN_FILE;
 use crate::pki::identity::{Authority, IdentityError};
@@ -11,7 +11,7 @@ use rt::tls::ClientTls;
 use serde::Deserialize;
 use std::time::Duration;
 
-/// Time limit of a question to the API server, which need not run.
+/// Timeout of a request to the API server, which may not be running.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Deserialize)]
@@ -34,11 +34,11 @@ struct Meta {
     namespace: String,
 }
 
-/// Returns the roles that are bound to a user or its group, each with where it counts, such as `edit in shop`. Asks the API
-/// server at `server` as the administrator whose token is in the data directory `dir`.
+/// Returns the roles that are bound to a user or its group, each with its scope, such as `edit in shop`. Queries the
+/// API server at `server` with the administrator's token from the data directory `dir`.
 ///
 /// # Errors
-/// The reason why the API server does not say.
+/// Fails if the API server cannot be queried.
 pub fn roles_of<'a>(
     dir: &'a str,
     authority: &'a Authority,
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_role_counts_where_it_is_bound() {
+    fn a_role_has_the_scope_of_its_binding() {
         let bindings: Bindings = serde_json::from_str(
             r#"{"items": [
                 {"metadata": {"name": "a"}, "roleRef": {"kind": "ClusterRole", "name": "view"}, "subjects": [{"kind": "Group", "name": "dev"}]},

@@ -1,4 +1,4 @@
-//! The running store of a real server, and `etcd.json`, which takes the place of `store/` in the directory of a server on etcd.
+//! The running store of a real server, and the file `etcd.json`, which replaces `store/` on a server that uses etcd.
 
 use crate::pki::keyring::Keyring;
 use crate::server::ServerProcessError;
@@ -11,7 +11,7 @@ use store::server::{Member, StopReason};
 
 pub(crate) const IDENTITY_FILE: &str = "etcd.json";
 
-/// The tasks behind a [`StoreHandle`]. Dropping it ends them at once, like a kill.
+/// The tasks behind a [`StoreHandle`]. Dropping it aborts them, like a kill.
 pub(crate) enum Backend {
     Embedded(Member),
     Etcd(Mirror),
@@ -30,7 +30,7 @@ impl Backend {
             identity: read_identity(dir.path()).await?.unwrap_or_default(),
             remember: Box::new(move |identity| Box::pin(write_identity(dir.clone(), identity))),
             authorities: keyring.authority_hashes().collect(),
-            // With the keys of a running cluster, an empty prefix is a mistake in the flags.
+            // With the keys of an existing cluster, an empty prefix means that the flags are wrong.
             may_found: stage == Stage::Founding && !keyring.published,
         };
         Ok(Self::Etcd(Mirror::start(config, server)))
@@ -76,7 +76,7 @@ pub(crate) async fn write_identity(dir: Dir, identity: Identity) -> io::Result<(
     files::replace(&dir, IDENTITY_FILE, &serde_json::to_string(&identity)?).await
 }
 
-/// Refuses flags that name another kind of store than the directory has.
+/// Rejects flags that select a different kind of store than the directory uses.
 pub(crate) async fn check_kind(data_dir: &str, stage: Stage, wants_etcd: bool) -> Result<(), ServerProcessError> {
     let advice = match (read_identity(data_dir).await?.is_some(), wants_etcd) {
         (true, false) => "belongs to a cluster in etcd; set --etcd-endpoints",

@@ -21,7 +21,7 @@ const AGENTS_CLIENT: &str = "kube-apiserver-kubelet-client";
 pub(crate) const SERVER_NAMES: [&str; 5] =
     ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
 
-/// Error for an address that cannot be listened on, as a sentence for the operator.
+/// An error binding an address. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}: {error}; choose another address, or stop the program that uses it")]
 pub struct ListenError {
@@ -43,12 +43,12 @@ pub(crate) fn reached_at(listen: SocketAddr) -> SocketAddr {
     }
 }
 
-/// The settings of a control plane that is to be secured.
+/// The settings of a control plane, before certificates are issued.
 pub(crate) struct ControlSettings<'a> {
     pub(crate) name: &'a str,
     /// Address on which its API server listens.
     pub(crate) listen: SocketAddr,
-    /// Further names and addresses by which it is reached.
+    /// Additional names and addresses by which it is reached.
     pub(crate) names: &'a [String],
     /// `host:port` of all API servers, its own first.
     pub(crate) api_servers: Vec<String>,
@@ -89,7 +89,7 @@ impl ControlSettings<'_> {
         control.controllers.node_cidr_mask_size = NODE_BITS;
         control.sole = self.sole;
         control.api.advertise = gateway.or_else(|| self.advertise.and_then(advertised));
-        // Whoever listens on all addresses listens there already.
+        // A wildcard listener already covers the gateway.
         control.api.listen_too = gateway.filter(|_| !self.listen.ip().is_unspecified());
         control.api.admission_plugins = self.admission_plugins;
         control.api.build = self.build;
@@ -107,17 +107,17 @@ impl ControlSettings<'_> {
     }
 }
 
-/// Checks that pods and Services have different addresses.
+/// Checks that the pod and Service ranges do not overlap.
 ///
 /// # Errors
-/// Fails if they do not.
+/// Fails if they do.
 pub(crate) fn apart(pods: PodRange, services: ServiceCidr) -> Result<(), ServerProcessError> {
     if !range(pods).overlaps(range(services)) {
         return Ok(());
     }
     Err(ServerProcessError::Config(format!(
-        "pods and Services cannot share addresses, but {pods} and {services} overlap; choose another range with --pod-cidr or \
-         --service-cidr"
+        "pods and Services cannot share addresses, but {pods} and {services} overlap; choose another range with \
+         --pod-cidr or --service-cidr"
     )))
 }
 
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_and_services_have_addresses_of_their_own() {
+    fn pod_and_service_ranges_must_not_overlap() {
         let services = ServiceCidr::default();
         assert!(apart(PodRange::default(), services).is_ok() && apart(PodRange::real(), services).is_ok());
         let error = apart("10.0.0.0/8".parse().unwrap(), services).unwrap_err().to_string();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_this_machine_reaches_is_not_advertised() {
+    fn local_only_addresses_are_not_advertised() {
         let one = |text: &str| advertised(text.parse().unwrap()).is_some();
         assert_eq!(
             ["10.0.0.1", "127.0.0.1", "0.0.0.0", "169.254.0.1", "::1"].map(one),

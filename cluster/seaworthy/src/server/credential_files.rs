@@ -11,10 +11,10 @@ use roles::files;
 use rt::disk::Dir;
 use rt::tls::public_key_hash;
 
-/// File with the replaced server tokens, one a line, the latest last.
+/// File with the former server tokens, one per line, oldest first.
 const FORMER_TOKENS: &str = "former-server-tokens";
 
-/// The places of these files.
+/// The locations of the credential files.
 #[derive(Clone)]
 pub(crate) struct CredentialFiles {
     pub(crate) dir: Dir,
@@ -44,7 +44,8 @@ impl CredentialFiles {
         Ok(())
     }
 
-    /// Sets a replaced server token aside before its file is overwritten, because older snapshots cannot be opened without it.
+    /// Saves a replaced server token before its file is overwritten, because older snapshots cannot be decrypted
+    /// without it.
     async fn keep_former_token(&self, current: &JoinToken) -> std::io::Result<()> {
         let written = files::read(&self.dir, &token_file(Role::Server)).await?;
         let written = written.and_then(|text| text.parse::<JoinToken>().ok());
@@ -60,7 +61,7 @@ impl CredentialFiles {
     async fn refresh_kubeconfig(&self, keyring: &Keyring) -> std::io::Result<()> {
         let (dir, name) = files::split(&self.kubeconfig);
         let dir = Dir::open(dir).await?;
-        // Writing the file reports why it cannot be read.
+        // A read error is reported later, when the file is written.
         let Ok(Some(text)) = files::read(&dir, name).await else { return Ok(()) };
         let is_ours = |data: &str| {
             let pem = STANDARD.decode(data).unwrap_or_default();

@@ -2,9 +2,9 @@
 //!
 //! | path | response |
 //! |---|---|
-//! | `/metrics` | figures for Prometheus |
+//! | `/metrics` | Prometheus metrics |
 //! | `/debug/view` | the server's current state |
-//! | `/debug/history/N` | the current state of the store's member, and the changes from revision `N` on, with Secrets decrypted |
+//! | `/debug/history/N` | the store member's state, and the changes since revision `N`, with Secrets decrypted |
 //! | `/debug/caches` | the cached objects of each component that leads: versions by key |
 //! | `/seaworthy/...` | see [`crate::server::admin`] |
 
@@ -22,8 +22,8 @@ use store::types::{Event, EventKind};
 /// Path of the history, without the revision.
 const HISTORY: &str = "/debug/history/";
 
-/// Number of revisions in a response: some megabytes at most, since most change one object of a few kilobytes.
-const REVISIONS_AT_ONCE: usize = 500;
+/// Maximum number of revisions in a response. That is a few megabytes, since most change one object of a few kilobytes.
+const MAX_REVISIONS: usize = 500;
 
 /// Serves the endpoints in the module's documentation.
 pub(crate) struct DebugEndpoints {
@@ -37,8 +37,8 @@ pub(crate) struct DebugEndpoints {
 }
 
 impl Extension for DebugEndpoints {
-    fn answer<'a>(&'a self, asked: ExtensionRequest<'a>) -> Option<BoxFuture<'a, Result<ExtensionResponse, Status>>> {
-        let told = match (asked.method, asked.path) {
+    fn answer<'a>(&'a self, request: ExtensionRequest<'a>) -> Option<BoxFuture<'a, Result<ExtensionResponse, Status>>> {
+        let told = match (request.method, request.path) {
             ("GET", "/metrics") => return Some(Box::pin(async { Ok(self.metrics().await) })),
             ("GET", "/debug/view") => json(&self.view()),
             ("GET", "/debug/caches") => json(&self.caches()),
@@ -46,7 +46,7 @@ impl Extension for DebugEndpoints {
                 let from = path[HISTORY.len()..].parse().ok()?;
                 self.history(from).and_then(|history| json(&history))
             }
-            _ => return self.areas.answer(asked),
+            _ => return self.areas.answer(request),
         };
         Some(Box::pin(std::future::ready(told)))
     }
@@ -65,7 +65,7 @@ struct ServerView {
 struct QueueView {
     /// Number of waiting keys.
     length: u64,
-    /// Time since the first of them became due.
+    /// Time since the oldest key became due.
     oldest_ms: u64,
 }
 
@@ -95,7 +95,7 @@ struct Changed {
 
 /// The cached objects of a component.
 #[derive(Serialize)]
-struct Known {
+struct CacheView {
     /// The kinds that are cached completely, as prefixes of keys.
     prefixes: Vec<String>,
     /// Versions of objects by key.
@@ -205,17 +205,17 @@ impl DebugEndpoints {
 
     fn history(&self, from: i64) -> Result<History, Status> {
         let store = StoreView::of(&self.store);
-        let mut revisions = store::watch::changes(&self.store.latest(), from, REVISIONS_AT_ONCE);
+        let mut revisions = store::watch::changes(&self.store.latest(), from, MAX_REVISIONS);
         for event in revisions.iter_mut().flat_map(|(_, events)| events) {
             event.kv.value = self.encryption.plaintext(&event.kv)?;
         }
         Ok(History { store, changes: revisions.into_iter().map(changes).collect() })
     }
 
-    fn caches(&self) -> BTreeMap<&'static str, Known> {
+    fn caches(&self) -> BTreeMap<&'static str, CacheView> {
         let known = |view: ComponentView| {
             let (prefixes, objects) = view.versions();
-            Known { prefixes, objects }
+            CacheView { prefixes, objects }
         };
         self.components.view().into_iter().map(|(name, view)| (name, known(view))).collect()
     }

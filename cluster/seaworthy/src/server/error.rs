@@ -1,4 +1,4 @@
-//! The error of a server's process.
+//! Errors of the server process.
 
 use crate::data_dir::DataDirError;
 use crate::pki::identity::IdentityError;
@@ -11,10 +11,10 @@ use rt::tls::TlsError;
 use std::io;
 use store::server::{StartError, StopReason};
 
-/// The reason why a server does not start or cannot continue, as a sentence for the operator.
+/// An error starting or running a server. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerProcessError {
-    /// The configuration is wrong.
+    /// The configuration is invalid.
     #[error("{0}")]
     Config(String),
     /// An address cannot be listened on.
@@ -23,7 +23,7 @@ pub enum ServerProcessError {
     /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The authority or a secret cannot be read or made.
+    /// The authority or a secret cannot be read or created.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The cluster cannot be joined.
@@ -53,7 +53,7 @@ pub enum ServerProcessError {
 }
 
 impl ServerProcessError {
-    /// Returns whether the data directory is refused, so that a restart with it is of no use.
+    /// Returns whether the data directory is refused, so that a restart would not help.
     pub fn is_refusal(&self) -> bool {
         matches!(
             self,

@@ -40,11 +40,11 @@ pub(crate) struct Launch<'a> {
     pub(crate) store: MemberConfig,
     /// The reason why the member does not listen for others although it should.
     pub(crate) closed: Option<String>,
-    /// A mistake in the configuration that does not stop the server.
+    /// A non-fatal configuration error.
     pub(crate) problem: Option<String>,
     /// Address on which the API server listens.
     pub(crate) listen: SocketAddr,
-    /// Further names and addresses by which clients reach it.
+    /// Additional names and addresses by which clients reach it.
     pub(crate) names: Vec<String>,
     /// Address at which pods reach it.
     pub(crate) advertise: Option<IpAddr>,
@@ -56,7 +56,7 @@ pub(crate) struct Launch<'a> {
 /// A running server with its background tasks. Dropping it stops them at once, like a kill.
 pub(crate) struct Launched {
     tasks: Vec<AbortOnDrop<()>>,
-    /// Carries the error of a task that ends the server.
+    /// Receives fatal errors from background tasks.
     failures: (mpsc::Sender<ClusterError>, Mutex<mpsc::Receiver<ClusterError>>),
     control: Control,
     pub(crate) backend: Backend,
@@ -145,7 +145,7 @@ impl Launch<'_> {
         Ok(launched)
     }
 
-    /// Checks that the cluster from which a directory was restored or recovered does not run.
+    /// Checks that the cluster from which a directory was restored or recovered is not running.
     async fn check_succession(&self, dir: &str) -> Result<(), ServerProcessError> {
         let addresses = self.known.relatives.iter().chain(&self.given).cloned().collect();
         match Census::take(addresses, &Authority::existing(dir).await?).await?.obstacle() {

@@ -1,4 +1,4 @@
-//! A server of a real cluster: a store and a control plane, with certificates and with the endpoints for administrators.
+//! A server of a real cluster: a store and a control plane, with certificates and administrative endpoints.
 //!
 //! ```text
 //! process ─▶ membership: which cluster? ─▶ launch ─▶ backend, roles::Control

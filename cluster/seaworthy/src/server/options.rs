@@ -15,7 +15,8 @@ pub struct ServerOptions {
     pub max_requests_in_flight: Option<usize>,
     /// Admission plugins that are off by default.
     pub admission_plugins: AdmissionPlugins,
-    /// File of the keys that encrypt Secrets; `None` for the one of the last start, at first in the data directory.
+    /// File with the keys that encrypt Secrets; `None` for the one used at the last start, initially in the data
+    /// directory.
     pub encryption_key_file: Option<String>,
     /// Components that do not run, the same for all servers.
     pub disabled: Disabled,
@@ -35,7 +36,7 @@ pub struct ServerOptions {
     pub snapshots: Option<Schedule>,
     /// The audit log, if there is one.
     pub audit: Option<AuditConfig>,
-    /// Outside provider of identities, the same for all servers.
+    /// External identity provider, the same for all servers.
     pub oidc: Option<OidcConfig>,
     /// The commit that the program was built from, for `/version`.
     pub build: Build,

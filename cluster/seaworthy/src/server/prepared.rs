@@ -1,8 +1,8 @@
-//! The secrets of a cluster that are made before its first server, so that all its machines can start at once.
+//! Cluster secrets that are generated before the first server, so that all machines can start at once.
 //!
 //! ```text
-//! seaworthy user-data ─▶ PreparedCluster ─▶ SEAWORTHY_SECRETS of every server ─▶ its data directory, at the first start
-//!                                       └─▶ the agents' token, the administrator's kubeconfig
+//! seaworthy user-data ─▶ PreparedCluster ─▶ SEAWORTHY_SECRETS of every server ─▶ its data directory, at first start
+//!                                       └─▶ the agent token, the administrator's kubeconfig
 //! ```
 
 use crate::data_dir::{DataDir, Purpose};
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// The keys that all servers of a cluster share, before any of them exists. Its text is a single line without spaces. Secret.
+/// The shared keys of a cluster that has no server yet. Formats as a single line without spaces. Secret.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct PreparedCluster {
     /// The authority's certificate.
@@ -30,13 +30,13 @@ pub struct PreparedCluster {
     encryption_key: Option<String>,
 }
 
-/// Error for a text that is not a prepared cluster, as a sentence for the operator that leaves out the text itself.
+/// An error parsing a prepared cluster. Its message is meant for the operator, and omits the input.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("these are not the secrets of a cluster as `seaworthy user-data` prints them; copy the whole line")]
 pub struct PreparedError;
 
 impl PreparedCluster {
-    /// Makes the secrets of a new cluster.
+    /// Generates the secrets of a new cluster.
     ///
     /// # Errors
     /// Fails if the cryptography library does.
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_reads_as_it_is_written_and_nothing_else_does() {
+    fn prepared_clusters_round_trip_and_invalid_ones_are_rejected() {
         let made = PreparedCluster::create(Timestamp::now()).unwrap();
         let text = made.to_string();
         assert!(!text.contains(char::is_whitespace));

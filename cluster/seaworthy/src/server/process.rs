@@ -1,11 +1,12 @@
-//! A server as a process of its own: one of up to seven, or of any number on etcd.
+//! Runs a server as a standalone process. A cluster has up to seven, or any number on etcd.
 //!
 //! ```text
 //! s1: authority, tokens, made at its first start ◀─ join, with the token ── s2, s3
 //! s1 ◀─ TLS, certificates of both ─▶ s2 ◀─▶ s3      members of the store
 //! ```
 //!
-//! Servers either found a cluster together, from the same list, or join one that runs: see [`crate::server::membership`].
+//! Servers either found a cluster together from the same list, or join a running one: see
+//! [`crate::server::membership`].
 
 use crate::data_dir::{DataDir, Purpose};
 use crate::pki::join::{JoinToken, Role};
@@ -41,7 +42,7 @@ pub struct ServerProcessConfig {
     pub listen_peer: Option<String>,
     /// Address to listen on for clients, if it is not the one at which they reach this server.
     pub listen: Option<String>,
-    /// Further names and addresses by which clients reach it.
+    /// Additional names and addresses by which clients reach it.
     pub names: Vec<String>,
     /// Range from which nodes and their pods get addresses.
     pub pods: Option<PodRange>,
@@ -113,7 +114,7 @@ impl ServerProcess {
     /// Nothing runs if this fails.
     pub fn start(config: ServerProcessConfig) -> BoxFuture<'static, Result<Self, ServerProcessError>> {
         Box::pin(async move {
-            // Begins with the checks that change nothing: a mistake must not leave a directory behind.
+            // Run the read-only checks first: a configuration error must not leave a directory behind.
             let last = KnownCluster::read(&config.data_dir).await?;
             let own = addresses::own(&config, last.as_ref()).await?;
             let ranges = config.ranges(last.as_ref().map(|last| last.ranges).unwrap_or_default());
@@ -166,7 +167,7 @@ impl ServerProcess {
         &self.tokens
     }
 
-    /// Waits until the server cannot continue, and returns the reason. May be dropped and called again.
+    /// Waits until the server cannot continue, and returns the reason. Cancel safe.
     pub async fn failed(&self) -> ServerProcessError {
         self.launched.failed().await
     }
@@ -190,7 +191,7 @@ async fn store_config(
     let mut store = MemberConfig::new(id, members, &format!("{}/store", data.dir.path()));
     store.format = config.store_format;
     let listen = config.listen_peer.as_ref().unwrap_or(&own.peer);
-    // Single servers of older releases never listened there, so several on one machine may have the same address.
+    // Single servers of older releases never listened there, so several on one machine may share the address.
     let error = if list.len() == 1 && config.options.etcd.is_none() { free_address(listen).await.err() } else { None };
     let closed = error.map(|error| format!("{} takes no further servers, because it {error}", own.name));
     closed.iter().for_each(|why| tracing::warn!("{why}"));
@@ -198,8 +199,8 @@ async fn store_config(
     (store, closed)
 }
 
-/// Returns the address at which the nodes' pods reach this server. Its host may be a name, which endpoints cannot have: then
-/// it is the machine's own address.
+/// Returns the address at which pods reach this server. Endpoints cannot have host names, so a name is replaced by the
+/// machine's own address.
 async fn advertised(known: &KnownCluster) -> Option<IpAddr> {
     match host(&known.own.api).parse() {
         Ok(ip) => Some(ip),

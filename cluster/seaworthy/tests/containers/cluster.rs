@@ -34,8 +34,8 @@ pub struct Shared {
     _range: AddressRange,
 }
 
-/// The exclusive use of a cluster's addresses and directory. The shared cluster can still be stopping when the next test
-/// starts a new one.
+/// An exclusive claim on a cluster's addresses and directory. The shared cluster can still be stopping when the next
+/// test starts a new one.
 struct AddressRange(u8);
 
 static RANGES_IN_USE: Mutex<BTreeSet<u8>> = Mutex::new(BTreeSet::new());
@@ -79,12 +79,12 @@ impl Cluster {
         Self::on(shared, name)
     }
 
-    /// Does the same on a cluster that no other test uses; see [`Shared::start`].
+    /// Like [`Self::start`], but on a cluster that no other test uses; see [`Shared::start`].
     pub fn alone(name: &str, number: u8) -> Self {
         Self::configured(name, number, "", |_| {})
     }
 
-    /// Does the same with further flags. `prepare` writes the files that they name into the cluster's directory.
+    /// Like [`Self::alone`], with extra flags. `prepare` writes the files that they name into the cluster's directory.
     pub fn configured(name: &str, number: u8, flags: &str, prepare: impl FnOnce(&Path)) -> Self {
         needs_containers(&REGISTRY);
         Self::on(Arc::new(Shared::start(name, number, flags, prepare)), name)
@@ -168,8 +168,8 @@ impl Shared {
         let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
         *rt::lock(&self.server) = Some(child);
         until("the node", || {
-            let said = fs::read_to_string(&path).unwrap();
-            said[before..].contains("again to resume it.").then_some(()).ok_or(said)
+            let printed = fs::read_to_string(&path).unwrap();
+            printed[before..].contains("again to resume it.").then_some(()).ok_or(printed)
         });
     }
 }
@@ -206,7 +206,7 @@ fn serve_images(dir: &Path, port: u16) -> Child {
     let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
     until("the registry", || TcpStream::connect(("127.0.0.1", port)).map(drop).map_err(|error| error.to_string()));
     for (file, name) in IMAGES {
-        // The registry now and then forgets an upload that it has just accepted.
+        // The registry sometimes loses an upload that it has just accepted.
         until("an image in the registry", || {
             let mut copy = Command::new("skopeo");
             copy.args(["copy", "--quiet", "--insecure-policy", "--dest-tls-verify=false"]);

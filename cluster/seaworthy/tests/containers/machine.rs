@@ -1,4 +1,4 @@
-//! What tests of real containers need from the machine, and how they wait.
+//! Machine requirements and wait helpers for tests with real containers.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,11 +7,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Starting containerd takes a second, but compilers may be running on the same machine.
-const READY_WITHIN: Duration = Duration::from_secs(120);
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Settings that disable evictions, because a machine that runs builds has little memory and disk space left.
-pub const FULL_MACHINE: &str = "--node-setting evictionHard.memory.available=0% --node-setting evictionHard.nodefs.available=0% \
-    --node-setting evictionHard.nodefs.inodesFree=0% --node-setting evictionHard.imagefs.available=0%";
+pub const FULL_MACHINE: &str = "--node-setting evictionHard.memory.available=0% --node-setting \
+                                evictionHard.nodefs.available=0% --node-setting evictionHard.nodefs.inodesFree=0% \
+                                --node-setting evictionHard.imagefs.available=0%";
 
 /// Panics unless this machine can run containers and has all these programs.
 pub fn needs_containers(programs: &[&str]) {
@@ -19,10 +20,10 @@ pub fn needs_containers(programs: &[&str]) {
     needs::programs(&[&["containerd", "runc", "kubectl"], programs].concat());
 }
 
-/// Returns the folder of the archives of the examples' images, which are made once for all runs.
+/// Returns the directory with the examples' image archives, which are built once for all runs.
 pub fn archives() -> &'static Path {
-    static MADE: OnceLock<PathBuf> = OnceLock::new();
-    MADE.get_or_init(|| {
+    static ARCHIVES: OnceLock<PathBuf> = OnceLock::new();
+    ARCHIVES.get_or_init(|| {
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("images");
         if !folder.exists() {
             let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads/examples/images.sh");
@@ -43,13 +44,13 @@ pub fn copy_kubeconfig(from: &Path, to: &Path, namespace: &str) {
     std::fs::write(to, named).unwrap();
 }
 
-/// Waits until `look` succeeds, and returns its result.
-pub fn until<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
+/// Waits until `attempt` succeeds, and returns its result.
+pub fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
     loop {
-        match look() {
+        match attempt() {
             Ok(found) => return found,
-            Err(why) => assert!(began.elapsed() < READY_WITHIN, "{what}: {why}"),
+            Err(why) => assert!(began.elapsed() < READY_TIMEOUT, "{what}: {why}"),
         }
         thread::sleep(Duration::from_millis(50));
     }

@@ -61,14 +61,14 @@ sessions!(
 
 #[test]
 #[ignore = "needs root, containerd and kubectl"]
-fn nothing_that_runs_is_touched_by_a_restart() {
+fn running_containers_survive_a_restart() {
     let cluster = Cluster::alone("restarts", 203);
     cluster.check("kubectl run web --image=busybox:1 --port=8080 -- httpd -f -p 8080");
     cluster.check("kubectl wait --for=condition=Ready pod/web --timeout=60s");
-    let columns = "kubectl get pod web --no-headers -o custom-columns='\
-                   ID:.status.containerStatuses[0].containerID,RESTARTS:.status.containerStatuses[0].restartCount,\
-                   STARTED:.status.containerStatuses[0].state.running.startedAt,IP:.status.podIP,\
-                   READY:.status.conditions[?(@.type==\"Ready\")].lastTransitionTime'";
+    let columns = "kubectl get pod web --no-headers -o \
+                   custom-columns='ID:.status.containerStatuses[0].containerID,RESTARTS:.status.containerStatuses[0].\
+                   restartCount,STARTED:.status.containerStatuses[0].state.running.startedAt,IP:.status.podIP,READY:.\
+                   status.conditions[?(@.type==\"Ready\")].lastTransitionTime'";
     let before = cluster.check(columns);
     assert!(before.contains(" 0 "), "{before}");
     for _ in 0..2 {
@@ -86,8 +86,8 @@ fn nothing_that_runs_is_touched_by_a_restart() {
     assert_eq!(cluster.check(columns), before);
     until("an answer", || {
         let asked = cluster.command("kubectl exec web -- wget -q -O - http://127.0.0.1:8080/ 2>&1").output().unwrap();
-        let said = String::from_utf8_lossy(&asked.stdout).into_owned();
-        // httpd answers 404, because the folder has no index.
-        if said.contains("404") { Ok(()) } else { Err(said) }
+        let output = String::from_utf8_lossy(&asked.stdout).into_owned();
+        // httpd returns 404, because the directory has no index.
+        if output.contains("404") { Ok(()) } else { Err(output) }
     });
 }

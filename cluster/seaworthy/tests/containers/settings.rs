@@ -1,4 +1,4 @@
-//! A node with settings of its own, and a registry that asks for a password.
+//! A node with custom settings, and a registry that requires a password.
 
 use crate::cluster::Cluster;
 use crate::registry::Registry;
@@ -11,7 +11,7 @@ const CONTAINERD: &str = r#"
 runtime_type = "io.containerd.runc.v2"
 "#;
 
-/// Two credential providers. Both are the shell, and keep their requests in the cluster's directory.
+/// Two credential providers. Both are shell scripts that save their requests in the cluster's directory.
 const PROVIDERS: &str = r#"
 apiVersion: kubelet.config.k8s.io/v1
 kind: CredentialProviderConfig
@@ -39,10 +39,10 @@ providers:
     requiredServiceAccountAnnotationKeys: [role]
 "#;
 
-const FLAGS: &str = "--containerd-config containerd.toml \
-    --image-credential-provider-config providers.yaml --image-credential-provider-bin-dir . \
-    --node-label disk=ssd --node-taint spot:PreferNoSchedule --provider-id test:///1 --node-external-ip 192.0.2.7 \
-    --node-setting maxPods=30 --node-setting podPidsLimit=100 --node-setting allowedUnsafeSysctls=net.core.*";
+const FLAGS: &str = "--containerd-config containerd.toml --image-credential-provider-config providers.yaml \
+                     --image-credential-provider-bin-dir . --node-label disk=ssd --node-taint spot:PreferNoSchedule \
+                     --provider-id test:///1 --node-external-ip 192.0.2.7 --node-setting maxPods=30 --node-setting \
+                     podPidsLimit=100 --node-setting allowedUnsafeSysctls=net.core.*";
 
 #[test]
 #[ignore = "needs root, containerd and kubectl"]

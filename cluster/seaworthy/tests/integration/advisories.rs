@@ -1,4 +1,4 @@
-//! Flaws that Kubernetes once had, and that show only in whole processes. docs/cluster/advisories.md has their advisories.
+//! Past Kubernetes vulnerabilities that need whole processes to test. docs/cluster/advisories.md lists the advisories.
 
 use crate::fixture::{Cluster, until};
 use client::{Client, ClientConfig, JSON, Method, Token};
@@ -37,7 +37,11 @@ fn the_most_verbose_logs_have_no_credentials() {
         serde_json::from_str::<Value>(&text).unwrap()
     };
     let file = json!({"auths": {"registry.example": {"auth": "marker-in-a-malformed-file"}}}).to_string();
-    let secret = json!({"metadata": {"name": "pull"}, "type": "kubernetes.io/dockerconfigjson", "stringData": {".dockerconfigjson": file}});
+    let secret = json!({
+        "metadata": {"name": "pull"},
+        "type": "kubernetes.io/dockerconfigjson",
+        "stringData": {".dockerconfigjson": file},
+    });
     let stored = post("secrets", secret)["data"][".dockerconfigjson"].as_str().unwrap().to_owned();
     let container = json!({"name": "c", "image": "registry.example/web:1"});
     let spec = json!({"containers": [container], "imagePullSecrets": [{"name": "pull"}]});

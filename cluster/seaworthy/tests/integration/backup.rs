@@ -37,8 +37,8 @@ fn a_snapshot_under_load_restores_the_cluster_on_other_addresses() {
     c.create("s1", "lost", 300);
     let (lost, lost_address) = serving_pod(&c, "s1", "lost");
     SERVERS.iter().for_each(|name| c.wipe(name));
-    let said = c.ok("snapshot restore a.snapshot --token-file server-token --data-dir s7");
-    assert!(said.contains("raised by a margin of") && said.contains("revoked"), "{said}");
+    let printed = c.ok("snapshot restore a.snapshot --token-file server-token --data-dir s7");
+    assert!(printed.contains("raised by a margin of") && printed.contains("revoked"), "{printed}");
     start(&mut c, "s7", None);
     assert!(c.names("s7", "load").is_superset(&acknowledged) && c.names("s7", "lost").is_empty());
     assert!(authenticates(&c, "s7", account_token.as_str().unwrap()));
@@ -153,8 +153,8 @@ fn up_takes_scheduled_snapshots_and_is_restored_from_one() {
     assert_eq!(fs::metadata(c.path("a.snapshot")).unwrap().len() >> 20, 0);
 
     c.kill("u1");
-    let said = c.ok(&format!("snapshot restore {newest} --token-file u1/server-token --data-dir u2"));
-    let command = said.lines().find_map(|line| line.trim().strip_prefix("seaworthy ")).unwrap();
+    let printed = c.ok(&format!("snapshot restore {newest} --token-file u1/server-token --data-dir u2"));
+    let command = printed.lines().find_map(|line| line.trim().strip_prefix("seaworthy ")).unwrap();
     c.start("u2", &format!("{command} --listen {}", c.api("u2")));
     c.ready("u2");
     assert_has_secret(&c, "u2");

@@ -1,5 +1,4 @@
-//! Tests the certificates of processes that run for longer than those are valid: the clocks of real processes are
-//! moved.
+//! Tests processes that outlive their certificates, by shifting the clocks of real processes.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -9,16 +8,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Processes check their clocks every ten seconds, and compilers may be running on the same machine.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A folder, and processes in it that have one clock.
-struct Place {
+/// A directory, and processes in it that share a clock.
+struct Sandbox {
     dir: PathBuf,
     library: PathBuf,
     processes: Vec<Child>,
 }
 
-impl Place {
+impl Sandbox {
     fn new(test: &str) -> Self {
         let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
@@ -32,13 +31,13 @@ impl Place {
         place
     }
 
-    /// Moves the clocks of all processes away from that of the machine.
+    /// Shifts the clocks of all processes relative to the machine's.
     fn move_clocks(&self, by: &str) {
         fs::write(self.dir.join("new"), by).unwrap();
         fs::rename(self.dir.join("new"), self.dir.join("clock")).unwrap();
     }
 
-    /// Returns a command that runs in the folder and with its clock.
+    /// Returns a command that runs in the directory, with the shifted clock.
     fn program(&self, program: &str, arguments: &str) -> Command {
         let mut command = Command::new(program);
         command.args(arguments.split_whitespace()).current_dir(&self.dir).stdin(Stdio::null());
@@ -60,16 +59,21 @@ impl Place {
     }
 
     /// Waits until the output of a program or the text of a file contains `what`.
-    fn until(&self, what: &str, says: impl Fn() -> String) {
+    fn until(&self, what: &str, read_output: impl Fn() -> String) {
         let began = Instant::now();
-        while !says().contains(what) {
-            assert!(began.elapsed() < LIMIT, "nobody says {what:?}, but {}; see {}", says(), self.dir.display());
+        while !read_output().contains(what) {
+            assert!(
+                began.elapsed() < TIMEOUT,
+                "nobody says {what:?}, but {}; see {}",
+                read_output(),
+                self.dir.display()
+            );
             thread::sleep(Duration::from_millis(100));
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Sandbox {
     fn drop(&mut self) {
         for process in &mut self.processes {
             let _ = process.kill();
@@ -85,7 +89,7 @@ impl Drop for Place {
 #[ignore = "needs faketime and curl"]
 fn certificates_are_renewed_while_their_processes_run() {
     needs::programs(&["curl"]);
-    let mut place = Place::new("renewal");
+    let mut place = Sandbox::new("renewal");
     let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [api, peer] = ports.map(|port| port.local_addr().unwrap());
     let pods = crate::pod_range();
@@ -113,7 +117,7 @@ fn certificates_are_renewed_while_their_processes_run() {
     place.until("ok", agent);
     assert_eq!(ask("/livez"), "ok");
 
-    // After a sleep that no certificate outlives, the agent needs its token again.
+    // After a suspend longer than any certificate's lifetime, the agent needs its token again.
     place.move_clocks("+900d");
     place.until("ok", agent);
 }
@@ -121,7 +125,7 @@ fn certificates_are_renewed_while_their_processes_run() {
 #[test]
 #[ignore = "needs faketime"]
 fn an_agent_with_a_wrong_clock_names_it_and_pauses_between_renewals() {
-    let mut place = Place::new("skew");
+    let mut place = Sandbox::new("skew");
     let mut cluster = crate::fixture::Cluster::new("skew");
     cluster.found(&["s1"], "");
     fs::copy(cluster.path("agent-token"), place.dir.join("token")).unwrap();

@@ -24,7 +24,7 @@ fn post(cluster: &Cluster, path: &str, body: &Value) -> Value {
 #[test]
 fn failover_settings_stay_until_a_server_starts_with_others() {
     let mut cluster = Cluster::new("failover");
-    // The node's Lease lasts for four renewals, and those for a fifth of the grace period each.
+    // The node's Lease lasts four renewal intervals, each a fifth of the grace period.
     for (flags, toleration, lease) in [("--failover fast", 4, 8), ("", 4, 8), ("--failover default", 300, 40)] {
         restart(&mut cluster, flags);
         let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
@@ -38,7 +38,7 @@ fn failover_settings_stay_until_a_server_starts_with_others() {
 }
 
 #[test]
-fn disabled_components_step_aside_and_come_back() {
+fn components_can_be_disabled_and_reenabled() {
     let mut cluster = Cluster::new("disable");
     restart(&mut cluster, "");
     let api_port: u16 = cluster.api("u").rsplit(':').next().unwrap().parse().unwrap();
@@ -131,7 +131,7 @@ fn tokens_of_earlier_issuers_stay_valid() {
 }
 
 #[test]
-fn mistakes_in_the_flags_are_named() {
+fn invalid_component_flags_are_reported() {
     let cluster = Cluster::new("component-flags");
     for (flags, expected) in [
         ("--disable ingress,nope", "cannot disable \"nope\"; --disable takes: ingress, servicelb,"),

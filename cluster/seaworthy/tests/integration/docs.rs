@@ -1,4 +1,4 @@
-//! The commands of the documentation are understood.
+//! Checks that the commands in the documentation parse.
 
 #[path = "../../../../harness/xtask/src/commands.rs"]
 mod commands;
@@ -11,7 +11,7 @@ fn documented_commands_are_understood() {
     assert!(all.len() > 20, "{all:?}");
     let mut wrong = Vec::new();
     for words in all {
-        // With this flag a command says what it would take, after it has taken what it was given.
+        // With `--help`, a command parses its arguments and then exits without doing anything.
         let output = Command::new(env!("CARGO_BIN_EXE_seaworthy")).args(&words).arg("--help").output().unwrap();
         if !output.status.success() {
             wrong.push(format!("seaworthy {}: {}", words.join(" "), String::from_utf8_lossy(&output.stderr)));

@@ -1,4 +1,5 @@
-//! Servers on an external etcd. The ignored tests start the program that `ETCD` names; `harness/simulation/simetcd/real.sh` runs them.
+//! Servers on an external etcd. The ignored tests start the program that `ETCD` names;
+//! `harness/simulation/simetcd/real.sh` runs them.
 
 use crate::fixture::{Cluster, until};
 use etcd::{Connection, Dialer, Remote};
@@ -14,7 +15,7 @@ const REFUSED: i32 = 3;
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const SECRET: &str = r#"{"metadata": {"name": "s"}, "data": {"k": "aGlkZGVu"}}"#;
 
-/// Starts an etcd, whose directory and ports follow from `name`. Returns the flag for servers.
+/// Starts an etcd, whose directory and ports are derived from `name`. Returns the flag for servers.
 fn start(cluster: &mut Cluster, variable: &str, name: &str, flags: &str) -> String {
     let etcd = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} must name an etcd program"));
     let (own, client, peer) =
@@ -24,11 +25,11 @@ fn start(cluster: &mut Cluster, variable: &str, name: &str, flags: &str) -> Stri
     );
     cluster.start(name, &format!("--data-dir {name} --heartbeat-interval 20 --election-timeout 200 {urls} {flags}"));
     cluster.program = own;
-    until("etcd serves", || ask(cluster, name, async |etcd| etcd.status().await).is_ok());
+    until("etcd serves", || call_etcd(cluster, name, async |etcd| etcd.status().await).is_ok());
     format!("--etcd-endpoints http://{client}")
 }
 
-fn ask<T>(
+fn call_etcd<T>(
     cluster: &Cluster,
     name: &str,
     request: impl AsyncFnOnce(&dyn Connection) -> Result<T, ClientError>,
@@ -39,7 +40,7 @@ fn ask<T>(
 fn put(cluster: &Cluster, name: &str, key: &'static str, bytes: usize) -> Result<i64, ClientError> {
     let put = RequestOp::Put(PutRequest { key: key.into(), value: vec![0; bytes].into(), ..PutRequest::default() });
     let txn = TxnRequest { success: vec![put], ..TxnRequest::default() };
-    ask(cluster, name, async |etcd| Ok(etcd.txn(txn).await?.header.revision))
+    call_etcd(cluster, name, async |etcd| Ok(etcd.txn(txn).await?.header.revision))
 }
 
 fn join(cluster: &mut Cluster, name: &str, flags: &str) {
@@ -85,7 +86,7 @@ fn servers_join_rotate_keys_and_are_removed() {
     let stored = |cluster: &Cluster| {
         let request =
             RangeRequest { key: "/seaworthy/registry/core/secrets/default/s".into(), ..RangeRequest::default() };
-        ask(cluster, "e9", async |etcd| etcd.range(request).await).unwrap().kvs.remove(0).value
+        call_etcd(cluster, "e9", async |etcd| etcd.range(request).await).unwrap().kvs.remove(0).value
     };
     let before = stored(&cluster);
     assert!(!String::from_utf8_lossy(&before).contains("aGlkZGVu"));
@@ -250,7 +251,7 @@ fn servers_stop_if_etcd_goes_back_in_time() {
             start(&mut cluster, "ETCD", "e8", "");
             while put(&cluster, "e8", "other", 1).unwrap() < later {}
             if is_compacted {
-                ask(&cluster, "e8", async |etcd| etcd.compact(later).await).unwrap();
+                call_etcd(&cluster, "e8", async |etcd| etcd.compact(later).await).unwrap();
             }
             cluster.kill("e8");
         }

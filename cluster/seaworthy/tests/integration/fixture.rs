@@ -1,7 +1,7 @@
 //! Clusters of real processes, operated through the command line.
 //!
-//! A process has a name such as `s2`, which is also its data directory. The number in the name selects its ports. Arguments
-//! are split at white space, and paths in them are relative to the cluster's directory.
+//! A process has a name such as `s2`, which is also its data directory. The number in the name selects its ports.
+//! Arguments are split at white space, and paths in them are relative to the cluster's directory.
 
 use api::ObjectExt;
 use api::core::v1::{ConfigMap, Node};
@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Limit of every wait. Leases expire after 15 s, and compilers may be running on the same machine.
+/// Timeout of every wait. Leases expire after 15 s, and compilers may be running on the same machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The first port of a cluster. Its ports are below the ephemeral ones, so they stay free while a process is down.
@@ -25,7 +25,8 @@ const FIRST_PORT: u16 = 9300;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// Processes with their own directory and loopback address. Dropping it kills them; the directory stays if the test fails.
+/// Processes with their own directory and loopback address. Dropping it kills them; the directory stays if the test
+/// fails.
 pub struct Cluster {
     /// The program for later starts and commands.
     pub program: PathBuf,
@@ -153,7 +154,7 @@ impl Cluster {
         fs::remove_dir_all(self.path(name)).unwrap();
     }
 
-    /// Waits until a process has ended, and returns its exit code, or -1 after a signal.
+    /// Waits until a process has exited, and returns its exit code, or -1 after a signal.
     #[track_caller]
     pub fn exited(&mut self, name: &str) -> i32 {
         let (child, _) = self.processes.get_mut(name).unwrap();
@@ -166,7 +167,7 @@ impl Cluster {
         String::from_utf8_lossy(&fs::read(self.path(&format!("{name}.log"))).unwrap()).into_owned()
     }
 
-    /// Waits until a process has printed a text.
+    /// Waits until a process has printed `text`.
     #[track_caller]
     pub fn logged(&self, name: &str, text: &str) {
         until(&format!("{name} logs {text:?}"), || self.log(name).contains(text));
@@ -202,7 +203,7 @@ impl Cluster {
         until(&format!("pod {name} runs"), || read().contains(r#""phase":"Running""#));
     }
 
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     pub fn run(&self, arguments: &str) -> Output {
         let output = self.command(arguments).output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -278,7 +279,7 @@ impl Cluster {
         list.unwrap().items.iter().map(|map| map.name().to_owned()).filter(|name| name.starts_with(prefix)).collect()
     }
 
-    /// Starts to create ConfigMaps named `load-N`, one after another, through whichever of the servers answers.
+    /// Starts creating ConfigMaps named `load-N` sequentially, through any of the servers that responds.
     pub fn load(&self, servers: &[&str]) -> Load {
         let endpoints = servers.iter().map(|server| self.api(server)).collect();
         let config = ClientConfig { endpoints, max_attempts: 1, ..self.client_config(servers[0]) };
@@ -286,7 +287,7 @@ impl Cluster {
         let shared = Arc::clone(&written);
         let write = async move {
             let (client, mut last) = (Client::new(config), Instant::now());
-            // Ends once the `Load` has dropped its reference.
+            // Stops once the `Load` has dropped its reference.
             for number in (0..u64::MAX).take_while(|_| Arc::strong_count(&shared) > 1) {
                 rt::time::sleep(Duration::from_millis(10)).await;
                 let name = format!("load-{number}");

@@ -16,9 +16,9 @@ use std::process::Command;
 use std::time::Duration;
 
 /// The directories of one release, removed at the end.
-struct Kept(PathBuf);
+struct SavedRelease(PathBuf);
 
-impl Kept {
+impl SavedRelease {
     fn unpack(release: &str, test: &str) -> Self {
         needs::programs(&["tar", "gzip"]);
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("kept-{test}-{}", std::process::id()));
@@ -34,7 +34,7 @@ impl Kept {
     }
 }
 
-impl Drop for Kept {
+impl Drop for SavedRelease {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -61,8 +61,8 @@ async fn check(client: &Client) {
     assert_eq!(uids, expected);
 }
 
-/// Starts the whole cluster that was kept, and checks it.
-async fn start_up(kept: &Kept, pods: &str) -> Up {
+/// Starts the saved `up` cluster, and checks it.
+async fn start_up(kept: &SavedRelease, pods: &str) -> Up {
     let pods = pods.parse().unwrap();
     let up = Up::start(UpConfig { listen: "127.0.0.1:0".to_owned(), pods, ..UpConfig::new(&kept.path("up")) });
     let up = up.await.unwrap();
@@ -73,11 +73,11 @@ async fn start_up(kept: &Kept, pods: &str) -> Up {
 
 #[test]
 #[ignore = "needs tar and gzip"]
-fn a_whole_cluster_of_12580ff_goes_on() {
-    let kept = Kept::unpack("12580ff", "up");
+fn an_up_cluster_of_12580ff_resumes() {
+    let kept = SavedRelease::unpack("12580ff", "up");
     rt::task::block_on(async {
         let up = start_up(&kept, "127.211.0.0/16").await;
-        // It is from before roles, so that its users keep their rights until somebody takes them away.
+        // It predates RBAC, so its users keep their permissions until an administrator removes this binding.
         let binding = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/seaworthy:before-roles";
         let answer = up.admin().request(Method::GET, binding, JSON, Vec::new().into()).await.unwrap();
         assert_eq!(answer.code, 200);
@@ -87,8 +87,8 @@ fn a_whole_cluster_of_12580ff_goes_on() {
 
 #[test]
 #[ignore = "needs tar and gzip"]
-fn a_whole_cluster_of_store_format_3_goes_on_with_its_managed_fields() {
-    let kept = Kept::unpack("format-3", "managed");
+fn an_up_cluster_of_store_format_3_resumes_with_its_managed_fields() {
+    let kept = SavedRelease::unpack("format-3", "managed");
     rt::task::block_on(async {
         let up = start_up(&kept, "127.213.0.0/16").await;
         let map: ConfigMap = up.admin().with_managed_fields().get("default", "kept").await.unwrap();
@@ -104,8 +104,8 @@ fn a_whole_cluster_of_store_format_3_goes_on_with_its_managed_fields() {
 
 #[test]
 #[ignore = "needs tar and gzip"]
-fn a_server_and_an_agent_of_12580ff_go_on() {
-    let kept = Kept::unpack("12580ff", "apart");
+fn a_server_and_an_agent_of_12580ff_resume() {
+    let kept = SavedRelease::unpack("12580ff", "apart");
     rt::task::block_on(async {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let api = format!("127.0.0.1:{port}");

@@ -1,4 +1,4 @@
-//! The credentials for which servers hand out keys.
+//! Tests which credentials allow fetching keys from a server.
 
 use crate::fixture::Cluster;
 use base64::Engine;
@@ -79,7 +79,7 @@ fn a_name_alone_yields_no_keys() {
 }
 
 #[test]
-fn the_join_tokens_end_with_the_authority() {
+fn the_join_tokens_are_retired_with_the_authority() {
     let mut c = Cluster::new("retired-tokens");
     c.found(&["s1", "s2"], "");
     c.ok("snapshot save before --data-dir s1");

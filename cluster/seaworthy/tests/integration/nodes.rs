@@ -25,28 +25,30 @@ fn call(c: &Cluster, server: &str, method: &str, path: &str, body: &Value) -> Va
 }
 
 /// Returns the contents of an agent's `agent.json`.
-fn kept(c: &Cluster, dir: &str) -> Value {
+fn agent_state(c: &Cluster, dir: &str) -> Value {
     serde_json::from_slice(&fs::read(c.path(dir).join("agent.json")).unwrap()).unwrap()
 }
 
 /// Returns a client with one of an agent's certificates.
-fn client(kept: &Value, identity: &str, address: String) -> Client {
-    let [certificate, key] = ["certificate", "key"].map(|field| kept[identity][field].as_str().unwrap().to_owned());
-    let tls = ClientTls::new(kept["authority"].as_str().unwrap(), Some(&Pair { certificate, key })).unwrap();
+fn client(agent_state: &Value, identity: &str, address: String) -> Client {
+    let [certificate, key] =
+        ["certificate", "key"].map(|field| agent_state[identity][field].as_str().unwrap().to_owned());
+    let tls = ClientTls::new(agent_state["authority"].as_str().unwrap(), Some(&Pair { certificate, key })).unwrap();
     Client::new(ClientConfig { tls, ..ClientConfig::new(vec![address], "test") })
 }
 
-/// Waits until both servers answer both identities of a node with this status.
+/// Waits until both servers return this status to both identities of a node.
 #[track_caller]
-fn answered(c: &Cluster, kept: &Value, code: u16) {
+fn await_status(c: &Cluster, agent_state: &Value, code: u16) {
     for (server, identity) in ["s1", "s2"].into_iter().flat_map(|it| [(it, "agent"), (it, "agent_network")]) {
-        let ask = async || client(kept, identity, c.api(server)).request(Method::GET, SERVICES, JSON, "".into()).await;
+        let ask =
+            async || client(agent_state, identity, c.api(server)).request(Method::GET, SERVICES, JSON, "".into()).await;
         until(&format!("{server} answers {identity} with {code}"), || block_on(ask()).is_ok_and(|it| it.code == code));
     }
 }
 
 fn serving_names(c: &Cluster, dir: &str) -> Vec<String> {
-    rt::tls::read(kept(c, dir)["agent_server"]["certificate"].as_str().unwrap()).unwrap().names
+    rt::tls::read(agent_state(c, dir)["agent_server"]["certificate"].as_str().unwrap()).unwrap().names
 }
 
 /// Starts an agent for `node` in another directory.
@@ -66,7 +68,12 @@ fn refused(c: &mut Cluster, dir: &str, why: &str) {
 /// Runs a pod on a node, and returns the address at which it serves.
 fn run_pod(c: &Cluster, server: &str, node: &str, name: &str) -> SocketAddr {
     let container = json!({"name": "web", "image": "hollow/web:1", "ports": [{"containerPort": 8080}]});
-    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {"nodeName": node, "containers": [container]}});
+    let pod = json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name},
+        "spec": {"nodeName": node, "containers": [container]},
+    });
     until("the pod is created", || matches!(c.request(server, "POST", PODS, &pod.to_string()).0, 201 | 409));
     let path = format!("{PODS}/{name}");
     until(&format!("{name} runs"), || c.request(server, "GET", &path, "").1.contains(r#""phase":"Running""#));
@@ -88,7 +95,7 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
     let ip = c.pods.node(7).to_string();
     c.agent("n1", "s1", "");
     c.node_ready("s1", "n1");
-    let first = kept(&c, "n1");
+    let first = agent_state(&c, "n1");
     join_as(&mut c, "second", "n1", &ip);
     refused(&mut c, "second", "the name n1 belongs to another machine");
 
@@ -97,7 +104,7 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
     fs::remove_file(c.path("n1/agent.json")).unwrap();
     c.restart("n1");
     until("n1 has joined again", || c.path("n1/agent.json").exists());
-    answered(&c, &first, 200);
+    await_status(&c, &first, 200);
 
     // A past certificate identifies a machine too, but only with its key.
     for (key_of, code) in [("agent_network", 409), ("agent", 200)] {
@@ -121,7 +128,7 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
     call(&c, "s1", "DELETE", "/api/v1/nodes/n1", &Value::Null);
     c.restart("second");
     c.node_ready("s1", "n1");
-    answered(&c, &first, 401);
+    await_status(&c, &first, 401);
     c.restart("n1");
     c.logged("n1", "the name n1 belongs to another machine");
 
@@ -135,7 +142,7 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
     };
     assert!(counts());
     assert!(c.run("node revoke n2 --data-dir s1").stderr.contains("there is no node n2"));
-    let second = kept(&c, "second");
+    let second = agent_state(&c, "second");
     block_on(async {
         let (client, limit) = (client(&second, "agent_network", c.api("s2")), Duration::from_secs(20));
         let mut watch = client.lines(&format!("{SERVICES}?watch=true"), 2 * limit).await.unwrap();
@@ -143,7 +150,7 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
         timeout(limit, async { while watch.next_line().await.is_some() {} }).await.expect("the watch ends");
     });
     assert!(!counts());
-    answered(&c, &second, 401);
+    await_status(&c, &second, 401);
     c.logged("second", "node n1 was revoked");
     call(&c, "s1", "DELETE", "/api/v1/nodes/n1", &Value::Null);
     c.ok("node revoke n1 --data-dir s2");
@@ -153,13 +160,13 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
 
     join_as(&mut c, "third", "n1", &ip);
     c.node_ready("s1", "n1");
-    answered(&c, &first, 401);
-    answered(&c, &second, 401);
+    await_status(&c, &first, 401);
+    await_status(&c, &second, 401);
 }
 
 #[test]
 #[ignore = "needs openssl"]
-fn no_certificate_of_a_node_passes_for_a_servers() {
+fn no_node_certificate_is_accepted_as_a_server_certificate() {
     needs::programs(&["openssl"]);
     let mut c = Cluster::new("node-certificates");
     c.found(&["s1", "s2"], "--tls-name api.example");
@@ -176,7 +183,7 @@ fn no_certificate_of_a_node_passes_for_a_servers() {
     let node = call(&c, "s1", "GET", "/api/v1/nodes/n1", &Value::Null);
     let agent = format!("{own}:{}", node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"]);
     let misled = block_on(async {
-        client(&kept(&c, "beside"), "agent", agent).request(Method::GET, "/healthz", JSON, "".into()).await
+        client(&agent_state(&c, "beside"), "agent", agent).request(Method::GET, "/healthz", JSON, "".into()).await
     });
     assert!(misled.unwrap_err().to_string().contains("not of an API server"));
 
@@ -185,7 +192,11 @@ fn no_certificate_of_a_node_passes_for_a_servers() {
         let subject = format!("-subj /O=system:nodes/CN=system:node:n1 -addext subjectAltName={names}");
         let request =
             STANDARD.encode(run(&c, "openssl", &format!("req -new -newkey ed25519 -nodes -keyout key {subject}")));
-        let spec = json!({"request": request, "signerName": "kubernetes.io/kubelet-serving", "usages": ["digital signature", "server auth"]});
+        let spec = json!({
+            "request": request,
+            "signerName": "kubernetes.io/kubelet-serving",
+            "usages": ["digital signature", "server auth"],
+        });
         let created = call(&c, "s1", "POST", path, &json!({"metadata": {"generateName": "n1-"}, "spec": spec}));
         let approval = format!("{path}/{}/approval", created["metadata"]["name"].as_str().unwrap());
         let approved = c.request(
@@ -197,7 +208,7 @@ fn no_certificate_of_a_node_passes_for_a_servers() {
         assert_eq!(approved.0, code, "{names}: {}", approved.1);
     }
 
-    // A member says nothing to a node's certificate at another member's address.
+    // A member does not respond to a node's certificate at another member's address.
     c.kill("s1");
     block_on(async {
         let authority = fs::read_to_string(c.path("s2/authority.pem")).unwrap();

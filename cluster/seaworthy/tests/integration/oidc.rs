@@ -1,4 +1,4 @@
-//! Tests tokens of an outside provider, which is a small server on loopback and its own HTTP proxy.
+//! Tests tokens of an external provider, which is a small server on loopback and its own HTTP proxy.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const WHO: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
+const SELF_REVIEWS: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
 
-/// A provider of identities. Dropping it stops it.
+/// An identity provider. Dropping it stops it.
 struct Provider {
     url: String,
     proxy: String,
@@ -100,7 +100,7 @@ fn jwk(key: &TokenKey) -> Value {
     json!({"kty": "EC", "crv": "P-256", "use": "sig", "kid": kid, "x": x, "y": y})
 }
 
-/// Signs a token that expires after so many seconds.
+/// Signs a token that expires after `seconds`.
 fn token(issuer: &str, key: &TokenKey, seconds: i64) -> String {
     let now = Timestamp::now().unix_ns / 1_000_000_000;
     let claims = json!({"iss": issuer, "aud": "kubernetes", "sub": "ann", "groups": ["dev"], "exp": now + seconds});
@@ -110,16 +110,16 @@ fn token(issuer: &str, key: &TokenKey, seconds: i64) -> String {
     format!("{header}.{claims}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
-/// Asks the cluster whose token this is: `NAME of GROUPS`, or the reason of the refusal.
-async fn who(up: &Up, token: &str) -> String {
+/// Returns the user of a token as `NAME of GROUPS`, or the reason why the cluster rejects it.
+async fn whoami(up: &Up, token: &str) -> String {
     let kubeconfig = std::fs::read_to_string(up.kubeconfig()).unwrap();
     let authority = kubeconfig.lines().find_map(|line| line.trim().strip_prefix("certificate-authority-data: "));
     let authority = String::from_utf8(STANDARD.decode(authority.unwrap()).unwrap()).unwrap();
     let address = up.address().to_string();
     let mut stream = TcpStream::connect_secured(&address, &ClientTls::new(&authority, None).unwrap()).await.unwrap();
     let request = format!(
-        "POST {WHO} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nAuthorization: Bearer {token}\r\n\
-         Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{{}}"
+        "POST {SELF_REVIEWS} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nAuthorization: Bearer \
+         {token}\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{{}}"
     );
     stream.write_all(request.as_bytes()).await.unwrap();
     stream.flush().await.unwrap();
@@ -134,7 +134,7 @@ async fn who(up: &Up, token: &str) -> String {
 }
 
 #[test]
-fn a_providers_tokens_count_while_they_last_also_when_it_has_newer_keys_or_is_away() {
+fn oidc_tokens_stay_valid_across_key_rotation_and_provider_outages() {
     let dir = std::path::PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("oidc-{}", std::process::id()));
     rt::task::block_on(async {
         let (old, new, foreign) = (new_key(), new_key(), new_key());
@@ -148,18 +148,18 @@ fn a_providers_tokens_count_while_they_last_also_when_it_has_newer_keys_or_is_aw
         let up = Up::start(config).await.unwrap();
         let ann = r#"id:ann of ["dev","system:authenticated"]"#;
         let url = provider.url.clone();
-        let first = async { while who(&up, &token(&url, &old, 600)).await != ann {} };
+        let first = async { while whoami(&up, &token(&url, &old, 600)).await != ann {} };
         timeout(Duration::from_secs(60), first).await.unwrap();
 
-        assert_eq!(who(&up, &token(&url, &old, -600)).await, "Unauthorized");
-        assert_eq!(who(&up, &token("https://elsewhere", &old, 600)).await, "Unauthorized");
+        assert_eq!(whoami(&up, &token(&url, &old, -600)).await, "Unauthorized");
+        assert_eq!(whoami(&up, &token("https://elsewhere", &old, 600)).await, "Unauthorized");
 
         rt::lock(&provider.keys).push(new.clone());
-        assert_eq!(who(&up, &token(&url, &new, 600)).await, ann);
+        assert_eq!(whoami(&up, &token(&url, &new, 600)).await, ann);
 
         drop(provider);
-        assert_eq!(who(&up, &token(&url, &foreign, 600)).await, "Unauthorized");
-        assert_eq!(who(&up, &token(&url, &old, 600)).await, ann);
+        assert_eq!(whoami(&up, &token(&url, &foreign, 600)).await, "Unauthorized");
+        assert_eq!(whoami(&up, &token(&url, &old, 600)).await, ann);
         up.shutdown().await;
     });
     std::fs::remove_dir_all(dir).unwrap();

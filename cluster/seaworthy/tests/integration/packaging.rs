@@ -7,9 +7,8 @@ use std::process::{Command, Output};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_seaworthy");
 
-/// Limit for the exposure of a unit, in tenths of systemd's points, of which there are ten: up to 2 points are "OK" at
-/// worst.
-const EXPOSURE: &str = "20";
+/// Maximum exposure level of a unit, on systemd's scale of 0 to 100. Up to 20 is rated "OK" or better.
+const MAX_EXPOSURE: &str = "20";
 
 const ROLES: [&str; 2] = ["server", "agent"];
 
@@ -44,7 +43,7 @@ fn run(program: &str, arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn units_start_what_there_is_and_confine_it() {
+fn units_run_valid_commands_and_confine_them() {
     for role in ROLES {
         let settings = settings(&unit(role));
         let one = |name: &str| settings.get(name).unwrap_or_else(|| panic!("{role}: {name} is not set"))[0].as_str();
@@ -52,7 +51,7 @@ fn units_start_what_there_is_and_confine_it() {
             assert_eq!(one(on), "yes", "{role}: {on}");
         }
         assert_eq!((one("ProtectSystem"), one("Restart")), ("strict", "on-failure"));
-        // An agent that cannot read it mistakes each of its restarts for one of the machine, and considers its
+        // An agent that cannot read the boot ID mistakes each of its restarts for a reboot, and considers its
         // containers gone.
         assert!(!settings.contains_key("ProcSubset"), "{role} must be able to read the identity of the boot");
         assert!(one("LimitNOFILE").parse::<u32>().is_ok_and(|limit| limit >= 65_536));
@@ -69,7 +68,7 @@ fn units_start_what_there_is_and_confine_it() {
 }
 
 #[test]
-fn units_read_the_files_of_which_there_are_examples() {
+fn units_read_the_files_that_have_examples() {
     for role in ["server", "agent", "node"] {
         let settings = settings(&unit(role));
         assert!(settings["ExecStart"][0].contains(&format!(" --config /etc/seaworthy/{role}.toml ")), "{role}");
@@ -80,7 +79,7 @@ fn units_read_the_files_of_which_there_are_examples() {
 }
 
 #[test]
-fn examples_of_settings_are_understood() {
+fn example_config_files_parse() {
     for (role, command) in [("server", "server"), ("agent", "agent"), ("node", "agent")] {
         let dir = scratch(&format!("example-{role}"));
         let config = packaging().join(format!("{role}.toml"));
@@ -89,16 +88,16 @@ fn examples_of_settings_are_understood() {
         let mut command = Command::new(PROGRAM);
         command.args(arguments).arg(&config).arg("--data-dir").arg(&dir).env("SEAWORTHY_TOKEN", "none");
         let output = command.output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(2), "{said}");
-        assert!(said.contains("SEAWORTHY_TOKEN"), "{said}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{printed}");
+        assert!(printed.contains("SEAWORTHY_TOKEN"), "{printed}");
         fs::remove_dir_all(dir).unwrap();
     }
 }
 
 #[test]
 #[ignore = "needs systemd-analyze"]
-fn systemd_takes_the_units_and_finds_them_confined() {
+fn systemd_accepts_the_units_and_rates_them_as_confined() {
     needs::programs(&["systemd-analyze"]);
     let dir = scratch("units");
     for role in ["server", "agent", "node"] {
@@ -106,11 +105,11 @@ fn systemd_takes_the_units_and_finds_them_confined() {
         fs::write(&path, unit(role).replace("/usr/bin/seaworthy", PROGRAM)).unwrap();
         let path = path.to_str().unwrap();
         let verified = run("systemd-analyze", &["verify", "--man=no", path]);
-        let said = String::from_utf8_lossy(&verified.stderr);
-        assert!(verified.status.success() && !said.contains("seaworthy"), "{said}");
+        let printed = String::from_utf8_lossy(&verified.stderr);
+        assert!(verified.status.success() && !printed.contains("seaworthy"), "{printed}");
         // A node with real containers needs the whole machine.
         if ROLES.contains(&role) {
-            let judged = run("systemd-analyze", &["security", "--offline=true", "--threshold", EXPOSURE, path]);
+            let judged = run("systemd-analyze", &["security", "--offline=true", "--threshold", MAX_EXPOSURE, path]);
             assert!(judged.status.success(), "{}", String::from_utf8_lossy(&judged.stdout));
         }
     }
@@ -153,7 +152,7 @@ fn shells_complete_commands_and_flags() {
 }
 
 #[test]
-fn the_version_is_told() {
-    let said = String::from_utf8(run(PROGRAM, &["--version"]).stdout).unwrap();
-    assert!(said.starts_with(&format!("seaworthy {}", env!("CARGO_PKG_VERSION"))), "{said}");
+fn the_version_is_printed() {
+    let printed = String::from_utf8(run(PROGRAM, &["--version"]).stdout).unwrap();
+    assert!(printed.starts_with(&format!("seaworthy {}", env!("CARGO_PKG_VERSION"))), "{printed}");
 }

@@ -1,5 +1,4 @@
-//! Tests a server and an agent on a real machine, each as its process would run: who may join, and what they may do
-//! then.
+//! Tests a server and an agent on a real machine: which credentials allow joining, and what they authorize afterwards.
 
 use api::core::v1::Node;
 use client::{Client, ClientConfig, Error, JSON, ListOptions, Method, Token};
@@ -143,7 +142,7 @@ fn servers_with_prepared_secrets_start_in_any_order_and_return_with_an_empty_dis
 }
 
 #[test]
-fn nobody_joins_without_the_right_token() {
+fn joining_requires_the_right_token() {
     let place = Place::new("token");
     rt::task::block_on(async {
         let config = place.server();
@@ -174,7 +173,7 @@ fn nobody_joins_without_the_right_token() {
 }
 
 #[test]
-fn whoever_only_joins_may_do_nothing_else_and_nodes_are_no_administrators() {
+fn join_tokens_only_allow_joining_and_nodes_are_not_administrators() {
     let place = Place::new("roles");
     rt::task::block_on(async {
         let config = place.server();
@@ -215,7 +214,7 @@ fn whoever_only_joins_may_do_nothing_else_and_nodes_are_no_administrators() {
 }
 
 #[test]
-fn members_of_the_store_listen_to_members_alone() {
+fn store_members_accept_only_other_members() {
     let place = Place::new("peers");
     rt::task::block_on(async {
         let config = ServerProcessConfig { servers: vec![named("s1"), named("s2")], ..place.server() };

@@ -18,7 +18,7 @@ fn days(from: i64, until: i64) -> Validity {
     Validity { from, until }
 }
 
-/// Returns the problems that `status` finds through s1, one a line.
+/// Returns the problems that `status` finds through s1, one per line.
 fn problems(c: &Cluster) -> String {
     let output = c.run("status --data-dir s1 -o json");
     let status: ClusterStatus = serde_json::from_str(&output.stdout).unwrap();
@@ -71,7 +71,7 @@ fn a_rotation_without_pauses_keeps_the_nodes_that_run() {
 fn a_certificate_outside_its_validity_is_blamed_on_a_clock() {
     let mut c = Cluster::new("clock");
     c.found(&["s1", "s2"], "");
-    // This server asks for the name s2, and has its keys afterwards.
+    // This server requests the name s2, and has its keys afterwards.
     let joining =
         format!("--address {},{} --join {} --token-file server-token", c.peer("s9"), c.api("s9"), c.api("s1"));
     c.start("s9", &format!("server --name s2 --data-dir s9 {joining}"));
@@ -106,8 +106,8 @@ fn a_certificate_outside_its_validity_is_blamed_on_a_clock() {
     };
     let server = std::thread::spawn(|| block_on(serve));
     until("s2 counts as running", || !problems(&c).contains("does not answer"));
-    for said in [problems(&c), c.run("status --kubeconfig s2/kubeconfig").stderr] {
-        assert!(said.contains("2 days ahead of") && Remedy::find(&said) == [Remedy::CorrectClock], "{said}");
+    for printed in [problems(&c), c.run("status --kubeconfig s2/kubeconfig").stderr] {
+        assert!(printed.contains("2 days ahead of") && Remedy::find(&printed) == [Remedy::CorrectClock], "{printed}");
     }
     c.restart("s9");
     c.logged("s9", "the member named s2 still runs");

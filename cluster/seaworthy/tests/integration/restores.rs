@@ -20,8 +20,8 @@ fn a_restore_in_the_place_of_a_lost_server_is_refused() {
     c.ok("snapshot save a.snapshot --data-dir s3");
     c.create("s1", "later", 3);
     c.wipe("s3");
-    let said = refused(&c, &restore("s3"), Remedy::StartAsUsual);
-    assert!(said.contains("a majority is running") && said.contains("would lose every write"), "{said}");
+    let printed = refused(&c, &restore("s3"), Remedy::StartAsUsual);
+    assert!(printed.contains("a majority is running") && printed.contains("would lose every write"), "{printed}");
     assert!(!c.path("s3").exists());
 
     // The majority returns between the restore and its first start.
@@ -79,8 +79,8 @@ fn a_cluster_is_found_through_the_servers_it_knows_and_after_a_rotation() {
         c.ok(&format!("rotate authority {step} --data-dir s1"));
     }
     for command in [&restore("s9"), "recover --data-dir old --yes"] {
-        let said = refused(&c, command, Remedy::StartAsUsual);
-        assert!(said.contains("cannot be asked") && said.contains("rotation"), "{said}");
+        let printed = refused(&c, command, Remedy::StartAsUsual);
+        assert!(printed.contains("cannot be asked") && printed.contains("rotation"), "{printed}");
     }
     c.ok("recover --data-dir old --yes --force");
 }
@@ -96,8 +96,8 @@ fn a_snapshot_from_before_the_cluster_grew_gives_a_cluster_that_reports_the_old_
     }
     is_healthy(&c, "s1");
     c.wipe("s1");
-    let said = c.ok(&restore("s1"));
-    assert!(said.contains(&format!("No majority runs at {}.", c.api("s1"))), "{said}");
+    let printed = c.ok(&restore("s1"));
+    assert!(printed.contains(&format!("No majority runs at {}.", c.api("s1"))), "{printed}");
     c.restart("s1");
     c.ready("s1");
     reports(&c, "s1", Remedy::KeepOneCluster);
@@ -314,7 +314,7 @@ fn all_servers_move_at_once() {
     let moved = |c: &mut Cluster, name, to, flags: &str| {
         c.start(name, &format!("server --data-dir {name} --address {},{} {flags}", c.peer(to), c.api(to)));
     };
-    // The server that the others are told of starts last.
+    // The server that the others join through starts last.
     let join = format!("--join https://{}", c.api("s4"));
     moved(&mut c, "s2", "s5", &join);
     moved(&mut c, "s3", "s6", &join);
@@ -381,7 +381,7 @@ fn exits(c: &mut Cluster, name: &str, code: i32, remedy: Remedy) {
     assert_eq!(Remedy::find(log.lines().find(|line| line.starts_with("seaworthy: ")).unwrap()), [remedy], "{log}");
 }
 
-/// Returns the problems in the status of one server, or none if it does not answer.
+/// Returns the problems in the status of one server, or none if it does not respond.
 fn problems(c: &Cluster, server: &str) -> Vec<String> {
     let output = c.run(&format!("status -o json --kubeconfig {server}/kubeconfig"));
     serde_json::from_str(&output.stdout).map(|status: ClusterStatus| status.problems).unwrap_or_default()

@@ -84,8 +84,8 @@ fn tokens_and_the_encryption_key_rotate_on_all_servers() {
     assert_eq!((&tokens(&cluster, "s1"), &read(&cluster, "s1/encryption-keys")), (&old, &old_key));
 
     cluster.stop("s3");
-    let said = rotate(&cluster, "server-token");
-    assert!(said.contains("Older snapshots need the old") && said.contains("Not reached: s3"), "{said}");
+    let printed = rotate(&cluster, "server-token");
+    assert!(printed.contains("Older snapshots need the old") && printed.contains("Not reached: s3"), "{printed}");
     assert_eq!(read(&cluster, "s2/former-server-tokens"), read(&cluster, "server-token"));
     rotate(&cluster, "agent-token");
     cluster.ok("rotate admin-token --kubeconfig s2/kubeconfig");
@@ -246,7 +246,7 @@ fn up_rotates_all_its_keys() {
     cluster.ready("s1");
     assert_eq!(rotate(&cluster, "status").matches("in use").count(), 6);
 
-    // A restored cluster continues the rotation that its snapshot has caught.
+    // A restored cluster continues the rotation that was in progress in its snapshot.
     cluster.kill("s1");
     cluster.ok("snapshot restore midway --data-dir s2 --token-file s1/former-server-tokens");
     cluster.server("s2", &["s2"], "");

@@ -1,4 +1,4 @@
-//! Runs the commands of docs/cluster/runbook.md in order, and obeys its comments that say to stop or wait for a process.
+//! Runs the commands of docs/cluster/runbook.md in order, and follows its comments to stop or wait for a process.
 
 use crate::fixture::{Cluster, until};
 use std::process::Command;

@@ -85,7 +85,7 @@ fn delete_in_every_way(cluster: &Cluster) {
     }
 }
 
-/// Runs a server with a small file system of its own at `disk`, which ends with the process. The link `mounted` leads there.
+/// Runs a server with a small private file system at `disk`, which is removed with the process. `mounted` links to it.
 const ON_SMALL_DISK: &str = r#"#!/bin/sh
 exec unshare -rm sh -ec 'mkdir disk; mount -t tmpfs -o size=256m none disk; ln -s /proc/$$/cwd/disk mounted; exec "$@"' sh "PROGRAM" "$@"
 "#;

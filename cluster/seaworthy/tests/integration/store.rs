@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use store::{Client, ClientConfig, PutRequest};
 
 const SEAWORTHY: &str = env!("CARGO_BIN_EXE_seaworthy");
-/// Time limit. Compilers may be running on the same machine.
-const WITHIN: Duration = Duration::from_secs(60);
+/// Timeout of every wait. Compilers may be running on the same machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A single member. Dropping it kills it and removes its directory.
 struct Store {
@@ -44,8 +44,8 @@ impl Store {
     /// Repeats a command until its output has this text.
     fn until(&self, arguments: &[&str], text: &str) {
         let began = Instant::now();
-        while !self.kv(arguments).is_some_and(|said| said.contains(text)) {
-            assert!(began.elapsed() < WITHIN, "{arguments:?} never says {text:?}, but {:?}", self.kv(arguments));
+        while !self.kv(arguments).is_some_and(|printed| printed.contains(text)) {
+            assert!(began.elapsed() < TIMEOUT, "{arguments:?} never says {text:?}, but {:?}", self.kv(arguments));
             sleep(Duration::from_millis(50));
         }
     }
@@ -60,7 +60,7 @@ impl Drop for Store {
 }
 
 #[test]
-fn history_is_forgotten_when_somebody_asks_and_when_it_is_old() {
+fn history_is_compacted_on_request_and_by_age() {
     let store = Store::start(&["--compact-after", "1"]);
     store.until(&["put", "color", "blue"], "revision 2");
     store.until(&["put", "color", "red"], "revision 3");
@@ -72,7 +72,7 @@ fn history_is_forgotten_when_somebody_asks_and_when_it_is_old() {
 }
 
 #[test]
-fn a_store_that_may_open_no_more_files_goes_on_and_recovers() {
+fn a_store_out_of_file_descriptors_keeps_running_and_recovers() {
     let store = Store::start(&["--snapshot-entries", "1"]);
     store.until(&["put", "color", "blue"], "revision 2");
     let endpoint = store.endpoint.clone();

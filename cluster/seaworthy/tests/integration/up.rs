@@ -58,11 +58,11 @@ pub fn value<'a>(text: &'a str, key: &str) -> &'a str {
 }
 
 /// Sends a request with an `Authorization` line, which may be empty, and returns the status line of the response.
-async fn ask(up: &Up, tls: &ClientTls, path: &str, authorization: &str) -> String {
-    ask_at(&up.address().to_string(), tls, path, authorization).await
+async fn status_line(up: &Up, tls: &ClientTls, path: &str, authorization: &str) -> String {
+    status_line_at(&up.address().to_string(), tls, path, authorization).await
 }
 
-async fn ask_at(address: &str, tls: &ClientTls, path: &str, authorization: &str) -> String {
+async fn status_line_at(address: &str, tls: &ClientTls, path: &str, authorization: &str) -> String {
     let mut stream = TcpStream::connect_secured(address, tls).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{authorization}\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -103,7 +103,7 @@ fn listeners() -> Vec<String> {
 }
 
 #[test]
-fn nothing_is_open_wider_than_it_must_be() {
+fn ports_and_file_permissions_are_minimal() {
     let place = Place::new("open");
     let config = place.config();
     with(config, async |up| {
@@ -126,7 +126,7 @@ fn nothing_is_open_wider_than_it_must_be() {
 }
 
 #[test]
-fn nobody_is_served_without_showing_who_they_are() {
+fn unauthenticated_requests_are_rejected() {
     let place = Place::new("shown");
     let config = place.config();
     with(config, async |up| {
@@ -134,13 +134,13 @@ fn nobody_is_served_without_showing_who_they_are() {
         let authority = STANDARD.decode(value(&text, "certificate-authority-data"));
         let nobody = ClientTls::new(&String::from_utf8(authority.unwrap()).unwrap(), None).unwrap();
         let token = format!("Authorization: Bearer {}\r\n", value(&text, "token"));
-        assert_eq!(ask(up, &nobody, "/api/v1/nodes", &token).await, "HTTP/1.1 200 OK");
-        assert_eq!(ask(up, &nobody, "/api/v1/nodes", "").await, "HTTP/1.1 403 Forbidden");
+        assert_eq!(status_line(up, &nobody, "/api/v1/nodes", &token).await, "HTTP/1.1 200 OK");
+        assert_eq!(status_line(up, &nobody, "/api/v1/nodes", "").await, "HTTP/1.1 403 Forbidden");
         let wrong = token.replace(|c: char| c.is_ascii_digit(), "x");
-        assert_eq!(ask(up, &nobody, "/api/v1/nodes", &wrong).await, "HTTP/1.1 401 Unauthorized");
-        assert_eq!(ask(up, &nobody, "/livez", &wrong).await, "HTTP/1.1 401 Unauthorized");
-        assert_eq!(ask(up, &nobody, "/readyz", "").await, "HTTP/1.1 200 OK");
-        assert_eq!(ask(up, &nobody, "/version", "").await, "HTTP/1.1 200 OK");
+        assert_eq!(status_line(up, &nobody, "/api/v1/nodes", &wrong).await, "HTTP/1.1 401 Unauthorized");
+        assert_eq!(status_line(up, &nobody, "/livez", &wrong).await, "HTTP/1.1 401 Unauthorized");
+        assert_eq!(status_line(up, &nobody, "/readyz", "").await, "HTTP/1.1 200 OK");
+        assert_eq!(status_line(up, &nobody, "/version", "").await, "HTTP/1.1 200 OK");
         // Without TLS there is no response at all.
         let mut plain = TcpStream::connect(&up.address().to_string()).await.unwrap();
         plain.write_all(format!("GET /api/v1/nodes HTTP/1.1\r\n{token}\r\n").as_bytes()).await.unwrap();
@@ -168,7 +168,7 @@ fn hollow_pods_reach_the_api_server_at_the_endpoints_of_its_service() {
         let authority =
             STANDARD.decode(value(&fs::read_to_string(up.kubeconfig()).unwrap(), "certificate-authority-data"));
         let nobody = ClientTls::new(&String::from_utf8(authority.unwrap()).unwrap(), None).unwrap();
-        assert_eq!(ask_at(&address, &nobody, "/readyz", "").await, "HTTP/1.1 200 OK");
+        assert_eq!(status_line_at(&address, &nobody, "/readyz", "").await, "HTTP/1.1 200 OK");
     });
 }
 
@@ -193,7 +193,7 @@ fn a_directory_that_has_no_key_for_tokens_gets_one_and_keeps_it() {
     assert!(first.starts_with("-----BEGIN PRIVATE KEY-----") && !authority.contains(&first));
     with(config.clone(), async |_| ());
     assert_eq!(fs::read_to_string(&file).unwrap(), first);
-    // The directory is now as it was before there were tokens. All servers of a cluster must get the same key then.
+    // The directory now looks like one from before service account tokens. All servers must derive the same key.
     fs::remove_file(&file).unwrap();
     fs::remove_file(place.0.join("data/keys.json")).unwrap();
     with(config.clone(), async |_| ());
@@ -213,7 +213,7 @@ fn a_directory_in_use_is_refused() {
 }
 
 #[test]
-fn a_directory_of_something_else_is_refused_and_left_as_it_was() {
+fn a_foreign_directory_is_refused_and_left_unchanged() {
     let place = Place::new("foreign");
     let data = place.0.join("data");
     fs::create_dir_all(&data).unwrap();
@@ -241,7 +241,7 @@ fn a_port_in_use_leaves_no_directory_behind() {
 }
 
 #[test]
-fn a_damaged_authority_is_not_replaced_in_silence() {
+fn a_damaged_authority_is_not_silently_replaced() {
     let place = Place::new("damaged");
     with(place.config(), async |_| ());
     fs::write(place.0.join("data/authority.pem"), "rust").unwrap();
@@ -250,7 +250,7 @@ fn a_damaged_authority_is_not_replaced_in_silence() {
 }
 
 #[test]
-fn a_kubeconfig_of_somebody_else_is_left_alone() {
+fn a_foreign_kubeconfig_is_not_overwritten() {
     let place = Place::new("kubeconfig");
     fs::create_dir_all(&place.0).unwrap();
     let path = place.0.join("config");
@@ -296,7 +296,7 @@ fn an_authority_that_expires_soon_is_kept() {
 }
 
 #[test]
-fn an_administrators_client_may_do_anything_and_a_stranger_nothing() {
+fn an_administrator_has_full_access_and_an_unknown_user_has_none() {
     let place = Place::new("admin");
     with(place.config(), async |up| {
         let list = up.admin().list::<api::core::v1::Node>("", &ListOptions::default()).await.unwrap();
@@ -311,7 +311,7 @@ fn an_administrators_client_may_do_anything_and_a_stranger_nothing() {
 
 #[test]
 #[ignore = "needs curl"]
-fn clients_choose_their_version_of_tls_and_http_and_may_show_a_strange_certificate_beside_their_token() {
+fn clients_choose_tls_and_http_versions_and_may_send_an_untrusted_certificate_with_a_token() {
     needs::programs(&["curl"]);
     let place = Place::new("versions");
     with(place.config(), async |up| {
@@ -323,7 +323,7 @@ fn clients_choose_their_version_of_tls_and_http_and_may_show_a_strange_certifica
         let strange = rt::tls::authority("stranger", validity).unwrap();
         fs::write(file("strange"), format!("{}{}", strange.certificate, strange.key)).unwrap();
         fs::write(file("token"), format!("Authorization: Bearer {}", value(&text, "token"))).unwrap();
-        let ask = |options: &str, path: &str| {
+        let status_line = |options: &str, path: &str| {
             let mut curl = Command::new("curl");
             curl.args(["--silent", "--cacert", &file("ca"), "--cert", &file("strange")]);
             curl.args(["--output", "/dev/null", "--write-out", "%{http_version} %{http_code}"]);
@@ -332,11 +332,11 @@ fn clients_choose_their_version_of_tls_and_http_and_may_show_a_strange_certifica
         };
         let (pods, token) = ("/api/v1/pods", format!("--header @{}", file("token")));
         for version in ["", " --tls-max 1.2"] {
-            assert_eq!(ask(&format!("{token} --http2{version}"), pods), "2 200", "{version}");
-            assert_eq!(ask(&format!("{token} --http1.1{version}"), pods), "1.1 200", "{version}");
+            assert_eq!(status_line(&format!("{token} --http2{version}"), pods), "2 200", "{version}");
+            assert_eq!(status_line(&format!("{token} --http1.1{version}"), pods), "1.1 200", "{version}");
         }
-        assert_eq!(ask(&format!("{token} --http2"), "/api/v1/nodes?watch=true&timeoutSeconds=1"), "2 200");
-        // Alone, such a certificate is worth less than none.
-        assert_eq!(ask("--http2", pods), "2 401");
+        assert_eq!(status_line(&format!("{token} --http2"), "/api/v1/nodes?watch=true&timeoutSeconds=1"), "2 200");
+        // Without a token, such a certificate is rejected instead of being treated as anonymous.
+        assert_eq!(status_line("--http2", pods), "2 401");
     });
 }

@@ -1,7 +1,8 @@
 //! Clients other than kubectl: Helm, the Python client, and operators. Their charts and programs are in `../clients`.
 //!
-//! Variables name Helm and Python; `../clients/install.sh` installs them and prints the variables. Operators take minutes to
-//! compile, so they run only at night: `cargo test -p seaworthy --test kubectl -- --ignored made_with_`.
+//! Environment variables locate Helm and Python; `../clients/install.sh` installs them and prints the variables.
+//! Operators take minutes to compile, so they run only nightly:
+//! `cargo test -p seaworthy --test kubectl -- --ignored made_with_`.
 
 use crate::cluster::{CLIENTS, Cluster};
 use crate::session;
@@ -12,7 +13,7 @@ fn needs_client(variable: &str) {
     assert!(std::env::var_os(variable).is_some(), "this test needs {variable}; see {CLIENTS}/install.sh");
 }
 
-fn charts_live_their_life(variable: &str) {
+fn check_chart_lifecycle(variable: &str) {
     needs_client(variable);
     session::play("helm", &include_str!("sessions/helm.txt").replace("$HELM", &format!("\"${variable}\"")));
 }
@@ -20,22 +21,22 @@ fn charts_live_their_life(variable: &str) {
 #[test]
 #[ignore = "needs kubectl, and Helm 3 in SEAWORTHY_HELM3"]
 fn helm_3_installs_upgrades_rolls_back_and_uninstalls() {
-    charts_live_their_life("SEAWORTHY_HELM3");
+    check_chart_lifecycle("SEAWORTHY_HELM3");
 }
 
 #[test]
 #[ignore = "needs kubectl, and Helm 4 in SEAWORTHY_HELM4"]
 fn helm_4_installs_upgrades_rolls_back_and_uninstalls() {
-    charts_live_their_life("SEAWORTHY_HELM4");
+    check_chart_lifecycle("SEAWORTHY_HELM4");
 }
 
 #[test]
 #[ignore = "needs kubectl, and the Python client in SEAWORTHY_PYTHON"]
 fn the_python_client_finds_all_that_it_needs() {
     needs_client("SEAWORTHY_PYTHON");
-    // The dynamic client keeps what it has discovered in the folder for temporary files.
-    let said = Cluster::start("python").check(r#"TMPDIR="$PWD" "$SEAWORTHY_PYTHON" "$CLIENTS/python/client.py""#);
-    assert!(said.ends_with("all ok\n"), "{said}");
+    // The dynamic client caches discovery results in the temporary directory.
+    let output = Cluster::start("python").check(r#"TMPDIR="$PWD" "$SEAWORTHY_PYTHON" "$CLIENTS/python/client.py""#);
+    assert!(output.ends_with("all ok\n"), "{output}");
 }
 
 /// Builds a program of the kube-rs package, and returns its path.
@@ -52,14 +53,14 @@ fn built_with_kube_rs(name: &str) -> String {
 #[ignore = "nightly: needs kubectl, openssl and minutes to compile kube-rs"]
 fn a_controller_made_with_kube_rs_works() {
     let program = built_with_kube_rs("kube-rs-controller");
-    let said = Cluster::start("kube-rs").check(&program);
-    assert!(said.ends_with("all ok\n"), "{said}");
+    let output = Cluster::start("kube-rs").check(&program);
+    assert!(output.ends_with("all ok\n"), "{output}");
 }
 
 #[test]
 #[ignore = "nightly: needs kubectl, openssl and minutes to compile kube-rs"]
 fn an_operator_made_with_kube_rs_works() {
-    operates(&built_with_kube_rs("operator"));
+    check_operator(&built_with_kube_rs("operator"));
 }
 
 #[test]
@@ -70,12 +71,12 @@ fn an_operator_made_with_controller_runtime_works() {
     let mut build = Command::new("go");
     build.args(["build", "-buildvcs=false", "-o", program, "."]).current_dir(format!("{CLIENTS}/controller-runtime"));
     assert!(build.status().unwrap().success());
-    operates(program);
+    check_operator(program);
 }
 
 /// Runs two replicas of an operator for Sites, with the rights of its service account, and kills the leader midway. The
 /// API server calls the webhooks of the one that survives.
-fn operates(program: &str) {
+fn check_operator(program: &str) {
     let cluster = Cluster::start("operator");
     let ports = cluster.more_ports(2);
     cluster.check(&format!(r#"sh "$CLIENTS/operator/install.sh" {}"#, ports[1]));

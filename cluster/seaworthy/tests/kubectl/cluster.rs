@@ -9,16 +9,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// A start takes a fraction of a second, but compilers may be running on the same machine.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The folder of the charts and programs that use a cluster.
+/// The directory of the charts and programs that use a cluster.
 pub const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
 
 /// A process of the binary, or of a client. Dropping it kills it.
 pub struct Process(Child);
 
 impl Process {
-    /// Runs the binary in `dir`. The arguments are separated by blanks, and the output is appended to `NAME.log`.
+    /// Runs the binary in `dir`. The arguments are separated by spaces, and the output is appended to `NAME.log`.
     pub fn start(dir: &Path, name: &str, arguments: &str) -> Self {
         let log = OpenOptions::new().create(true).append(true).open(dir.join(format!("{name}.log"))).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_seaworthy"));
@@ -86,7 +86,7 @@ impl Cluster {
         let began = Instant::now();
         let log = || fs::read_to_string(self.dir.join("up.log")).unwrap();
         while !log().contains("again to resume it.") {
-            assert!(began.elapsed() < READY_WITHIN, "in {}: {}", self.dir.display(), log());
+            assert!(began.elapsed() < READY_TIMEOUT, "in {}: {}", self.dir.display(), log());
             thread::sleep(Duration::from_millis(5));
         }
     }

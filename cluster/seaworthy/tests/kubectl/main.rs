@@ -54,14 +54,13 @@ sessions!(
 
 #[test]
 #[ignore = "needs kubectl"]
-fn everything_is_there_after_a_kill_and_goes_on() {
+fn the_cluster_resumes_with_all_state_after_a_kill() {
     let mut cluster = Cluster::start("killed");
     cluster.check("kubectl create deployment web --image=nginx --replicas=3");
     cluster.check("kubectl rollout status deployment/web --timeout=60s");
-    let columns = "kubectl get pods --no-headers -o custom-columns=\
-                   UID:.metadata.uid,ID:.status.containerStatuses[0].containerID,\
-                   RESTARTS:.status.containerStatuses[0].restartCount,\
-                   STARTED:.status.containerStatuses[0].state.running.startedAt";
+    let columns = "kubectl get pods --no-headers -o \
+                   custom-columns=UID:.metadata.uid,ID:.status.containerStatuses[0].containerID,RESTARTS:.status.\
+                   containerStatuses[0].restartCount,STARTED:.status.containerStatuses[0].state.running.startedAt";
     let before = cluster.check(columns);
     assert_eq!(before.lines().filter(|line| line.contains(" 0 ")).count(), 3, "{before}");
     for _ in 0..3 {
@@ -93,7 +92,7 @@ fn a_kill_in_the_middle_of_a_rollout_only_delays_it() {
 
 #[test]
 #[ignore = "needs kubectl"]
-fn a_watch_shows_what_happens_as_it_happens() {
+fn a_watch_streams_changes_immediately() {
     let cluster = Cluster::start("watch");
     // Leaves out the ConfigMap that a controller creates in every namespace.
     let watch = "kubectl get configmaps --field-selector=metadata.name!=kube-root-ca.crt -w --no-headers -o name";
@@ -135,7 +134,7 @@ fn the_leader_of_three_is_killed_in_the_middle_of_a_rollout_and_it_completes() {
     three.until(leader, "kubectl get configmap late");
     let nodes = three.until(leader, "kubectl get nodes --no-headers");
     assert_eq!(nodes.lines().filter(|line| line.contains(" Ready ")).count(), 2, "{nodes}");
-    // With two of them gone there is no majority, and with one back there is.
+    // With two servers down there is no majority. It returns when one of them restarts.
     three.kill(leader);
     three.kill(other);
     three.start_server(other);

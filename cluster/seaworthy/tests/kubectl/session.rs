@@ -3,9 +3,9 @@
 //! ```text
 //! # a comment
 //! $ kubectl get nodes          a command, for sh
-//! hollow-1 * Ready *           a line of its output: `*` is any text, blanks are one
+//! hollow-1 * Ready *           a line of its output: `*` is any text, spaces are collapsed
 //! ! NotReady                   no line of its output has this
-//! $~ kubectl get pods          repeated until its output fits, for three minutes
+//! $~ kubectl get pods          repeated until its output matches, for three minutes
 //! $! kubectl get nonsense      must fail
 //! $ kubectl apply -f -
 //! | kind: ...                  a line of its input
@@ -19,8 +19,8 @@ use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Time limit for repeated commands. Controllers need less than a second for anything, probes a few. On a busy machine, a pull
-/// may fail a few times, and each time the node waits twice as long before the next.
+/// Timeout for repeated commands. Controllers need less than a second, probes a few seconds. On a busy machine, a pull
+/// may fail a few times, with exponential backoff.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A command with its expected output.
@@ -88,7 +88,7 @@ fn perform(cluster: &Cluster, step: &Step) -> Result<(), String> {
     }
     let mut lines = out.lines();
     for expected in &step.expected {
-        if !lines.any(|line| fits(&squeeze(expected), &squeeze(line))) {
+        if !lines.any(|line| matches_pattern(&collapse_spaces(expected), &collapse_spaces(line))) {
             return Err(format!("no line fits, or not in this order:\n  {expected}\nin:\n{out}"));
         }
     }
@@ -98,22 +98,22 @@ fn perform(cluster: &Cluster, step: &Step) -> Result<(), String> {
     }
 }
 
-fn squeeze(line: &str) -> String {
+fn collapse_spaces(line: &str) -> String {
     line.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Returns whether `line` matches `pattern`, in which `*` stands for any text.
-fn fits(pattern: &str, line: &str) -> bool {
+fn matches_pattern(pattern: &str, line: &str) -> bool {
     let (first, rest) = match pattern.split_once('*') {
         None => return pattern == line,
         Some(parts) => parts,
     };
     let Some(line) = line.strip_prefix(first) else { return false };
-    (0..=line.len()).filter(|at| line.is_char_boundary(*at)).any(|at| fits(rest, &line[at..]))
+    (0..=line.len()).filter(|at| line.is_char_boundary(*at)).any(|at| matches_pattern(rest, &line[at..]))
 }
 
 #[test]
 fn a_star_is_any_text() {
-    assert!(fits("a * c*", "a b b cd") && fits("*", "") && fits("a", "a"));
-    assert!(!fits("a", "ab") && !fits("a*b", "a") && !fits("a * c", "a c"));
+    assert!(matches_pattern("a * c*", "a b b cd") && matches_pattern("*", "") && matches_pattern("a", "a"));
+    assert!(!matches_pattern("a", "ab") && !matches_pattern("a*b", "a") && !matches_pattern("a * c", "a c"));
 }

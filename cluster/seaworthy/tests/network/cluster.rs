@@ -1,5 +1,5 @@
-//! Three servers and three nodes with real containers, each a host of its own, and a host outside the cluster from which
-//! kubectl and curl are run.
+//! Three servers and three nodes with real containers, each on its own host, and a host outside the cluster that runs
+//! kubectl and curl.
 //!
 //! ```text
 //! outside: 192.168.77.1 ─┐                   ┌─ n1: 192.168.77.11, agent, containerd, pods
@@ -7,7 +7,7 @@
 //!   a name server        │     (a host)      └─ s1: 192.168.77.21, server; s2, s3
 //! ```
 //!
-//! All tests share one cluster, which ends with the tests' process. Addresses need not differ from those of other
+//! All tests share one cluster, which stops with the test process. Addresses need not differ from those of other
 //! clusters on this machine, since no host is connected to it.
 
 use crate::host::Host;
@@ -20,7 +20,7 @@ use std::sync::LazyLock;
 use std::thread;
 use std::time::Instant;
 
-/// First part of all hosts' addresses, and the address from which tests look at the cluster.
+/// Prefix of all hosts' addresses, and the address from which tests access the cluster.
 const SEGMENT: &str = "192.168.77";
 const OUTSIDE: &str = "192.168.77.1";
 
@@ -33,8 +33,8 @@ const PROGRAMS: [&str; 8] = ["busybox", "ip", "nft", "nsenter", "unshare", "curl
 /// Images that pods use: `busybox:1` and `nginx:1`.
 const IMAGES: [&str; 2] = ["busybox.tar", "nginx.tar"];
 
-/// Seconds after which a command that hangs is ended. Those that wait for something give up earlier by themselves.
-const COMMAND_ENDS_WITHIN: &str = "100";
+/// Seconds after which a hung command is killed. Commands that wait have shorter timeouts of their own.
+const COMMAND_TIMEOUT_SECONDS: &str = "100";
 
 /// Rules that drop packets between pairs of ports of the bridge. ARP still passes, as if the packets were lost further
 /// away.
@@ -48,7 +48,7 @@ pub struct Shared {
     pub dir: PathBuf,
     switch: Host,
     pub outside: Host,
-    /// Held, so that they run on.
+    /// Held to keep the servers running.
     _servers: Vec<Host>,
     /// `n1` to `n3`.
     pub nodes: Vec<Host>,
@@ -79,7 +79,7 @@ impl Shared {
         let servers = ["s1", "s2", "s3"].map(|name| {
             let host = Host::start(&dir, name);
             connect(&switch, &host, &format!("{SEGMENT}.2{}", &name[1..]));
-            // Only the first one makes tokens.
+            // Only the first server creates tokens.
             let token = if name == "s1" { "" } else { "--token-file s1/server-token" };
             let arguments = format!("server --name {name} --data-dir {name} --pod-cidr 10.244.0.0/16 {token}");
             host.spawn("log", &format!("{} {arguments} {}", env!("CARGO_BIN_EXE_seaworthy"), all.join(" ")));
@@ -118,11 +118,14 @@ impl Shared {
         if status.success() { Ok(text(&stdout)) } else { Err(text(&stdout) + &text(&stderr)) }
     }
 
-    /// Returns a shell command that has the network of the host outside the cluster, but otherwise runs on this machine.
+    /// Returns a shell command that runs on this machine, but in the network of the host outside the cluster.
     fn outside_shell(&self, line: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net={}", self.outside.network()));
-        command.args(["timeout", COMMAND_ENDS_WITHIN, "sh", "-c", line]).stdin(Stdio::null()).current_dir(&self.dir);
+        command
+            .args(["timeout", COMMAND_TIMEOUT_SECONDS, "sh", "-c", line])
+            .stdin(Stdio::null())
+            .current_dir(&self.dir);
         command
     }
 
@@ -136,11 +139,11 @@ impl Shared {
         self.switch.check(&format!("nft 'delete element bridge cut pairs {{ {one} . {other}, {other} . {one} }}'"));
     }
 
-    /// Writes down what may explain a failure, and keeps all logs.
+    /// Saves diagnostics for a failure, and keeps all logs.
     fn keep_logs(&self) {
         for node in &self.nodes {
             let look = "ip route; ip -s link; nft list ruleset";
-            // A test may have harmed the node.
+            // A test may have broken the node.
             let _ = node.command(&format!("{{ {look}; }} >{}.network 2>&1", node.name)).output();
         }
         let objects = "kubectl get pods,services,endpointslices,ingresses,networkpolicies,nodes,events -A -o wide";
@@ -150,7 +153,7 @@ impl Shared {
     }
 }
 
-/// Connects a host to the switch, and through it to what is outside.
+/// Connects a host to the switch, and through it to the outside host.
 fn connect(switch: &Host, host: &Host, address: &str) {
     let name = &host.name;
     let made = Command::new("nsenter")
@@ -186,7 +189,7 @@ pub fn start_agent_of(host: &Host, program: &str) {
     );
 }
 
-/// Starts a node's agent with these flags for its runtime and folders.
+/// Starts a node's agent with these flags for its runtime and directories.
 pub fn start_agent_with(host: &Host, flags: &str) {
     spawn_agent(host, PROGRAM, flags);
 }
@@ -195,7 +198,8 @@ fn spawn_agent(host: &Host, program: &str, flags: &str) {
     let (name, ip) = (&host.name, address(&host.name));
     let servers = [1, 2, 3].map(|number| format!("--server {SEGMENT}.2{number}:6443")).join(" ");
     let arguments = format!(
-        "agent --node {name} --ip {ip} {flags} {servers} --token-file s1/agent-token --pod-cidr 10.244.0.0/16 {FULL_MACHINE}"
+        "agent --node {name} --ip {ip} {flags} {servers} --token-file s1/agent-token --pod-cidr 10.244.0.0/16 \
+         {FULL_MACHINE}"
     );
     host.spawn("log", &format!("{program} {arguments}"));
 }
@@ -222,8 +226,8 @@ impl Cluster {
         self.shared.dir.join("switch").join(&self.namespace)
     }
 
-    /// Returns a shell command for this cluster and namespace. Its network is outside the cluster, and `$ON_N1` begins a
-    /// command on the node `n1`.
+    /// Returns a shell command for this cluster and namespace. Its network is outside the cluster, and the prefix
+    /// `$ON_N1` runs a command on the node `n1`.
     pub fn command(&self, line: &str) -> Command {
         let home = self.home();
         let mut command = self.shared.outside_shell(line);
@@ -252,7 +256,7 @@ impl Cluster {
         if status.success() { Ok(text(&stdout)) } else { Err(format!("{status}\n{}{}", text(&stdout), text(&stderr))) }
     }
 
-    /// Adds a node to the cluster, on which no pods of other tests run. It leaves with the returned host.
+    /// Adds a node on which no pods of other tests run. It leaves the cluster when the returned host is dropped.
     pub fn add_node(&self, name: &str) -> Host {
         self.reserve_node(name);
         self.shared.start_node(name)
@@ -262,7 +266,8 @@ impl Cluster {
     pub fn reserve_node(&self, name: &str) {
         let taint = format!("{{key: test, value: {}, effect: NoSchedule}}", self.namespace);
         self.check(&format!(
-            "kubectl apply -f - <<'END'\napiVersion: v1\nkind: Node\nmetadata: {{name: {name}}}\nspec: {{taints: [{taint}]}}\nEND"
+            "kubectl apply -f - <<'END'\napiVersion: v1\nkind: Node\nmetadata: {{name: {name}}}\nspec: {{taints: \
+             [{taint}]}}\nEND"
         ));
     }
 }

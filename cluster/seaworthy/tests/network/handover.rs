@@ -1,4 +1,4 @@
-//! What a node hands on: its ports to a new gateway, and its pods' addresses to other pods.
+//! Tests handovers on a node: of its ports to a new gateway, and of pod addresses to other pods.
 
 use crate::cluster::{Cluster, PROGRAM, address, start_agent, start_agent_of};
 use crate::host::Host;
@@ -48,14 +48,14 @@ fn an_upgraded_agent_drops_no_request() {
         if now.len() == count && now != old { Ok(()) } else { Err(format!("{now:?} after {old:?}")) }
     };
     until("a new gateway beside the old one", || runs(2));
-    // Long enough for all kept connections to move.
+    // Long enough for all keep-alive connections to move.
     cluster.check(&format!("{curl}/'?[1-80]' --rate 10/s -H 'Connection: close'"));
     cluster.check("kubectl exec stream -- touch /end");
     streams("first\nlast\n");
     until("the end of the old gateway", || runs(1));
     cluster.check(&curl);
     node.check(&format!("busybox nslookup -type=a web.{}.svc.cluster.local 10.96.0.10", cluster.namespace));
-    site.has_answered_everybody();
+    site.assert_no_failed_requests();
 }
 
 #[test]
@@ -65,10 +65,10 @@ fn a_pod_that_cannot_start_again_gives_up_its_address() {
     let node = cluster.add_node("n17");
     let run = |name: &str, volumes: &str| {
         cluster.check(&format!(
-            "kubectl create -f - <<'END'\napiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{nodeName: n17, \
-             terminationGracePeriodSeconds: 0, volumes: [{volumes}], containers: [{{name: c, image: 'busybox:1', \
-             command: [sleep, '1000'], volumeMounts: [{{name: v, mountPath: /v}}]}}]}}\nEND\n\
-             kubectl wait --for=condition=Ready pod/{name} --timeout=60s"
+            "kubectl create -f - <<'END'\napiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{nodeName: \
+             n17, terminationGracePeriodSeconds: 0, volumes: [{volumes}], containers: [{{name: c, image: 'busybox:1', \
+             command: [sleep, '1000'], volumeMounts: [{{name: v, mountPath: /v}}]}}]}}\nEND\nkubectl wait \
+             --for=condition=Ready pod/{name} --timeout=60s"
         ));
     };
     let ip = |name: &str| cluster.check(&format!("kubectl get pod {name} -o jsonpath={{.status.podIP}}"));
@@ -77,7 +77,7 @@ fn a_pod_that_cannot_start_again_gives_up_its_address() {
     let before = ip("stuck");
     cluster.check("kubectl delete configmap settings");
 
-    // What a reboot does to pods and their addresses.
+    // Simulate the effect of a reboot on pods and their addresses.
     node.stop("log", "TERM");
     node.check(
         "ctr=\"ctr --address $(echo /run/seaworthy/*/containerd.sock) --namespace k8s.io\"

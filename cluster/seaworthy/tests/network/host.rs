@@ -5,8 +5,8 @@
 //!                  └─ unshare ──▶ sh: process 1 of the host ◀── nsenter: commands, servers, agents
 //! ```
 //!
-//! A host ends when its stdin does, however the test ends: then process 1 exits, and the kernel ends all processes of the
-//! host, and removes its mounts and its network with them.
+//! A host stops when its stdin closes, however the test ends: process 1 exits, and the kernel kills all processes of
+//! the host and removes its mounts and its network.
 
 use std::fs::{self, OpenOptions};
 use std::io::{BufRead, BufReader};
@@ -14,11 +14,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-/// Process 1 of a host. It says its process id outside, and waits for the end.
+/// Process 1 of a host. It prints its PID as seen from outside, and waits until stdin closes.
 ///
-/// `/run` is where nodes have their sockets. `/sys` shows the interfaces of the network in which it was mounted, and the
-/// cgroups are below it. While the shell waits, it also waits for processes that have lost their parent.
-const FIRST: &str = r#"
+/// Nodes have their sockets in `/run`. `/sys` shows the interfaces of the network in which it was mounted, and contains
+/// the cgroups. While the shell waits, it also reaps orphaned processes.
+const INIT_SCRIPT: &str = r#"
 read pid rest </proc/self/stat
 mount -t proc proc /proc && mount -t tmpfs tmpfs /run || exit
 mkdir /run/cgroup && mount --rbind /sys/fs/cgroup /run/cgroup || exit
@@ -31,8 +31,8 @@ cat >/dev/null
 "#;
 
 /// Keeps a host's files until the test ends, even if the host was switched off earlier, and its logs if a test failed.
-/// The last host removes the folder.
-const AROUND: &str = r#"
+/// The last host removes the directory.
+const WRAPPER_SCRIPT: &str = r#"
 unshare --mount --net --pid --fork sh -c "$0"
 cat >/dev/null
 for pod in "$1"/pods/pods/*; do
@@ -45,10 +45,10 @@ rm -rf "$1"
 rmdir "$PWD" 2>/dev/null
 "#;
 
-/// A host. Dropping it ends all of its processes.
+/// A host. Dropping it kills all of its processes.
 pub struct Host {
     pub name: String,
-    /// Folder of the files that the hosts share.
+    /// Directory of the files that the hosts share.
     dir: PathBuf,
     holder: Child,
     /// Process 1, as this process sees it.
@@ -60,8 +60,12 @@ impl Host {
     pub fn start(dir: &Path, name: &str) -> Self {
         let log = OpenOptions::new().create(true).append(true).open(dir.join(format!("{name}.host"))).unwrap();
         let mut command = Command::new("sh");
-        command.args(["-c", AROUND, FIRST, name]).current_dir(dir).stdin(Stdio::piped()).stdout(Stdio::piped());
-        // An interrupt at the terminal ends the test, but not what tidies up after it.
+        command
+            .args(["-c", WRAPPER_SCRIPT, INIT_SCRIPT, name])
+            .current_dir(dir)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        // Ctrl-C must stop the test, but not its cleanup.
         let mut holder = command.stderr(log).process_group(0).spawn().unwrap();
         let mut first = String::new();
         BufReader::new(holder.stdout.take().unwrap()).read_line(&mut first).unwrap();
@@ -86,7 +90,7 @@ impl Host {
         format!("nsenter --target {} --net --mount --pid --wd={} --", self.first, self.dir.display())
     }
 
-    /// Returns a shell command that runs on this host, in the folder of the hosts' files.
+    /// Returns a shell command that runs on this host, in the hosts' shared directory.
     pub fn command(&self, line: &str) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec {} sh -c \"$0\"", self.enter()), line]).stdin(Stdio::null());
@@ -102,13 +106,13 @@ impl Host {
         out.into_owned()
     }
 
-    /// Starts a program that runs until it is stopped or the host ends. Its output is appended to `HOST.NAME`.
+    /// Starts a program that runs until it or the host is stopped. Its output is appended to `HOST.NAME`.
     pub fn spawn(&self, name: &str, program: &str) {
         let file = format!("{}.{name}", self.name);
         self.check(&format!("{program} </dev/null >>{file} 2>&1 & echo $! >{file}-pid"));
     }
 
-    /// Sends a signal to a program that [`Host::spawn`] has started, and waits until it has ended.
+    /// Sends a signal to a program that [`Host::spawn`] has started, and waits until it has exited.
     pub fn stop(&self, name: &str, signal: &str) {
         let file = format!("{}.{name}-pid", self.name);
         self.check(&format!(
@@ -121,7 +125,7 @@ impl Host {
         fs::read_to_string(self.dir.join(format!("{}.{name}", self.name))).unwrap_or_default()
     }
 
-    /// Ends everything on the host at once, as a power failure does.
+    /// Kills everything on the host at once, like a power failure.
     pub fn switch_off(&self) {
         let killed = Command::new("kill").args(["-KILL", &self.first.to_string()]).status().unwrap();
         assert!(killed.success());

@@ -6,8 +6,8 @@
 //! the tests below ────────────────────────────┴▶ cluster: kubectl, curl ─▶ hosts: servers, agents, pods
 //! ```
 //!
-//! The tests share the cluster and run beside each other. So each has a namespace of its own, and whoever harms a node
-//! adds one of its own.
+//! The tests share the cluster and run concurrently. So each has its own namespace, and a test that disrupts a node
+//! adds its own node.
 //!
 //! Needs root and Debian's packages containerd, runc, containernetworking-plugins, iproute2, nftables, busybox-static,
 //! curl, openssl, python3 and python3-grpcio. With `--nocapture`, they print how long each step takes.
@@ -74,14 +74,15 @@ fn a_service_balances_evenly() {
         ("a node", "$ON_N2", ip),
         ("outside", "", format!("$N3:{port}")),
     ] {
-        // All nodes know all endpoints when each was seen.
+        // Once each endpoint has responded, all nodes know all endpoints.
         until(from, || {
-            let said = cluster.run(&format!("{place} curl -sS -m 2 -H 'Connection: close' \"http://{to}/?[1-30]\""))?;
-            if shares(&said).len() == 3 { Ok(()) } else { Err(said) }
+            let output =
+                cluster.run(&format!("{place} curl -sS -m 2 -H 'Connection: close' \"http://{to}/?[1-30]\""))?;
+            if shares(&output).len() == 3 { Ok(()) } else { Err(output) }
         });
-        let said =
+        let output =
             cluster.check(&format!("{place} curl -sS -m 5 -H 'Connection: close' \"http://{to}/?[1-{CONNECTIONS}]\""));
-        let shares = shares(&said);
+        let shares = shares(&output);
         assert_eq!(shares.values().sum::<u32>(), CONNECTIONS, "{from}: {shares:?}");
         let even = |share: &u32| share.abs_diff(CONNECTIONS / 3) * 20 <= CONNECTIONS;
         assert!(shares.len() == 3 && shares.values().all(even), "{from}: {shares:?}");
@@ -90,20 +91,20 @@ fn a_service_balances_evenly() {
 }
 
 /// Counts equal lines.
-fn shares(said: &str) -> BTreeMap<&str, u32> {
+fn shares(output: &str) -> BTreeMap<&str, u32> {
     let mut shares = BTreeMap::new();
-    for line in said.lines() {
+    for line in output.lines() {
         *shares.entry(line).or_default() += 1;
     }
     shares
 }
 
-/// Runs a pod named `far` on this node that answers as the others of `web.yaml` do.
+/// Runs a pod named `far` on this node that responds like the pods in `web.yaml`.
 fn run_far_pod(cluster: &Cluster, node: &str) {
     cluster.check(&format!(
         "kubectl run far --image=busybox:1 --labels=app=web \
-         --overrides='{{\"spec\":{{\"nodeName\":\"{node}\",\"terminationGracePeriodSeconds\":0}}}}' \
-         -- sh -c 'mkdir /www; hostname >/www/index.html; exec httpd -f -p 80 -h /www'"
+         --overrides='{{\"spec\":{{\"nodeName\":\"{node}\",\"terminationGracePeriodSeconds\":0}}}}' -- sh -c 'mkdir \
+         /www; hostname >/www/index.html; exec httpd -f -p 80 -h /www'"
     ));
     cluster.check("kubectl wait --for=condition=Ready pod --all --timeout=60s");
 }
@@ -130,7 +131,8 @@ fn a_partition_between_nodes_heals() {
     assert!(healed.elapsed() < Duration::from_secs(10), "it took {:?}", healed.elapsed());
 }
 
-/// The node that asks is new, so that it has not lost the nodes that earlier tests switched off, and does not suspect itself.
+/// Uses a new client node, which has not lost the nodes that earlier tests switched off, and so does not assume that it
+/// is the one cut off.
 #[test]
 #[ignore = "needs root, containerd and kubectl"]
 fn services_and_ingresses_avoid_a_node_while_it_is_cut_off() {
@@ -146,16 +148,17 @@ fn services_and_ingresses_avoid_a_node_while_it_is_cut_off() {
     let until_rounds = |what: &str, has_far: bool| {
         for target in [ip.clone(), address("n18")] {
             let round = format!(
-                "curl -sS -f --fail-early -m 1 -H 'Host: avoid.example' -H 'Connection: close' 'http://{target}/?[1-40]'"
+                "curl -sS -f --fail-early -m 1 -H 'Host: avoid.example' -H 'Connection: close' \
+                 'http://{target}/?[1-40]'"
             );
             until(what, || {
-                let said = cluster.run(&format!("{} {round}", near.enter()))?;
-                if said.contains("far") == has_far { Ok(()) } else { Err(said) }
+                let output = cluster.run(&format!("{} {round}", near.enter()))?;
+                if output.contains("far") == has_far { Ok(()) } else { Err(output) }
             });
         }
     };
     until_rounds("an answer of the far pod", true);
-    // The time for a first probe, which nothing shows.
+    // Wait for the first probe, which cannot be observed.
     std::thread::sleep(Duration::from_secs(2));
     cluster.shared.cut("n18", "n19");
     until_rounds("answers of the others alone", false);
@@ -171,12 +174,12 @@ fn services_and_ingresses_avoid_a_node_while_it_is_cut_off() {
     until_rounds("the far pod again", true);
 }
 
-/// Kubernetes' default for the time after which a silent node is no longer ready, and some time to tell it to all nodes.
-const NODE_IS_GONE_WITHIN: Duration = Duration::from_secs(50 + 10);
+/// Kubernetes' default node monitor grace period, plus time for the change to reach all nodes.
+const NODE_LOSS_TIMEOUT: Duration = Duration::from_secs(50 + 10);
 
 #[test]
 #[ignore = "needs root, containerd and kubectl"]
-fn a_node_that_goes_takes_its_endpoints_along() {
+fn the_endpoints_of_a_lost_node_are_removed() {
     let cluster = Cluster::start("a_node_that_goes_takes_its_endpoints_along");
     cluster.check("kubectl apply -f $MANIFESTS/web.yaml");
     let far = cluster.add_node("n5");
@@ -187,15 +190,15 @@ fn a_node_that_goes_takes_its_endpoints_along() {
         "kubectl exec web-1 -- sh -c 'for i in $(seq 32); do timeout 1 wget -q -O - http://{ip} || exit; done'"
     );
     until("an answer of the far pod", || {
-        let said = cluster.run(&round)?;
-        if said.contains("far") { Ok(()) } else { Err(said) }
+        let output = cluster.run(&round)?;
+        if output.contains("far") { Ok(()) } else { Err(output) }
     });
     far.switch_off();
     let gone = Instant::now();
     cluster.check("kubectl wait --for=condition=Ready=Unknown node/n5 --timeout=60s");
     until("answers alone", || cluster.run(&round));
     println!("{:6.1} s  until the Service has no endpoint on the node that is gone", gone.elapsed().as_secs_f64());
-    assert!(gone.elapsed() < NODE_IS_GONE_WITHIN, "it took {:?}", gone.elapsed());
+    assert!(gone.elapsed() < NODE_LOSS_TIMEOUT, "it took {:?}", gone.elapsed());
 }
 
 #[test]
@@ -204,8 +207,8 @@ fn a_rolling_update_drops_no_request() {
     let site = Site::start(Cluster::start("a_rolling_update_drops_no_request"), 3, "n1");
     site.cluster.check("kubectl set env deployment/web VERSION=2");
     site.cluster.check("kubectl rollout status deployment/web --timeout=90s");
-    only_three_pods_are_left(&site.cluster);
-    site.has_answered_everybody();
+    await_three_pods(&site.cluster);
+    site.assert_no_failed_requests();
 }
 
 #[test]
@@ -218,11 +221,11 @@ fn a_drain_drops_no_request() {
     site.cluster.check("kubectl drain n2 --pod-selector=site=$NAMESPACE --timeout=60s");
     site.cluster.check("kubectl uncordon n2");
     assert_eq!(site.cluster.check(on_node), "");
-    only_three_pods_are_left(&site.cluster);
-    site.has_answered_everybody();
+    await_three_pods(&site.cluster);
+    site.assert_no_failed_requests();
 }
 
-fn only_three_pods_are_left(cluster: &Cluster) {
+fn await_three_pods(cluster: &Cluster) {
     until("the end of the other pods", || {
         let pods = cluster.check("kubectl get pods -l app=web --no-headers");
         if pods.lines().filter(|pod| pod.contains(" 1/1 ")).count() == 3 && pods.lines().count() == 3 {
@@ -243,12 +246,12 @@ fn a_killed_agent_drops_no_request() {
     assert_ne!(site.cluster.check(on_node), "", "no pod of the site runs on n7");
     let ip = site.cluster.check("kubectl get service web -o jsonpath={.spec.clusterIP}");
     node.stop("log", "KILL");
-    // New connections find their way, too, while nobody looks after the node.
-    let said = node.check(&format!("curl -sS -m 2 -H 'Connection: close' --rate 20/s 'http://{ip}/?[1-60]'"));
-    assert_eq!(shares(&said).len(), 4, "{said}");
+    // New connections also work while the agent is down.
+    let output = node.check(&format!("curl -sS -m 2 -H 'Connection: close' --rate 20/s 'http://{ip}/?[1-60]'"));
+    assert_eq!(shares(&output).len(), 4, "{output}");
     start_agent(&node);
     until("the agent", || site.cluster.run("kubectl exec caller -- true"));
-    site.has_answered_everybody();
+    site.assert_no_failed_requests();
 }
 
 #[test]
@@ -260,8 +263,8 @@ fn nothing_stays_behind() {
     cluster.check("kubectl expose pod far --name=web --port=80");
     let ip = cluster.check("kubectl get service web -o jsonpath={.spec.clusterIP}");
     until("the Service", || {
-        let said = node.command(&format!("curl -sS -m 1 http://{ip} 2>&1")).output().unwrap();
-        if said.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&said.stdout).into_owned()) }
+        let output = node.command(&format!("curl -sS -m 1 http://{ip} 2>&1")).output().unwrap();
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stdout).into_owned()) }
     });
     node.stop("log", "TERM");
     println!("{}", node.check(&format!("{} agent --uninstall --data-dir n6/data", env!("CARGO_BIN_EXE_seaworthy"))));
@@ -273,7 +276,7 @@ fn nothing_stays_behind() {
     assert_eq!(lines, ["default via 192.168.77.1 dev eth0", eth0.as_str()]);
     let filters = node.check("nft list ruleset");
     assert!(["seaworthy", "CNI", "10.244.", "10.96."].iter().all(|ours| !filters.contains(ours)), "{filters}");
-    // Process 1 of the host, and those that look.
+    // Only process 1 of the host and the processes of this command remain.
     let processes = node.check("cat /proc/[0-9]*/comm");
     assert_eq!(processes.lines().collect::<BTreeSet<_>>(), BTreeSet::from(["cat", "sh"]));
 }
@@ -282,7 +285,7 @@ fn nothing_stays_behind() {
 #[ignore = "needs root, containerd and kubectl"]
 fn a_node_leaves_the_runtime_of_its_host_as_it_was() {
     let cluster = Cluster::start("a_node_leaves_the_runtime_of_its_host_as_it_was");
-    // Once its agent has ended, this node's containerd stands for one that the host has anyway.
+    // Once its agent has stopped, this node's containerd acts as the host's preinstalled runtime.
     let node = cluster.add_node("n8");
     node.stop("log", "TERM");
     let socket = node.check("echo /run/seaworthy/*/containerd.sock");
@@ -293,7 +296,7 @@ fn a_node_leaves_the_runtime_of_its_host_as_it_was() {
     let state = || {
         let processes = node.check("cat /proc/[0-9]*/comm");
         let mut lines: Vec<String> = processes.lines().map(str::to_owned).collect();
-        // The table `seaworthy-pods` is one for all agents of a machine; whoever runs restores it.
+        // All agents of a machine share the table `seaworthy-pods`; any running agent restores it.
         let of_one_node = |it: &&str| it.contains("seaworthy-services") || it.contains("seaworthy-policies");
         lines.extend(node.check("nft list tables").lines().filter(of_one_node).map(str::to_owned));
         lines.sort();
@@ -311,7 +314,7 @@ fn a_node_leaves_the_runtime_of_its_host_as_it_was() {
         let count = |state: &[String]| state.iter().filter(|line| line.starts_with(left)).count();
         assert!(count(&running) > count(&before), "{left}: {running:?}");
     }
-    let said = node.check(&format!("{} agent --uninstall --data-dir n8/second", env!("CARGO_BIN_EXE_seaworthy")));
-    assert!(said.ends_with("with 1 pods\n"), "{said}");
+    let output = node.check(&format!("{} agent --uninstall --data-dir n8/second", env!("CARGO_BIN_EXE_seaworthy")));
+    assert!(output.ends_with("with 1 pods\n"), "{output}");
     assert_eq!(state(), before);
 }

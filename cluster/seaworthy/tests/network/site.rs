@@ -1,11 +1,10 @@
-//! A site of a few pods that is asked all along, by a pod and by a host outside the cluster, while something happens to
-//! it.
+//! A site of a few pods that receives continuous requests from a pod and from an outside host during a disruption.
 
 use crate::cluster::{Cluster, address};
 use crate::machine::until;
 use std::time::Instant;
 
-/// What the clients run.
+/// The script that the clients run.
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/network/ask.sh");
 
 /// Requests of each client per second: see `ask.sh`.
@@ -18,8 +17,8 @@ pub struct Site {
 }
 
 impl Site {
-    /// Starts the site and its clients: a pod on `node` that asks the Service's address, and a host outside the cluster
-    /// that asks the Ingress at the node's port 80.
+    /// Starts the site and its clients: a pod on `node` that calls the Service's address, and a host outside the
+    /// cluster that calls the Ingress at the node's port 80.
     pub fn start(cluster: Cluster, replicas: u32, node: &str) -> Self {
         cluster.check("sed s/NAMESPACE/$NAMESPACE/ $MANIFESTS/nginx.yaml | kubectl apply -f -");
         cluster.check(&format!("kubectl scale deployment/web --replicas={replicas}"));
@@ -37,21 +36,22 @@ impl Site {
     }
 
     /// Checks that every request until now has succeeded.
-    pub fn has_answered_everybody(&self) {
+    pub fn assert_no_failed_requests(&self) {
         let seconds = self.began.elapsed().as_secs_f64();
         let inside = self.cluster.check("kubectl logs caller --timestamps");
         let outside = &self.cluster.shared.outside;
-        let said = outside.output(&self.cluster.namespace);
+        let printed = outside.output(&self.cluster.namespace);
         outside.stop(&self.cluster.namespace, "TERM");
-        for (client, said) in [("the pod", inside), ("the client outside", said)] {
-            let failed: Vec<&str> = said.lines().filter(|line| !line.contains(" status=200 exit=0 ")).collect();
-            let all = said.lines().count();
+        for (client, printed) in [("the pod", inside), ("the client outside", printed)] {
+            let failed: Vec<&str> = printed.lines().filter(|line| !line.contains(" status=200 exit=0 ")).collect();
+            let all = printed.lines().count();
             let first = failed[..failed.len().min(20)].join("\n");
             assert!(failed.is_empty(), "{client}: {} of {all} requests failed, such as:\n{first}", failed.len());
             // A machine that runs compilers may be slow.
             assert!(all as f64 > RATE * seconds / 4.0, "{client} has only asked {all} times in {seconds:.0} s");
-            let kept = said.lines().filter(|line| line.contains("kept ")).count();
-            let opened = said.lines().filter(|line| line.contains("kept ") && !line.contains("connections=0 ")).count();
+            let kept = printed.lines().filter(|line| line.contains("kept ")).count();
+            let opened =
+                printed.lines().filter(|line| line.contains("kept ") && !line.contains("connections=0 ")).count();
             assert!(opened * 4 < kept, "{client} has opened {opened} connections for {kept} requests");
             println!("{client}: {all} requests, {kept} of them over {opened} connections");
         }

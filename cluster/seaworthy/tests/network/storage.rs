@@ -1,5 +1,5 @@
-//! Tests of storage and devices, with the plug-ins in the folder `plugins`. These are written against the specifications, and
-//! use another implementation of gRPC than the agent.
+//! Tests of storage and devices, with the plugins in the directory `plugins`. These are written against the
+//! specifications, and use a different gRPC implementation than the agent.
 
 use crate::cluster::{Cluster, start_agent};
 use crate::host::Host;
@@ -16,27 +16,29 @@ fn start_plugin(host: &Host, name: &str) {
 }
 
 /// Waits until a command prints this text.
-fn sees(cluster: &Cluster, line: &str, expected: &str) {
-    until(line, || cluster.run(line).and_then(|said| if said.trim() == expected { Ok(()) } else { Err(said) }));
+fn await_output(cluster: &Cluster, line: &str, expected: &str) {
+    until(line, || {
+        cluster.run(line).and_then(|printed| if printed.trim() == expected { Ok(()) } else { Err(printed) })
+    });
 }
 
 /// The pods that each identity of the StatefulSet has had, by UID.
 struct Identities<'a>(&'a Cluster, [Vec<String>; 3]);
 
 impl Identities<'_> {
-    /// Waits until each identity has a new pod on this node, which finds what all before it wrote, one after the other.
-    fn are_replaced_on(&mut self, node: &str) {
+    /// Waits until each identity has a new pod on this node, which sees the writes of all its predecessors in order.
+    fn await_replacement_on(&mut self, node: &str) {
         for (ordinal, uids) in self.1.iter_mut().enumerate() {
             let look = format!(
                 "kubectl get pod db-{ordinal} -o jsonpath='{{.status.phase}} {{.spec.nodeName}} {{.metadata.uid}}'"
             );
             let uid = until(&look, || {
-                let said = self.0.run(&look)?;
-                let uid = said.strip_prefix(&format!("Running {node} ")).map(str::to_owned);
-                uid.filter(|uid| !uids.contains(uid)).ok_or(said)
+                let printed = self.0.run(&look)?;
+                let uid = printed.strip_prefix(&format!("Running {node} ")).map(str::to_owned);
+                uid.filter(|uid| !uids.contains(uid)).ok_or(printed)
             });
             uids.push(uid);
-            sees(self.0, &format!("kubectl exec db-{ordinal} -- cat /data/writers | uniq"), &uids.join("\n"));
+            await_output(self.0, &format!("kubectl exec db-{ordinal} -- cat /data/writers | uniq"), &uids.join("\n"));
         }
     }
 }
@@ -52,15 +54,15 @@ fn each_identity_of_a_stateful_set_keeps_its_data() {
     let (first, second) = (cluster.add_node("n10"), cluster.add_node("n11"));
     start_plugin(&first, "driver");
     let entry = r#"[{"allocatable":{"count":9},"name":"disks.example.com","nodeID":"id-n10","topologyKeys":["disks.example.com/rack"]}]"#;
-    sees(&cluster, "kubectl get csinode n10 -o jsonpath={.spec.drivers}", entry);
+    await_output(&cluster, "kubectl get csinode n10 -o jsonpath={.spec.drivers}", entry);
     cluster.check("kubectl apply -f $MANIFESTS/disks.yaml");
     fs::write(disks.join("slot-taken"), "").unwrap();
     let mut identities = Identities(&cluster, Default::default());
-    identities.are_replaced_on("n10");
+    identities.await_replacement_on("n10");
     assert_eq!(cluster.check("kubectl exec db-1 -- cat /inline/greeting"), "hello db-1 open\n");
-    sees(&cluster, "kubectl get csinode n10 -o jsonpath={.spec.drivers[0].allocatable.count}", "8");
+    await_output(&cluster, "kubectl get csinode n10 -o jsonpath={.spec.drivers[0].allocatable.count}", "8");
 
-    // A new agent finds the driver again, and ends the mounts of pods that were deleted while none ran.
+    // A new agent finds the driver again, and unmounts the volumes of pods that were deleted while no agent ran.
     cluster.check("kubectl cordon n10");
     first.stop("log", "KILL");
     cluster.check("kubectl delete pod db-0 --force && kubectl delete pod db-1 db-2 --wait=false");
@@ -70,24 +72,25 @@ fn each_identity_of_a_stateful_set_keeps_its_data() {
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
     cluster.check("kubectl uncordon n10");
-    identities.are_replaced_on("n10");
+    identities.await_replacement_on("n10");
 
     cluster.check(r#"kubectl patch pvc data-db-0 -p '{"spec":{"resources":{"requests":{"storage":"2Gi"}}}}'"#);
-    // A change of its pod makes the agent look at a claim before the minute is over.
-    let size = "kubectl annotate --overwrite pod db-0 at=$(date +%s%N) >/dev/null; kubectl get pvc data-db-0 -o jsonpath={.status.capacity.storage}";
-    sees(&cluster, size, "2Gi");
+    // Changing the pod makes the agent check the claim before its one-minute resync.
+    let size = "kubectl annotate --overwrite pod db-0 at=$(date +%s%N) >/dev/null; kubectl get pvc data-db-0 -o \
+                jsonpath={.status.capacity.storage}";
+    await_output(&cluster, size, "2Gi");
     assert!(fs::read_to_string(disks.join("sizes")).unwrap().starts_with("2147483648\n"));
 
     start_plugin(&second, "driver");
     cluster.check("kubectl drain n10 --pod-selector=app=db --timeout=90s");
-    identities.are_replaced_on("n11");
+    identities.await_replacement_on("n11");
 
     cluster.check("kubectl uncordon n10");
     second.switch_off();
     // The node controller would write this 50 seconds later.
     cluster.check(r#"kubectl patch node n11 --subresource=status -p '{"status":{"conditions":[{"type":"Ready","status":"Unknown"}]}}'"#);
     cluster.check("kubectl taint node n11 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute");
-    identities.are_replaced_on("n10");
+    identities.await_replacement_on("n10");
     assert_eq!(fs::read_to_string(disks.join("mistakes")).unwrap_or_default(), "");
     outside.stop("sidecars", "KILL");
     cluster.check("kubectl delete node n10 n11");
@@ -95,16 +98,17 @@ fn each_identity_of_a_stateful_set_keeps_its_data() {
 
 #[test]
 #[ignore = "needs root, containerd and kubectl"]
-fn a_claim_gets_a_folder_of_an_nfs_export_until_it_is_deleted() {
+fn a_claim_gets_a_directory_of_an_nfs_export_until_it_is_deleted() {
     let cluster = Cluster::start("a_claim_gets_a_folder_of_an_nfs_export_until_it_is_deleted");
     let (export, node) = (cluster.shared.dir.join("switch/export"), &cluster.shared.nodes[0]);
     fs::create_dir(&export).unwrap();
-    // The controller asks the first ready node to delete a folder, and `mount` looks for its helpers only in /sbin.
+    // The controller asks the first ready node to delete a directory, and `mount` finds its helpers only in /sbin.
     node.check(&format!(
-        "mkdir /run/sbin && cp {PLUGINS}/mount.nfs /run/sbin && mount -t overlay -o lowerdir=/run/sbin:/sbin/ overlay /sbin/"
+        "mkdir /run/sbin && cp {PLUGINS}/mount.nfs /run/sbin && mount -t overlay -o lowerdir=/run/sbin:/sbin/ overlay \
+         /sbin/"
     ));
     cluster.check(&format!("sed s,EXPORT,{}, $MANIFESTS/nfs.yaml | kubectl apply -f -", export.display()));
-    sees(&cluster, "kubectl exec writer -- sh -c 'echo kept >/claimed/file && cat /export/pvc-*/file'", "kept");
+    await_output(&cluster, "kubectl exec writer -- sh -c 'echo kept >/claimed/file && cat /export/pvc-*/file'", "kept");
     let refused = cluster.run("kubectl exec writer -- sh -c 'echo lost >$(ls /export/pvc-*/file)'").unwrap_err();
     assert!(refused.contains("Read-only file system"), "{refused}");
     let volume = cluster.check("kubectl get pvc shared -o jsonpath={.spec.volumeName}");
@@ -113,7 +117,7 @@ fn a_claim_gets_a_folder_of_an_nfs_export_until_it_is_deleted() {
     cluster.check("kubectl delete pod writer");
     assert_eq!(fs::read_to_string(export.join(&volume).join("file")).unwrap(), "kept\n");
     cluster.check("kubectl delete pvc shared");
-    sees(&cluster, &format!("kubectl get pv {volume} --ignore-not-found"), "");
+    await_output(&cluster, &format!("kubectl get pv {volume} --ignore-not-found"), "");
     assert_eq!(fs::read_dir(&export).unwrap().count(), 0);
 }
 
@@ -127,14 +131,14 @@ fn a_device_stays_with_its_pod_through_a_restart_of_the_agent() {
         let container = r#"{"name":"main","image":"busybox:1","command":["sleep","1000"],"resources":{"limits":{"example.com/widget":1}}}"#;
         let spec = format!(r#"{{"nodeName":"n12","terminationGracePeriodSeconds":1,"containers":[{container}]}}"#);
         cluster.check(&format!(r#"kubectl run {pod} --image=busybox:1 --overrides='{{"spec":{spec}}}'"#));
-        sees(
+        await_output(
             &cluster,
             &format!("kubectl exec {pod} -- sh -c 'head -c 1 /dev/widget >/dev/null && echo $WIDGET'"),
             device,
         );
     };
     start_plugin(&node, "devices");
-    sees(&cluster, counts, "3 2");
+    await_output(&cluster, counts, "3 2");
     gets("first", "b");
     node.stop("log", "KILL");
     start_agent(&node);
@@ -142,7 +146,7 @@ fn a_device_stays_with_its_pod_through_a_restart_of_the_agent() {
     cluster.check("kubectl delete pod first");
     gets("third", "b");
     node.stop("devices", "KILL");
-    sees(&cluster, counts, "3 0");
+    await_output(&cluster, counts, "3 0");
     let refusal = r#"requested API version "v0" is not supported by kubelet. Supported version is ["v1beta1"]"#;
     assert_eq!(node.output("devices"), format!("{refusal}\nprepared b\nprepared a\nprepared b\n"));
     cluster.check("kubectl delete node n12");

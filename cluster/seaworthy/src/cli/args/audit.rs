@@ -5,7 +5,7 @@ use apiserver::{AuditConfig, AuditFile, AuditFormat, AuditMode, AuditPolicy};
 use clap::Args;
 use std::time::Duration;
 
-/// Size of a file in MiB if `--audit-log-maxsize` is absent or 0. Upstream's.
+/// Maximum file size in MiB if `--audit-log-maxsize` is absent or 0. Same as upstream.
 const DEFAULT_MEBIBYTES: u32 = 100;
 
 #[derive(Debug, Default, Args)]
@@ -32,17 +32,17 @@ pub struct AuditArgs {
     /// Format of events: `json`, or `legacy` for lines of text. [default: json]
     #[arg(long, value_name = "FORMAT")]
     audit_log_format: Option<String>,
-    /// `blocking` makes requests wait until their events are written, `blocking-strict` also refuses them if that fails, and
-    /// `batch` writes in the background. [default: blocking]
+    /// `blocking` makes requests wait until their events are written, `blocking-strict` also refuses them if that
+    /// fails, and `batch` writes in the background. [default: blocking]
     #[arg(long, value_name = "MODE")]
     audit_log_mode: Option<String>,
 }
 
 impl AuditArgs {
-    /// Returns the audit log that the flags and the file describe, if there is one; `read` reads a file.
+    /// Builds the audit configuration from the flags and the file, if auditing is enabled. `read` reads a file.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn config(
         self,
         file: &mut ServerFile,
@@ -108,7 +108,7 @@ fn choice<T: Copy + Default>(setting: Option<Setting<'_>>, name: &str, choices: 
 mod tests {
     use super::*;
 
-    const NEEDED: &str = "audit-policy-file = 'p'\naudit-log-path = '/a'\n";
+    const REQUIRED_SETTINGS: &str = "audit-policy-file = 'p'\naudit-log-path = '/a'\n";
 
     fn config(text: &str) -> Result<Option<AuditConfig>, String> {
         let source = Source { path: "s.toml".to_owned(), text: text.to_owned() };
@@ -120,15 +120,15 @@ mod tests {
     fn zero_means_the_default_of_kube_apiserver() {
         assert!(config("").unwrap().is_none());
         let text = "audit-log-maxsize = 0\naudit-log-maxbackup = 0\naudit-log-maxage = 2\naudit-log-compress = true";
-        let file = config(&format!("{NEEDED}{text}")).unwrap().unwrap().file.unwrap();
+        let file = config(&format!("{REQUIRED_SETTINGS}{text}")).unwrap().unwrap().file.unwrap();
         assert_eq!((file.max_bytes, file.max_backups, file.compress), (100 << 20, None, true));
         assert_eq!(file.max_age, Some(Duration::from_secs(172_800)));
     }
 
     #[test]
-    fn a_mistake_names_its_flag() {
+    fn audit_errors_name_the_flag() {
         assert!(config("audit-log-path = '-'").unwrap_err().contains("needs both"));
-        let error = |line: &str| config(&format!("{NEEDED}{line}")).unwrap_err();
+        let error = |line: &str| config(&format!("{REQUIRED_SETTINGS}{line}")).unwrap_err();
         assert!(error("audit-log-maxage = -1").starts_with("s.toml, line 3: --audit-log-maxage takes a whole number"));
         assert!(error("audit-log-format = 'xml'").ends_with("--audit-log-format takes json or legacy, not \"xml\""));
     }

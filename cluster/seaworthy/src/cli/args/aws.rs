@@ -9,14 +9,14 @@ use cloud::Tags;
 use cloud::aws::{Bucket, Config, Network, parse_s3_url};
 use toml::Spanned;
 
-/// The address at which every EC2 instance finds its metadata.
+/// Address of the EC2 instance metadata service.
 const METADATA_ENDPOINT: &str = "http://169.254.169.254";
 
 const HEADING: &str = "AWS";
 const NEEDS_CLOUD: &str = "the --aws- settings need --cloud aws";
 
-/// A resource takes 50 tags, and a volume has four of the cluster's own.
-const MOST_TAGS: usize = 46;
+/// A resource can have 50 tags, and the cluster sets four on each volume.
+const MAX_TAGS: usize = 46;
 
 // The flags of every command that calls AWS.
 #[derive(Clone, Debug, Default, Args)]
@@ -51,7 +51,7 @@ pub struct AwsServerArgs {
     /// Subnets of internal load balancers, one in each zone.
     #[arg(long, value_name = "ID,ID", help_heading = HEADING)]
     pub aws_private_subnets: Vec<String>,
-    /// Security group that every load balancer gets, and that nodes admit.
+    /// Security group to attach to every load balancer. Nodes must allow traffic from it.
     #[arg(long, value_name = "ID", help_heading = HEADING)]
     pub aws_balancer_security_group: Option<String>,
     /// Public bucket that serves the URL of --service-account-issuer. Enables IAM roles for pods.
@@ -63,7 +63,7 @@ pub struct AwsServerArgs {
     /// Address of the API in that kubeconfig, the same for all servers; required with --aws-bucket.
     #[arg(long, value_name = "HOST:PORT", help_heading = HEADING)]
     pub aws_api_address: Option<String>,
-    /// Further tag of new volumes, load balancers and their parts; can be repeated. Write an = in the key as \=.
+    /// Extra tag for new volumes, load balancers and their parts; can be repeated. Write an = in the key as \=.
     #[arg(long, value_name = "KEY=VALUE", help_heading = HEADING)]
     pub aws_tag: Vec<String>,
     /// KMS key of new volumes whose StorageClass names none. [default: the account's default key for EBS]
@@ -84,7 +84,7 @@ impl CloudArgs {
     /// Returns the client's settings if a cloud is selected. `file` has the same four settings, in their order.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn config(self, file: [Option<Spanned<String>>; 4], source: &Source) -> Result<Option<Config>, String> {
         let [cloud, cluster, metadata, endpoint] = file;
         let cluster = Setting::of(self.aws_cluster, cluster, source);
@@ -107,10 +107,10 @@ impl CloudArgs {
 }
 
 impl AwsServerArgs {
-    /// Returns the settings that the flags and the file describe, if a cloud is selected.
+    /// Builds the settings from the flags and the file, if a cloud is selected.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn settings(self, file: &mut ServerFile, source: &Source) -> Result<Option<ServerSettings>, String> {
         let roles = Setting::all(self.node_roles, file.aws_node_role.take(), source);
         let vpc = Setting::of(self.aws_vpc, file.aws_vpc.take(), source);
@@ -142,8 +142,8 @@ impl AwsServerArgs {
             }
             (None, None) => None,
         };
-        if let Some(surplus) = tags.get(MOST_TAGS) {
-            return surplus.read(|_| Err(format!("AWS has room for only {MOST_TAGS} further tags; remove some")));
+        if let Some(surplus) = tags.get(MAX_TAGS) {
+            return surplus.read(|_| Err(format!("AWS has room for only {MAX_TAGS} further tags; remove some")));
         }
         let tags = tags.iter().map(|setting| setting.read(tag)).collect::<Result<_, _>>()?;
         let kms_key = key.map(|setting| setting.read(key_arn)).transpose()?;
@@ -157,10 +157,10 @@ impl AwsServerArgs {
 }
 
 impl AwsAgentArgs {
-    /// Returns the settings that the flags and the file describe, if a cloud is selected.
+    /// Builds the settings from the flags and the file, if a cloud is selected.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn settings(self, file: &mut AgentFile, source: &Source) -> Result<Option<NodeSettings>, String> {
         let authority = Setting::of(self.aws_authority, file.aws_authority.take(), source);
         let common = [&mut file.cloud, &mut file.aws_cluster, &mut file.aws_metadata_endpoint, &mut file.aws_endpoint];
@@ -176,7 +176,7 @@ fn without_cloud<'a, T>(mut settings: impl Iterator<Item = &'a Setting<'a>>) -> 
     settings.next().map_or(Ok(None), |setting| setting.read(|_| Err(NEEDS_CLOUD)))
 }
 
-/// A DNS label has none of the wildcards of EC2's filters.
+/// Requires a DNS label, which cannot contain the wildcards of EC2 filters.
 fn cluster_name(text: &str) -> Result<String, String> {
     let wrong = api::names::dns1123_label(text).into_iter().next();
     wrong.map_or_else(|| Ok(text.to_owned()), |wrong| Err(format!("invalid cluster name {text:?}: {wrong}")))
@@ -218,7 +218,7 @@ fn tag(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// EBS accepts a wrong key, and discards the volume later. An ARN at least rules out most slips.
+/// Requires an ARN, which catches most typos. EBS accepts an invalid key, and discards the volume later.
 fn key_arn(text: &str) -> Result<String, String> {
     match text.split(':').collect::<Vec<_>>()[..] {
         ["arn", _, "kms", _, _, name] if name.starts_with("key/") || name.starts_with("alias/") => Ok(text.to_owned()),
@@ -260,15 +260,15 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_is_split_at_its_first_plain_equals_sign() {
+    fn a_tag_is_split_at_its_first_unescaped_equals_sign() {
         let tags = |list: &str| server(&format!("{CLOUD}aws-tag = [{list}]")).map(|it| it.unwrap().client.tags);
         let expected = [("a b", "c=ü"), ("d=e", "f"), ("g", "")].map(|(key, value)| (key.to_owned(), value.to_owned()));
         assert_eq!(tags(r"'a b=c=ü', 'd\=e=f', 'g='"), Ok(expected.into()));
-        assert!(tags(&"'a=b',".repeat(MOST_TAGS + 1)).unwrap_err().contains("room for only 46"));
+        assert!(tags(&"'a=b',".repeat(MAX_TAGS + 1)).unwrap_err().contains("room for only 46"));
     }
 
     #[test]
-    fn mistakes_are_named_with_their_line() {
+    fn aws_errors_include_the_line_number() {
         let alone = ["cloud = 'gce'", "cloud = 'aws'", "aws-cluster = 'a'", "aws-vpc = 'vpc-1'"].map(str::to_owned);
         let further = [
             "aws-endpoint = 'localhost'",

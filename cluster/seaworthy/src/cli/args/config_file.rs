@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer};
 use std::fmt::{self, Display};
 use toml::Spanned;
 
-/// The settings that a server's file can have.
+/// The contents of a server's configuration file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct ServerFile {
@@ -94,7 +94,7 @@ pub struct ServerFile {
     pub oidc_ca_file: Option<Spanned<String>>,
 }
 
-/// The settings of a server's file for an outside provider of identities.
+/// The OIDC settings in a server's configuration file.
 #[derive(Debug, Default)]
 pub struct OidcFile {
     pub issuer_url: Option<Spanned<String>>,
@@ -109,7 +109,7 @@ pub struct OidcFile {
 }
 
 impl ServerFile {
-    /// Takes out the settings for an outside provider of identities.
+    /// Removes and returns the OIDC settings.
     pub fn take_oidc(&mut self) -> OidcFile {
         OidcFile {
             issuer_url: self.oidc_issuer_url.take(),
@@ -125,7 +125,7 @@ impl ServerFile {
     }
 }
 
-/// The settings that an agent's file can have.
+/// The contents of an agent's configuration file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct AgentFile {
@@ -215,7 +215,7 @@ impl Source {
     /// Parses the settings.
     ///
     /// # Errors
-    /// Returns the mistake, with the file and the line.
+    /// Returns the parse error, with the file and the line.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, String> {
         toml::from_str(&self.text).map_err(|error| {
             // The parser's messages can have several lines, with the expected names at the end.
@@ -224,7 +224,7 @@ impl Source {
         })
     }
 
-    /// Formats a message about the setting at a byte of the file.
+    /// Formats a message about the setting at a byte offset in the file.
     fn at(&self, byte: usize, what: &dyn Display) -> String {
         let line = self.text.get(..byte).unwrap_or_default().matches('\n').count() + 1;
         format!("{}, line {line}: {what}", self.path)
@@ -235,7 +235,7 @@ impl Source {
 #[derive(Clone, Debug)]
 pub struct Setting<'a> {
     pub value: String,
-    /// The file and the byte at which the setting is; `None` for the command line.
+    /// The file and byte offset of the setting; `None` for the command line.
     from: Option<(&'a Source, usize)>,
 }
 
@@ -285,25 +285,26 @@ mod tests {
         Source { path: "s1.toml".to_owned(), text: text.to_owned() }
     }
 
-    fn wrong(text: &str) -> String {
+    fn parse_error(text: &str) -> String {
         source(text).parse::<ServerFile>().expect_err("it is wrong")
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_line() {
+    fn parse_errors_include_the_line_number() {
         assert!(
-            wrong("name = \"a\"\n\nnam = \"b\"\n").starts_with("s1.toml, line 3: unknown field `nam`, expected one of")
+            parse_error("name = \"a\"\n\nnam = \"b\"\n")
+                .starts_with("s1.toml, line 3: unknown field `nam`, expected one of")
         );
-        assert!(wrong("name = 7\n").starts_with("s1.toml, line 1: invalid type: integer `7`, expected a string"));
+        assert!(parse_error("name = 7\n").starts_with("s1.toml, line 1: invalid type: integer `7`, expected a string"));
         assert!(
-            wrong("name = \"a\"\nserver = [").starts_with("s1.toml, line 2: "),
+            parse_error("name = \"a\"\nserver = [").starts_with("s1.toml, line 2: "),
             "{}",
-            wrong("name = \"a\"\nserver = [")
+            parse_error("name = \"a\"\nserver = [")
         );
     }
 
     #[test]
-    fn a_value_that_means_nothing_is_said_with_its_line_if_it_is_of_the_file() {
+    fn an_invalid_value_from_the_file_is_reported_with_its_line() {
         let source = source("name = \"s1\"\nserver = [\n  \"good\",\n  \"bad\",\n]\n");
         let file: ServerFile = source.parse().unwrap();
         let servers = Setting::all(Vec::new(), file.server, &source);
@@ -323,11 +324,11 @@ mod tests {
             let file: ServerFile = source.parse().unwrap();
             assert_eq!(Setting::of(None, file.quota_bytes, &source).unwrap().value, read);
         }
-        assert!(wrong("quota-bytes = [1]").ends_with("expected a number, a boolean or a string"));
+        assert!(parse_error("quota-bytes = [1]").ends_with("expected a number, a boolean or a string"));
     }
 
     #[test]
-    fn the_command_line_comes_before_the_file() {
+    fn the_command_line_overrides_the_file() {
         let source = source("name = \"file\"\n");
         let file: ServerFile = source.parse().unwrap();
         assert_eq!(Setting::of(Some("flag".to_owned()), file.name.clone(), &source).unwrap().value, "flag");

@@ -1,4 +1,4 @@
-//! `--runtime` and the flags that go with it, for `up` and for agents.
+//! `--runtime` and related flags, for `up` and for agents.
 
 use crate::cli::args::RuntimeArgs;
 use crate::cli::args::config_file::Setting;
@@ -55,7 +55,7 @@ impl Containers<'_> {
     /// Converts the settings into the configuration of a container runtime.
     ///
     /// # Errors
-    /// Returns the first mistake, in one sentence.
+    /// Returns a one-sentence message for the first invalid setting.
     pub fn config(&self) -> Result<RuntimeConfig, String> {
         let kind = self.runtime.as_ref().map(|setting| setting.read(str::parse::<RuntimeKind>)).transpose()?;
         let kind = kind.unwrap_or_default();
@@ -170,7 +170,7 @@ fn all_zones(settings: &[Setting<'_>]) -> Result<StubZones, String> {
     settings.iter().map(|setting| setting.read(stub_zone)).collect()
 }
 
-/// Parses `ZONE=IP,IP`, with the port of DNS or another one.
+/// Parses `ZONE=IP,IP`. Each address may have a port, which defaults to the DNS port.
 fn stub_zone(text: &str) -> Result<(String, Vec<SocketAddr>), String> {
     let form = || format!("{text} is not of the form ZONE=IP,IP, such as corp.example=10.0.0.53");
     let (zone, servers) = text.split_once('=').filter(|(zone, _)| !zone.is_empty()).ok_or_else(form)?;
@@ -185,7 +185,7 @@ fn node_setting(text: &str) -> Result<(String, String), String> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-/// Returns whether `host` can name a registry. The name becomes that of a folder.
+/// Returns whether `host` is a valid registry name. It is also used as a directory name.
 fn is_registry(host: &str) -> bool {
     host == "*" || (!host.is_empty() && !host.starts_with('.') && !host.contains(['/', ' ']))
 }
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn registries_are_for_a_containerd_of_the_nodes_own() {
+    fn registry_settings_require_a_managed_containerd() {
         let given =
             config("containerd", &["docker.io=https://m.example", "*=http://10.0.0.1:5000"], &["a:5000=/b"]).unwrap();
         assert_eq!(given.registries.mirrors[1], ("*".to_owned(), "http://10.0.0.1:5000".to_owned()));
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_the_node_are_for_real_containers() {
+    fn node_settings_require_real_containers() {
         let config = |runtime: &str, setting: &str| {
             let (runtime, node_settings) = (Some(runtime.to_owned()), vec![setting.to_owned()]);
             Containers::of(RuntimeArgs { runtime, node_settings, ..RuntimeArgs::default() }).config()
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runtime_of_the_machine_keeps_its_own_network() {
+    fn an_external_runtime_keeps_its_own_network() {
         let network = |runtime: &str, network: Option<&str>| {
             let (runtime, pod_network) = (Some(runtime.to_owned()), network.map(str::to_owned));
             let config = Containers::of(RuntimeArgs { runtime, pod_network, ..RuntimeArgs::default() }).config();
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_means_nothing_is_refused() {
+    fn invalid_settings_are_rejected() {
         for (mirrors, authorities) in
             [(&["docker.io"][..], &[][..]), (&["a=b"], &[]), (&["../x=https://b"], &[]), (&[], &["a"])]
         {

@@ -1,4 +1,4 @@
-//! The flags for an external etcd, named as kube-apiserver's.
+//! The flags for an external etcd, with the same names as in kube-apiserver.
 
 use crate::cli::args::config_file::{ServerFile, Setting, Source};
 use crate::cli::args::server_addresses::address;
@@ -10,14 +10,14 @@ use std::time::Duration;
 /// Not kube-apiserver's `/registry`, so that both can share an etcd.
 const DEFAULT_PREFIX: &str = "/seaworthy";
 
-/// Each key of a transaction repeats the prefix. This much fits into the room that the API server leaves in a request.
+/// Each key of a transaction repeats the prefix. This length fits in the space that the API server leaves in a request.
 const MAX_PREFIX_BYTES: usize = 64;
 
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "External etcd")]
 pub struct EtcdArgs {
-    /// URLs of the etcd members that hold the cluster's state, separated by commas. They are tried in this order. [default:
-    /// the embedded store]
+    /// URLs of the etcd members that hold the cluster's state, separated by commas. They are tried in this order.
+    /// [default: the embedded store]
     #[arg(long, alias = "etcd-servers", value_name = "URLS")]
     pub etcd_endpoints: Vec<String>,
     /// Certificate authorities of etcd's certificates. [default: those of this machine]
@@ -32,17 +32,17 @@ pub struct EtcdArgs {
     /// Prefix of the cluster's keys. The same for all servers. [default: /seaworthy]
     #[arg(long, value_name = "PREFIX")]
     pub etcd_prefix: Option<String>,
-    /// Interval at which a server compacts etcd, such as 5m. This discards the history of all of etcd's users. [default: 0,
-    /// never]
+    /// Interval at which a server compacts etcd, such as 5m. This discards the history of all of etcd's users.
+    /// [default: 0, never]
     #[arg(long, value_name = "DURATION")]
     pub etcd_compaction_interval: Option<String>,
 }
 
 impl EtcdArgs {
-    /// Returns the etcd that the flags and the file describe, if there is one; `read` reads a file that they name.
+    /// Builds the etcd configuration from the flags and the file, if etcd is used. `read` reads a file.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn config(
         self,
         file: &mut ServerFile,
@@ -78,7 +78,7 @@ impl EtcdArgs {
     }
 }
 
-/// Parses a URL into its use of TLS and `host:port`.
+/// Parses a URL, and returns whether it uses TLS and its `host:port`.
 fn url(text: &str) -> Result<(bool, String), String> {
     let parts = text.trim().trim_end_matches('/').split_once("://");
     let parts = parts.filter(|(scheme, rest)| matches!(*scheme, "http" | "https") && !rest.contains(['/', '@', ' ']));
@@ -98,7 +98,7 @@ fn tls(files: [Option<Setting<'_>>; 3], read: impl Fn(&str) -> Result<String, St
     tls.map_err(|error| format!("{error}; check --etcd-cafile, --etcd-certfile and --etcd-keyfile"))
 }
 
-/// Adds a missing slash at the beginning, as kube-apiserver does.
+/// Adds a leading slash if it is missing, as kube-apiserver does.
 fn prefix(text: &str) -> Result<String, String> {
     let prefix = format!("/{}", text.trim_matches('/'));
     let is_valid = (2..=MAX_PREFIX_BYTES).contains(&prefix.len());
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_read_and_mistakes_name_their_remedy() {
+    fn settings_are_parsed_and_errors_suggest_a_fix() {
         let read = config("etcd-endpoints = ['http://a:1/,http://[::1]:2']\netcd-prefix = 'x/'").unwrap().unwrap();
         assert_eq!(
             (read.endpoints.join(" "), &*read.prefix, read.compaction_interval),

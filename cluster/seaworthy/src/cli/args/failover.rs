@@ -1,4 +1,4 @@
-//! The flags for the timeouts after which leaders and pods move. They have the names that they have in Kubernetes.
+//! The flags for the failover timeouts of leaders and pods, with the same names as in Kubernetes.
 
 use crate::cli::args::config_file::{ServerFile, Setting, Source};
 use clap::Args;
@@ -7,14 +7,14 @@ use roles::Failover;
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Failover (a server that starts with any of these sets them for the whole cluster)")]
 pub struct FailoverArgs {
-    /// Preset of the flags below: `default` for Kubernetes' timeouts, or `fast` to replace the pods of a dead node after
-    /// about 15 s. [default: what the cluster has]
+    /// Preset of the flags below: `default` for Kubernetes' timeouts, or `fast` to replace the pods of a dead node
+    /// after about 15 s. [default: the cluster's current setting]
     #[arg(long, value_name = "PRESET")]
     pub failover: Option<String>,
-    /// Time for which a node may be silent before it is not ready. [default: 50s; fast: 10s]
+    /// Time that a node may be unresponsive before it is marked not ready. [default: 50s; fast: 10s]
     #[arg(long, value_name = "DURATION")]
     pub node_monitor_grace_period: Option<String>,
-    /// The same for a node that has never reported. [default: 1m]
+    /// Time that a new node may take to report before it is marked not ready. [default: 1m]
     #[arg(long, value_name = "DURATION")]
     pub node_startup_grace_period: Option<String>,
     /// Interval between checks of a node that is not ready. [default: 5s; fast: 1s]
@@ -23,22 +23,22 @@ pub struct FailoverArgs {
     /// Nodes per second and zone whose pods are evicted. [default: 0.1]
     #[arg(long, value_name = "RATE")]
     pub node_eviction_rate: Option<String>,
-    /// The same in an unhealthy zone. [default: 0.01]
+    /// Nodes per second whose pods are evicted in an unhealthy zone. [default: 0.01]
     #[arg(long, value_name = "RATE")]
     pub secondary_node_eviction_rate: Option<String>,
-    /// Number of nodes up to which an unhealthy zone has no evictions. [default: 50]
+    /// Evictions stop in an unhealthy zone with at most this many nodes. [default: 50]
     #[arg(long, value_name = "N")]
     pub large_cluster_size_threshold: Option<String>,
-    /// Share of nodes that are not ready from which a zone is unhealthy. [default: 0.55]
+    /// Fraction of not-ready nodes at which a zone is considered unhealthy. [default: 0.55]
     #[arg(long, value_name = "SHARE")]
     pub unhealthy_zone_threshold: Option<String>,
-    /// Time for which new pods stay on a node that is not ready, unless they have such a toleration. [default: 300; fast: 4]
+    /// Time that new pods tolerate a not-ready node, unless they set their own toleration. [default: 300; fast: 4]
     #[arg(long, value_name = "SECONDS")]
     pub default_not_ready_toleration_seconds: Option<String>,
-    /// The same for a node that is unreachable. [default: 300; fast: 4]
+    /// Time that new pods tolerate an unreachable node, unless they set their own toleration. [default: 300; fast: 4]
     #[arg(long, value_name = "SECONDS")]
     pub default_unreachable_toleration_seconds: Option<String>,
-    /// Time until a leader that does not renew its Lease is replaced, although its server answers. [default: 15s]
+    /// Time until a leader that does not renew its Lease is replaced, even if its server responds. [default: 15s]
     #[arg(long, value_name = "DURATION")]
     pub leader_elect_lease_duration: Option<String>,
     /// Time after which a leader that cannot renew its Lease stops. [default: 10s]
@@ -50,10 +50,10 @@ pub struct FailoverArgs {
 }
 
 impl FailoverArgs {
-    /// Returns the settings that the flags and the file describe, if they have any.
+    /// Builds the failover settings from the flags and the file, if any are set.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn settings(self, file: &mut ServerFile, source: &Source) -> Result<Option<Failover>, String> {
         macro_rules! given {
             ($($field:ident)*) => { [$((stringify!($field), Setting::of(self.$field, file.$field.take(), source))),*] };
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn the_preset_comes_first_wherever_it_stands() {
+    fn the_preset_is_applied_first_regardless_of_order() {
         assert_eq!(settings(""), Ok(None));
         let read = settings("node-eviction-rate = 0.5\nfailover = 'fast'\ndefault-not-ready-toleration-seconds = 9");
         assert_eq!(

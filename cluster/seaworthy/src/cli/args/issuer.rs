@@ -7,8 +7,8 @@ use clap::Args;
 
 #[derive(Debug, Default, Args)]
 pub struct IssuerArgs {
-    /// Issuer of service account tokens. If repeated, new tokens have the first, and all are accepted. Tokens of the default
-    /// issuer are always accepted. [default: `https://kubernetes.default.svc.cluster.local`]
+    /// Issuer of service account tokens. If repeated, new tokens use the first, and all are accepted. Tokens of the
+    /// default issuer are always accepted. [default: `https://kubernetes.default.svc.cluster.local`]
     #[arg(long, value_name = "URL")]
     pub service_account_issuer: Vec<String>,
     /// URL of the tokens' public keys in the discovery document. [default: this server's /openid/v1/jwks]
@@ -20,10 +20,10 @@ pub struct IssuerArgs {
 }
 
 impl IssuerArgs {
-    /// Returns the settings that the flags and the file describe.
+    /// Builds the issuer settings from the flags and the file.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn config(
         self,
         file: &mut ServerFile,

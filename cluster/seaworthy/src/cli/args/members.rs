@@ -4,10 +4,10 @@ use crate::cli::args::StoreArgs;
 use std::collections::BTreeMap;
 use store::server::{MemberAddress, MemberConfig};
 
-/// Returns the configuration that the arguments describe.
+/// Builds a member's configuration from the arguments.
 ///
 /// # Errors
-/// Returns the mistake, in one sentence.
+/// Returns a one-sentence message if a setting is invalid.
 pub fn member_config(args: StoreArgs) -> Result<MemberConfig, String> {
     let members = parse(&args.members)?;
     let Some(own) = members.iter().find(|member| member.address.name == args.name) else {
@@ -76,7 +76,7 @@ fn parse_one(argument: &str, position: u64) -> Result<Named, String> {
 mod tests {
     use super::*;
 
-    /// Returns the ID and the members in the configuration of member `s2` of `members`, or the mistake.
+    /// Returns the ID and the members in the configuration of member `s2` of `members`, or the error.
     fn check(members: &[&str]) -> String {
         let args = StoreArgs {
             name: "s2".to_owned(),
@@ -100,13 +100,13 @@ mod tests {
     }
 
     #[test]
-    fn members_are_numbered_by_position_or_as_they_say() {
+    fn members_are_numbered_by_position_or_explicit_id() {
         assert_eq!(check(&["s1=a:1,a:2", "s2=b:1,b:2"]), "2 at b:2 of [1 a:1, 2 b:1]");
         assert_eq!(check(&["7:s1=a:1,a:2", "3:s2=[::1]:1,[::1]:2"]), "3 at [::1]:2 of [3 [::1]:1, 7 a:1]");
     }
 
     #[test]
-    fn wrong_members_are_refused_in_one_sentence() {
+    fn invalid_members_are_rejected_in_one_sentence() {
         assert_eq!(check(&["s1=a:1,a:2"]), "--name s2 does not match any --member: s1");
         assert_eq!(check(&["s2=b:1"]), "--member s2=b:1 is not of the form [ID:]NAME=HOST:PORT,HOST:PORT");
         assert_eq!(check(&["s2"]), "--member s2 is not of the form [ID:]NAME=HOST:PORT,HOST:PORT");

@@ -162,8 +162,8 @@ pub struct UpArgs {
     pub containers: RuntimeArgs,
     #[command(flatten)]
     pub registration: NodeArgs,
-    /// File to write the kubeconfig to. An existing file is only overwritten if seaworthy wrote it. [default: kubeconfig
-    /// in the data directory]
+    /// File to write the kubeconfig to. An existing file is only overwritten if seaworthy wrote it. [default:
+    /// kubeconfig in the data directory]
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<String>,
     #[command(flatten)]
@@ -201,12 +201,12 @@ pub struct RuntimeArgs {
     /// [default: /var/lib/kubelet, with logs in /var/log/pods and /var/log/containers]
     #[arg(long, value_name = "DIR")]
     pub root_dir: Option<String>,
-    /// Network between the pods of different nodes: `routes` for routes within a network segment and VXLAN otherwise, `vxlan`
-    /// for VXLAN alone, or `none` to leave it and NetworkPolicies to a CNI plugin of your own. [default: routes, or none with
-    /// unix:///PATH]
+    /// Network between the pods of different nodes: `routes` for routes within a network segment and VXLAN otherwise,
+    /// `vxlan` for VXLAN alone, or `none` to leave it and NetworkPolicies to a CNI plugin of your own. [default:
+    /// routes, or none with unix:///PATH]
     #[arg(long, value_name = "NETWORK")]
     pub pod_network: Option<String>,
-    /// What Services and Ingresses do with the pods of a node that this one cannot reach: `avoid` them within seconds, or
+    /// How Services and Ingresses treat pods on a node that this one cannot reach: `avoid` them within seconds, or
     /// `keep` them until the node is not ready, as Kubernetes does. [default: avoid]
     #[arg(long, value_name = "POLICY")]
     pub unreachable_nodes: Option<String>,
@@ -216,7 +216,7 @@ pub struct RuntimeArgs {
     /// CIDR range of load balancers in front of Ingresses that send the PROXY protocol. Can be repeated.
     #[arg(long, value_name = "RANGE")]
     pub ingress_proxy_protocol: Vec<String>,
-    /// Name servers for a zone outside of the cluster, which cluster DNS asks instead of the node's own. Can be repeated.
+    /// Name servers that cluster DNS queries for an external zone, instead of the node's own. Can be repeated.
     #[arg(long = "stub-zone", value_name = "ZONE=IP,IP")]
     pub stub_zones: Vec<String>,
     /// Field of Kubernetes' KubeletConfiguration, such as maxPods=200, allowedUnsafeSysctls=net.core.*,
@@ -267,8 +267,8 @@ pub struct ServerArgs {
     /// this one.
     #[arg(long = "server", value_name = "NAME=HOST:PORT,HOST:PORT")]
     pub servers: Vec<String>,
-    /// Host of this server, or its addresses for other servers and for clients, instead of --server. A host has the ports
-    /// 2380 and 6443. [default with --join: this machine's address]
+    /// Host of this server, or its addresses for other servers and for clients, instead of --server. A host alone uses
+    /// the ports 2380 and 6443. [default with --join: this machine's address]
     #[arg(long, value_name = "HOST|HOST:PORT,HOST:PORT")]
     pub address: Option<String>,
     /// URL of an API server of the cluster to join; can be repeated. Ignored once this server has joined.
@@ -293,8 +293,8 @@ pub struct ServerArgs {
     /// File with the server token, to join existing servers. Or set SEAWORTHY_TOKEN to the token itself.
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<String>,
-    /// Newest format of the store's log and snapshots. Keep the previous version's format during a rolling upgrade to be
-    /// able to roll back. [default: the latest]
+    /// Newest format of the store's log and snapshots. Keep the previous version's format during a rolling upgrade to
+    /// be able to roll back. [default: the latest]
     #[arg(long, value_name = "N")]
     pub store_format: Option<String>,
     #[command(flatten)]
@@ -333,8 +333,8 @@ pub struct AgentArgs {
     /// Address of an API server; can be repeated.
     #[arg(long = "server", value_name = "HOST:PORT")]
     pub servers: Vec<String>,
-    /// IP address of the node. [default: the machine's address, or for a hollow node an address in 127.127.0.0/16 derived
-    /// from its name]
+    /// IP address of the node. [default: the machine's address, or for a hollow node an address in 127.127.0.0/16
+    /// derived from its name]
     #[arg(long, value_name = "IP")]
     pub ip: Option<String>,
     /// File with the agent token, to join the cluster. Or set SEAWORTHY_TOKEN to the token itself.
@@ -354,8 +354,8 @@ pub struct AgentArgs {
     /// Test whether this machine can be a node with real containers, print what is wrong and how to fix it, and exit.
     #[arg(long, conflicts_with = "uninstall")]
     pub check: bool,
-    /// Remove the node from this machine: its containers, images, firewall rules, routes and data directory. The agent must
-    /// not be running.
+    /// Remove the node from this machine: its containers, images, firewall rules, routes and data directory. The agent
+    /// must not be running.
     #[arg(long)]
     pub uninstall: bool,
     #[command(flatten)]
@@ -385,7 +385,7 @@ pub struct UserDataArgs {
     /// Name and IPv4 address of a server; repeat for every server.
     #[arg(long = "server", value_name = "NAME=IP", required = true)]
     pub servers: Vec<String>,
-    /// URL of the release archive, or its path if it is on the machines already. [default: the program is installed already]
+    /// URL of the release archive, or its path if it is already on the machines. [default: use the installed program]
     #[arg(long, value_name = "URL")]
     pub archive: Option<String>,
     /// SHA-256 checksum of the archive, which a URL requires.
@@ -503,8 +503,8 @@ pub struct StoreArgs {
     /// Compact history that is older than this; 0 keeps it until `kv compact` is run.
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     pub compact_after: u64,
-    /// Newest format of the log and snapshots. Keep the previous version's format during a rolling upgrade to be able to
-    /// roll back.
+    /// Newest format of the log and snapshots. Keep the previous version's format during a rolling upgrade to be able
+    /// to roll back.
     #[arg(long, value_name = "N", default_value_t = Format::LATEST)]
     pub store_format: Format,
 }
@@ -579,7 +579,7 @@ pub enum KvCommand {
 /// Format of the logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// Text for people.
+    /// Human-readable text.
     Human,
     /// One JSON object per line.
     Json,

@@ -7,11 +7,12 @@ use clap::Args;
 use kubelet::Registration;
 use std::net::IpAddr;
 
-/// The flags have the names of k3s, and those of the kubelet as aliases.
+/// The flags use the names from k3s, with the kubelet's names as aliases.
 #[derive(Debug, Default, Args)]
 pub struct NodeArgs {
-    /// Label of the Node, set when the agent creates it; can be repeated. Of the labels in kubernetes.io, only those that
-    /// Kubernetes lets a node set are allowed, such as topology.kubernetes.io/zone and node.kubernetes.io/instance-type.
+    /// Label of the Node, set when the agent creates it; can be repeated. Of the labels in kubernetes.io, only those
+    /// that Kubernetes lets a node set are allowed, such as topology.kubernetes.io/zone and
+    /// node.kubernetes.io/instance-type.
     #[arg(long = "node-label", alias = "node-labels", value_name = "KEY=VALUE")]
     pub node_labels: Vec<String>,
     /// Taint of the Node, set when the agent creates it; can be repeated.
@@ -29,10 +30,10 @@ pub struct NodeArgs {
 }
 
 impl NodeArgs {
-    /// Combines the flags with the settings that it takes out of `file`.
+    /// Merges the flags with the corresponding settings, which it removes from `file`.
     ///
     /// # Errors
-    /// Returns the first mistake, in one sentence.
+    /// Returns a one-sentence message for the first invalid setting.
     pub fn registration(self, file: &mut AgentFile, source: &Source) -> Result<Registration, String> {
         let labels = list(&Setting::all(self.node_labels, file.node_label.take(), source), node_labels::parse)?;
         let taints = list(&Setting::all(self.node_taints, file.node_taint.take(), source), taint)?;
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_the_api_would_refuse_are_refused_at_the_start() {
+    fn settings_that_the_api_would_reject_fail_at_startup() {
         for (text, why) in [
             ("node-taint = ['a=b']", "line 1: node taint \"a=b\" must end with"),
             ("node-taint = ['a=b=c:NoSchedule']", "line 1: node taint"),

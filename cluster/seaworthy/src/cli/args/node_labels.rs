@@ -1,12 +1,12 @@
-//! Labels that the command line gives a Node, with the restrictions of the kubelet's `--node-labels`.
+//! Node labels from the command line, with the restrictions of the kubelet's `--node-labels`.
 
 /// Domains whose labels belong to Kubernetes.
 const RESERVED: [&str; 2] = ["kubernetes.io", "k8s.io"];
 
-/// Domains among them whose labels a node may set.
-const OF_NODES: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
+/// Reserved subdomains in which a node may set labels.
+const NODE_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
 
-/// Further labels that a node may set.
+/// Other reserved labels that a node may set.
 const ALLOWED: [&str; 10] = [
     "beta.kubernetes.io/arch",
     "beta.kubernetes.io/instance-type",
@@ -23,7 +23,7 @@ const ALLOWED: [&str; 10] = [
 /// Parses `KEY=VALUE`.
 ///
 /// # Errors
-/// Returns the mistake, in one sentence.
+/// Returns a one-sentence message if a setting is invalid.
 pub fn parse(text: &str) -> Result<(String, String), String> {
     let (key, value) =
         text.split_once('=').ok_or_else(|| format!("node label {text:?} is not of the form KEY=VALUE"))?;
@@ -36,7 +36,7 @@ pub fn parse(text: &str) -> Result<(String, String), String> {
     if !is_allowed(key) {
         return Err(format!(
             "node label {text:?}: of the labels in kubernetes.io and k8s.io, a node can only set those in {} and {}",
-            OF_NODES.join(" and "),
+            NODE_DOMAINS.join(" and "),
             ALLOWED.join(", ")
         ));
     }
@@ -47,7 +47,7 @@ fn is_allowed(key: &str) -> bool {
     let domain = key.split_once('/').map_or("", |(domain, _)| domain);
     let within =
         |parent: &&str| domain.strip_suffix(*parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    !RESERVED.iter().any(within) || OF_NODES.iter().any(within) || ALLOWED.contains(&key)
+    !RESERVED.iter().any(within) || NODE_DOMAINS.iter().any(within) || ALLOWED.contains(&key)
 }
 
 #[cfg(test)]
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_refused_with_their_text() {
+    fn other_labels_are_rejected_and_quoted() {
         for (text, says) in [
             ("disk", "node label \"disk\" is not of the form KEY=VALUE"),
             ("a b=c", "node label \"a b=c\": the key "),

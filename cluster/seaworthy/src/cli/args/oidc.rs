@@ -1,4 +1,4 @@
-//! The flags for an outside provider of identities, with the names and the defaults of `kube-apiserver`.
+//! The flags for an OIDC identity provider, with the names and the defaults of `kube-apiserver`.
 
 use crate::cli::args::config_file::{OidcFile, Setting, Source};
 use apiserver::HttpsProxy;
@@ -7,7 +7,7 @@ use clap::Args;
 use rt::tls::{ClientTls, ForeignKey};
 use std::collections::BTreeMap;
 
-/// An outside provider of identities.
+/// An external identity provider.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "OpenID Connect")]
 pub struct OidcArgs {
@@ -20,13 +20,13 @@ pub struct OidcArgs {
     /// Claim with the user's name. [default: sub]
     #[arg(long, value_name = "CLAIM")]
     pub oidc_username_claim: Option<String>,
-    /// Text before user names, or `-` for none. [default: the provider's URL and #, or none if the claim is email]
+    /// Prefix for user names, or `-` for none. [default: the provider's URL and #, or none if the claim is email]
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub oidc_username_prefix: Option<String>,
-    /// Claim with the user's groups, a text or a list.
+    /// Claim with the user's groups, as a string or a list.
     #[arg(long, value_name = "CLAIM")]
     pub oidc_groups_claim: Option<String>,
-    /// Text before group names.
+    /// Prefix for group names.
     #[arg(long, value_name = "TEXT")]
     pub oidc_groups_prefix: Option<String>,
     /// Claim that tokens must have, with its value; can be repeated.
@@ -41,10 +41,10 @@ pub struct OidcArgs {
 }
 
 impl OidcArgs {
-    /// Returns the provider that the flags and the file describe, if there is one; `read` reads a file.
+    /// Builds the OIDC configuration from the flags and the file, if a provider is set. `read` reads a file.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn config(
         self,
         file: OidcFile,
@@ -96,7 +96,8 @@ impl OidcArgs {
             groups_claim: groups_claim.unwrap_or_default(),
             groups_prefix: groups_prefix.unwrap_or_default(),
             required_claims: required.into_iter().collect::<BTreeMap<_, _>>(),
-            signing_algs: algorithms.map_or(Ok(vec!["RS256".to_owned()]), |algorithms| algorithms.read(known))?,
+            signing_algs: algorithms
+                .map_or(Ok(vec!["RS256".to_owned()]), |algorithms| algorithms.read(signing_algorithms))?,
             tls: ClientTls::for_others(&authorities).map_err(|error| format!("--oidc-ca-file: {error}"))?,
             proxy: proxy(),
             issuer_url,
@@ -130,7 +131,7 @@ fn pair(text: &str) -> Result<(String, String), String> {
     Ok((claim.to_owned(), value.to_owned()))
 }
 
-fn known(text: &str) -> Result<Vec<String>, String> {
+fn signing_algorithms(text: &str) -> Result<Vec<String>, String> {
     let names: Vec<String> = text.split(',').map(|name| name.trim().to_owned()).collect();
     match names.iter().find(|name| !ForeignKey::ALGORITHMS.contains(&&***name)) {
         Some(other) => Err(format!("unknown signature algorithm {other}; use {}", ForeignKey::ALGORITHMS.join(", "))),
@@ -159,12 +160,12 @@ mod tests {
         })
     }
 
-    const NEEDED: [&str; 3] = ["--oidc-issuer-url=https://id", "--oidc-client-id=k", "--oidc-ca-file=ca.pem"];
+    const REQUIRED_FLAGS: [&str; 3] = ["--oidc-issuer-url=https://id", "--oidc-client-id=k", "--oidc-ca-file=ca.pem"];
 
     #[test]
     fn the_defaults_are_those_of_kube_apiserver() {
         assert!(config(&[]).unwrap().is_none());
-        let with = |more: &[&str]| config(&[&NEEDED[..], more].concat()).unwrap().unwrap();
+        let with = |more: &[&str]| config(&[&REQUIRED_FLAGS[..], more].concat()).unwrap().unwrap();
         let plain = with(&[]);
         assert_eq!((&*plain.username_claim, &*plain.username_prefix), ("sub", "https://id#"));
         assert_eq!(plain.signing_algs, ["RS256"]);
@@ -175,15 +176,15 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named() {
+    fn invalid_flags_are_reported() {
         let error = |flags: &[&str]| config(flags).unwrap_err();
         assert!(error(&["--oidc-client-id=k"]).contains("are needed"));
         assert!(error(&["--oidc-issuer-url=http://id", "--oidc-client-id=k"]).contains("is not an https URL"));
         assert!(
-            error(&[&NEEDED[..], &["--oidc-signing-algs=none"]].concat())
+            error(&[&REQUIRED_FLAGS[..], &["--oidc-signing-algs=none"]].concat())
                 .starts_with("unknown signature algorithm none")
         );
-        assert!(error(&[&NEEDED[..], &["--oidc-required-claim=a"]].concat()).contains("CLAIM=VALUE"));
-        assert!(error(&NEEDED[..2]).contains("--oidc-ca-file"));
+        assert!(error(&[&REQUIRED_FLAGS[..], &["--oidc-required-claim=a"]].concat()).contains("CLAIM=VALUE"));
+        assert!(error(&REQUIRED_FLAGS[..2]).contains("--oidc-ca-file"));
     }
 }

@@ -14,25 +14,25 @@ use roles::Disabled;
 
 #[derive(Debug, Default, Args)]
 pub struct OptionArgs {
-    /// Maximum size of all keys and values in bytes. Above it, the store only accepts requests that free space. [default:
-    /// 8589934592]
+    /// Maximum size of all keys and values in bytes. Above it, the store only accepts requests that free space.
+    /// [default: 8589934592]
     #[arg(long, value_name = "BYTES")]
     pub quota_bytes: Option<String>,
     /// Approximate maximum number of concurrent requests to the API server, divided among priority levels as in
     /// Kubernetes. Watches count only until they are established. [default: 600]
     #[arg(long, value_name = "N")]
     pub max_requests_inflight: Option<String>,
-    /// Admission plugins to enable besides those that always are, separated by commas:
-    /// DenyServiceExternalIPs, OwnerReferencesPermissionEnforcement. The same for all servers.
+    /// Admission plugins to enable in addition to the default ones, separated by commas: DenyServiceExternalIPs,
+    /// OwnerReferencesPermissionEnforcement. The same for all servers.
     #[arg(long, value_name = "NAMES")]
     pub enable_admission_plugins: Option<String>,
-    /// File in which this server keeps the keys that encrypt Secrets, for example on another disk. The server writes it.
-    /// [default: the file of the last start, at first DATA-DIR/encryption-keys]
+    /// File in which this server keeps the keys that encrypt Secrets, for example on another disk. The server writes
+    /// it. [default: the file used at the last start, initially DATA-DIR/encryption-keys]
     #[arg(long, value_name = "FILE")]
     pub encryption_key_file: Option<String>,
-    /// Built-in components to turn off, separated by commas: ingress, servicelb, local-storage, scheduler, or a controller
-    /// such as cronjob-controller. '*' leaves the API server alone, as suites written for envtest expect. Can be repeated.
-    /// The same for all servers.
+    /// Built-in components to turn off, separated by commas: ingress, servicelb, local-storage, scheduler, or a
+    /// controller such as cronjob-controller. '*' runs only the API server, as suites written for envtest expect. Can
+    /// be repeated. The same for all servers.
     #[arg(long, value_name = "NAMES")]
     pub disable: Vec<String>,
     /// KubeSchedulerConfiguration file with the scheduler's profiles, in YAML or JSON. The same for all servers.
@@ -58,10 +58,10 @@ pub struct OptionArgs {
 }
 
 impl OptionArgs {
-    /// Returns the settings that the flags and the configuration file describe; `read` reads a file that they name.
+    /// Builds the options from the flags and the configuration file. `read` reads a file.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn options(
         self,
         file: &mut ServerFile,
@@ -106,10 +106,11 @@ impl OptionArgs {
     }
 }
 
-/// Reads the scheduler's configuration file. Unless it only has the defaults, also returns a hash that ignores its layout.
+/// Reads the scheduler's configuration file. If it differs from the defaults, also returns a hash that ignores
+/// formatting.
 ///
 /// # Errors
-/// Returns the mistake with the file's name, in one sentence.
+/// Returns a one-sentence message that names the file if it is invalid.
 fn profiles(
     path: &str,
     read: impl Fn(&str) -> Result<String, String>,
@@ -123,7 +124,7 @@ fn profiles(
     Ok((profiles, is_custom.then_some(fingerprint)))
 }
 
-/// Accepts what the API accepts as the host name in a status.
+/// Validates a host name by the API's rules for a status.
 fn host_name(text: &str) -> Result<String, String> {
     let name = text.to_ascii_lowercase();
     let is_name = api::names::dns1123_subdomain(&name).is_empty() && name.parse::<std::net::IpAddr>().is_err();
@@ -136,11 +137,11 @@ fn bytes(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("{text} is not a number of bytes, such as 8589934592"))
 }
 
-/// Smallest limit for concurrent requests. With fewer, the priority levels would have more seats than that, since each
-/// has at least one.
-const LEAST_REQUESTS: usize = 7;
+/// Minimum limit for concurrent requests. Each priority level has at least one seat, so a lower limit would be
+/// exceeded.
+const MIN_REQUESTS: usize = 7;
 
 fn requests(text: &str) -> Result<usize, String> {
-    let number = text.parse().ok().filter(|number| *number >= LEAST_REQUESTS);
-    number.ok_or_else(|| format!("{text} is not a valid number of requests; the minimum is {LEAST_REQUESTS}"))
+    let number = text.parse().ok().filter(|number| *number >= MIN_REQUESTS);
+    number.ok_or_else(|| format!("{text} is not a valid number of requests; the minimum is {MIN_REQUESTS}"))
 }

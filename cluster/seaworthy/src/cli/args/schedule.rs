@@ -25,10 +25,10 @@ pub struct ScheduleArgs {
 }
 
 impl ScheduleArgs {
-    /// Returns the schedule that the flags and the file describe, if there is one.
+    /// Builds the snapshot schedule from the flags and the file, if one is set.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if a setting is invalid.
     pub fn schedule(self, file: &mut ServerFile, source: &Source) -> Result<Option<Schedule>, String> {
         let every = Setting::of(self.snapshot_interval, file.snapshot_interval.take(), source);
         let keep = Setting::of(self.snapshot_retention, file.snapshot_retention.take(), source);
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schedule_is_read_from_the_file_and_mistakes_name_their_line() {
+    fn a_schedule_is_read_from_the_file_and_errors_include_the_line() {
         assert_eq!(schedule(""), Ok(None));
         let read =
             schedule("snapshot-dir = 'd'\nsnapshot-interval = '1h30m'\nsnapshot-retention = 3").unwrap().unwrap();

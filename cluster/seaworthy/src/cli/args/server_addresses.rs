@@ -32,7 +32,7 @@ pub fn url(text: &str) -> Result<String, String> {
     parsed.ok_or_else(|| format!("{text} is not of the form https://HOST:PORT"))
 }
 
-/// Checks that a text has the form `HOST:PORT`.
+/// Checks that a string has the form `HOST:PORT`.
 pub fn address(text: &str) -> Result<String, String> {
     let form = || format!("{text} is not of the form HOST:PORT");
     let (host, port) = text.rsplit_once(':').ok_or_else(form)?;
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_one_that_others_can_connect_to() {
+    fn an_address_must_be_connectable() {
         assert_eq!(own("fd00::1").unwrap(), own("[fd00::1]:2380,[fd00::1]:6443").unwrap());
         assert!(["a:1", "a,b", "", "0.0.0.0", "a:1,127.0.0.1:0"].iter().all(|text| own(text).is_err()));
     }

@@ -1,4 +1,4 @@
-//! The flags by which a command finds its cluster.
+//! The flags that select the cluster for a command.
 
 use super::Failure;
 use crate::cli::args::config_file::{ServerFile, Setting};
@@ -27,19 +27,19 @@ pub struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    /// Returns a client of the cluster. Flags take precedence over `KUBECONFIG`, and that over the default directories.
+    /// Connects to the cluster. The order of precedence is flags, `KUBECONFIG`, default directories.
     pub async fn connect(&self) -> Result<AdminClient, Failure> {
         let variable = kubeconfig_variable().filter(|_| self.data_dir.is_none() && self.config.is_none());
         match (&self.kubeconfig, &variable) {
             (None, Some(paths)) if paths.contains(':') => {
                 Err(Failure::Usage("KUBECONFIG names several files; choose one with --kubeconfig".to_owned()))
             }
-            (Some(path), _) | (None, Some(path)) => of_kubeconfig(path).map_err(Failure::Usage),
+            (Some(path), _) | (None, Some(path)) => client_from_kubeconfig(path).map_err(Failure::Usage),
             (None, None) => Ok(AdminClient::of_data_dir(&self.data_dir().await?).await?),
         }
     }
 
-    /// Returns the data directory that is named, which need not exist, or else the only default one that exists.
+    /// Returns the specified data directory, which need not exist, or else the only default one that exists.
     pub async fn data_dir(&self) -> Result<String, Failure> {
         let given = given(self.config.as_deref()).map_err(Failure::Usage)?;
         let file: ServerFile = given.source.parse().map_err(Failure::Usage)?;
@@ -64,7 +64,7 @@ impl ClusterArgs {
     }
 }
 
-fn of_kubeconfig(path: &str) -> Result<AdminClient, String> {
+fn client_from_kubeconfig(path: &str) -> Result<AdminClient, String> {
     let beside = |file: &str| read(&Path::new(path).with_file_name(file).to_string_lossy());
     let config = client::kubeconfig::parse(read(path)?.as_bytes(), &beside);
     config.map(AdminClient::new).map_err(|why| format!("{path} is not a usable kubeconfig: {why}"))

@@ -50,7 +50,7 @@ pub async fn run(args: KvArgs) -> Result<()> {
     }
 }
 
-/// Compacts history again and again once it is as old as `age`. Every member may do so; the later ones find it done.
+/// Periodically compacts history older than `age`. Every member may do so, since repeating a compaction is harmless.
 pub async fn compact_old(client: Client, age: Duration) {
     loop {
         let revision = current_revision(&client).await;
@@ -74,12 +74,11 @@ async fn current_revision(client: &Client) -> Result<i64, ClientError> {
 fn range(key: String, prefix: bool) -> (Bytes, Bytes) {
     let key = Bytes::from(key);
     let end = if prefix { after_prefix(&key) } else { Bytes::new() };
-    // All keys begin with the empty text, but the key of a request must not be empty.
+    // The empty prefix matches all keys, but the key of a request must not be empty.
     if key.is_empty() && prefix { (Bytes::from_static(&[0]), Bytes::from_static(&[0])) } else { (key, end) }
 }
 
-/// Returns the first key after all that begin with `prefix`, or the single byte 0, which means no end, if there is
-/// none.
+/// Returns the first key after all keys with `prefix`. If there is none, returns a zero byte, which means unbounded.
 fn after_prefix(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -162,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_covers_what_begins_with_it_and_nothing_else() {
+    fn a_prefix_range_covers_exactly_the_matching_keys() {
         assert_eq!(after_prefix(b"a/"), Bytes::from_static(b"a0"));
         assert_eq!(after_prefix(b"a\xff"), Bytes::from_static(b"b"));
         assert_eq!(after_prefix(b"\xff\xff"), Bytes::from_static(&[0]));

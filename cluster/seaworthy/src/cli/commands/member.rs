@@ -27,7 +27,7 @@ pub struct MemberArgs {
 enum MemberCommand {
     /// List the servers with their IDs, roles and addresses.
     List(OutputArgs),
-    /// Remove a server for good. This is refused if the others would have no majority.
+    /// Remove a server permanently. This is refused if the others would have no majority.
     Remove {
         /// Name or ID of the server. It exits if it is running.
         #[arg(value_name = "NAME|ID")]
@@ -45,7 +45,8 @@ pub async fn run(args: MemberArgs) -> Result<(), Failure> {
             let Removal { removed } = admin.post("members/remove", &request).await?;
             Ok(say(&match removed {
                 Some(MemberInfo { id, server, .. }) => format!(
-                    "removed {} (member {id}). Its data directory still holds the cluster's keys: erase it, or rotate them",
+                    "removed {} (member {id}). Its data directory still holds the cluster's keys: erase it, or rotate \
+                     them",
                     server.name
                 ),
                 None => format!("{} is no longer a member", request.member),

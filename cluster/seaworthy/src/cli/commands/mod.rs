@@ -1,4 +1,4 @@
-//! The commands. Those with which an administrator operates a cluster each have a file with their arguments.
+//! The commands. Each administrative command has its own file, which also defines its arguments.
 
 mod boot;
 mod cluster_args;
@@ -26,7 +26,7 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
-    /// Shut a node out of the cluster.
+    /// Revoke a node's access to the cluster.
     Node(node::NodeArgs),
     /// Replace a token or a key on all servers.
     Rotate(rotate::RotateArgs),
@@ -36,7 +36,7 @@ pub enum AdminCommand {
     Member(member::MemberArgs),
     /// Save, check or restore a backup of a cluster.
     Snapshot(snapshot::SnapshotArgs),
-    /// Continue a cluster from one surviving server, after its majority is lost.
+    /// Recover a cluster from one surviving server, after its majority is lost.
     Recover(recover::RecoverArgs),
     /// Prepare the volume and the data directory of a server on AWS.
     Boot(boot::BootArgs),
@@ -62,17 +62,17 @@ async fn dispatch(command: AdminCommand) -> Result<(), Failure> {
     }
 }
 
-/// The failure of a command, with a sentence for the operator.
+/// The failure of a command, with a message for the operator.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The arguments are wrong, and nothing was done.
+    /// The arguments are invalid, and nothing was done.
     Usage(String),
-    /// The arguments are right, but the command failed.
+    /// The arguments are valid, but the command failed.
     Failed(String),
 }
 
 impl Failure {
-    /// Prints the sentence and returns the exit code.
+    /// Prints the message and returns the exit code.
     fn report(self) -> u8 {
         match self {
             Failure::Usage(message) => fail(USAGE, &message),

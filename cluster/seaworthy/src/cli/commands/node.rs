@@ -15,7 +15,7 @@ pub struct NodeArgs {
 
 #[derive(Debug, Subcommand)]
 enum NodeCommand {
-    /// Shut a node out: all servers refuse its certificates and the tokens of its pods.
+    /// Revoke a node: all servers refuse its certificates and the tokens of its pods.
     Revoke {
         /// The node's name.
         name: String,

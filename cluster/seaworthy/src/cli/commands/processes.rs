@@ -1,4 +1,4 @@
-//! `seaworthy server` and `seaworthy agent` from their arguments to their exit codes.
+//! The commands `seaworthy server` and `seaworthy agent`.
 
 use crate::agent::AgentProcessError;
 use crate::agent::process::{AgentProcess, AgentProcessConfig};
@@ -24,10 +24,10 @@ pub const TOKEN_VARIABLE: &str = "SEAWORTHY_TOKEN";
 /// Environment variable with the secrets of a cluster that was prepared by `seaworthy user-data`.
 pub const SECRETS_VARIABLE: &str = "SEAWORTHY_SECRETS";
 
-/// The inputs besides the command line, as a value, so that the conversion into settings is pure.
+/// The inputs other than the command line. They are read up front, so that building the settings does no I/O.
 #[derive(Debug, Default)]
 pub struct Given {
-    /// The configuration file, if one is named.
+    /// The configuration file, if one is specified.
     pub source: Source,
     /// The value of [`TOKEN_VARIABLE`].
     pub token: Option<String>,
@@ -40,7 +40,7 @@ pub struct Given {
 /// Reads the configuration file and the environment variables.
 ///
 /// # Errors
-/// Returns why the file cannot be read, in one sentence.
+/// Returns a one-sentence message if the file cannot be read.
 pub fn given(config: Option<&str>) -> Result<Given, String> {
     let source = match config {
         Some(path) => Source { path: path.to_owned(), text: read(path)? },
@@ -51,10 +51,10 @@ pub fn given(config: Option<&str>) -> Result<Given, String> {
     Ok(Given { source, token, secrets, homes: homes() })
 }
 
-/// Returns the configuration that the arguments and the file describe; `read` reads a file with a token.
+/// Builds a server's configuration from the arguments and the file. `read` reads a token file.
 ///
 /// # Errors
-/// Returns the mistake, in one sentence.
+/// Returns a one-sentence message if a setting is invalid.
 pub fn server_config(
     args: ServerArgs,
     given: &Given,
@@ -106,7 +106,7 @@ pub fn server_config(
 /// Returns the cluster that was prepared for a new server, if there is one.
 ///
 /// # Errors
-/// Returns the mistake, in one sentence.
+/// Returns a one-sentence message if a setting is invalid.
 pub fn prepared(given: &Given) -> Result<Option<PreparedCluster>, String> {
     let parse = |text: &String| text.parse().map_err(|error: PreparedError| format!("{SECRETS_VARIABLE}: {error}"));
     given.secrets.as_ref().map(parse).transpose()
@@ -116,10 +116,10 @@ fn service_cidr(setting: Option<Setting<'_>>) -> Result<ServiceCidr, String> {
     setting.map_or(Ok(ServiceCidr::default()), |setting| setting.read(str::parse::<ServiceCidr>))
 }
 
-/// Returns the configuration that the arguments and the file describe; `read` reads a file with a token.
+/// Builds an agent's configuration from the arguments and the file. `read` reads a token file.
 ///
 /// # Errors
-/// Returns the mistake, in one sentence.
+/// Returns a one-sentence message if a setting is invalid.
 pub fn agent_config(
     args: AgentArgs,
     given: &Given,
@@ -169,12 +169,12 @@ pub fn agent_config(
     })
 }
 
-/// Checks whether this machine can be a node with real containers, and prints what is wrong. Returns whether it can.
+/// Checks whether this machine can be a node with real containers, and prints any problems.
 ///
 /// # Errors
-/// Returns the mistake in the arguments, in one sentence.
+/// Returns a one-sentence message if an argument is invalid.
 pub async fn check(mut args: AgentArgs, given: &Given) -> Result<bool, String> {
-    // Neither is needed to look at the machine.
+    // Checking the machine needs neither a node name nor a server.
     args.node.get_or_insert_with(|| "check".to_owned());
     if args.servers.is_empty() {
         args.servers.push("localhost:6443".to_owned());
@@ -194,10 +194,10 @@ pub async fn check(mut args: AgentArgs, given: &Given) -> Result<bool, String> {
     Ok(can)
 }
 
-/// Removes a node with everything that it has on this machine.
+/// Removes a node and all its state from this machine.
 ///
 /// # Errors
-/// Returns the reason why something is left, in one sentence.
+/// Returns a one-sentence message if the removal is incomplete.
 pub async fn uninstall(args: AgentArgs, given: &Given) -> Result<(), String> {
     let file: AgentFile = given.source.parse()?;
     let dir = data_dir(Setting::of(args.data_dir, file.data_dir, &given.source), given, "agent")?;
@@ -228,7 +228,7 @@ fn token(
     }
 }
 
-/// Runs a server until it is told to stop or fails. A new one begins with the secrets of the prepared cluster.
+/// Runs a server until it receives a stop signal or fails. A new server starts with the secrets of `prepared`.
 pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluster>) -> u8 {
     if let Some(prepared) = prepared
         && let Err(error) = prepared.place(&config.data_dir, config.options.encryption_key_file.as_deref()).await
@@ -253,7 +253,7 @@ pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluste
     tokio::select! {
         biased;
         error = server.failed() => {
-            // Pending requests are still answered, such as the one that has removed this server.
+            // Pending requests still complete, such as the one that removed this server.
             server.shutdown().await;
             failed(&error)
         }
@@ -264,7 +264,7 @@ pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluste
     }
 }
 
-/// Runs an agent until it is told to stop.
+/// Runs an agent until it receives a stop signal.
 pub async fn agent(config: AgentProcessConfig) -> u8 {
     let started = tokio::select! {
         biased;
@@ -312,11 +312,11 @@ mod tests {
     }
 
     #[test]
-    fn a_file_can_say_all_of_it() {
+    fn all_settings_can_come_from_a_file() {
         let config = server(
-            "name = \"s1\"\nserver = [\"s1=a:1,a:2\", \"s2=b:1,b:2\"]\npod-cidr = \"127.9.0.0/16\"\n\
-                             max-requests-inflight = \"80\"\n\
-                             enable-admission-plugins = \"NodeRestriction,OwnerReferencesPermissionEnforcement\"\n",
+            "name = \"s1\"\nserver = [\"s1=a:1,a:2\", \"s2=b:1,b:2\"]\npod-cidr = \
+             \"127.9.0.0/16\"\nmax-requests-inflight = \"80\"\nenable-admission-plugins = \
+             \"NodeRestriction,OwnerReferencesPermissionEnforcement\"\n",
         );
         let config = config.unwrap();
         assert_eq!(config.options.max_requests_in_flight, Some(80));
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn the_schedulers_file_is_read_and_its_mistakes_name_it() {
+    fn scheduler_config_is_read_and_errors_name_the_file() {
         let file = given("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nscheduler-config = \"s.yaml\"\n");
         let head = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
         let with = |text: &str| server_config(ServerArgs::default(), &file, |_| Ok(format!("{head}{text}")));
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_in_the_file_is_said_with_its_line() {
+    fn errors_in_the_file_include_the_line_number() {
         assert_eq!(
             server("name = \"s1\"\nserver = [\n\"s1=a:1\"]\n").unwrap_err(),
             "c.toml, line 3: server s1=a:1 is not of the form NAME=HOST:PORT,HOST:PORT"
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_of_the_environment_comes_before_a_files() {
+    fn a_token_in_the_environment_overrides_the_config_file() {
         let token = format!("sw1.agent.{}.ff", "0a".repeat(32));
         let mut given = given("node = \"n1\"\nserver = [\"a:1\"]\ntoken-file = \"t\"\n");
         given.token = Some(token.clone());

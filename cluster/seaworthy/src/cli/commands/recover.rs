@@ -31,7 +31,7 @@ pub struct RecoverArgs {
     force: bool,
 }
 
-/// Says what may be lost, and recovers if that is accepted.
+/// Prints the possible data loss, and recovers the cluster if the operator has accepted it.
 pub async fn run(RecoverArgs { data_dir, config, yes, force }: RecoverArgs) -> Result<(), Failure> {
     let data_dir = ClusterArgs { data_dir, config, kubeconfig: None }.data_dir().await?;
     let Some(recovery) = Recovery::examine(&data_dir, force).await? else {

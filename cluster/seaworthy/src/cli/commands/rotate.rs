@@ -11,7 +11,7 @@ use rt::time::{Instant, sleep};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time for all running servers to confirm a step.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,7 +19,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which a server that has not confirmed a new token refuses the old one anyway, for lack of a majority.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Time for which the command waits while Secrets are encrypted again. The servers continue without it.
+/// Timeout for re-encrypting Secrets. The servers continue after the command gives up.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(600);
 
 type States = BTreeMap<KeyKind, KeyState>;
@@ -69,21 +69,21 @@ enum Step {
 pub async fn run(args: RotateArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?;
     match args.target {
-        Target::ServerToken => at_once(&admin, KeyKind::ServerToken).await,
-        Target::AgentToken => at_once(&admin, KeyKind::AgentToken).await,
-        Target::AdminToken => at_once(&admin, KeyKind::AdminToken).await,
-        Target::EncryptionKey => at_once(&admin, KeyKind::EncryptionKey).await,
-        Target::Authority(step) => stepwise(&admin, KeyKind::Authority, step).await,
-        Target::ServiceAccountKey(step) => stepwise(&admin, KeyKind::ServiceAccountKey, step).await,
+        Target::ServerToken => rotate_automatically(&admin, KeyKind::ServerToken).await,
+        Target::AgentToken => rotate_automatically(&admin, KeyKind::AgentToken).await,
+        Target::AdminToken => rotate_automatically(&admin, KeyKind::AdminToken).await,
+        Target::EncryptionKey => rotate_automatically(&admin, KeyKind::EncryptionKey).await,
+        Target::Authority(step) => run_step(&admin, KeyKind::Authority, step).await,
+        Target::ServiceAccountKey(step) => run_step(&admin, KeyKind::ServiceAccountKey, step).await,
         Target::Status => Ok(say(&table(&admin.get("keys").await?))?),
     }
 }
 
-/// Starts a rotation that the servers finish by themselves, and waits for its end.
-async fn at_once(admin: &AdminClient, kind: KeyKind) -> Result<(), Failure> {
+/// Starts a rotation that the servers finish by themselves, and waits for it to complete.
+async fn rotate_automatically(admin: &AdminClient, kind: KeyKind) -> Result<(), Failure> {
     admin.post::<States>(&format!("keys/{kind}/trust"), &()).await?;
     let state = match wait(admin, kind, Phase::Settled).await {
-        // The command's own token has just ended.
+        // The command's own token has just become invalid.
         Err(error) if error.code == 401 && kind == KeyKind::AdminToken => {
             sleep(TOKEN_TIMEOUT).await;
             KeyState::default()
@@ -100,7 +100,7 @@ async fn at_once(admin: &AdminClient, kind: KeyKind) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn stepwise(admin: &AdminClient, kind: KeyKind, step: Step) -> Result<(), Failure> {
+async fn run_step(admin: &AdminClient, kind: KeyKind, step: Step) -> Result<(), Failure> {
     let (name, phase) = match step {
         Step::Trust => ("trust", Phase::Trusting),
         Step::Switch => ("switch", Phase::Switched),
@@ -136,8 +136,8 @@ async fn stepwise(admin: &AdminClient, kind: KeyKind, step: Step) -> Result<(), 
     Ok(())
 }
 
-/// Waits for the join tokens that replace those of `before`. Begins their rotation itself if the server that has retired the
-/// authority is of an older release, or was lost with the new tokens.
+/// Waits for the join tokens that replace those in `before`. Starts their rotation if the server that retired the CA
+/// runs an older release, or was lost along with the new tokens.
 async fn finish_join_tokens(admin: &AdminClient, before: &States) -> Result<(), Failure> {
     for kind in KeyKind::JOIN_TOKENS {
         let mut state = wait(admin, kind, Phase::Settled).await?;
@@ -158,7 +158,7 @@ async fn confirmed(admin: &AdminClient, kind: KeyKind, phase: Phase) -> Result<(
     if state.waiting.is_empty() { Ok(()) } else { Err(unfinished(kind, &state)) }
 }
 
-/// Waits until all servers have confirmed the phase `goal`, or the rotation stands still. Returns the last state.
+/// Waits until all servers have confirmed the phase `goal`, or the rotation stalls. Returns the last state.
 async fn wait(admin: &AdminClient, kind: KeyKind, goal: Phase) -> Result<KeyState, AdminError> {
     let (mut phase, mut entered) = (None, Instant::now());
     loop {
@@ -174,7 +174,7 @@ async fn wait(admin: &AdminClient, kind: KeyKind, goal: Phase) -> Result<KeyStat
         if (state.phase == goal && state.waiting.is_empty()) || entered.elapsed() > limit {
             return Ok(state);
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -192,37 +192,36 @@ fn unfinished(kind: KeyKind, state: &KeyState) -> Failure {
 fn outcome(kind: KeyKind, phase: Phase) -> &'static str {
     match (kind, phase) {
         (KeyKind::ServerToken, _) => {
-            "The server token is replaced. The new one is in DATA-DIR/server-token on each server.\n\
-             Older snapshots need the old server token, now in DATA-DIR/former-server-tokens: keep a copy for as long as \
-             you keep them, and save a new snapshot.\n\
-             If the old token has leaked, so have all other keys: check `seaworthy member list`, and rotate them too."
+            "The server token is replaced. The new one is in DATA-DIR/server-token on each server.\nOlder snapshots \
+             need the old server token, now in DATA-DIR/former-server-tokens: keep a copy for as long as you keep \
+             them, and save a new snapshot.\nIf the old token has leaked, so have all other keys: check `seaworthy \
+             member list`, and rotate them too."
         }
         (KeyKind::AgentToken, _) => {
-            "The agent token is replaced. The new one is in DATA-DIR/agent-token on each server.\n\
-             Older snapshots need the server token of their time, and restoring one brings the old agent token back.\n\
-             Nodes that have joined keep working. If the old token has leaked, shut unknown nodes out with \
-             `seaworthy node revoke`, and change the Secrets of their pods."
+            "The agent token is replaced. The new one is in DATA-DIR/agent-token on each server.\nOlder snapshots need \
+             the server token of their time, and restoring one brings the old agent token back.\nNodes that have \
+             joined keep working. If the old token has leaked, shut unknown nodes out with `seaworthy node revoke`, \
+             and change the Secrets of their pods."
         }
         (KeyKind::AdminToken, _) => {
-            "The administrator's token is replaced. Copy the kubeconfig from a server again.\n\
-             Older snapshots need the server token of their time, and restoring one brings the old administrator's token back.\n\
-             If the old token has leaked, so have all Secrets and all other keys: rotate them too, and check the role bindings."
+            "The administrator's token is replaced. Copy the kubeconfig from a server again.\nOlder snapshots need the \
+             server token of their time, and restoring one brings the old administrator's token back.\nIf the old \
+             token has leaked, so have all Secrets and all other keys: rotate them too, and check the role bindings."
         }
         (KeyKind::EncryptionKey, _) => {
-            "All Secrets are encrypted with a new key, and no older key is kept.\n\
-             Older snapshots carry their own keys. If you back up the key file separately, do so again now."
+            "All Secrets are encrypted with a new key, and no older key is kept.\nOlder snapshots carry their own \
+             keys. If you back up the key file separately, do so again now."
         }
         (KeyKind::Authority, Phase::Trusting) => {
             "All servers trust a new authority besides the old one. Nodes and pods follow by themselves."
         }
         (KeyKind::Authority, Phase::Switched) => {
-            "The new authority signs certificates, and the old one still works.\n\
-             Hand out new kubeconfigs now, and restart the pods that use the API."
+            "The new authority signs certificates, and the old one still works.\nHand out new kubeconfigs now, and \
+             restart the pods that use the API."
         }
         (KeyKind::Authority, Phase::Settled) => {
-            "The old authority is retired, and both join tokens are replaced. Copy server-token and agent-token again, and save a \
-             new snapshot.\n\
-             Older snapshots need the old server token, now in DATA-DIR/former-server-tokens."
+            "The old authority is retired, and both join tokens are replaced. Copy server-token and agent-token again, \
+             and save a new snapshot.\nOlder snapshots need the old server token, now in DATA-DIR/former-server-tokens."
         }
         (KeyKind::ServiceAccountKey, Phase::Trusting) => {
             "All servers accept a new key besides the old one. Outside verifiers may cache /openid/v1/jwks for an hour."

@@ -59,7 +59,8 @@ struct SaveArgs {
 struct FileArgs {
     /// The snapshot.
     file: String,
-    /// File with the server token of the snapshot's time. It may list several, one a line. [default: $SEAWORTHY_TOKEN]
+    /// File with the server token from when the snapshot was saved, or several, one per line. [default:
+    /// $SEAWORTHY_TOKEN]
     #[arg(long, value_name = "FILE")]
     token_file: Option<String>,
 }
@@ -77,7 +78,8 @@ struct RestoreArgs {
     /// Configuration file of a server, to take data-dir, token-file, encryption-key-file and etcd from.
     #[arg(long, value_name = "FILE")]
     config: Option<String>,
-    /// Restore although the snapshot's cluster may be running. It keeps running, as a second cluster with the same credentials.
+    /// Restore even if the snapshot's cluster may be running. It keeps running, as a second cluster with the same
+    /// credentials.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -90,8 +92,8 @@ pub async fn run(args: SnapshotArgs) -> Result<(), Failure> {
         SnapshotCommand::Save(args) => {
             let saved = describe(&save(args).await?);
             Ok(say(&format!(
-                "{saved}\n\nA restore needs this file and the present server token, which is the file server-token in a \
-                 server's data directory.\nCopy both off the servers, and keep them apart."
+                "{saved}\n\nA restore needs this file and the present server token, which is the file server-token in \
+                 a server's data directory.\nCopy both off the servers, and keep them apart."
             ))?)
         }
         SnapshotCommand::Status { snapshot, output } => {
@@ -190,7 +192,7 @@ fn describe(Verified { file, bytes, authenticated, header }: &Verified) -> Strin
     .join("\n")
 }
 
-/// States the ID and the revision margin of a new cluster.
+/// Describes the ID and the revision margin of a new cluster.
 pub(super) fn describe_successor(Successor { cluster_id, former_revision, revision }: &Successor) -> String {
     format!(
         "The new cluster has the ID {cluster_id:016x}.
@@ -200,7 +202,7 @@ All earlier revisions are compacted, so clients list again.",
     )
 }
 
-/// Returns the steps from the first server of a new cluster, which starts with `flags` and serves at `api`, to a whole one.
+/// Returns the instructions for completing a new cluster whose first server starts with `flags` and serves at `api`.
 pub(super) fn next_steps(data_dir: &str, flags: &str, api: &str) -> String {
     format!(
         "Next:

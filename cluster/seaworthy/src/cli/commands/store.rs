@@ -6,7 +6,7 @@ use roles::{Server, ServerConfig};
 use std::time::Duration;
 use store::server::MemberConfig;
 
-/// Runs a member until it is told to stop or fails.
+/// Runs a member until it receives a stop signal or fails.
 pub async fn run(config: MemberConfig, compact_after: Duration) -> u8 {
     let endpoints = config.members.values().map(|member| member.client.clone()).collect();
     let server = match Server::start(ServerConfig { store: config, control: None }).await {

@@ -1,4 +1,4 @@
-//! `seaworthy up` from its arguments to its exit code, and the commands `kubeconfig` and `reset` for its data.
+//! The command `seaworthy up`, and the commands `kubeconfig` and `reset`, which use its data directory.
 
 use crate::cli::args::config_file::{AgentFile, ServerFile, Source};
 use crate::cli::args::containers::Containers;
@@ -14,13 +14,13 @@ use rt::time::{Instant, Timestamp, timeout};
 use std::time::Duration;
 use store::server::StopReason;
 
-/// Time after which a warning says that nodes are not ready. The cluster continues to run.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+/// Time after which a warning is logged if nodes are not ready. The cluster continues to run.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns the configuration that the arguments and the values of `XDG_DATA_HOME` and `HOME` describe; `read` reads a file.
+/// Builds the configuration from the arguments and the values of `XDG_DATA_HOME` and `HOME`. `read` reads a file.
 ///
 /// # Errors
-/// Returns the mistake, in one sentence.
+/// Returns a one-sentence message if a setting is invalid.
 pub fn up_config(
     args: UpArgs,
     homes: [Option<String>; 2],
@@ -51,20 +51,21 @@ pub fn up_config(
 
 /// Refuses more hollow nodes than the process has file descriptors for.
 fn check_open_files(nodes: u32, limit: u64) -> Result<(), String> {
-    // An idle node has both ends of four connections, a listener and three directories. A busy one opens more connections.
+    // An idle node holds both ends of four connections, a listener and three directories. A busy one needs more.
     let (idle, busy) = (u64::from(nodes) * 12, u64::from(nodes) * 20);
     if idle <= limit {
         return Ok(());
     }
     Err(format!(
-        "{nodes} hollow nodes need about {busy} open files, and the limit is {limit}; raise it with `ulimit -n {busy}`, or use fewer nodes"
+        "{nodes} hollow nodes need about {busy} open files, and the limit is {limit}; raise it with `ulimit -n \
+         {busy}`, or use fewer nodes"
     ))
 }
 
-/// Prints a kubeconfig with a new certificate, and on standard error which rights the user has.
+/// Prints a kubeconfig with a new certificate, and prints the user's roles on standard error.
 ///
 /// # Errors
-/// Returns the reason, in one sentence.
+/// Returns a one-sentence error message.
 pub async fn kubeconfig(args: KubeconfigArgs, homes: [Option<String>; 2]) -> Result<(), String> {
     let prefix = apiserver::RESERVED_PREFIX;
     if let Some(name) = args.group.iter().chain([&args.user]).find(|name| name.starts_with(prefix)) {
@@ -84,33 +85,34 @@ pub async fn kubeconfig(args: KubeconfigArgs, homes: [Option<String>; 2]) -> Res
     say(text.trim_end()).map_err(|error| error.to_string())?;
     let (user, group) = (&args.user, args.group.as_deref());
     let roles = crate::pki::rights::roles_of(&dir, &authority, &server, user, group).await;
-    note(&rights(user, group, roles));
+    note(&describe_roles(user, group, roles));
     Ok(())
 }
 
-/// Returns `host:port` of the API server of a data directory. Those of older releases do not have it, and get the default of `up`.
+/// Returns `host:port` of a data directory's API server. Older releases did not record it, so this falls back to the
+/// default of `up`.
 async fn api_server_of(dir: &str) -> Result<String, String> {
     let known = KnownCluster::read(dir).await.map_err(|error| error.to_string())?;
     Ok(known.map_or("127.0.0.1:6443".to_owned(), |known| known.own.api))
 }
 
-/// Says which roles a user has, and how to give it one.
-fn rights(user: &str, group: Option<&str>, roles: Result<Vec<String>, String>) -> String {
+/// Describes a user's roles, and how to grant one.
+fn describe_roles(user: &str, group: Option<&str>, roles: Result<Vec<String>, String>) -> String {
     match roles {
         _ if group == Some("system:masters") => format!("{user} may do anything, because of the group system:masters"),
         Ok(roles) if roles.is_empty() => format!(
-            "{user} has no role yet; to give it one: kubectl create rolebinding {user} --clusterrole=edit --user={user} \
-             --namespace=default"
+            "{user} has no role yet; to give it one: kubectl create rolebinding {user} --clusterrole=edit \
+             --user={user} --namespace=default"
         ),
         Ok(roles) => format!("roles of {user}: {}", roles.join(", ")),
         Err(error) => format!("cannot ask the API server which roles {user} has: {error}"),
     }
 }
 
-/// Ends the containers of a data directory's nodes.
+/// Stops the containers of a data directory's nodes.
 ///
 /// # Errors
-/// Returns the reason why something still runs, in one sentence.
+/// Returns a one-sentence message if anything cannot be stopped.
 pub async fn reset(data_dir: Option<String>, homes: [Option<String>; 2]) -> Result<(), String> {
     let dir = self::data_dir(data_dir, homes)?;
     let ended = crate::agent::end_containers(&dir).await.map_err(|error| error.to_string())?;
@@ -130,7 +132,7 @@ pub fn default_dir(data_home: Option<String>, home: Option<String>) -> Option<St
     Some(format!("{}/seaworthy", parent.trim_end_matches('/')))
 }
 
-/// Runs a cluster until it is told to stop or fails.
+/// Runs a cluster until it receives a stop signal or fails.
 pub async fn up(config: UpConfig) -> u8 {
     let began = Instant::now();
     let (real, data_dir) = (config.runtime.is_real(), config.data_dir.clone());
@@ -148,14 +150,14 @@ pub async fn up(config: UpConfig) -> u8 {
             tracing::info!("shutting down");
             up.shutdown().await
         }
-        () = attend(&up, began, real, &data_dir) => StopReason::Shutdown,
+        () = announce_ready(&up, began, real, &data_dir) => StopReason::Shutdown,
     };
     ended(stopped)
 }
 
-/// Prints when the cluster is ready and how to use it. Never returns.
-async fn attend(up: &Up, began: Instant, real: bool, data_dir: &str) {
-    match timeout(READY_WITHIN, up.ready()).await {
+/// Waits until the cluster is ready, and prints how to use it. Never returns.
+async fn announce_ready(up: &Up, began: Instant, real: bool, data_dir: &str) {
+    match timeout(READY_TIMEOUT, up.ready()).await {
         Ok(()) => {
             let seconds = began.elapsed().as_secs_f64();
             let nodes = match up.nodes() {
@@ -169,7 +171,7 @@ async fn attend(up: &Up, began: Instant, real: bool, data_dir: &str) {
             let _ = say(&next(up, data_dir, real));
         }
         Err(_) => {
-            tracing::warn!("some nodes are not ready after {} s; see `kubectl describe nodes`", READY_WITHIN.as_secs())
+            tracing::warn!("some nodes are not ready after {} s; see `kubectl describe nodes`", READY_TIMEOUT.as_secs())
         }
     }
     std::future::pending().await
@@ -180,7 +182,8 @@ fn next(up: &Up, data_dir: &str, real: bool) -> String {
     let kubeconfig = up.kubeconfig();
     let containers = if real {
         &format!(
-            "Containers keep running after this process exits; to stop them, run `seaworthy reset --data-dir {data_dir}`."
+            "Containers keep running after this process exits; to stop them, run `seaworthy reset --data-dir \
+             {data_dir}`."
         )
     } else {
         "Containers are simulated. To run real images: sudo seaworthy up --runtime containerd"
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn data_is_kept_where_the_users_data_is() {
+    fn the_default_data_directory_follows_xdg() {
         let dir = |data_home: &str, home: &str| {
             let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
             default_dir(given(data_home), given(home)).unwrap_or_default()

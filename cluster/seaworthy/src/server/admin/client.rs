@@ -16,11 +16,11 @@ use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::time::Duration;
 
-/// Time limit of one attempt. A request may have to wait for an election and then for several commits.
+/// Timeout of one attempt. A request may have to wait for an election and then for several commits.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client of the endpoints under `/seaworthy/`, to which its paths are relative. It tries the next server if one is
-/// unreachable or answers 503.
+/// A client of the endpoints under `/seaworthy/`. Paths are relative to that prefix. It tries the next server if one is
+/// unreachable or returns 503.
 #[derive(Clone)]
 pub struct AdminClient {
     client: Client,
@@ -34,7 +34,7 @@ pub struct AdminClient {
 pub struct AdminError {
     /// HTTP status code, or 0 if there was no valid response.
     pub code: u16,
-    /// A sentence for the operator.
+    /// A message for the operator.
     pub message: String,
 }
 
@@ -56,7 +56,8 @@ impl AdminClient {
             let authority = Authority::existing(path).await?;
             let known = KnownCluster::read(path).await?.ok_or_else(|| {
                 ServerProcessError::Config(format!(
-                    "no server of this version has been part of a cluster with {path} yet; start it and read its log, or use --kubeconfig"
+                    "no server of this version has been part of a cluster with {path} yet; start it and read its log, \
+                     or use --kubeconfig"
                 ))
             })?;
             Self::of_authority(&authority, known.api_servers())
@@ -77,7 +78,7 @@ impl AdminClient {
     /// Reads a JSON document.
     ///
     /// # Errors
-    /// Fails if no server answers with success.
+    /// Fails if no server returns a successful response.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, AdminError> {
         serde_json::from_slice(&self.send(Method::GET, path, Vec::new()).await?).map_err(malformed)
     }
@@ -85,7 +86,7 @@ impl AdminClient {
     /// Posts a JSON document and returns the response.
     ///
     /// # Errors
-    /// Fails if no server answers with success. The request may have taken effect all the same.
+    /// Fails if no server returns a successful response. The request may still have taken effect.
     pub async fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, AdminError> {
         let body = serde_json::to_vec(body).map_err(malformed)?;
         serde_json::from_slice(&self.send(Method::POST, path, body).await?).map_err(malformed)
@@ -94,7 +95,7 @@ impl AdminClient {
     /// Opens a response of any size, to be read with [`Lines::next_chunk`].
     ///
     /// # Errors
-    /// Fails if no server answers with success.
+    /// Fails if no server returns a successful response.
     pub async fn download(&self, path: &str) -> Result<Lines, AdminError> {
         match self.client.lines(&format!("{PREFIX}{path}"), TIMEOUT).await {
             Ok(lines) => Ok(lines),
@@ -110,7 +111,7 @@ impl AdminClient {
         }
     }
 
-    /// Names a wrong clock if that is why no server was reached, or the credentials were refused.
+    /// Reports clock skew if that is why no server was reached or the credentials were refused.
     async fn explain(&self, error: client::Error) -> AdminError {
         let is_refused = error.code() == 401;
         if !is_refused && !matches!(error, client::Error::Unreachable(_)) {
@@ -141,10 +142,9 @@ impl From<client::Error> for AdminError {
             client::Error::Status(status) if status.message == not_found().message => {
                 "the server does not know this command; upgrade all servers first".to_owned()
             }
-            client::Error::Status(status) if status.code == 401 => {
-                "the server does not accept these credentials; use the kubeconfig in a server's data directory"
-                    .to_owned()
-            }
+            client::Error::Status(status) if status.code == 401 => "the server does not accept these credentials; use \
+                                                                    the kubeconfig in a server's data directory"
+                .to_owned(),
             client::Error::Status(status) => status.message.clone(),
             client::Error::Unreachable(_) => format!("{error}; check that the servers are running"),
             client::Error::Unknown(_) => format!("{error}; repeat the command"),

@@ -1,4 +1,4 @@
-//! Reads the clock of another machine, also if its certificate is not valid by this one's.
+//! Reads the clock of another machine, even if its certificate is not valid by the local clock.
 
 use client::{Client, ClientConfig, JSON, Method, Response};
 use remedy::Remedy;
@@ -8,22 +8,22 @@ use rt::tls::ClientTls;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-/// Difference between two clocks that needs attention. It is less than the five minutes by which signers backdate certificates.
+/// Maximum tolerated clock skew. It is less than the five minutes by which signers backdate certificates.
 pub(crate) const MAX_SKEW_SECONDS: i64 = 180;
 
-/// Time limit of a handshake, and of a request that a server answers from memory.
+/// Timeout of a handshake, and of a request that a server serves from memory.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A handshake that failed although a server runs.
+/// The reason why the handshake with a running server failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Unverified {
     /// Its certificate is not yet or no longer valid by this machine's clock.
     Validity,
-    /// Its certificate is of another authority or for another name, with the error.
+    /// Its certificate is from another authority or for another name. Holds the error.
     Identity(String),
 }
 
-/// Returns why the server at `address` cannot be verified. Returns `None` if it can, or if it does not answer.
+/// Returns why the server at `address` cannot be verified. Returns `None` if it can, or if it does not respond.
 pub(crate) async fn unverified(address: &str, tls: &ClientTls) -> Option<Unverified> {
     let error = timeout(TIMEOUT, TcpStream::connect_secured(address, tls)).await.ok()?.err()?;
     if rt::tls::is_outside_validity(&error) {
@@ -50,10 +50,10 @@ fn parse_date(text: &str) -> Option<i64> {
     time.ok().map(api::Timestamp::as_second)
 }
 
-/// Returns an offset in words that another clock's name can follow, such as `3 hours behind`.
+/// Formats an offset as a phrase such as `3 hours behind`, to be followed by the name of another clock.
 pub(crate) fn describe(offset_seconds: i64) -> String {
     let seconds = offset_seconds.unsigned_abs();
-    // Each unit is used from about two of them on.
+    // A unit is used once the offset is about twice as large.
     let units = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];
     let (size, unit) = units.into_iter().find(|(size, _)| 2 * seconds >= 3 * size).unwrap_or((1, "seconds"));
     format!("{} {unit} {}", (seconds + size / 2) / size, if offset_seconds < 0 { "behind" } else { "ahead of" })

@@ -35,14 +35,14 @@ impl Area for Join {
                 ("POST", _) => return Err(Status::new(404, "NotFound", "the role must be `server` or `agent`")),
                 _ => return Err(not_found()),
             };
-            let hello: JoinRequest = parse(&request)?;
-            let (name, welcome) = (&hello.name, self.welcome(role, request.user, &hello).await);
-            match &welcome {
+            let join_request: JoinRequest = parse(&request)?;
+            let (name, handle_join) = (&join_request.name, self.handle_join(role, request.user, &join_request).await);
+            match &handle_join {
                 Ok(_) => tracing::info!(name, role = rest, "welcome"),
                 Err(error) if error.code < 500 => tracing::warn!(role = rest, %error, "refused a request to join"),
                 Err(_) => {}
             }
-            json(&welcome?)
+            json(&handle_join?)
         })
     }
 
@@ -52,22 +52,22 @@ impl Area for Join {
 }
 
 impl Join {
-    async fn welcome(&self, role: Role, user: &User, hello: &JoinRequest) -> Result<JoinResponse, Status> {
-        check_name(&hello.name)?;
-        crate::server::aws::instances::check_request(user, hello)?;
-        let is_itself = role == Role::Agent && user.name == node_user(&hello.name);
+    async fn handle_join(&self, role: Role, user: &User, join_request: &JoinRequest) -> Result<JoinResponse, Status> {
+        check_name(&join_request.name)?;
+        crate::server::aws::instances::check_request(user, join_request)?;
+        let is_itself = role == Role::Agent && user.name == node_user(&join_request.name);
         if user.name != role.user() && !user.is_in(MASTERS) && !is_itself {
-            let why = format!("{} may not join as {} {}", user.name, role.name(), hello.name);
+            let why = format!("{} may not join as {} {}", user.name, role.name(), join_request.name);
             return Err(Status::new(403, "Forbidden", why));
         }
-        // Read first: if a rotation overtakes this request, the agent reports the older revision and renews again.
+        // Read first: if a rotation races with this request, the agent reports the older revision and renews again.
         let trust = self.shared.authority.revision();
         let keys = match role {
             Role::Server => {
                 JoinResponse { server: Some(ForServer::of(&self.shared.keyring())), ..JoinResponse::default() }
             }
             Role::Agent => {
-                let NodeCertificates { agent, network, server } = self.nodes.admit(user, hello).await?;
+                let NodeCertificates { agent, network, server } = self.nodes.admit(user, join_request).await?;
                 JoinResponse {
                     agent: Some(agent),
                     agent_network: Some(network),
@@ -83,7 +83,7 @@ impl Join {
     }
 }
 
-/// Tells servers and agents that they cannot join `up`.
+/// Rejects join requests, since servers and agents cannot join `up`.
 pub(crate) struct NoJoining;
 
 impl Area for NoJoining {

@@ -4,7 +4,7 @@
 //! a command ─▶ AdminClient ─▶ /seaworthy/AREA/REST ─▶ authentication, RBAC ─▶ Areas ─▶ the Area of that name
 //! ```
 //!
-//! An administrator's request reaches its area without a read from the store, so also on a server that has no leader.
+//! An administrator's request reaches its area without a read from the store, so it also works without a leader.
 
 mod client;
 pub(crate) mod clock;
@@ -26,15 +26,15 @@ const PREFIX: &str = "/seaworthy/";
 
 /// The handler of `/seaworthy/NAME` and the paths below it.
 pub(crate) trait Area: Send + Sync + 'static {
-    /// Answers a request. `rest` is the path after the area's name, without a leading slash.
+    /// Handles a request. `rest` is the path after the area's name, without a leading slash.
     fn answer<'a>(
         &'a self,
         rest: &'a str,
         request: ExtensionRequest<'a>,
     ) -> BoxFuture<'a, Result<ExtensionResponse, Status>>;
 
-    /// Returns whether a user whom RBAC has authorized is served. A role with a wildcard for URLs is not enough by
-    /// default, because these endpoints hand out the whole cluster.
+    /// Returns whether to serve a user that RBAC has authorized. By default a role with a URL wildcard is not enough,
+    /// because these endpoints grant full control of the cluster.
     fn admits(&self, user: &User) -> bool {
         user.groups.iter().any(|group| group == MASTERS)
     }
@@ -53,7 +53,7 @@ impl Areas {
         assert!(replaced.is_none(), "two areas are named {name}");
     }
 
-    /// Passes a request to its area. Returns `None` if the path names none.
+    /// Dispatches a request to its area. Returns `None` if the path matches none.
     pub(crate) fn answer<'a>(
         &'a self,
         request: ExtensionRequest<'a>,

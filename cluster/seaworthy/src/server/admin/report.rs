@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Report {
-    /// The end of each certificate in Unix seconds, by a name such as `authority`.
+    /// The expiry of each certificate in Unix seconds, by a name such as `authority`.
     pub certificates: BTreeMap<String, i64>,
-    /// The beginning of each authority's certificate in Unix seconds, by the same names.
+    /// The start of validity of each authority's certificate in Unix seconds, by the same names.
     pub valid_from: BTreeMap<String, i64>,
     /// The newest snapshot that this server knows of.
     pub last_snapshot: Option<LastSnapshot>,
@@ -19,7 +19,7 @@ pub struct Report {
     pub settings: BTreeMap<String, String>,
     /// Conditions that need attention, each a sentence with its remedy.
     pub problems: Vec<String>,
-    /// The same for nodes, by their names.
+    /// Problems of nodes, by node name.
     pub nodes: BTreeMap<String, String>,
 }
 

@@ -11,20 +11,21 @@ const CONFIGURATION: &str = ".well-known/openid-configuration";
 const KEYS: &str = "openid/v1/jwks";
 
 /// Interval at which the keys are compared with the published ones.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval at which unchanged documents are written again, which undoes a deletion or a former leader's late write.
-const REFRESH: Duration = Duration::from_secs(300);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Keeps the bucket current while this server leads the store. A server that is cut off may have retired keys.
+/// Keeps the bucket up to date while this server leads the store. A partitioned server may still have retired keys.
 pub(super) async fn run(bucket: Bucket, api: apiserver::Config, store: StoreHandle) {
-    let (mut backoff, mut random) = (Backoff::new(POLL, REFRESH), rt::random::stream("aws-discovery"));
+    let (mut backoff, mut random) =
+        (Backoff::new(POLL_INTERVAL, REFRESH_INTERVAL), rt::random::stream("aws-discovery"));
     let mut published: Option<(Vec<Value>, Instant)> = None;
     loop {
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
         let leads = store.leads();
         let Some(keys) = apiserver::public_keys(&api).ok().filter(|_| leads) else { continue };
-        if published.as_ref().is_some_and(|(last, at)| *last == keys && at.elapsed() < REFRESH) {
+        if published.as_ref().is_some_and(|(last, at)| *last == keys && at.elapsed() < REFRESH_INTERVAL) {
             continue;
         }
         match publish(&bucket, &api.tokens.issuer, &keys).await {

@@ -15,19 +15,19 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The only path at which a proof counts.
+/// The only path at which a proof is accepted.
 const PATH: &str = "/seaworthy/join/agent";
 
 /// Attribute of the user with the ID and the address of its instance.
 const ATTRIBUTE: &str = "seaworthy.dev/instance";
 
-/// Anybody can make a server ask STS, so each address gets one attempt in this time.
+/// Rate limit window. Any client can trigger a call to STS, so each address gets one attempt per window.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Limit for the attempts of all addresses in a [`WINDOW`]: half of the reads that EC2 allows an account.
+/// Maximum number of attempts from all addresses in a [`WINDOW`]: half of EC2's read rate limit for an account.
 const MAX_ATTEMPTS: usize = 10;
 
-/// An authenticator that accepts proofs besides the credentials of another.
+/// An authenticator that accepts instance proofs in addition to the credentials of an inner one.
 pub(super) struct InstanceAuthenticator {
     inner: Arc<dyn Authenticator>,
     aws: Aws,
@@ -83,7 +83,8 @@ impl InstanceAuthenticator {
     async fn identify(&self, proof: &Proof<'_>, peer: IpAddr) -> Result<User, Status> {
         let session = self.aws.verify(proof).await.map_err(|error| match &*error.code {
             "SignatureDoesNotMatch" if error.kind != ErrorKind::Clock => forbidden(format!(
-                "STS answered SignatureDoesNotMatch (request ID {}); the agent needs the servers' region and --aws-cluster",
+                "STS answered SignatureDoesNotMatch (request ID {}); the agent needs the servers' region and \
+                 --aws-cluster",
                 error.request_id.unwrap_or_default()
             )),
             _ => failed("the instance's identity is not confirmed", &error),
@@ -109,7 +110,7 @@ fn check_session(Session { account, role, .. }: &Session, own_account: &str, rol
     Ok(())
 }
 
-/// EC2 may show a new instance and its tags late, so their absence is answered with 503, which agents retry.
+/// EC2 may list a new instance and its tags late, so their absence results in a 503, which agents retry.
 fn check_instance(id: &str, instance: Option<&Instance>, cluster: &str, peer: IpAddr) -> Result<(), Status> {
     let Some(instance) = instance.filter(|instance| instance.tags.contains_key(tags::CLUSTER)) else {
         return Err(Status::unavailable(format!("EC2 does not list {id} with the tag {} yet", tags::CLUSTER)));
@@ -127,7 +128,7 @@ fn check_instance(id: &str, instance: Option<&Instance>, cluster: &str, peer: Ip
     Ok(())
 }
 
-/// Checks that a user who is an instance asks for its own name and address.
+/// Checks that an instance requests only its own name and address.
 pub(crate) fn check_request(user: &User, request: &JoinRequest) -> Result<(), Status> {
     match user.extra.get(ATTRIBUTE).map(Vec::as_slice) {
         Some([id, address]) if *id != request.name || address.parse().ok() != request.ip => {
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_counts_only_in_the_servers_account() {
+    fn a_role_is_accepted_only_in_the_servers_account() {
         let check = |account: &str, role: &str| {
             let session = Session { account: account.into(), role: role.into(), name: "i-1".into() };
             code(check_session(&session, "1", &["node".to_owned()]))
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_living_instance_of_the_cluster_joins_and_a_new_one_may_retry() {
+    fn only_a_live_instance_of_the_cluster_joins_and_a_new_one_may_retry() {
         let check = |change: fn(&mut Instance)| {
             let mut instance = Instance {
                 id: "i-1".into(),

@@ -39,7 +39,7 @@ impl ServerSettings {
         Self { client, node_roles: Vec::new(), discovery_bucket: None, bucket: None }
     }
 
-    /// Adds AWS to a control plane's configuration, and starts to publish the discovery documents if that is wanted.
+    /// Adds AWS to a control plane's configuration, and starts publishing the discovery documents if enabled.
     pub(crate) fn equip(
         &self,
         aws: &Aws,

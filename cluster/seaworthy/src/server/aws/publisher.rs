@@ -77,7 +77,7 @@ impl Publisher {
     async fn publish(&self, keyring: &Keyring) -> Result<(), BucketError> {
         let (authority, admin) =
             (keyring.roots().bundle, KubeconfigCredentials::Token(keyring.admin_token().to_owned()));
-        // The marker comes first, so that nobody uses a cluster that could still be founded again.
+        // Write the marker first, so that no client uses a cluster that could still be founded again.
         let objects = [
             (MARKER, Marker::Founded.encode()),
             (TOKEN, keyring.token(Role::Server)?.to_string().into()),

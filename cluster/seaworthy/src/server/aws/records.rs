@@ -19,10 +19,10 @@ pub(crate) const KUBECONFIG: &str = "kubeconfig";
 pub(crate) const AUTHORITY: &str = "nodes/ca.crt";
 /// Prefix of the snapshots.
 pub(crate) const SNAPSHOTS: &str = "snapshots/";
-/// Prefix of the server tokens that open them, by fingerprint.
+/// Prefix of the server tokens that decrypt snapshots, by fingerprint.
 pub(crate) const SNAPSHOT_TOKENS: &str = "servers/snapshot-tokens/";
 
-/// The reason why the objects cannot be read or written, as a sentence for the operator.
+/// An error reading or writing the objects. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BucketError {
     #[error("{0} in the cluster's bucket is damaged; put back its previous version")]
@@ -33,7 +33,7 @@ pub(crate) enum BucketError {
     Token(#[from] rt::tls::TlsError),
 }
 
-/// The progress of a cluster's founding. Both states share one object, so an offer of new keys fails in either.
+/// The progress of a cluster's founding. Both states use the same object, so uploading new keys fails in either.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "camelCase")]
 pub(crate) enum Marker {

@@ -1,4 +1,5 @@
-//! Snapshots in the bucket of a cluster on AWS. Their tokens are under another prefix, so that a policy can keep them apart.
+//! Snapshots in the bucket of a cluster on AWS. Their tokens have a separate prefix, so that a policy can restrict
+//! access to each.
 
 use super::error::{BackupError, at};
 use super::file::{Verified, absolute, verify};
@@ -36,7 +37,7 @@ pub(super) async fn remove(bucket: &Bucket, name: &str) -> Result<(), BackupErro
     Ok(bucket.delete(&format!("{SNAPSHOTS}{name}")).await?)
 }
 
-/// Restores the snapshot `name` as the `data_dir` of `server`, through a file in `scratch_dir`. The call can be repeated.
+/// Restores the snapshot `name` as the `data_dir` of `server`, through a file in `scratch_dir`. Safe to retry.
 pub(crate) async fn restore_from_bucket(
     bucket: &Bucket,
     name: &str,
@@ -49,7 +50,7 @@ pub(crate) async fn restore_from_bucket(
     let key = format!("{SNAPSHOT_TOKENS}{}", verify(&path, &[]).await?.header.token_fingerprint);
     let token = bucket.get(&key).await?.and_then(|text| String::from_utf8_lossy(&text).parse().ok());
     let missing = || BackupError::Refused(format!("the bucket lacks the server token of {name}; upload it as {key}"));
-    // The request in the bucket has given up the old cluster, whose machines may still be shutting down.
+    // The restore request abandons the old cluster, whose machines may still be shutting down.
     let target = Target { data_dir, key_file: None, etcd: None, force: true };
     restore_as(Some(server), &path, &[token.ok_or_else(missing)?], target).await?;
     rt::fs::remove_file(&path).await.map_err(at(&path))

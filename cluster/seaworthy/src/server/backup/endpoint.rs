@@ -1,4 +1,4 @@
-//! Both ends of `seaworthy snapshot save`.
+//! The client and server sides of `seaworthy snapshot save`.
 //!
 //! | request | effect |
 //! |---|---|
@@ -19,10 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 
-/// Limit of concurrent downloads. Each keeps a state in memory that the store may have compacted.
+/// Maximum number of concurrent downloads. Each pins a state in memory that the store may have compacted.
 const MAX_DOWNLOADS: usize = 4;
 
-/// Time in which a client must read the next chunk, of one megabyte.
+/// Timeout for a client to read the next one-megabyte chunk.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The snapshots of a server.

@@ -7,10 +7,10 @@ use crate::server::ServerProcessError;
 use crate::server::admin::AdminError;
 use std::io::{self, ErrorKind};
 
-/// The reason why a snapshot, a restore or a recovery has failed, as a sentence for the operator.
+/// An error in a snapshot, a restore or a recovery. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The file is not an intact snapshot, or the token does not open it.
+    /// The file is not an intact snapshot, or the token does not decrypt it.
     #[error("{file} {error}")]
     Format { file: String, error: FormatError },
     /// A snapshot that was just written is not intact, and was discarded.

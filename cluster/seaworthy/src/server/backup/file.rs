@@ -1,7 +1,7 @@
-//! Snapshots as files. A file gets its name only after it was synced and read back.
+//! Snapshot files. A file gets its final name only after it was synced and read back.
 
 use super::error::{BackupError, at};
-use super::format::{Decoder, FormatError, Header, PIECE_BYTES};
+use super::format::{CHUNK_BYTES, Decoder, FormatError, Header};
 use crate::pki::join::JoinToken;
 use crate::server::admin::LastSnapshot;
 use bytes::Bytes;
@@ -37,12 +37,12 @@ impl From<&Verified> for LastSnapshot {
 /// Checks a whole file in constant memory: its checksums, and if tokens are given, also that one decrypts it.
 ///
 /// # Errors
-/// Fails if the file is not an intact snapshot that this version can restore, or none of the tokens opens it.
+/// Fails if the file is not an intact snapshot that this version can restore, or none of the tokens decrypts it.
 pub fn verify<'a>(path: &'a str, tokens: &'a [JoinToken]) -> BoxFuture<'a, Result<Verified, BackupError>> {
     Box::pin(read(path, tokens, drop))
 }
 
-/// Reads a file, which may be read-only, and passes each piece of its payload to `take`.
+/// Reads a file, which may be read-only, and passes each chunk of its payload to `take`.
 pub(super) async fn read(
     path: &str,
     tokens: &[JoinToken],
@@ -51,7 +51,7 @@ pub(super) async fn read(
     let invalid = |error| BackupError::Format { file: path.to_owned(), error };
     let (file, mut decoder, mut bytes) = (absolute(path)?, Decoder::new(tokens), 0);
     loop {
-        let part = rt::fs::read_at(&file, bytes, PIECE_BYTES).await.map_err(at(path))?;
+        let part = rt::fs::read_at(&file, bytes, CHUNK_BYTES).await.map_err(at(path))?;
         if part.is_empty() {
             let header = decoder.finish().map_err(invalid)?;
             Format::new(header.store_format).map_err(|_| invalid(FormatError::Unsupported))?;
@@ -73,7 +73,7 @@ pub(super) struct NewFile {
 }
 
 impl NewFile {
-    /// Begins the file `name`. `stem` selects the temporary file, which an interrupted attempt may have left.
+    /// Starts writing the file `name`. `stem` selects the temporary file, which an interrupted attempt may have left.
     pub(super) async fn create(dir: &str, name: &str, stem: &str) -> Result<Self, BackupError> {
         let io = at(dir);
         let dir = Dir::open(&absolute(dir)?).await.map_err(io)?;
@@ -102,7 +102,7 @@ impl NewFile {
         Ok(())
     }
 
-    /// Verifies the file and gives it its name. Removes it if that fails, or if `writing` has.
+    /// Verifies the file and renames it to its final name. Removes it if that fails, or if `writing` is an error.
     pub(super) async fn finish(
         self,
         writing: Result<(), BackupError>,

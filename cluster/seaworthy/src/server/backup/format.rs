@@ -1,17 +1,17 @@
-//! The bytes of a snapshot: a readable header, and a payload that is encrypted in chunks.
+//! The snapshot file format: a plaintext header, and a payload that is encrypted in chunks.
 //!
 //! ```text
 //! seaworthy snapshot 1\n
 //! the header, in JSON\n
-//! chunk ...              length: u32 | sealed piece of the payload | CRC-32C of the header and all sealed pieces so far: u32
-//! a chunk whose piece is empty
+//! chunk ...              length: u32 | ciphertext | CRC-32C of the header and all ciphertexts so far: u32
+//! a chunk with an empty plaintext
 //! ```
 //!
-//! Numbers are little-endian. The key is derived from the secret of the server token, with the first two lines as the salt,
-//! which authenticates them. A piece is sealed with its index as a u64, so none can be dropped, repeated or moved. The
-//! checksums find accidental damage without the token.
+//! Numbers are little-endian. The key is derived from the secret of the server token, with the first two lines as the
+//! salt, which authenticates them. A chunk is encrypted with its index as a u64, so none can be dropped, repeated or
+//! reordered. The checksums detect accidental damage without the token.
 //!
-//! **Invariant:** every cut and every changed byte is detected, with or without the token (`any_damage_is_detected`).
+//! **Invariant:** any truncation or changed byte is detected, with or without the token (`any_damage_is_detected`).
 
 use crate::pki::join::{JoinToken, Role};
 use bytes::{Bytes, BytesMut};
@@ -23,9 +23,9 @@ const MAGIC: &str = "seaworthy snapshot ";
 const VERSION: u32 = 1;
 const KEY_PURPOSE: &str = "seaworthy snapshot key";
 
-/// Size limit of a piece. It bounds the memory of both sides, and takes about a millisecond to encrypt.
-pub(super) const PIECE_BYTES: usize = 1 << 20;
-/// Size limit of the first two lines, which have a few hundred bytes.
+/// Maximum plaintext size of a chunk. It bounds the memory of both sides, and takes about a millisecond to encrypt.
+pub(super) const CHUNK_BYTES: usize = 1 << 20;
+/// Maximum size of the first two lines, which normally have a few hundred bytes.
 const MAX_HEAD_BYTES: usize = 1 << 16;
 /// Size of a length and of a checksum.
 const WORD_BYTES: usize = 4;
@@ -38,7 +38,7 @@ pub struct Header {
     pub cluster_id: String,
     /// Name of the server that took the snapshot.
     pub server: String,
-    /// Time at which it began.
+    /// Time at which the snapshot was started.
     pub unix_seconds: i64,
     /// Latest revision of the store in it.
     pub revision: i64,
@@ -50,9 +50,9 @@ pub struct Header {
     pub store_format: u8,
     /// Hash of the cluster's CA, as in its join tokens.
     pub authority: String,
-    /// Identifies the server token that opens the snapshot.
+    /// Identifies the server token that decrypts the snapshot.
     pub token_fingerprint: String,
-    /// Random text that gives each snapshot its own key.
+    /// Random string that gives each snapshot its own key.
     pub salt: String,
 }
 
@@ -74,7 +74,7 @@ impl Header {
     }
 }
 
-/// The reason why a snapshot cannot be read. Its text continues a sentence that begins with the snapshot's name.
+/// An error reading a snapshot. Its message continues a sentence that begins with the snapshot's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
     /// The first line is not that of a snapshot.
@@ -92,15 +92,16 @@ pub enum FormatError {
     /// The token has the wrong role.
     #[error("cannot be opened with the token for agents; give the server token")]
     AgentToken,
-    /// The token is of the same cluster, but has another secret.
+    /// The token belongs to the same cluster, but has a different secret.
     #[error(
         "was encrypted with another server token of this cluster; give the token that was valid at {0}, or the file \
          former-server-tokens of a server"
     )]
     OtherToken(api::Timestamp),
-    /// The token has another CA and another secret.
+    /// The token has a different CA and a different secret.
     #[error(
-        "belongs to another cluster or CA than the token; give the server token that cluster {cluster_id} had at {time}"
+        "belongs to another cluster or CA than the token; give the server token that cluster {cluster_id} had at \
+         {time}"
     )]
     Foreign { cluster_id: String, time: api::Timestamp },
 }
@@ -118,7 +119,7 @@ pub(super) fn encode(
 ) -> impl Iterator<Item = Bytes> {
     let head = format!("{MAGIC}{VERSION}\n{}\n", serde_json::to_string(header).expect("a header is plain data"));
     let (key, mut checksum) = (key(token, head.as_bytes()), crc32c(head.as_bytes()));
-    let chunks = pieces(payload).chain([Bytes::new()]).zip(0_u64..).map(move |(piece, index)| {
+    let chunks = plaintexts(payload).chain([Bytes::new()]).zip(0_u64..).map(move |(piece, index)| {
         let sealed = key.seal(&index.to_le_bytes(), &piece);
         let length = u32::try_from(sealed.len()).expect("a piece is small");
         checksum = crc32c_append(checksum, &sealed);
@@ -127,16 +128,16 @@ pub(super) fn encode(
     std::iter::once(Bytes::from(head)).chain(chunks)
 }
 
-/// Regroups bytes into pieces of [`PIECE_BYTES`]. The last one may be shorter, but is not empty.
-fn pieces(payload: impl Iterator<Item = Bytes>) -> impl Iterator<Item = Bytes> {
+/// Regroups bytes into chunks of [`CHUNK_BYTES`]. The last one may be shorter, but is not empty.
+fn plaintexts(payload: impl Iterator<Item = Bytes>) -> impl Iterator<Item = Bytes> {
     let (mut payload, mut buffer) = (payload.fuse(), BytesMut::new());
     std::iter::from_fn(move || {
-        while buffer.len() < PIECE_BYTES
+        while buffer.len() < CHUNK_BYTES
             && let Some(more) = payload.next()
         {
             buffer.extend_from_slice(&more);
         }
-        (!buffer.is_empty()).then(|| buffer.split_to(buffer.len().min(PIECE_BYTES)).freeze())
+        (!buffer.is_empty()).then(|| buffer.split_to(buffer.len().min(CHUNK_BYTES)).freeze())
     })
 }
 
@@ -144,7 +145,7 @@ fn key(token: &JoinToken, head: &[u8]) -> Key {
     Key::derive(token.secret.as_bytes(), head, KEY_PURPOSE)
 }
 
-/// A reader of a snapshot that arrives in parts of any size.
+/// A streaming decoder of a snapshot.
 #[derive(Default)]
 pub(super) struct Decoder<'a> {
     tokens: &'a [JoinToken],
@@ -165,7 +166,7 @@ impl<'a> Decoder<'a> {
         Self { tokens, ..Self::default() }
     }
 
-    /// Reads the next bytes, and returns the authenticated pieces of the payload that they complete.
+    /// Consumes more input, and returns the authenticated payload chunks that it completes.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<Vec<Vec<u8>>, FormatError> {
         self.input.extend_from_slice(bytes);
         if self.header.is_none() {
@@ -176,11 +177,11 @@ impl<'a> Decoder<'a> {
             self.key = token.map(|token| key(token, &head));
             self.checksum = crc32c(&head);
         }
-        let mut pieces = Vec::new();
+        let mut plaintexts = Vec::new();
         while let Some(length) = self.next_length()? {
-            pieces.extend(self.read_chunk(length)?);
+            plaintexts.extend(self.read_chunk(length)?);
         }
-        Ok(pieces)
+        Ok(plaintexts)
     }
 
     /// Returns the header, after checking that the snapshot is complete.
@@ -188,13 +189,13 @@ impl<'a> Decoder<'a> {
         self.header.filter(|_| self.has_ended).ok_or(FormatError::CutOff(self.offset + self.input.len() as u64))
     }
 
-    /// Returns the length of the next sealed piece, once its whole chunk has arrived.
+    /// Returns the length of the next ciphertext, once its whole chunk has arrived.
     fn next_length(&self) -> Result<Option<usize>, FormatError> {
         if self.has_ended && !self.input.is_empty() {
             return Err(FormatError::Damaged(self.offset));
         }
         match self.input.first_chunk().map(|word| u32::from_le_bytes(*word) as usize) {
-            Some(length) if !(OVERHEAD_BYTES..=OVERHEAD_BYTES + PIECE_BYTES).contains(&length) => {
+            Some(length) if !(OVERHEAD_BYTES..=OVERHEAD_BYTES + CHUNK_BYTES).contains(&length) => {
                 Err(FormatError::Damaged(self.offset))
             }
             length => Ok(length.filter(|length| self.input.len() >= length + 2 * WORD_BYTES)),
@@ -270,7 +271,7 @@ mod tests {
 
     #[test]
     fn payloads_of_any_size_round_trip() {
-        for size in [0, 1, PIECE_BYTES, PIECE_BYTES + 1] {
+        for size in [0, 1, CHUNK_BYTES, CHUNK_BYTES + 1] {
             let payload: Vec<u8> = (0..251).cycle().take(size).collect();
             assert!(decode(&encoded(&payload).concat(), Some(&token())) == Ok(payload), "{size}");
         }
@@ -295,7 +296,7 @@ mod tests {
 
     #[test]
     fn the_token_detects_changes_that_have_valid_checksums() {
-        let parts = encoded(&vec![7; PIECE_BYTES + 1]);
+        let parts = encoded(&vec![7; CHUNK_BYTES + 1]);
         let head = std::str::from_utf8(&parts[0]).unwrap();
         let is_accepted = |head: &str, order: &[usize]| {
             let (mut bytes, mut checksum) = (head.as_bytes().to_vec(), crc32c(head.as_bytes()));

@@ -1,4 +1,4 @@
-//! Snapshots of a whole cluster, and the two ways to a new cluster after a disaster.
+//! Snapshots of a whole cluster, and the two kinds of disaster recovery: restore and recover.
 //!
 //! ```text
 //! keys + pinned state ─▶ source ─▶ format ─┬─▶ endpoint ─▶ `snapshot save` ─┬─▶ file ─▶ restore ─┐
@@ -6,8 +6,8 @@
 //!                                                            a survivor's directory ─▶ recover ──┘
 //! ```
 //!
-//! `format` does no I/O and knows nothing of where a snapshot is kept. These snapshots are not the store's own, which only
-//! shorten its log.
+//! `format` does no I/O and is independent of where a snapshot is stored. These snapshots are not the store's own,
+//! which only shorten its log.
 //!
 //! **Invariant:** a snapshot has every write that was acknowledged before it began, and reveals no key or Secret
 //! (`a_snapshot_under_load_restores_the_cluster_on_other_addresses`).
@@ -15,7 +15,7 @@
 //! (`a_snapshot_of_the_first_version_is_restored_also_after_interruptions`,
 //! `a_survivor_continues_and_the_old_servers_stop`).
 //!
-//! Both ask the old servers first, and refuse while their cluster may run: see `membership::census`.
+//! Restore and recover probe the old servers first, and fail if their cluster may be running: see `membership::census`.
 
 mod bucket;
 mod endpoint;

@@ -16,12 +16,12 @@ use store::restore::Survivor;
 /// First line of [`UNFINISHED`] during a recovery. The second is the name under which the old store is kept.
 const MARKER: &str = "seaworthy recover\n";
 
-/// A recovery that has been examined but has changed nothing yet. It holds the lock of the data directory.
+/// A recovery that has been checked but has changed nothing yet. It holds the lock of the data directory.
 pub struct Recovery {
     /// The other servers of the old cluster.
     pub others: Vec<OtherServer>,
     dir: Dir,
-    /// The knowledge with which the new cluster begins.
+    /// The initial `cluster.json` of the new cluster.
     known: KnownCluster,
     survivor: Survivor,
     /// Name under which the old store is kept.
@@ -39,8 +39,8 @@ pub struct OtherServer {
 }
 
 impl Recovery {
-    /// Reads a data directory and asks the other servers. Returns `None` if the server already is a cluster of its own.
-    /// With `force`, their answers refuse neither the recovery nor the next start, even in that case.
+    /// Reads a data directory and probes the other servers. Returns `None` if the server already is a cluster of its
+    /// own. With `force`, their responses block neither the recovery nor the next start, even in that case.
     ///
     /// # Errors
     /// Fails if the directory is in use or has no intact store, or if the old cluster may still form a majority.
@@ -77,7 +77,7 @@ impl Recovery {
             let is_voter = survivor.roster.members.get(&survivor.member).is_none_or(|own| own.voter);
             if !force {
                 check_gone(&census, &survivor).map_err(BackupError::Refused)?;
-                // A store that is set aside cannot vote.
+                // A store that was moved aside cannot vote.
                 check_majority_lost(is_voter, !is_aside, &others).map_err(BackupError::Refused)?;
             }
             Ok(Some(Self { others, dir, known, survivor, aside: aside.to_owned(), _lock: lock }))
@@ -125,7 +125,8 @@ async fn lock(data_dir: &str) -> Result<DirLock, BackupError> {
     let has = |wanted| names.iter().any(|name| name == wanted);
     if has(crate::server::backend::IDENTITY_FILE) {
         return Err(BackupError::Refused(format!(
-            "{data_dir} belongs to a cluster in etcd, whose servers need no majority; repair etcd, or restore a snapshot"
+            "{data_dir} belongs to a cluster in etcd, whose servers need no majority; repair etcd, or restore a \
+             snapshot"
         )));
     }
     if !(has(UNFINISHED) || (has(VERSION) && has(STORE))) {
@@ -160,7 +161,7 @@ impl OtherServer {
     }
 }
 
-/// Fails if the old cluster runs without the survivor, or may.
+/// Fails if the old cluster is, or may be, running without the survivor.
 fn check_gone(census: &Census, survivor: &Survivor) -> Result<(), String> {
     let Some(obstacle) = census.obstacle() else { return Ok(()) };
     let loss = format!("A recovery would lose every write after revision {}", survivor.state.revision());
@@ -175,8 +176,8 @@ fn check_majority_lost(is_voter: bool, can_start: bool, others: &[OtherServer]) 
     let votes = running.len() + usize::from(is_voter && can_start);
     if !running.is_empty() && 2 * votes > voters().count() + usize::from(is_voter) {
         return Err(format!(
-            "with {} running, the cluster can form a majority, and a recovery could lose writes that only they have. Nothing \
-             was changed. Instead, {}, which loses nothing; --force goes ahead all the same",
+            "with {} running, the cluster can form a majority, and a recovery could lose writes that only they have. \
+             Nothing was changed. Instead, {}, which loses nothing; --force goes ahead all the same",
             running.join(", "),
             Remedy::StartAsUsual
         ));
@@ -188,7 +189,7 @@ fn check_majority_lost(is_voter: bool, can_start: bool, others: &[OtherServer]) 
 mod tests {
     use super::*;
 
-    /// Each character is another server: `v` a running voter, `l` a running learner, `-` silent.
+    /// Each character is another server: `v` a running voter, `l` a running learner, `-` unreachable.
     fn is_lost(is_voter: bool, can_start: bool, others: &str) -> bool {
         let other = |kind| OtherServer {
             server: Named { name: "s".to_owned(), peer: String::new(), api: String::new() },

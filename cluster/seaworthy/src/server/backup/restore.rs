@@ -4,7 +4,7 @@ use super::error::{BackupError, at};
 use super::file::{self, names_in};
 use super::source::{self, Preamble};
 use super::{Header, Successor, successor};
-use crate::data_dir::{DataDir, OF_A_NEW_DIRECTORY, Purpose, UNFINISHED, VERSION};
+use crate::data_dir::{ALLOWED_IN_NEW_DIR, DataDir, Purpose, UNFINISHED, VERSION};
 use crate::pki::identity::{Authority, IdentityError};
 use crate::pki::join::JoinToken;
 use crate::server::membership::{Census, KnownCluster, Named};
@@ -19,16 +19,16 @@ use store::roster::Roster;
 /// Content of [`UNFINISHED`] during a restore.
 const MARKER: &str = "seaworthy snapshot restore\n";
 
-/// The place to which a snapshot is restored.
+/// The destination of a restore.
 #[derive(Clone, Copy, Debug)]
 pub struct Target<'a> {
     /// A directory that is new, empty, or left by an interrupted restore.
     pub data_dir: &'a str,
-    /// The file for the encryption keys, if they are kept apart.
+    /// The file for the encryption keys, if they are stored separately.
     pub key_file: Option<&'a str>,
     /// The etcd for the state, instead of an embedded store.
     pub etcd: Option<&'a etcd::Config>,
-    /// If true, neither the restore nor the first start asks whether the snapshot's cluster runs.
+    /// If true, neither the restore nor the first start checks whether the snapshot's cluster is running.
     pub force: bool,
 }
 
@@ -50,8 +50,8 @@ pub struct Restored {
 /// Restores the snapshot at `path`. `tokens` must not be empty.
 ///
 /// # Errors
-/// Fails without writing anything if the snapshot, the token or the directory is unsuitable, or if the snapshot's cluster
-/// may still run. After any other error, the call can be repeated.
+/// Fails without writing anything if the snapshot, the token or the directory is unsuitable, or if the snapshot's
+/// cluster may still be running. After any other error, the call can be retried.
 pub fn restore<'a>(
     path: &'a str,
     tokens: &'a [JoinToken],
@@ -111,14 +111,14 @@ async fn require_gone(known: &KnownCluster, authority: &Authority, snapshot: &He
 }
 
 async fn require_unused(data_dir: &str) -> Result<(), BackupError> {
-    let is_data = |name: &String| !OF_A_NEW_DIRECTORY.contains(&name.as_str()) && *name != format!(".{UNFINISHED}.tmp");
+    let is_data = |name: &String| !ALLOWED_IN_NEW_DIR.contains(&name.as_str()) && *name != format!(".{UNFINISHED}.tmp");
     let Some(found) = names_in(data_dir).await?.into_iter().find(is_data) else { return Ok(()) };
     let dir = Dir::open(data_dir).await.map_err(at(data_dir))?;
     if files::read(&dir, UNFINISHED).await.map_err(at(data_dir))?.as_deref() == Some(MARKER) {
         return Ok(());
     }
     Err(BackupError::Refused(format!(
-        "{data_dir} is not empty (it contains {found:?}), and a restore never overwrites data; choose a new directory with \
-         --data-dir, or stop its server and move this one away"
+        "{data_dir} is not empty (it contains {found:?}), and a restore never overwrites data; choose a new directory \
+         with --data-dir, or stop its server and move this one away"
     )))
 }

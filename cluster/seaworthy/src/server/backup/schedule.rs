@@ -1,10 +1,10 @@
 //! Scheduled snapshots in a directory, named `CLUSTER-SERVER-TIME-REVISION.snapshot`.
 //!
-//! Each server follows its own schedule, so that the snapshots do not all end up on the leader's disk. With a bucket, the
-//! retention applies there, and the directory keeps only the newest file.
+//! Each server follows its own schedule, so that the snapshots do not all end up on the leader's disk. With a bucket,
+//! the retention applies there, and the directory keeps only the newest file.
 //!
-//! **Invariant:** a server removes only its own snapshots of its present cluster, and only after a newer one was verified
-//! (`only_own_files_are_pruned`, `up_takes_scheduled_snapshots_and_is_restored_from_one`).
+//! **Invariant:** a server removes only its own snapshots of its current cluster, and only after a newer one was
+//! verified (`only_own_files_are_pruned`, `up_takes_scheduled_snapshots_and_is_restored_from_one`).
 
 use super::bucket;
 use super::error::{BackupError, at};
@@ -26,8 +26,8 @@ const EXTENSION: &str = ".snapshot";
 
 /// Interval between checks whether a snapshot is due. A check does no I/O.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest pause after a failure. An attempt may write gigabytes before it fails.
-const RETRY: Duration = Duration::from_secs(60);
+/// Maximum delay after a failure. An attempt may write gigabytes before it fails.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Time after which a directory counts as hung. A full store of 8 GiB is written and read in this time at 5 MB/s.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -36,13 +36,13 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 pub struct Schedule {
     /// Directory of the files, which other servers and clusters may share.
     pub dir: String,
-    /// Time between the beginnings of two snapshots.
+    /// Time from the start of one snapshot to the start of the next.
     pub interval: Duration,
     /// Number of files that this server keeps.
     pub retention: NonZeroUsize,
 }
 
-/// Takes snapshots for ever, and keeps `failure` up to date.
+/// Takes snapshots forever, and keeps `failure` up to date.
 pub(super) async fn run(schedule: Schedule, source: Source, bucket: Option<Bucket>, failure: Live<Option<String>>) {
     let mut last = None;
     loop {
@@ -58,7 +58,7 @@ pub(super) async fn run(schedule: Schedule, source: Source, bucket: Option<Bucke
                 tracing::warn!(%error, "the scheduled snapshot failed");
                 failure.set(Some(format!("the scheduled snapshot failed: {error}")));
                 if !matches!(error, BackupError::Unavailable(_)) {
-                    sleep(schedule.interval.min(RETRY)).await;
+                    sleep(schedule.interval.min(MAX_RETRY_DELAY)).await;
                 }
             }
         }
@@ -66,7 +66,7 @@ pub(super) async fn run(schedule: Schedule, source: Source, bucket: Option<Bucke
 }
 
 /// The newest intact snapshot of this server.
-struct Last {
+struct LatestSnapshot {
     snapshot: Verified,
     token: JoinToken,
     /// True once it is uploaded and recorded, and the surplus files are removed. A retry takes no further snapshot.
@@ -78,7 +78,7 @@ impl Schedule {
         &self,
         source: &Source,
         bucket: Option<&Bucket>,
-        last: &mut Option<Last>,
+        last: &mut Option<LatestSnapshot>,
     ) -> Result<(), BackupError> {
         let stem = format!("{}-{}", source.cluster_id(), source.origin.server.name.replace('/', "_"));
         let token = source.shared.token(Role::Server).map_err(IdentityError::from)?;
@@ -88,7 +88,8 @@ impl Schedule {
         {
             let intact = verify(&format!("{}/{newest}", self.dir), &[]).await.ok();
             // The restart may have interrupted its upload.
-            *last = intact.map(|snapshot| Last { snapshot, token: token.clone(), is_settled: bucket.is_none() });
+            *last =
+                intact.map(|snapshot| LatestSnapshot { snapshot, token: token.clone(), is_settled: bucket.is_none() });
         }
         let now_s = wall().as_second();
         if last.as_ref().is_none_or(|last| is_due(&last.snapshot.header, self.interval, &fingerprint(&token), now_s)) {
@@ -106,9 +107,9 @@ impl Schedule {
         source: &Source,
         bucket: Option<&Bucket>,
         stem: &str,
-        last: &Last,
+        last: &LatestSnapshot,
     ) -> Result<(), BackupError> {
-        let Last { snapshot, token, .. } = last;
+        let LatestSnapshot { snapshot, token, .. } = last;
         let on_disk = if bucket.is_some() { NonZeroUsize::MIN } else { self.retention };
         for name in surplus(&names_in(&self.dir).await?, stem, &snapshot.header, on_disk) {
             let path = format!("{}/{name}", self.dir);
@@ -128,16 +129,16 @@ impl Schedule {
         source.record(&record).await.map_err(|error| BackupError::Unavailable(error.to_string()))
     }
 
-    async fn take(&self, source: &Source, stem: &str) -> Result<Last, BackupError> {
+    async fn take(&self, source: &Source, stem: &str) -> Result<LatestSnapshot, BackupError> {
         let capture = source.capture().await?;
         let file = NewFile::create(&self.dir, &file_name(stem, &capture.header), stem).await?;
         let saved = capture.write(file).await?;
         tracing::info!(file = saved.file, bytes = saved.bytes, "saved and verified a snapshot");
-        Ok(Last { snapshot: saved, token: capture.token, is_settled: false })
+        Ok(LatestSnapshot { snapshot: saved, token: capture.token, is_settled: false })
     }
 }
 
-/// A snapshot is also due if the clock was set far back, or if the present token does not open the last one.
+/// A snapshot is also due if the clock was set far back, or if the current token does not decrypt the last one.
 fn is_due(last: &Header, interval: Duration, token_fingerprint: &str, now_s: i64) -> bool {
     now_s.abs_diff(last.unix_seconds) >= interval.as_secs() || last.token_fingerprint != token_fingerprint
 }
@@ -146,7 +147,8 @@ fn file_name(stem: &str, header: &Header) -> String {
     format!("{stem}-{}-{}{EXTENSION}", header.time().to_string().replace(['-', ':'], ""), header.revision)
 }
 
-/// Returns the names that [`file_name`] made with this stem, the newest first. Revisions order them, whatever the clock did.
+/// Returns the names that [`file_name`] produced for this stem, newest first. They are ordered by revision, not by
+/// time.
 fn own_files<'a>(names: &'a [String], stem: &str) -> Vec<&'a str> {
     let revision = |name: &str| {
         let (time, revision) = name.strip_prefix(stem)?.strip_prefix('-')?.strip_suffix(EXTENSION)?.split_once('-')?;

@@ -22,8 +22,8 @@ use store::{ClientError, PutRequest, RequestOp, TxnRequest};
 /// Key of the [`LastSnapshot`] in the store, where it outlives the server that took it.
 pub(super) const LAST_SNAPSHOT: &[u8] = b"/seaworthy/last-snapshot";
 
-/// Attempts to pin a state while the keys stay the same. A rotation changes them three times.
-const ATTEMPTS: usize = 8;
+/// Maximum number of attempts to pin a state without a concurrent key change. A rotation changes the keys three times.
+const MAX_ATTEMPTS: usize = 8;
 
 /// A running server of which snapshots are taken.
 #[derive(Clone)]
@@ -69,10 +69,10 @@ impl Source {
         Capture::new(self.origin.clone(), keyring, &self.store.roster(), state, unix_seconds)
     }
 
-    /// A key is used only after all servers have it, and dropped only when no data needs it. So a keyring that is the same
-    /// before and after pinning opens all of the state.
+    /// A key is used only after all servers have it, and dropped only when no data needs it. So a keyring that is the
+    /// same before and after pinning decrypts all of the state.
     async fn pin(&self) -> Result<(Keyring, Pinned), BackupError> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let keyring = self.shared.keyring();
             let state = self.store.pinned().await.map_err(|error| BackupError::Unavailable(error.to_string()))?;
             if keyring == self.shared.keyring() {
@@ -86,7 +86,7 @@ impl Source {
         format!("{:016x}", self.store.roster().cluster)
     }
 
-    /// Records a verified snapshot for `seaworthy status`, also if the store is over its quota.
+    /// Records a verified snapshot for `seaworthy status`, even if the store is over its quota.
     pub(super) async fn record(&self, snapshot: &LastSnapshot) -> Result<(), ClientError> {
         let value = serde_json::to_vec(snapshot).expect("a record is plain data").into();
         let put = PutRequest { key: LAST_SNAPSHOT.into(), value, lease: 0, prev_kv: false };
@@ -145,8 +145,8 @@ impl Capture {
     }
 }
 
-/// Parses a payload, and frees each piece once it is read. The payload is authenticated, so only another version explains an
-/// error.
+/// Parses a payload, and frees each chunk once it is read. The payload is authenticated, so an error can only mean a
+/// different version.
 pub(super) fn parse(mut pieces: Vec<Vec<u8>>) -> Result<(Preamble, StateMachine), FormatError> {
     let mut line = Vec::new();
     for piece in &mut pieces {

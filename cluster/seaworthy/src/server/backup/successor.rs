@@ -4,7 +4,7 @@
 //! write UNFINISHED ─▶ remove a partial store ─▶ create the store ─▶ forget the other servers ─▶ remove UNFINISHED
 //! ```
 //!
-//! No server opens a directory with that marker. The source stays intact, so a repeated command simply does all steps again.
+//! No server opens a directory with that marker. The source stays intact, so a retry simply repeats all steps.
 
 use super::error::{BackupError, at};
 use super::file::{absolute, names_in, path_in};
@@ -25,7 +25,7 @@ use store::state::StateMachine;
 /// Name of the store's directory in a data directory.
 pub(super) const STORE: &str = "store";
 
-/// The margin if the clock is of no use: eleven days of 1,000 writes a second.
+/// The revision margin if the clock is unusable: eleven days of 1,000 writes a second.
 const FALLBACK_MARGIN: i64 = 1_000_000_000;
 
 /// A cluster that a restore or a recovery has created.
@@ -60,7 +60,7 @@ pub(super) async fn create(
     let revision = first_revision(state.revision(), wall().as_microsecond());
     let interrupted = backend::read_identity(dir.path()).await?;
     let (cluster_id, revision) = if let Some((etcd, authority)) = etcd {
-        // The ID lets a repeated command tell its own keys from those of another cluster.
+        // The ID lets a retry distinguish its own keys from those of another cluster.
         let identity = interrupted.unwrap_or_else(|| etcd::Identity { cluster: random_id(), ..Default::default() });
         backend::write_identity(dir.clone(), identity).await.map_err(at(dir.path()))?;
         let (family, generation) = (former.family, former.next_generation(Timestamp::now()));
@@ -79,8 +79,9 @@ pub(super) async fn create(
 
 /// Returns a revision above any that clients have seen.
 ///
-/// A fixed margin would give two restores of one snapshot the same revisions. The time in microseconds rises faster than any
-/// cluster writes, so it orders all restores and recoveries. It stays exact as a JSON number until the year 2255.
+/// A fixed margin would give two restores of one snapshot the same revisions. The time in microseconds rises faster
+/// than any cluster writes, so it orders all restores and recoveries. It stays exact as a JSON number until the year
+/// 2255.
 fn first_revision(revision: i64, now_unix_us: i64) -> i64 {
     if now_unix_us > revision { now_unix_us } else { revision.saturating_add(FALLBACK_MARGIN) }
 }
@@ -98,7 +99,8 @@ pub(super) async fn finish(dir: &Dir) -> Result<(), BackupError> {
     dir.sync().await.map_err(at(dir.path()))
 }
 
-/// Gives root's files to the owner of the data directory: these commands run under `sudo`, but the packaged server does not.
+/// Changes the owner of root's files to that of the data directory. These commands run under `sudo`, but the packaged
+/// server does not.
 pub(super) async fn give_to_owner(dir: &Dir) -> Result<(), BackupError> {
     let data_dir = &absolute(dir.path())?;
     // systemd makes the path a symbolic link, which the dot resolves.

@@ -1,6 +1,7 @@
 //! Authenticates client certificates, the administrator's token and the join tokens.
 //!
-//! The manifest decides which token is valid, so a replaced one also ends on a server that cannot save the new one.
+//! The manifest decides which token is valid, so a replaced one is rejected even by a server that cannot save the new
+//! one.
 
 use super::follower::{manifest, revision};
 use super::shared::ClusterSecrets;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 pub(crate) struct KeyAuthenticator {
     shared: ClusterSecrets,
     store: StoreHandle,
-    /// The valid tokens, with the revision of the manifest and the keyring that they follow from.
+    /// The valid tokens, with the manifest revision and the keyring that they were derived from.
     cached: Live<(i64, Arc<Keyring>, Arc<Credentials>)>,
 }
 
@@ -50,7 +51,7 @@ impl KeyAuthenticator {
 
 impl Authenticator for KeyAuthenticator {
     fn authenticate(&self, connection: &ConnectionInfo<'_>) -> Result<User, Status> {
-        // Most requests come with a certificate, and need no look at the store.
+        // Most requests come with a certificate, and need no store lookup.
         let (mut user, is_proven) = match Credentials::new().authenticate(connection) {
             Ok(user) => {
                 let is_node = user.name.starts_with(&node_user(""));
@@ -74,8 +75,8 @@ impl Authenticator for KeyAuthenticator {
             || path.starts_with("/debug/history/")
             || (path.starts_with("/seaworthy/") && !path.starts_with("/seaworthy/status"));
         let keyring = self.shared.keyring();
-        // The founders of an embedded store fetch their keys before any of them has an ID. A missing manifest alone proves
-        // nothing, because this server may have stopped before the others wrote it.
+        // The founders of an embedded store fetch their keys before any of them has an ID. A missing manifest alone
+        // proves nothing, because this server may have stopped before the others wrote it.
         let is_founders_join =
             path.starts_with(JOIN) && !keyring.published && !self.store.is_etcd() && self.store.member() == 0;
         is_guarded && !is_founders_join && keyring.keys.contains_key(&Fingerprint::of(token))

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `GET` | the [`KeyState`] of each kind |
 //! | `POST KIND/trust`, `KIND/switch`, `KIND/retire` | the same, after that step |
-//! | `GET KIND/impact` | the credentials that retiring the old key would end |
+//! | `GET KIND/impact` | the credentials that retiring the old key would invalidate |
 //! | `GET keyring` | this server's keys, for another server |
 
 use super::follower::{self, Follower, conflict, now, seconds};
@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 pub struct KeyState {
     /// The progress of its rotation.
     pub phase: Phase,
-    /// Beginning of the phase, in Unix seconds.
+    /// Start of the phase, in Unix seconds.
     pub since: i64,
     /// SHA-256 of the key in use, if there is one.
     pub fingerprint: Option<String>,
@@ -92,7 +92,7 @@ impl Follower {
         Ok(manifest.entries.into_iter().map(|(kind, entry)| (kind, state(entry))).collect())
     }
 
-    /// Refuses whenever retiring would, so that nobody confirms a step that cannot be taken.
+    /// Fails whenever retiring would, so that the operator is not asked to confirm an impossible step.
     async fn impact(&self, kind: KeyKind) -> Result<Vec<impact::Impact>, Status> {
         let entry = self.read().await?.0.entries.remove(&kind).unwrap_or_default();
         entry.clone().retire(kind, &self.members(), now()).map_err(conflict)?;

@@ -1,4 +1,4 @@
-//! Keeps a server's keys level with the manifest, and takes the steps of rotations.
+//! Keeps a server's keys in sync with the manifest, and performs the steps of rotations.
 //!
 //! ```text
 //! read the manifest ─▶ fetch missing keys ─▶ save and use them ─▶ acknowledge, by compare-and-swap
@@ -25,18 +25,18 @@ use store::types::{Compare, CompareResult, CompareTarget, PutRequest, RequestOp,
 const MANIFEST: &str = "/seaworthy/keys";
 
 /// Interval between checks for a change, which read only local memory.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Pause before a failed round is repeated, unless the manifest or the roster changes.
-const RETRY: Duration = Duration::from_secs(1);
+/// Delay before a failed round is retried, unless the manifest or the roster changes.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Interval between warnings of the same problem.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Limit of attempts to write the manifest. Each conflict means that another server has made progress.
+/// Maximum number of attempts to write the manifest. Each conflict means that another server has made progress.
 const MAX_ATTEMPTS: usize = 32;
 
-/// A server's part in rotations.
+/// The task that applies rotations on one server.
 #[derive(Clone)]
 pub(crate) struct Follower {
     pub(super) shared: ClusterSecrets,
@@ -44,9 +44,9 @@ pub(crate) struct Follower {
     pub(super) credentials: CredentialFiles,
     /// The reason why this server's keys or files are behind, for the operator.
     pub(super) problem: Live<Option<String>>,
-    /// The progress of encrypting Secrets again, while this server does it.
+    /// The progress of re-encrypting Secrets, while this server does it.
     pub(super) reencrypting: Live<Option<String>>,
-    /// Held from reading the manifest to writing it, so that an older one is never followed after a newer one.
+    /// Held from reading the manifest to writing it, so that an older one is never applied after a newer one.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -62,7 +62,7 @@ impl Follower {
         }
     }
 
-    /// Does this server's part in all rotations, for ever.
+    /// Applies rotations on this server, forever.
     pub(crate) async fn run(self, encryption: Encryption) {
         tokio::join!(self.watch(), self.reencrypt(encryption));
     }
@@ -77,9 +77,11 @@ impl Follower {
                 if is_joining {
                     self.catch_up_with_others().await;
                 }
-                let round =
-                    self.level(&[]).await.inspect_err(|status| tracing::debug!(%status, "cannot follow the keys"));
-                retry_at = (round.is_err() || self.problem.get().is_some()).then(|| Instant::now() + RETRY);
+                let round = self
+                    .sync_manifest(&[])
+                    .await
+                    .inspect_err(|status| tracing::debug!(%status, "cannot follow the keys"));
+                retry_at = (round.is_err() || self.problem.get().is_some()).then(|| Instant::now() + RETRY_DELAY);
                 // The first attempt may come before the server that made a key has saved it.
                 if state == seen || retry_at.is_none() {
                     let before = std::mem::replace(&mut logged, self.problem.get());
@@ -92,15 +94,16 @@ impl Follower {
                 }
                 seen = state;
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Finishes rotations of the encryption key, for ever. Any server could; the store's leader does, so that the work is done once.
+    /// Completes rotations of the encryption key, forever. Only the store's leader does this, so that the work is done
+    /// once.
     async fn reencrypt(&self, encryption: Encryption) {
         loop {
             let progress = self.reencrypt_some(&encryption).await.unwrap_or_else(|status| Some(status.message));
-            sleep(if progress.is_some() { POLL } else { RETRY }).await;
+            sleep(if progress.is_some() { POLL_INTERVAL } else { RETRY_DELAY }).await;
             self.reencrypting.set(progress);
         }
     }
@@ -146,7 +149,7 @@ impl Follower {
         self.change(kind, &[key], trust).await
     }
 
-    /// Puts the new key of a rotation in steps to use.
+    /// Activates the new key of a multi-step rotation.
     pub(super) async fn switch(&self, kind: KeyKind) -> Result<(), Status> {
         let switch = |manifest: &mut Manifest, members: &Members| {
             if kind == KeyKind::Authority && self.shared.keyring().is_next_authority_invalid(Timestamp::now()) {
@@ -157,7 +160,7 @@ impl Follower {
         self.change(kind, &[], switch).await
     }
 
-    /// Drops the old key of a rotation in steps.
+    /// Retires the old key of a multi-step rotation.
     pub(super) async fn retire(&self, kind: KeyKind) -> Result<(), Status> {
         if kind != KeyKind::Authority {
             return self.change(kind, &[], |manifest, members| manifest.entry(kind).retire(kind, members, now())).await;
@@ -169,7 +172,7 @@ impl Follower {
         self.change(kind, &secrets, retire).await
     }
 
-    /// Applies a step to the manifest and follows it. `made` has the keys that the step introduces.
+    /// Applies a step to the manifest and syncs with it. `made` holds the keys that the step introduces.
     async fn change(
         &self,
         kind: KeyKind,
@@ -178,18 +181,18 @@ impl Follower {
     ) -> Result<(), Status> {
         let _turn = self.turn.lock().await;
         for _ in 0..MAX_ATTEMPTS {
-            let (mut manifest, read_at) = self.level(made).await?;
+            let (mut manifest, read_at) = self.sync_manifest(made).await?;
             step(&mut manifest, &self.members()).map_err(conflict)?;
             if self.write(&manifest, read_at).await? {
                 tracing::info!(%kind, phase = ?manifest.entries[&kind].phase, "took a step of a rotation");
-                return self.level(made).await.map(drop);
+                return self.sync_manifest(made).await.map(drop);
             }
         }
         Err(contended())
     }
 
-    /// Follows and acknowledges the manifest until this server has nothing to add. Returns it with its revision.
-    async fn level(&self, made: &[String]) -> Result<(Manifest, i64), Status> {
+    /// Syncs with and acknowledges the manifest until this server has no more changes. Returns it with its revision.
+    async fn sync_manifest(&self, made: &[String]) -> Result<(Manifest, i64), Status> {
         for _ in 0..MAX_ATTEMPTS {
             let (stored, read_at) = self.read().await?;
             let (mut manifest, members) = (stored.clone(), self.members());
@@ -206,7 +209,7 @@ impl Follower {
         Err(contended())
     }
 
-    /// Installs the keys of a manifest as far as they can be found.
+    /// Installs those keys of a manifest that can be found.
     async fn follow(&self, manifest: &Manifest, made: &[String]) -> Result<(), String> {
         let lacking = |keyring: &Keyring| manifest.entries.iter().find(|(_, entry)| !keyring.holds(&entry.slot));
         let mut offered = self.shared.files.encryption_keys().await.map_err(|error| error.to_string())?;
@@ -225,7 +228,7 @@ impl Follower {
         lacking.map_or(Ok(()), |(kind, entry)| Err(entry.missing_key(*kind, &self.shared.keyring())))
     }
 
-    /// Rotations do not wait for a server until it is in the roster, and it cannot get there with an outdated authority.
+    /// Rotations do not wait for a server until it is in the roster, and it cannot be added with an outdated authority.
     async fn catch_up_with_others(&self) {
         for server in self.others() {
             if let Some(theirs) = fetch(&self.shared.authority, &server).await {
@@ -246,7 +249,8 @@ impl Follower {
         let tree = self.store.tree().await.map_err(unavailable)?;
         if self.store.format() < Format::ROSTER || self.store.roster().version == 0 {
             return Err(conflict(
-                "keys can be rotated once every server runs this version without --store-format; finish the upgrade first",
+                "keys can be rotated once every server runs this version without --store-format; finish the upgrade \
+                 first",
             ));
         }
         Ok((manifest(&tree)?, revision(&tree)))
@@ -263,7 +267,7 @@ impl Follower {
         };
         let put = RequestOp::Put(PutRequest { key: MANIFEST.into(), value, ..PutRequest::default() });
         let txn = TxnRequest { compare: vec![unchanged], success: vec![put], failure: Vec::new() };
-        // A full store must not keep a leaked token alive.
+        // A full store must not prevent revoking a leaked token.
         Ok(self.store.txn_from_reserve(txn).await.map_err(unavailable)?.succeeded)
     }
 
@@ -274,7 +278,7 @@ impl Follower {
         Members { cluster: roster.cluster, own: self.store.member(), names, voters }
     }
 
-    /// Returns the addresses of the other API servers, beginning with those whose members were heard lately.
+    /// Returns the addresses of the other API servers, starting with those whose members were recently active.
     fn others(&self) -> Vec<String> {
         let (roster, own, heard) = (self.store.roster(), self.store.member(), self.store.running());
         let mut others: Vec<_> = roster.members.iter().filter(|(id, _)| **id != own).collect();

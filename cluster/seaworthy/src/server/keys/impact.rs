@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Number of objects in a page of a listing, as with kubectl.
-const PAGE: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
-/// An agent renews a pod's token after 80% of its life, and after a day at the latest.
+/// An agent renews a pod's token after 80% of its lifetime, and after a day at the latest.
 const MAX_TOKEN_AGE_SECONDS: i64 = 24 * 3600;
 
 /// Time for the agent to write a renewed token, and for the pod to read it.
@@ -61,7 +61,8 @@ impl Survey {
         let (new, revision) = (authority.issuer().certificate, authority.revision());
         self.always("Kubeconfigs and client certificates from before the switch; copy or create them again");
         self.always(
-            "Both join tokens, which are replaced, and prepared user data; copy server-token and agent-token again afterwards",
+            "Both join tokens, which are replaced, and prepared user data; copy server-token and agent-token again \
+             afterwards",
         );
         let is_behind = |node: &Node| {
             !authority.is_local_node(node.name())
@@ -86,7 +87,7 @@ impl Survey {
             !trusts(map, &new)
         })
         .await?;
-        let is_older = |pod: &Pod| token_life(pod, switched).is_some();
+        let is_older = |pod: &Pod| token_lifetime(pod, switched).is_some();
         self.objects(
             "Pods from before the switch, if they use the API and read ca.crt only once; restart them",
             "",
@@ -130,7 +131,7 @@ impl Survey {
         while let Some(continue_token) = next {
             let options = ListOptions {
                 field_selector: fields.to_owned(),
-                limit: PAGE,
+                limit: PAGE_SIZE,
                 continue_token,
                 ..ListOptions::default()
             };
@@ -159,12 +160,13 @@ fn has_signed(key: &TokenKey, token: &str) -> bool {
 }
 
 fn may_have_old_token(pod: &Pod, switched: i64, now: i64) -> bool {
-    token_life(pod, switched)
+    token_lifetime(pod, switched)
         .is_some_and(|life| now - switched < (life / 5 * 4).min(MAX_TOKEN_AGE_SECONDS) + RELOAD_SECONDS)
 }
 
-/// Returns the longest life of a pod's projected tokens in seconds, if the pod was created by `time` and has not ended.
-fn token_life(pod: &Pod, time: i64) -> Option<i64> {
+/// Returns the longest lifetime of a pod's projected tokens in seconds, if the pod was created by `time` and has not
+/// terminated.
+fn token_lifetime(pod: &Pod, time: i64) -> Option<i64> {
     let has_ended =
         matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"));
     if has_ended || pod.metadata.creation_timestamp.as_ref()?.0.as_second() > time {

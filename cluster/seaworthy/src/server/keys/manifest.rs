@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The keys that the cluster has agreed on, by fingerprint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
-    /// The cluster whose members have acknowledged. A restored one uses their IDs again.
+    /// The cluster whose members have acknowledged. A restored cluster reuses member IDs.
     cluster: u64,
     pub(super) entries: BTreeMap<KeyKind, Entry>,
 }
@@ -28,7 +28,7 @@ pub(super) struct Manifest {
 pub(super) struct Entry {
     pub(super) slot: Slot,
     pub(super) phase: Phase,
-    /// Beginning of the phase, in Unix seconds.
+    /// Start of the phase, in Unix seconds.
     pub(super) since: i64,
     /// The members that have made the slot durable and act on it.
     acknowledged: BTreeSet<u64>,
@@ -57,7 +57,7 @@ pub(super) struct Members {
     pub(super) voters: BTreeSet<u64>,
 }
 
-/// The reason why a step cannot be taken, as a sentence for the operator.
+/// The reason why a step is refused. Its message is meant for the operator.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("the steps are trust, switch and retire, in this order; run `{0}` first")]
@@ -76,7 +76,7 @@ pub(super) enum Refusal {
 }
 
 impl Phase {
-    /// Returns the command that takes a rotation on from this phase.
+    /// Returns the command that advances a rotation from this phase.
     pub fn next_command(self, kind: KeyKind) -> String {
         let step = match self {
             _ if !kind.is_stepped() => "",
@@ -91,8 +91,8 @@ impl Phase {
 impl Manifest {
     /// Publishes a server's keys where the manifest has none.
     ///
-    /// The only member also replaces keys that it lacks, since nobody can supply them: after a restore, or after its files
-    /// were edited. That never applies to the encryption key, on which data depends.
+    /// A sole member also replaces keys that it lacks, since no other server can supply them. This happens after a
+    /// restore, or after its files were edited. The encryption key is never replaced, because data depends on it.
     pub(super) fn publish(&mut self, keyring: &Keyring, members: &Members, now: i64) {
         let is_restored = std::mem::replace(&mut self.cluster, members.cluster) != members.cluster;
         for kind in KeyKind::all() {
@@ -115,7 +115,7 @@ impl Manifest {
         }
     }
 
-    /// Returns the keyring that follows this manifest as far as its own and the `offered` keys allow.
+    /// Returns `keyring` updated to this manifest, as far as its own and the `offered` keys allow.
     pub(super) fn follow(&self, keyring: &Keyring, offered: &[String]) -> Keyring {
         let available: BTreeSet<_> =
             offered.iter().map(|key| Fingerprint::of(key)).chain(keyring.keys.keys().cloned()).collect();
@@ -131,7 +131,7 @@ impl Manifest {
         followed
     }
 
-    /// Gives or withdraws a server's acknowledgements, and takes the switches that need no operator. `keyring` must be durable
+    /// Adds or withdraws a server's acknowledgements, and performs the automatic switches. `keyring` must be durable
     /// and in use.
     pub(super) fn acknowledge(&mut self, keyring: &Keyring, members: &Members, now: i64) {
         for (kind, entry) in &mut self.entries {
@@ -154,8 +154,8 @@ impl Manifest {
         self.entries.entry(kind).or_default()
     }
 
-    /// Drops the old authority, and begins to replace the join tokens with `secrets`. Otherwise an old token could fetch the
-    /// new authority's key, because servers check only its secret.
+    /// Retires the old authority, and starts replacing the join tokens with `secrets`. Otherwise an old token could
+    /// fetch the new authority's key, because servers check only its secret.
     pub(super) fn retire_authority(
         &mut self,
         secrets: &[String; 2],
@@ -172,7 +172,7 @@ impl Manifest {
         tokens.try_for_each(|(kind, secret)| self.entry(kind).trust(kind, Fingerprint::of(secret), keyring, now))
     }
 
-    /// Returns the valid token of a kind, if `keyring` has it. Either the manifest or the keyring may be the more recent.
+    /// Returns the valid token of a kind, if `keyring` has it. Either the manifest or the keyring may be newer.
     pub(super) fn valid_token<'a>(&self, kind: KeyKind, keyring: &'a Keyring) -> Option<&'a str> {
         let agreed = self.entries.get(&kind).and_then(|entry| entry.slot.current.as_ref());
         let own = keyring.slot(kind).current.as_ref();
@@ -181,8 +181,8 @@ impl Manifest {
 }
 
 impl Entry {
-    /// Begins a rotation to `new`, unless one is in progress. A new key that this server could not fetch is replaced: it may
-    /// be lost with the server that made it, and nothing depends on it yet.
+    /// Starts a rotation to `new`, unless one is in progress. A new key that this server could not fetch is replaced:
+    /// it may have been lost with the server that created it, and nothing depends on it yet.
     pub(super) fn trust(
         &mut self,
         kind: KeyKind,
@@ -201,14 +201,15 @@ impl Entry {
         Ok(())
     }
 
-    /// Puts the new key to use. An old token ends at once.
+    /// Activates the new key. An old token becomes invalid immediately.
     pub(super) fn switch(&mut self, kind: KeyKind, members: &Members, now: i64) -> Result<(), Refusal> {
         let slot = Slot { next: None, current: self.slot.next.clone(), previous: self.slot.current.clone() };
         let waiting = self.waiting(members);
         let has_majority = 2 * members.voters.intersection(&self.acknowledged).count() > members.voters.len();
         match self.phase {
             Phase::Settled => return Err(Refusal::OutOfOrder(self.phase.next_command(kind))),
-            // A leak cannot wait for a server that is down, and that server needs no token to catch up.
+            // Revoking a leaked token cannot wait for a server that is down, and that server needs no token to catch
+            // up.
             Phase::Trusting if kind.is_token() && has_majority => {
                 self.enter(Phase::Settled, Slot { previous: None, ..slot }, now);
             }
@@ -247,7 +248,8 @@ impl Entry {
             )
         } else {
             format!(
-                "the cluster's {kind} is missing here; let this server reach the API of one that has it. If none has it, {}",
+                "the cluster's {kind} is missing here; let this server reach the API of one that has it. If none has \
+                 it, {}",
                 Remedy::RestoreSnapshot
             )
         }

@@ -1,5 +1,5 @@
-//! The keys that all servers share, and their rotation: join tokens, the administrator's token, the authority, the key of
-//! service accounts, and the key for encryption at rest.
+//! The keys that all servers share, and their rotation: join tokens, the administrator's token, the authority, the
+//! service account key, and the key for encryption at rest.
 //!
 //! ```text
 //! seaworthy rotate ─▶ endpoints ─▶ manifest in the store: fingerprints, phases, acknowledgements
@@ -7,8 +7,8 @@
 //!        other servers ── keys ─▶ follower ─▶ disk ─▶ ClusterSecrets ─▶ TLS, signers, authenticator, storage
 //! ```
 //!
-//! **Invariant:** keys travel only over mutually authenticated TLS, or to the holder of the server token. The store never has
-//! one (`tokens_and_the_encryption_key_rotate_on_all_servers` in tests/integration/rotation.rs).
+//! **Invariant:** keys travel only over mutually authenticated TLS, or to the holder of the server token. The store
+//! never contains one (`tokens_and_the_encryption_key_rotate_on_all_servers` in tests/integration/rotation.rs).
 
 mod authenticator;
 mod endpoints;

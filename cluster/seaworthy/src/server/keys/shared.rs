@@ -15,16 +15,16 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// User name under which a server asks another for keys.
+/// User name with which a server fetches keys from another.
 pub(super) const PEER_USER: &str = "seaworthy:keys";
 
-/// Time limit of such a request, which the other server answers from memory.
+/// Timeout for fetching keys, which the other server serves from memory.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Passes a keyring to a component.
 type Subscriber = Box<dyn Fn(&Keyring) -> Result<(), TlsError> + Send>;
 
-/// A handle of the keys that all servers of a cluster share. Its clones follow rotations together.
+/// A handle to the keys that all servers of a cluster share. All clones see each rotation.
 #[derive(Clone)]
 pub struct ClusterSecrets {
     /// The certificate authority.
@@ -35,8 +35,8 @@ pub struct ClusterSecrets {
 }
 
 impl ClusterSecrets {
-    /// Reads the keys of a data directory, or creates those of a new cluster. Asks the API servers `others` for encryption
-    /// keys that are missing from their file.
+    /// Reads the keys of a data directory, or creates those of a new cluster. Fetches encryption keys that are missing
+    /// from their file from the API servers `others`.
     pub(crate) async fn open(
         dir: &Dir,
         key_file: Option<&str>,
@@ -60,7 +60,7 @@ impl ClusterSecrets {
         Ok(Self { authority, keyring: Live::new(Arc::new(keyring)), subscribers: Arc::default(), files })
     }
 
-    /// Returns the keys as they are now.
+    /// Returns the current keys.
     pub(crate) fn keyring(&self) -> Arc<Keyring> {
         self.keyring.get()
     }
@@ -95,7 +95,7 @@ impl ClusterSecrets {
         Ok(())
     }
 
-    /// Makes `keyring` durable, and then puts it to use.
+    /// Makes `keyring` durable, and then activates it.
     pub(super) async fn install(&self, keyring: Keyring) -> Result<(), IdentityError> {
         if keyring == *self.keyring() {
             return Ok(());
@@ -115,7 +115,7 @@ impl fmt::Debug for ClusterSecrets {
     }
 }
 
-/// Returns the keyring of the API server at `server`, if it answers.
+/// Returns the keyring of the API server at `server`, if it responds.
 pub(super) async fn fetch(authority: &Authority, server: &str) -> Option<Keyring> {
     let client = client(authority, server).ok()?.with_limits(FETCH_TIMEOUT, 1);
     let response = client.request(Method::GET, "/seaworthy/keys/keyring", JSON, Vec::new().into()).await;

@@ -1,4 +1,4 @@
-//! A server's own name and addresses, and the list that its store starts with. Flags take precedence over `cluster.json`.
+//! A server's own name and addresses, and its store's initial member list. Flags take precedence over `cluster.json`.
 
 use super::{KnownCluster, Named};
 use crate::server::ServerProcessError;
@@ -15,7 +15,7 @@ pub(crate) async fn own(
 ) -> Result<Named, ServerProcessError> {
     let last = last.map(|last| &last.own).filter(|own| own.peer != roles::up_address().peer);
     let name = config.name.clone().or_else(|| last.map(|last| last.name.clone()));
-    let nameless = || wrong("the server's name is missing: set --name, or name in the configuration file");
+    let nameless = || config_error("the server's name is missing: set --name, or name in the configuration file");
     if !config.servers.is_empty() {
         return listed(&config.servers, &name.ok_or_else(nameless)?);
     }
@@ -27,9 +27,9 @@ pub(crate) async fn own(
             Err(error) => return Err(ServerProcessError::Io { file: format!("--join {server}"), error }),
         },
         (None, None, None) => {
-            return Err(wrong(
-                "no servers are given: set --address HOST for a single server, --join URL to join a cluster, or --server \
-                 NAME=HOST:PORT,HOST:PORT once for each server",
+            return Err(config_error(
+                "no servers are given: set --address HOST for a single server, --join URL to join a cluster, or \
+                 --server NAME=HOST:PORT,HOST:PORT once for each server",
             ));
         }
     };
@@ -43,7 +43,7 @@ pub(crate) async fn own(
 fn listed(servers: &[Named], name: &str) -> Result<Named, ServerProcessError> {
     servers.iter().find(|server| server.name == name).cloned().ok_or_else(|| {
         let names: Vec<&str> = servers.iter().map(|server| server.name.as_str()).collect();
-        wrong(&format!("the name {name} does not match any --server: {}", names.join(", ")))
+        config_error(&format!("the name {name} does not match any --server: {}", names.join(", ")))
     })
 }
 
@@ -56,7 +56,7 @@ async fn source_address(server: &str) -> io::Result<IpAddr> {
     Ok(socket.local_addr()?.ip())
 }
 
-/// Appends the servers whose addresses are not in `list` yet. Its order stays, because founders take their IDs from it.
+/// Appends the servers whose addresses are not in `list` yet. Preserves the order, from which founders take their IDs.
 pub(crate) fn extend(list: &mut Vec<Named>, servers: impl IntoIterator<Item = Named>) {
     for server in servers {
         let is_taken = |address: &String| list.iter().any(|listed| listed.peer == *address || listed.api == *address);
@@ -72,7 +72,7 @@ pub(crate) fn host(address: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-fn wrong(message: &str) -> ServerProcessError {
+fn config_error(message: &str) -> ServerProcessError {
     ServerProcessError::Config(message.to_owned())
 }
 
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_come_before_the_last_run_and_that_before_the_route_to_the_cluster() {
+    fn precedence_is_flags_then_last_run_then_source_address() {
         let own = |config: &_, last| rt::task::block_on(own(config, last)).map_err(|error| error.to_string());
         let last = KnownCluster::new(server("a", "old"), Vec::new(), Ranges::default(), None);
         let mut config = ServerProcessConfig::new("a", "dir", Vec::new());
@@ -104,14 +104,14 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_server_is_sought_at_both_addresses_but_no_address_is_listed_twice() {
+    fn a_moved_server_keeps_both_addresses_without_duplicates() {
         let mut list = vec![server("a", "x"), server("b", "y")];
         extend(&mut list, [server("c", "x"), server("b", "z")]);
         assert_eq!(list, [server("a", "x"), server("b", "y"), server("b", "z")]);
     }
 
     #[test]
-    fn a_host_is_what_comes_before_the_port() {
+    fn host_strips_the_port() {
         assert_eq!([host("a.example:1"), host("[::1]:1"), host("10.0.0.1:6443")], ["a.example", "::1", "10.0.0.1"]);
     }
 }

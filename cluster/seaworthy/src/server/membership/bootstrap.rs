@@ -1,7 +1,7 @@
-//! The steps of a server before its store opens: it obtains the cluster's keys and ranges, and with `--join` its servers.
+//! The startup steps before the store opens: fetch the cluster's keys and ranges, and with `--join` its servers.
 //!
-//! **Invariant:** a server takes its cluster's ranges or does not start (`a_server_takes_the_ranges_of_its_cluster_or_is_refused`
-//! in tests/integration/restores.rs).
+//! **Invariant:** a server uses its cluster's ranges or does not start
+//! (`a_server_takes_the_ranges_of_its_cluster_or_is_refused` in tests/integration/restores.rs).
 
 use super::census::Probed;
 use super::endpoint::Invitation;
@@ -21,8 +21,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 use store::roster::NO_PEER;
 
-/// Pause before the cluster is asked again.
-const RETRY: Duration = Duration::from_secs(2);
+/// Delay between requests to the cluster.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// A server whose directory is open.
 pub(crate) struct Bootstrap<'a> {
@@ -37,23 +37,24 @@ pub(crate) struct Bootstrapped {
     /// The servers for the store, including this one.
     pub(crate) list: Vec<Named>,
     pub(crate) known: KnownCluster,
-    /// A mistake in the configuration that does not stop the server.
+    /// A non-fatal configuration error.
     pub(crate) problem: Option<String>,
 }
 
-/// The keys in a directory, once the token has been considered.
+/// The state of a directory's keys after the token was checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Keys {
     /// There are none, and the server may create them.
     Absent,
     Kept,
-    /// They were kept, although the token is of another cluster.
+    /// The keys were kept, although the token belongs to another cluster.
     OfAnotherToken,
     Fetched,
 }
 
 impl Bootstrap<'_> {
-    /// Waits for the cluster if the directory needs anything from it. A member that restarts with its ranges asks nobody.
+    /// Waits for the cluster if the directory needs anything from it. A restarting member with its ranges sends no
+    /// request.
     pub(crate) async fn run(&self, last: Option<KnownCluster>) -> Result<Bootstrapped, ServerProcessError> {
         let config = self.config;
         let mut list = config.servers.clone();
@@ -66,7 +67,7 @@ impl Bootstrap<'_> {
         let apis = config.join.iter().chain(others.iter().map(|server| &server.api));
         let apis: Vec<String> = apis.filter(|api| **api != self.own.api).cloned().collect();
         if self.stage == Stage::Joining && apis.is_empty() {
-            return Err(nobody_to_join());
+            return Err(no_server_to_join());
         }
         let keys = self.obtain_keys(&others, &apis).await?;
 
@@ -81,18 +82,18 @@ impl Bootstrap<'_> {
         let ranges = match (invitation, remembered) {
             (Some(invitation), _) => {
                 self.check_store(&invitation)?;
-                self.check_namesake(&invitation).await?;
+                self.check_name_conflict(&invitation).await?;
                 if is_joining {
                     addresses::extend(&mut list, invitation.servers);
                 }
                 self.adopt(&[invitation.ranges])?
             }
             (None, Some(last)) if config.ranges(last.ranges) == last.ranges => last.ranges,
-            // The nodes of `up` end with it, and real ones need another range than hollow ones.
+            // The nodes of `up` stop with it, and real nodes need a different range than hollow ones.
             (None, Some(last)) if last.own.peer == NO_PEER || self.leaves_hollow_range(last.ranges) => {
                 self.adopt(&[Ranges { services: last.ranges.services, ..config.ranges(last.ranges) }])?
             }
-            // The directory may be the one that is wrong, from a release that did not check.
+            // The directory's ranges may be the wrong ones, written by a release that did not check.
             (None, Some(last)) => self.adopt(&[self.ranges_at(&apis).await, vec![last.ranges]].concat())?,
             (None, None) => {
                 let running = if keys == Keys::Absent { Vec::new() } else { self.ranges_at(&apis).await };
@@ -102,8 +103,8 @@ impl Bootstrap<'_> {
         };
         if ranges.pods.is_hollow() && config.pods.is_none() && last.is_none() && !self.is_on_loopback() {
             tracing::warn!(
-                "the pod range {} is for hollow nodes, and nodes with real containers cannot join; for those, restart all \
-                 servers with --pod-cidr {}",
+                "the pod range {} is for hollow nodes, and nodes with real containers cannot join; for those, restart \
+                 all servers with --pod-cidr {}",
                 ranges.pods,
                 PodRange::real()
             );
@@ -122,7 +123,7 @@ impl Bootstrap<'_> {
         list.iter().filter(|server| *server != self.own).cloned().collect()
     }
 
-    /// Returns whether the flags replace a range of hollow pods by one for real pods. The two have no address in common.
+    /// Returns whether the flags replace a hollow pod range with one for real pods. The two never overlap.
     fn leaves_hollow_range(&self, last: Ranges) -> bool {
         last.pods.is_hollow() && self.config.pods.is_some_and(|pods| !pods.is_hollow())
     }
@@ -138,7 +139,7 @@ impl Bootstrap<'_> {
         fitting.copied().ok_or_else(|| offered[0].contradicted())
     }
 
-    /// Returns the ranges of those servers that answer at once.
+    /// Returns the ranges of the servers that respond to the first attempt.
     async fn ranges_at(&self, apis: &[String]) -> Vec<Ranges> {
         let authority = Authority::existing(self.dir.path()).await.ok();
         let Some(tls) = authority.and_then(|it| it.client("admin", Some(MASTERS), Timestamp::now()).ok()) else {
@@ -160,8 +161,9 @@ impl Bootstrap<'_> {
         Err(ServerProcessError::Config(format!("the cluster {kind} --etcd flags: {}", Remedy::UseClusterSettings)))
     }
 
-    /// Refuses to replace a member that runs with a wrong clock. The store takes it for lost, because its handshakes fail.
-    async fn check_namesake(&self, invitation: &Invitation) -> Result<(), ServerProcessError> {
+    /// Refuses to replace a running member with a wrong clock. The store considers it lost, because its handshakes
+    /// fail.
+    async fn check_name_conflict(&self, invitation: &Invitation) -> Result<(), ServerProcessError> {
         let is_namesake = |it: &&Named| it.name == self.own.name && it.api != self.own.api;
         let Some(Named { name, api, .. }) = invitation.servers.iter().find(is_namesake) else { return Ok(()) };
         let tls = Authority::existing(self.dir.path()).await?.client("admin", Some(MASTERS), Timestamp::now())?;
@@ -173,7 +175,7 @@ impl Bootstrap<'_> {
         )))
     }
 
-    /// Leaves the directory with keys, or without any if the server may create them.
+    /// Ensures that the directory has keys, unless the server may create them.
     async fn obtain_keys(&self, others: &[Named], apis: &[String]) -> Result<Keys, ServerProcessError> {
         let has_keys = Keyring::is_in(self.dir).await?;
         let keyring = if has_keys { Some(Keyring::read_identities(self.dir).await?) } else { None };
@@ -195,7 +197,7 @@ impl Bootstrap<'_> {
                 }
             }
             (Some(keyring), Some(token)) if keyring.token(Role::Server)? == *token => Keys::Kept,
-            (_, Some(_)) if apis.is_empty() => return Err(nobody_to_join()),
+            (_, Some(_)) if apis.is_empty() => return Err(no_server_to_join()),
             (_, Some(token)) => {
                 self.fetch_keys(apis, token).await?;
                 Keys::Fetched
@@ -209,13 +211,13 @@ impl Bootstrap<'_> {
                 Err(error @ JoinError::Unreachable(_)) => join::warn_of_waiting(Role::Server, &error),
                 answer => break answer?,
             }
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
         };
         let key_file = self.config.options.encryption_key_file.as_deref();
         Ok(keyring.write(self.dir, key_file).await?)
     }
 
-    /// Waits for an invitation. Returns `None` if a listed server is of a release that has none.
+    /// Waits for an invitation. Returns `None` if a listed server runs a release without invitations.
     async fn invitation(&self, apis: &[String]) -> Result<Option<Invitation>, ServerProcessError> {
         loop {
             // Each attempt has a new certificate, because the clock may have been corrected.
@@ -231,7 +233,7 @@ impl Bootstrap<'_> {
                 }
                 Err(error) => return Err(ClusterError::Closed(error.message).into()),
             }
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -256,7 +258,7 @@ fn token_missing() -> ServerProcessError {
     ServerProcessError::Config(format!("--join needs a copy of a server's file server-token; {}", Remedy::GiveToken))
 }
 
-fn nobody_to_join() -> ServerProcessError {
+fn no_server_to_join() -> ServerProcessError {
     ServerProcessError::Config(format!(
         "this server is to join a cluster, but no other server is given; {}",
         Remedy::GiveJoin

@@ -1,4 +1,4 @@
-//! Finds out whether a cluster still runs, before a restore or a recovery takes its place.
+//! Checks whether a cluster is still running, before a restore or a recovery replaces it.
 //!
 //! ```text
 //! known addresses ─▶ probe ─▶ the members that they list ─▶ probe ... ─▶ Census ─▶ an Obstacle, or none
@@ -22,10 +22,10 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-/// Time limit of a handshake or a request. Servers answer from memory, after at most a second's wait for a majority.
+/// Timeout of a handshake or a request. Servers respond from memory, after waiting at most a second for a majority.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Number of addresses after which no further lists are followed: several times the largest cluster.
+/// Maximum number of addresses to probe: several times the size of the largest cluster.
 const MAX_ADDRESSES: usize = 64;
 
 /// The results of probes, by the address of the API server.
@@ -34,10 +34,10 @@ pub(crate) struct Census(pub(crate) BTreeMap<String, Probed>);
 /// The result of a probe.
 #[derive(Clone, Debug)]
 pub(crate) enum Probed {
-    Answered(Answer),
-    /// A server runs, but a certificate is not valid by the clock of the other side.
+    Answered(ServerInfo),
+    /// A server is running, but a certificate is not valid by the other side's clock.
     WrongClock(String),
-    /// A server runs, but cannot be asked for another reason, such as a rotated authority.
+    /// A server is running, but cannot be queried for another reason, such as a rotated authority.
     Closed {
         why: String,
         is_ready: bool,
@@ -45,9 +45,9 @@ pub(crate) enum Probed {
     Silent(String),
 }
 
-/// A server's account of itself.
+/// The state that a server reports about itself.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ServerInfo {
     /// Its ID, or 0 until it has joined.
     pub(crate) member: u64,
     pub(crate) has_leader: bool,
@@ -56,19 +56,19 @@ pub(crate) struct Answer {
     pub(crate) list: Option<MemberList>,
 }
 
-/// The reason why no new cluster may take the place of the old one. It prints what was seen.
+/// The reason why a new cluster must not replace the old one. Its message describes what was observed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// The cluster runs.
+    /// The cluster is running.
     Running(String),
-    /// A server runs, and a clock keeps it from being asked.
+    /// A server is running, but cannot be queried because of clock skew.
     Clock(String),
-    /// A server runs, and neither serves nor can be asked.
+    /// A server is running, but is not ready and cannot be queried.
     Unknown(String),
 }
 
 impl Census {
-    /// Asks the API servers at `addresses` and those that they know, as an administrator of `authority`.
+    /// Probes the API servers at `addresses` and those that they list, as an administrator of `authority`.
     pub(crate) async fn take(mut addresses: BTreeSet<String>, authority: &Authority) -> Result<Self, TlsError> {
         let tls = authority.client("admin", Some(MASTERS), Timestamp::now())?;
         let mut census = Self(BTreeMap::new());
@@ -80,23 +80,23 @@ impl Census {
         Ok(census)
     }
 
-    /// Returns the most telling sign that the cluster runs, or may run.
+    /// Returns the strongest evidence that the cluster is, or may be, running.
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {
         let of_server = |(address, probed): (&String, &Probed)| match probed {
-            Probed::Answered(answer @ Answer { has_leader: true, revision, .. }) => Some((
+            Probed::Answered(answer @ ServerInfo { has_leader: true, revision, .. }) => Some((
                 0,
                 Obstacle::Running(format!(
                     "{} at {address} has a leader and is at revision {revision}, so a majority is running",
                     answer.name()
                 )),
             )),
-            Probed::Answered(answer) => self.electorate(answer).map(|names| {
+            Probed::Answered(answer) => self.running_majority(answer).map(|names| {
                 (1, Obstacle::Running(format!("a majority is running and about to elect a leader: {names}")))
             }),
             Probed::Closed { why, is_ready } => {
                 let seen = format!(
-                    "runs at {address} but cannot be asked ({why}). It may be of this cluster, after a rotation of the \
-                     certificate authority"
+                    "runs at {address} but cannot be asked ({why}). It may be of this cluster, after a rotation of \
+                     the certificate authority"
                 );
                 Some(if *is_ready {
                     (2, Obstacle::Running(format!("a server with a leader {seen}")))
@@ -107,7 +107,8 @@ impl Census {
             Probed::WrongClock(why) => Some((
                 3,
                 Obstacle::Clock(format!(
-                    "a server runs at {address} but cannot be asked, because its clock and this machine's disagree ({why})"
+                    "a server runs at {address} but cannot be asked, because its clock and this machine's disagree \
+                     ({why})"
                 )),
             )),
             Probed::Silent(_) => None,
@@ -116,16 +117,16 @@ impl Census {
     }
 
     /// Returns the names of the running voters in a server's list, if they are a majority.
-    fn electorate(&self, answer: &Answer) -> Option<String> {
+    fn running_majority(&self, answer: &ServerInfo) -> Option<String> {
         let list = answer.list.as_ref()?;
-        let is_fellow = |other: &Answer| other.list.as_ref().is_some_and(|its| its.cluster_id == list.cluster_id);
+        let is_fellow = |other: &ServerInfo| other.list.as_ref().is_some_and(|its| its.cluster_id == list.cluster_id);
         let runs = |id| self.answers().any(|(_, other)| other.member == id && is_fellow(other));
         let voters = list.members.iter().filter(|it| matches!(it.role, MemberRole::Voter | MemberRole::Leader));
         let running: Vec<&str> = voters.clone().filter(|it| runs(it.id)).map(|it| it.server.name.as_str()).collect();
         (2 * running.len() > voters.count()).then(|| running.join(", "))
     }
 
-    fn answers(&self) -> impl Iterator<Item = (&String, &Answer)> {
+    fn answers(&self) -> impl Iterator<Item = (&String, &ServerInfo)> {
         self.0.iter().filter_map(|(address, probed)| match probed {
             Probed::Answered(answer) => Some((address, answer)),
             Probed::WrongClock(_) | Probed::Closed { .. } | Probed::Silent(_) => None,
@@ -133,7 +134,7 @@ impl Census {
     }
 }
 
-impl Answer {
+impl ServerInfo {
     fn name(&self) -> &str {
         let own = self.list.iter().flat_map(|list| &list.members).find(|it| it.id == self.member);
         own.map_or("the server", |own| &own.server.name)
@@ -141,7 +142,8 @@ impl Answer {
 }
 
 impl Obstacle {
-    /// Returns the refusal of a command. `loss` says what it could lose, and `instead` what to do if the cluster runs.
+    /// Returns a command's error message. `loss` describes what it could lose, and `instead` the alternative if the
+    /// cluster is running.
     pub(crate) fn refusal(&self, loss: &str, instead: &str) -> String {
         let next = match self {
             Self::Running(_) => instead.to_owned(),
@@ -149,8 +151,8 @@ impl Obstacle {
             Self::Unknown(_) => format!("If that cluster can go on, {}", Remedy::StartAsUsual),
         };
         format!(
-            "{self}. {loss}, and two clusters would share their credentials. Nothing was changed. {next}. To give up that \
-             cluster, stop all of its servers first; --force goes ahead beside them"
+            "{self}. {loss}, and two clusters would share their credentials. Nothing was changed. {next}. To give up \
+             that cluster, stop all of its servers first; --force goes ahead beside them"
         )
     }
 
@@ -173,7 +175,7 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// Runs `ask` for all addresses at once.
+/// Runs `ask` for all addresses concurrently.
 pub(super) async fn each<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     addresses: BTreeSet<String>,
     ask: impl Fn(String) -> F,
@@ -186,7 +188,7 @@ pub(super) async fn each<T: Send + 'static, F: Future<Output = T> + Send + 'stat
     results
 }
 
-/// Asks a server. Whatever completes a TLS handshake counts as running.
+/// Probes a server. Any peer that completes a TLS handshake counts as running.
 pub(super) async fn probe(address: String, tls: ClientTls) -> Probed {
     match timeout(TIMEOUT, TcpStream::connect_secured(&address, &tls)).await {
         Ok(Ok(_)) => {}
@@ -202,21 +204,21 @@ pub(super) async fn probe(address: String, tls: ClientTls) -> Probed {
     }
     match ask(address, tls).await {
         Ok(answer) => Probed::Answered(answer),
-        // A server whose certificate is of this authority also trusts it.
+        // A server whose certificate is from this authority also trusts it.
         Err(error) if error.code() == 401 => Probed::WrongClock("it rejects a certificate of this moment".to_owned()),
         Err(error) => Probed::Closed { why: error.to_string(), is_ready: false },
     }
 }
 
-/// Returns whether a server that cannot be verified is ready, or `None` if nothing there speaks TLS. Sends no credentials.
+/// Returns whether an unverified server is ready, or `None` if the address does not speak TLS. Sends no credentials.
 async fn readiness(address: &str) -> Option<bool> {
     let tls = ClientTls::without_verification().ok()?;
     timeout(TIMEOUT, TcpStream::connect_secured(address, &tls)).await.ok()?.ok()?;
     Some(is_ready(&client_of(address.to_owned(), tls)).await)
 }
 
-/// Asks a server for its account, which it also gives without a leader.
-async fn ask(address: String, tls: ClientTls) -> Result<Answer, client::Error> {
+/// Fetches a server's state, which is available even without a leader.
+async fn ask(address: String, tls: ClientTls) -> Result<ServerInfo, client::Error> {
     /// The part of `/debug/view` that matters here. Every release serves it.
     #[derive(Deserialize)]
     struct ServerView {
@@ -239,7 +241,7 @@ async fn ask(address: String, tls: ClientTls) -> Result<Answer, client::Error> {
         Err(error) if error.code() == 404 => None,
         list => Some(list?),
     };
-    Ok(Answer { member, has_leader, revision, list })
+    Ok(ServerInfo { member, has_leader, revision, list })
 }
 
 pub(super) fn client_of(address: String, tls: ClientTls) -> Client {
@@ -260,15 +262,16 @@ mod tests {
     use super::*;
     use crate::server::membership::{MemberInfo, Named};
 
-    /// Returns the remedies of a command and of a first start. Each character is a voter: `v` without a leader, `L` with one,
-    /// `e` empty, `c` with a wrong clock, `R` ready with another authority, `r` the same but not ready, `-` silent.
+    /// Returns the remedies of a command and of a first start. Each character is a voter: `v` without a leader, `L`
+    /// with one, `e` empty, `c` with a wrong clock, `R` ready with another authority, `r` the same but not ready, `-`
+    /// unreachable.
     fn remedies(servers: &str) -> Option<[Vec<Remedy>; 2]> {
         let server = |id| Named { name: format!("s{id}"), peer: String::new(), api: format!("s{id}:6443") };
         let members =
             (1..=servers.len() as u64).map(|id| MemberInfo { id, server: server(id), role: MemberRole::Voter });
         let list = Some(MemberList { cluster_id: String::new(), members: members.collect() });
         let answered =
-            |member, has_leader| Probed::Answered(Answer { member, has_leader, revision: 1, list: list.clone() });
+            |member, has_leader| Probed::Answered(ServerInfo { member, has_leader, revision: 1, list: list.clone() });
         let probed = |(id, kind)| match kind {
             'v' | 'L' => (server(id).api, answered(id, kind == 'L')),
             'e' => (server(id).api, answered(0, false)),
@@ -281,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_a_majority_or_a_server_that_cannot_be_asked_is_in_the_way() {
+    fn a_leader_a_majority_or_an_unverifiable_server_is_an_obstacle() {
         use Remedy::{CorrectClock, GiveToken, KeepOneCluster, Rejoin, RepeatCommand, StartAsUsual};
         assert_eq!(["---", "v--", "vee", "vv--"].map(remedies), [None, None, None, None]);
         for running in ["--L", "vv-", "cR-", "cL-"] {

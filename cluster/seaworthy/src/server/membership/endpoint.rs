@@ -19,7 +19,7 @@ use std::time::Duration;
 use store::roster::RosterEntry;
 use store::server::MembershipError;
 
-/// Time for which a listing waits for a majority, before it shows what this server knows.
+/// Time that a listing waits for a majority before it falls back to local state.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The members of a cluster, as one server knows them.
@@ -35,14 +35,14 @@ pub struct MemberList {
 /// A member of the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberInfo {
-    /// Its ID, which belongs to its disk; 0 if the server that was asked has not joined yet.
+    /// Its ID, which is tied to its disk; 0 if the responding server has not joined yet.
     pub id: u64,
     #[serde(flatten)]
     pub server: Named,
     pub role: MemberRole,
 }
 
-/// The part of a member in Raft.
+/// The Raft role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum MemberRole {
@@ -52,9 +52,9 @@ pub enum MemberRole {
     Voter,
     /// Receives the log, and becomes a voter once it has caught up.
     Learner,
-    /// Configured on a server that has not joined yet, which cannot know more.
+    /// Only known from the configuration of a server that has not joined yet.
     Listed,
-    /// Takes no part, because the state is in an external etcd.
+    /// Not a Raft member, because the state is in an external etcd.
     Stateless,
 }
 
@@ -82,7 +82,7 @@ pub(super) struct Invitation {
 }
 
 impl MemberRole {
-    /// Returns the word in tables and JSON.
+    /// Returns the name used in tables and JSON.
     pub fn name(self) -> &'static str {
         match self {
             MemberRole::Leader => "leader",
@@ -121,7 +121,7 @@ impl Area for Tracker {
 }
 
 impl Tracker {
-    /// Lists the members: the current ones if a majority answers, and otherwise the last known ones.
+    /// Lists the members: the current ones if a majority responds, and otherwise the last known ones.
     pub(crate) async fn members(&self) -> MemberList {
         if self.store.has_leader() {
             drop(timeout(CATCH_UP_TIMEOUT, self.store.tree()).await);
@@ -134,7 +134,7 @@ impl Tracker {
             StoreHandle::Etcd(_) => BTreeMap::new(),
         };
         let info = |(&id, entry): (&u64, &RosterEntry)| {
-            // The roster follows a move only while there is a leader, and that of `up` has no real addresses.
+            // The roster records a new address only while there is a leader, and that of `up` has no real addresses.
             let address = reported.get(&id).filter(|it| it.name == entry.address.name).unwrap_or(&entry.address);
             let server = if id == member { own.clone() } else { Named::from(address) };
             if is_listed {

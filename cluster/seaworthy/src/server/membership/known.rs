@@ -1,5 +1,5 @@
-//! `cluster.json`: a data directory's memory of its cluster. It is outside the store, because it is needed to open the
-//! store, to replace a damaged one, and by commands while the server runs.
+//! `cluster.json`: the last known state of a data directory's cluster. It is outside the store, because it is needed to
+//! open the store, to replace a damaged one, and by commands while the server runs.
 
 use crate::server::ServerProcessError;
 use apiserver::ServiceCidr;
@@ -14,10 +14,10 @@ use store::server::MemberAddress;
 
 const FILE: &str = "cluster.json";
 
-/// Number of removed servers whose names are kept: enough to replace the largest cluster twice.
+/// Maximum number of names of removed servers to keep: enough to replace the largest cluster twice.
 const MAX_FORMER: usize = 14;
 
-/// Number of addresses of related clusters that are kept: those of three of the largest.
+/// Maximum number of addresses of related clusters to keep: enough for three clusters of the largest size.
 const MAX_RELATIVES: usize = 21;
 
 /// The cluster as its server saw it last.
@@ -28,10 +28,10 @@ pub(crate) struct KnownCluster {
     pub(crate) ranges: Ranges,
     /// [`Roster::family`], once a roster has been agreed.
     pub(crate) family: Option<u64>,
-    /// Names of removed servers, the latest first. They tell a repeated removal from a mistyped name.
+    /// Names of removed servers, newest first. They distinguish a repeated removal from a mistyped name.
     pub(crate) former: Vec<String>,
-    /// API addresses at which another cluster with the same credentials may run, the latest first: those of the cluster that
-    /// this one was restored or recovered from, and those that this directory had before it was moved or copied.
+    /// API addresses at which another cluster with the same credentials may run, newest first: those of the cluster
+    /// that this one was restored or recovered from, and those that this directory had before it was moved or copied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) relatives: Vec<String>,
     /// True from a restore or a recovery without `--force` until a start has found the old cluster gone.
@@ -59,7 +59,7 @@ pub(crate) struct Ranges {
 }
 
 impl KnownCluster {
-    /// Returns the knowledge with which a server starts. It keeps the history of the last run.
+    /// Returns the state with which a server starts. It keeps the history of the last run.
     pub(crate) fn new(own: Named, others: Vec<Named>, ranges: Ranges, last: Option<Self>) -> Self {
         let Some(last) = last else {
             let (former, relatives) = Default::default();
@@ -70,7 +70,7 @@ impl KnownCluster {
         Self { own, others, ranges, relatives, ..last }
     }
 
-    /// Returns the knowledge of the only server of a cluster that succeeds this one. `roster` is that of its state.
+    /// Returns the state for the only server of a successor cluster. `roster` is the roster of the restored store.
     pub(crate) fn succeeded(&self, roster: Option<&Roster>, is_forced: bool) -> Self {
         let members = roster.iter().flat_map(|roster| roster.members.values()).map(|entry| &entry.address);
         let members = members.filter(|address| address.peer != NO_PEER).map(|address| address.client.clone());
@@ -104,7 +104,7 @@ impl KnownCluster {
         [&self.own].into_iter().chain(&self.others).map(|server| server.api.clone()).collect()
     }
 
-    /// Returns the knowledge after member `own` has seen a roster, or `None` if the roster is of another cluster.
+    /// Returns the state after member `own` has seen a roster, or `None` if the roster belongs to another cluster.
     pub(super) fn updated(&self, roster: &Roster, own: u64) -> Option<Self> {
         if !roster.is_agreed() {
             return Some(self.clone());
@@ -130,14 +130,14 @@ impl Ranges {
     pub(crate) fn contradicted(self) -> ServerProcessError {
         let Self { pods, services } = self;
         ServerProcessError::Config(format!(
-            "the cluster has --pod-cidr {pods} and --service-cidr {services}, and other ranges would give out addresses \
-             that do not work; {}",
+            "the cluster has --pod-cidr {pods} and --service-cidr {services}, and other ranges would give out \
+             addresses that do not work; {}",
             Remedy::UseClusterSettings
         ))
     }
 }
 
-/// Keeps the first of the addresses, each once.
+/// Removes duplicate addresses, and keeps at most [`MAX_RELATIVES`].
 pub(super) fn bounded(addresses: impl Iterator<Item = String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     addresses.filter(|address| seen.insert(address.clone())).take(MAX_RELATIVES).collect()
@@ -159,7 +159,7 @@ fn failed(data_dir: &str, error: io::Error) -> ServerProcessError {
     ServerProcessError::Io { file: format!("{data_dir}/{FILE}"), error }
 }
 
-/// Serializes a value in the form that its flag has.
+/// Serializes a value in the syntax of its flag.
 mod text {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};

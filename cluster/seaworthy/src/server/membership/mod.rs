@@ -1,13 +1,14 @@
-//! A server's place in its cluster. The store decides who is a member; this module gets a process to it and follows it.
+//! A server's cluster membership. The store decides on members; this module connects a process to it and tracks
+//! changes.
 //!
 //! | module | job |
 //! |---|---|
-//! | `stage` | tells a directory that may found a cluster from one that has been part of one |
-//! | `addresses` | combines flags and memory into this server's addresses and the list for the store |
+//! | `stage` | distinguishes a directory that may found a cluster from one that has been part of one |
+//! | `addresses` | combines flags and saved state into this server's addresses and the list for the store |
 //! | `bootstrap` | obtains the keys and the settings of an existing cluster |
-//! | `strangers` | notices listed servers that have another certificate authority |
-//! | `census` | finds out whether a cluster still runs, before another takes its place |
-//! | `neighbours` | notices other clusters with the same credentials, and members that have moved |
+//! | `strangers` | detects listed servers that have another certificate authority |
+//! | `census` | checks whether a cluster is still running, before another replaces it |
+//! | `neighbours` | detects other clusters with the same credentials, and members that have moved |
 //! | `settings` | compares the settings that all servers must share |
 //! | `known`, `tracker` | keep the roster in `cluster.json` |
 //! | `endpoint` | lists and removes members |
@@ -39,12 +40,14 @@ pub(crate) use known::{KnownCluster, Ranges};
 pub(crate) use stage::Stage;
 pub(crate) use tracker::Tracker;
 
-/// The reason why a server cannot be part of its cluster, as a sentence for the operator.
+/// The reason why a server cannot be part of its cluster. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     /// A listed server runs, and this one has neither its keys nor a token.
     #[error(
-        "{0} is running, so a cluster exists; {remedy}. The token is the file server-token in that server's data directory", remedy = Remedy::GiveToken
+        "{0} is running, so a cluster exists; {remedy}. The token is the file server-token in that server's data \
+         directory",
+        remedy = Remedy::GiveToken
     )]
     Exists(String),
     /// Most of the listed servers serve a cluster whose certificates this one cannot verify.
@@ -53,7 +56,7 @@ pub enum ClusterError {
          To join them with their token, {remedy}", remedy = Remedy::Rejoin
     )]
     ForeignAuthority(String),
-    /// The store is of another cluster than the directory around it.
+    /// The store belongs to a different cluster than the rest of the data directory.
     #[error(
         "{0}/store belongs to another cluster than the rest of {0}. {remedy}", remedy = Remedy::RejoinOrRecover
     )]
@@ -69,13 +72,13 @@ pub enum ClusterError {
         "{0} has a store but not the cluster's keys; {remedy} to fetch them", remedy = Remedy::GiveToken
     )]
     KeysMissing(String),
-    /// The directory was restored or recovered and has not served yet, and the cluster that it is to succeed may run.
+    /// The directory was restored or recovered and has not served yet, and the original cluster may be running.
     #[error(
         "{dir} was restored or recovered, but {obstacle}. It lacks the later writes, and would serve as a second cluster \
          with the same credentials. {}", obstacle.remedy()
     )]
     StillRuns { dir: String, obstacle: Obstacle },
-    /// The servers do not take another one.
+    /// The cluster does not accept another server.
     #[error("cannot join the cluster: {0}")]
     Closed(String),
 }

@@ -1,11 +1,11 @@
-//! Keeps asking at the addresses that a server knows besides those of its running fellows: from its flags, its roster and
-//! its past. Another cluster with the same credentials there is reported, and the own one tells where its members have moved.
+//! Periodically probes the addresses in a server's flags, roster and history, except those of its running peers. It
+//! reports other clusters with the same credentials, and learns where members of its own cluster have moved.
 //!
-//! Often only one of two clusters knows the other's addresses, so a server that finds another cluster introduces itself there.
+//! Often only one of two clusters knows the other's addresses, so a server that finds another cluster sends it its own.
 //!
-//! The answers never stop a server. Each of two clusters may have writes that the other lacks.
+//! The results never stop a server, because each of two clusters may have writes that the other lacks.
 
-use super::census::{self, Answer, Probed};
+use super::census::{self, Probed, ServerInfo};
 use super::{KnownCluster, Tracker};
 use client::{Client, JSON, Method};
 use remedy::Remedy;
@@ -15,11 +15,11 @@ use rt::tls::ClientTls;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Pause between two rounds. A healthy cluster that was never restored or moved usually has nobody to ask.
-const INTERVAL: Duration = Duration::from_secs(2);
+/// Delay between rounds. A healthy cluster that was never restored or moved usually has no address to probe.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// This server, as far as it tells its own cluster from others.
-struct Own {
+/// The facts by which this server distinguishes its own cluster from others.
+struct LocalServer {
     /// The cluster's ID in hexadecimal, and the one that members show before they have learned the roster.
     cluster_ids: [String; 2],
     member: u64,
@@ -27,31 +27,31 @@ struct Own {
     has_leader: bool,
 }
 
-/// The relation of an answering server to this one.
+/// The relation of a responding server to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Relation {
     Fellow,
     /// Its cluster has another ID: one of the two was restored or recovered.
     Rival,
-    /// Its cluster has the same ID and works with another server in this one's place, as after the copy of a directory.
-    /// A fellow that has not learned of a move yet looks the same for a moment.
+    /// Its cluster has the same ID, but another server in this one's place, as after copying a directory. A peer that
+    /// has not learned of a move yet briefly looks the same.
     Twin,
 }
 
-/// Asks forever. `given` are the API servers in the flags, and `tls` has an administrator's certificate.
+/// Probes forever. `given` are the API servers in the flags, and `tls` has an administrator's certificate.
 pub(crate) async fn watch(tracker: Tracker, given: Vec<String>, tls: ClientTls) {
     let mut suspects = BTreeSet::new();
     loop {
         let (store, known) = (&tracker.store, tracker.known());
         let asked = addresses(store, &known, &[given.clone(), tracker.introduced()].concat());
         let answers = census::each(asked, |address| census::probe(address, tls.clone())).await;
-        // `status` reports a stranger in a member's place by itself.
+        // `status` already reports a foreign server at a member's address.
         let is_stranger = |address: &&String| {
             matches!(answers.get(*address), Some(Probed::Closed { is_ready: true, .. }))
                 && !known.api_servers().contains(address)
         };
         let strangers: BTreeSet<String> = given.iter().filter(is_stranger).map(|it| stranger_problem(it)).collect();
-        let own = Own::of(store, known.own.api.clone());
+        let own = LocalServer::of(store, known.own.api.clone());
         let (mut rivals, mut peers, mut twins) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for (address, answer) in answers {
             let Probed::Answered(answer) = answer else { continue };
@@ -76,17 +76,17 @@ pub(crate) async fn watch(tracker: Tracker, given: Vec<String>, tls: ClientTls) 
         }
         let introduce = |address| introduce(census::client_of(address, tls.clone()), known.own.api.clone());
         census::each(rivals.into_values().flatten().collect(), introduce).await;
-        sleep(INTERVAL).await;
+        sleep(PROBE_INTERVAL).await;
     }
 }
 
-/// Tells a server where this one is. The next round repeats it, so errors do not matter.
+/// Sends this server's address to another. The next round repeats it, so errors are ignored.
 async fn introduce(client: Client, own_api: String) {
     let body = serde_json::Value::from(own_api).to_string();
     drop(client.request(Method::POST, "/seaworthy/members/introduce", JSON, body.into_bytes().into()).await);
 }
 
-/// Returns the addresses to ask. Fellows are left out while all of them run.
+/// Returns the addresses to probe. Omits peers while all of them are running.
 fn addresses(store: &StoreHandle, known: &KnownCluster, given: &[String]) -> BTreeSet<String> {
     let running = store.running();
     let is_whole = store.has_leader() && store.roster().members.keys().all(|id| running.contains(id));
@@ -95,7 +95,7 @@ fn addresses(store: &StoreHandle, known: &KnownCluster, given: &[String]) -> BTr
     all.filter(|api| **api != known.own.api && !(is_whole && fellows.contains(api))).cloned().collect()
 }
 
-impl Own {
+impl LocalServer {
     /// Returns `None` until the server knows its cluster.
     fn of(store: &StoreHandle, api: String) -> Option<Self> {
         let (roster, member) = (store.roster(), store.member());
@@ -107,8 +107,8 @@ impl Own {
         (roster.is_agreed() && member != 0).then(|| Self { cluster_ids, member, api, has_leader: store.has_leader() })
     }
 
-    /// Returns `None` for a server that is in no cluster yet, or does not name it.
-    fn relation(&self, answer: &Answer) -> Option<Relation> {
+    /// Returns `None` for a server that is not in a cluster yet, or does not report its ID.
+    fn relation(&self, answer: &ServerInfo) -> Option<Relation> {
         let list =
             answer.list.as_ref().filter(|list| list.members.iter().any(|it| it.id != 0) && answer.member != 0)?;
         let lists_this = list.members.iter().any(|it| it.id == self.member && it.server.api == self.api);
@@ -124,8 +124,9 @@ impl Own {
 
 fn problem(cluster_id: &str, addresses: &[String]) -> String {
     format!(
-        "another cluster with the same credentials runs at {}, with the ID {cluster_id}. Each lacks the other's writes, so \
-         save a snapshot of both; then {}. Agents that have followed the other say in their logs how to return",
+        "another cluster with the same credentials runs at {}, with the ID {cluster_id}. Each lacks the other's \
+         writes, so save a snapshot of both; then {}. Agents that have followed the other say in their logs how to \
+         return",
         addresses.join(" and "),
         Remedy::KeepOneCluster
     )
@@ -133,8 +134,8 @@ fn problem(cluster_id: &str, addresses: &[String]) -> String {
 
 fn stranger_problem(address: &str) -> String {
     format!(
-        "its flags name {address}, where a cluster with other credentials runs. If that machine was given up, correct the \
-         flags; otherwise {}",
+        "its flags name {address}, where a cluster with other credentials runs. If that machine was given up, correct \
+         the flags; otherwise {}",
         Remedy::KeepOneCluster
     )
 }
@@ -145,13 +146,18 @@ mod tests {
     use crate::server::membership::{MemberInfo, MemberList, MemberRole, Named};
 
     #[test]
-    fn a_copy_differs_from_a_fellow_that_has_not_learned_of_a_move() {
+    fn a_copy_differs_from_a_peer_that_has_not_learned_of_a_move() {
         let relation = |has_leader, cluster_id: &str, member, api: &str| {
-            let own = Own { cluster_ids: ["a", "b"].map(str::to_owned), member: 1, api: "here".to_owned(), has_leader };
+            let own = LocalServer {
+                cluster_ids: ["a", "b"].map(str::to_owned),
+                member: 1,
+                api: "here".to_owned(),
+                has_leader,
+            };
             let server = Named { name: String::new(), peer: String::new(), api: api.to_owned() };
             let members = vec![MemberInfo { id: 1, server, role: MemberRole::Voter }];
             let list = Some(MemberList { cluster_id: cluster_id.to_owned(), members });
-            own.relation(&Answer { member, has_leader: true, revision: 1, list })
+            own.relation(&ServerInfo { member, has_leader: true, revision: 1, list })
         };
         assert_eq!(relation(true, "a", 1, "here"), Some(Relation::Fellow), "itself, behind a load balancer");
         assert_eq!(relation(true, "b", 2, "here"), Some(Relation::Fellow));

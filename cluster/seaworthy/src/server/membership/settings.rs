@@ -6,10 +6,10 @@ use remedy::Remedy;
 use roles::{Failover, StoreHandle};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Values by flag; an empty one if the flag is not set. Releases compare them, so their form must stay.
+/// Values by flag, empty if the flag is not set. Different releases compare them, so their format must not change.
 pub(crate) type Settings = BTreeMap<String, String>;
 
-/// Stands for all flags of failover.
+/// The key that represents all failover flags.
 const FAILOVER: &str = "the failover setting";
 
 /// Returns the settings of a server. None is secret.
@@ -48,7 +48,7 @@ pub(crate) fn of(ranges: Ranges, options: &ServerOptions) -> Settings {
     settings.into_iter().map(|(flag, value)| (flag.to_owned(), value)).collect()
 }
 
-/// Returns the settings that a server reports. For failover, that is the cluster's setting unless its own flags differ from it.
+/// Returns the settings that a server reports. For failover, that is the cluster's setting unless its own flags differ.
 pub(super) fn reported(own: &Settings, store: &StoreHandle) -> Settings {
     let failover = Failover::after_restart(own.get(FAILOVER).and_then(|flags| flags.parse().ok()), store);
     own.clone().into_iter().chain([(FAILOVER.to_owned(), failover.to_string())]).collect()
@@ -59,8 +59,8 @@ fn set(values: impl IntoIterator<Item = impl ToString>) -> String {
     Vec::from_iter(values.into_iter().map(|value| value.to_string()).collect::<BTreeSet<_>>()).join(",")
 }
 
-/// Returns a problem for each value that differs from that of most servers, or among equals from that of the first. A server
-/// that does not report a flag, such as one of an older release, agrees with all.
+/// Returns a problem for each value that differs from the most common one. The first server breaks ties. A server that
+/// does not report a flag, such as one of an older release, matches any value.
 pub(crate) fn differences(servers: &[(&str, &Settings)]) -> Vec<String> {
     let flags: BTreeSet<&String> = servers.iter().flat_map(|(_, settings)| settings.keys()).collect();
     let mut problems = Vec::new();
@@ -89,7 +89,7 @@ mod tests {
     use expect_test::expect;
 
     #[test]
-    fn the_fewer_and_the_later_servers_are_to_change() {
+    fn the_minority_is_reported_and_the_first_server_breaks_ties() {
         let usual = of(Ranges::default(), &ServerOptions::default());
         let mut options = ServerOptions::default();
         options.disabled.insert("traefik").unwrap();

@@ -1,6 +1,6 @@
-//! The file `provisional`, which marks a directory from before its first keys until its store has an ID.
+//! The marker file `provisional`, which exists from before a directory's first keys until its store has an ID.
 //!
-//! Keys without the mark therefore prove that a directory has been part of a cluster, also one of an older release.
+//! Keys without the marker therefore prove that a directory has been part of a cluster, even with an older release.
 
 use crate::data_dir::UNFINISHED;
 use crate::pki::keyring::Keyring;
@@ -18,7 +18,7 @@ const JOINING: &str = "joining\n";
 pub(crate) enum Stage {
     /// It may found a cluster with the listed servers.
     Founding,
-    /// It was told to join a cluster that exists.
+    /// It is configured to join an existing cluster.
     Joining,
     /// Its store has an ID.
     Member,
@@ -51,7 +51,7 @@ impl Stage {
         Ok((has_final_keys || has_store(&dir).await?) && !dir.exists(UNFINISHED).await.map_err(failed)?)
     }
 
-    /// Removes the mark, which makes the directory's keys final.
+    /// Removes the marker, which makes the directory's keys final.
     pub(super) async fn finish(dir: &Dir) -> Result<(), ServerProcessError> {
         match dir.remove(FILE).await {
             Ok(()) => dir.sync().await.map_err(|error| failed(dir, error)),

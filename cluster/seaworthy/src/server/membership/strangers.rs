@@ -1,7 +1,7 @@
-//! Notices listed servers that have another certificate authority. The store cannot: its handshakes with them just fail.
+//! Detects listed servers that have another certificate authority. The store only sees its handshakes with them fail.
 //!
-//! The probes send no credentials. Their answers are not authenticated, so they can end a process that has not found its
-//! cluster, but never change its directory.
+//! The probes send no credentials. Their responses are not authenticated, so they can stop a process that has not found
+//! its cluster, but never change its directory.
 
 use super::{ClusterError, Named};
 use client::{Client, ClientConfig, JSON, Method};
@@ -12,26 +12,26 @@ use rt::tls::ClientTls;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-/// Time limit of a probe. A first start waits this long for servers whose machines are off.
+/// Timeout of a probe. A first start waits this long for servers whose machines are off.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pause between two rounds of probes.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// Delay between rounds of probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A running server whose certificate cannot be verified.
-struct Stranger {
+struct ForeignServer {
     /// Its name and address.
     description: String,
     is_ready: bool,
 }
 
-/// Checks that none of `others` runs, before a server without a token creates an authority.
+/// Checks that none of `others` is running, before a server without a token creates an authority.
 pub(super) async fn check_none_runs(others: &[Named]) -> Result<(), ClusterError> {
-    judge(&find(others, None).await, others.len(), true)
+    check_foreign_servers(&find(others, None).await, others.len(), true)
 }
 
-/// Probes `others` until the store has a leader. `is_unconfirmed` says that the authority is provisional and no token
-/// vouches for it.
+/// Probes `others` until the store has a leader. `is_unconfirmed` is true if the authority is provisional and no token
+/// confirms it.
 pub(crate) async fn watch(
     others: Vec<Named>,
     tls: ClientTls,
@@ -40,14 +40,14 @@ pub(crate) async fn watch(
 ) -> Result<(), ClusterError> {
     let mut strangers = Vec::new();
     while !store.has_leader() {
-        judge(&strangers, others.len(), is_unconfirmed && store.member() == 0)?;
-        sleep(INTERVAL).await;
+        check_foreign_servers(&strangers, others.len(), is_unconfirmed && store.member() == 0)?;
+        sleep(PROBE_INTERVAL).await;
         strangers = find(&others, Some(&tls)).await;
     }
     Ok(())
 }
 
-fn judge(strangers: &[Stranger], others: usize, is_unconfirmed: bool) -> Result<(), ClusterError> {
+fn check_foreign_servers(strangers: &[ForeignServer], others: usize, is_unconfirmed: bool) -> Result<(), ClusterError> {
     // Servers that are not ready may be empty, while this one holds the last copy of the cluster.
     let ready: Vec<&str> =
         strangers.iter().filter(|server| server.is_ready).map(|server| &*server.description).collect();
@@ -58,7 +58,7 @@ fn judge(strangers: &[Stranger], others: usize, is_unconfirmed: bool) -> Result<
     }
 }
 
-async fn find(servers: &[Named], trusted: Option<&ClientTls>) -> Vec<Stranger> {
+async fn find(servers: &[Named], trusted: Option<&ClientTls>) -> Vec<ForeignServer> {
     let spawn = |server: &Named| rt::task::spawn("probe", probe(server.clone(), trusted.cloned())).abort_on_drop();
     let mut strangers = Vec::new();
     for probe in servers.iter().map(spawn).collect::<Vec<_>>() {
@@ -67,7 +67,7 @@ async fn find(servers: &[Named], trusted: Option<&ClientTls>) -> Vec<Stranger> {
     strangers
 }
 
-async fn probe(server: Named, trusted: Option<ClientTls>) -> Option<Stranger> {
+async fn probe(server: Named, trusted: Option<ClientTls>) -> Option<ForeignServer> {
     if let Some(tls) = trusted {
         let connected = timeout(TIMEOUT, TcpStream::connect_secured(&server.api, &tls)).await.ok()?;
         connected
@@ -79,7 +79,7 @@ async fn probe(server: Named, trusted: Option<ClientTls>) -> Option<Stranger> {
     let client = Client::new(ClientConfig { tls, ..ClientConfig::new(vec![server.api], "seaworthy-probe") });
     let response =
         client.with_limits(TIMEOUT, 1).request(Method::GET, "/readyz", JSON, Vec::new().into()).await.ok()?;
-    Some(Stranger { description, is_ready: response.code == 200 })
+    Some(ForeignServer { description, is_ready: response.code == 200 })
 }
 
 #[cfg(test)]
@@ -89,8 +89,8 @@ mod tests {
     #[test]
     fn only_a_serving_majority_stops_a_server_whose_authority_is_confirmed() {
         let stops = |ready: &[bool], others, is_unconfirmed| {
-            let stranger = |&is_ready| Stranger { description: String::new(), is_ready };
-            judge(&ready.iter().map(stranger).collect::<Vec<_>>(), others, is_unconfirmed).is_err()
+            let stranger = |&is_ready| ForeignServer { description: String::new(), is_ready };
+            check_foreign_servers(&ready.iter().map(stranger).collect::<Vec<_>>(), others, is_unconfirmed).is_err()
         };
         assert!(stops(&[false], 2, true) && !stops(&[], 2, true));
         assert!(stops(&[true, true], 2, false));

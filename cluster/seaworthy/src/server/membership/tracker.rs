@@ -16,16 +16,16 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between checks whether the only member leads: shorter than its election.
 const ELECTION_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Time after which the only member starts its control plane without a leader, so that it can say what is wrong.
+/// Time after which a sole member starts its control plane without a leader, so that it can report the problem.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A running server's knowledge of its cluster. Clones share it.
+/// A running server's view of its cluster. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Tracker {
     pub(crate) store: StoreHandle,
     /// The reason why no server can join this one, if there is one.
     pub(super) closed: Option<String>,
-    /// A mistake in the configuration that does not stop the server.
+    /// A non-fatal configuration error.
     problem: Option<String>,
     pub(super) settings: Settings,
     dir: Dir,
@@ -40,7 +40,7 @@ struct State {
     saved: Option<Result<(), String>>,
     /// A problem for each other cluster with the same credentials.
     rivals: Vec<String>,
-    /// API addresses of servers that have found this one to be of another cluster, the latest first.
+    /// API addresses of servers that have found this one to be in another cluster, newest first.
     introduced: Vec<String>,
 }
 
@@ -112,10 +112,10 @@ impl Tracker {
         }
     }
 
-    /// Takes over the present roster. A full disk does not stop the server: the next call tries again.
+    /// Saves the current roster. A full disk does not stop the server: the next call tries again.
     ///
     /// # Errors
-    /// Fails if the store is of another cluster than the directory.
+    /// Fails if the store belongs to a different cluster than the directory.
     pub(crate) async fn update(&self) -> Result<(), ClusterError> {
         let (member, roster) = (self.store.member(), self.store.roster());
         let known = {

@@ -1,23 +1,23 @@
-//! Notices several running agents with one node's credentials, and decides which of them runs the node. Pure.
+//! Detects several running agents with one node's credentials, and decides which of them runs the node. Does no I/O.
 //!
-//! An agent that restarts or moves never checks in again under its former process, so only copies take turns. Check-ins are
-//! counted instead of timed, because they reach different servers.
+//! An agent that restarts or moves never checks in again with its former process ID, so only copies alternate.
+//! Check-ins are counted instead of timed, because they reach different servers.
 //!
-//! **Invariant:** the record of a single agent comes to rest (`an_agent_that_moves_is_no_copy`).
+//! **Invariant:** the record of a single agent converges (`an_agent_that_moves_is_not_a_copy`).
 
 use crate::pki::join::Clones;
 use apiserver::machines::{Presence, Sighting};
 
-/// Number of turns that prove a copy. One delayed request of an agent that has ended causes two.
-const TURNS: u32 = 3;
+/// Number of alternations that prove a copy. One delayed request from a stopped agent causes two.
+const MIN_ALTERNATIONS: u32 = 3;
 
-/// Number of check-ins of each other agent after which a silent one has ended: about 15 s.
+/// Number of check-ins by each other agent after which a silent one counts as stopped: about 15 s.
 const MAX_MISSED: usize = 5;
 
-/// Number of listed agents. More come from a crash loop, or from an image on many machines.
+/// Maximum number of listed agents. More come from a crash loop, or from an image on many machines.
 const MAX_AGENTS: usize = 8;
 
-/// Age from which a record shows that all its agents have ended. It allows for the servers' clocks to differ.
+/// Age at which all agents of a record count as stopped. It allows for clock skew between servers.
 const MAX_AGE_SECONDS: u64 = 240;
 
 /// Returns the record after a check-in.
@@ -63,14 +63,15 @@ pub(super) fn must_stand_by(presence: &Presence, process: &str) -> bool {
 /// Returns the agent that runs the node, if there are copies. An older agent cannot stand by, so it comes first.
 fn original(presence: &Presence) -> Option<&Sighting> {
     let older = presence.agents.iter().find(|agent| agent.process.is_empty());
-    older.or(presence.agents.first()).filter(|_| presence.turns >= TURNS)
+    older.or(presence.agents.first()).filter(|_| presence.turns >= MIN_ALTERNATIONS)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Each letter is a check-in. A capital is a later process at the same address, and `o` is an older agent.
+    /// Each letter is a check-in. An uppercase letter is a later process at the same address, and `o` is an older
+    /// agent.
     fn play(letters: &str) -> (Presence, String) {
         let (mut presence, mut shown) = (Presence::default(), String::new());
         for letter in letters.chars() {
@@ -91,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_moves_is_no_copy() {
+    fn an_agent_that_moves_is_not_a_copy() {
         check("aabbbbbbb", ".........");
         check("aAaAAAAAA", ".........");
         assert_eq!(play("aabbbbbb").0, play("b").0);
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_that_have_all_ended_are_forgotten() {
+    fn copies_that_have_all_stopped_are_forgotten() {
         assert_eq!([239, 240].map(|seconds| find(&play("ababab").0, seconds).is_some()), [true, false]);
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! | request | from | effect |
 //! |---|---|---|
-//! | `POST /seaworthy/join/agent` | the agents' token, or the node | claims or keeps the name, and issues certificates |
-//! | `POST /seaworthy/join/check` | the node, every few seconds | records what it trusts, and says whether to renew or to stand by |
-//! | `POST /seaworthy/nodes/revoke` | an administrator | shuts the node out |
+//! | `POST /seaworthy/join/agent` | the agent token, or the node | claims or keeps the name, and issues certificates |
+//! | `POST /seaworthy/join/check` | the node, periodically | records what it trusts; returns "renew" or "stand by" |
+//! | `POST /seaworthy/nodes/revoke` | an administrator | revokes the node |
 //!
-//! API servers enforce the resulting [`Machine`] records. None is written before [`Format::ROSTER`], because older servers would
-//! renew certificates without their tags.
+//! API servers enforce the resulting [`Machine`] records. None is written before [`Format::ROSTER`], because older
+//! servers would renew certificates without their tags.
 
 mod clones;
 mod ownership;
@@ -28,10 +28,10 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use store::Format;
 
-/// Longest text that a node may store, such as the revision of the authorities: that of a SHA-256 hash.
+/// Maximum length of a string that a node may store, such as the authorities' revision: that of a SHA-256 hash.
 const MAX_TEXT_BYTES: usize = 64;
 
-/// The nodes of a cluster, as one server admits them.
+/// Admits, tracks and revokes the nodes of a cluster on one server.
 #[derive(Clone)]
 pub(crate) struct Nodes {
     pub(crate) store: StoreHandle,
@@ -46,7 +46,7 @@ pub(crate) struct NodeCertificates {
     pub(crate) server: Option<Keys>,
 }
 
-/// A request to shut a node out.
+/// A request to revoke a node.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Revocation {
     pub name: String,
@@ -65,19 +65,19 @@ impl Nodes {
         if SERVER_NAMES.contains(&node.as_str()) {
             return Err(Status::bad_request(format!("{node:?} is reserved for the API server; choose another name")));
         }
-        // A cluster that has real nodes all the same takes its pods' addresses from a CNI plugin.
+        // A cluster that already has real nodes gets its pod addresses from a CNI plugin.
         if request.is_real
             && self.api.loopback_pods
             && !has_real_node(&self.store.tree().await.map_err(|error| Status::unavailable(error.to_string()))?)
         {
             return Err(Status::bad_request(format!(
-                "{node} runs real containers, but the cluster's pod range is for hollow nodes; restart all servers with \
-                 a range outside 127.0.0.0/8, such as --pod-cidr {}, and then start this agent again",
+                "{node} runs real containers, but the cluster's pod range is for hollow nodes; restart all servers \
+                 with a range outside 127.0.0.0/8, such as --pod-cidr {}, and then start this agent again",
                 PodRange::real()
             )));
         }
         let names = request.ip.map(|ip| self.serving_names(node, ip));
-        // An older agent would renew a certificate that lacks its address without end.
+        // An older agent would endlessly renew a certificate that lacks its address.
         if let Some((ip, names)) = request.ip.zip(names.as_ref())
             && request.machine.is_empty()
             && !names.contains(&ip.to_string())
@@ -97,7 +97,8 @@ impl Nodes {
         })
     }
 
-    /// Records a node's report. Creates the record of a machine that joined an earlier release, or after a restored snapshot.
+    /// Records a node's report. Creates the record if the machine joined under an earlier release, or after the
+    /// restored snapshot was taken.
     ///
     /// # Errors
     /// 403 if the user is not that node.
@@ -122,7 +123,7 @@ impl Nodes {
             match records::update(&self.store, node, |name| ownership::claim(name, &applicant, "").map(observed)).await
             {
                 Ok(updated) => machine = updated,
-                // A store that takes no writes must not keep an agent from hearing that it has to renew.
+                // An agent must learn that it has to renew even if the store rejects writes.
                 Err(error) if is_current => tracing::debug!(node, %error, "cannot record a check-in"),
                 Err(error) => return Err(error),
             }
@@ -149,7 +150,7 @@ impl Nodes {
         Applicant { tag, secret_hash, has_token: user.name != own }
     }
 
-    /// Returns the names for the certificate of a node's server: its address and its name, unless they are an API server's.
+    /// Returns the names for a node's serving certificate: its address and its name, unless an API server uses them.
     fn serving_names(&self, node: &str, ip: IpAddr) -> Vec<String> {
         let servers = ServerNames::read(&self.api, &self.store.latest());
         // Older servers cannot reach a node by its alias.

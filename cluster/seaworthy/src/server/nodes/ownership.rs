@@ -1,6 +1,7 @@
 //! Decides which machine holds a node's name.
 //!
-//! **Invariant:** a name changes hands only while no Node has it (`a_name_stays_with_its_machine_until_the_node_is_deleted`).
+//! **Invariant:** a name changes owner only while no Node has it
+//! (`a_name_stays_with_its_machine_until_the_node_is_deleted`).
 
 use api::Status;
 use apiserver::machines::Machine;
@@ -20,18 +21,18 @@ pub(super) struct Name {
     pub(super) revision: i64,
 }
 
-/// The credentials of a machine that asks for a name.
+/// The credentials of a machine that requests a name.
 #[derive(Debug)]
 pub(super) struct Applicant {
     /// The tag of its certificate for the name, which may have expired.
     pub(super) tag: Option<String>,
     /// Empty if its agent has no secret.
     pub(super) secret_hash: String,
-    /// False if it has only a certificate, which keeps a name but takes none.
+    /// False if it has only a certificate, which can keep a name but not claim one.
     pub(super) has_token: bool,
 }
 
-/// Returns the record after a machine has asked for a name. A new holder gets `new_tag`.
+/// Returns the record after a machine has requested a name. A new holder gets `new_tag`.
 pub(super) fn claim(name: &Name, applicant: &Applicant, new_tag: &str) -> Result<Machine, Status> {
     let Applicant { tag, secret_hash, has_token } = applicant;
     let node = &name.node;
@@ -61,7 +62,7 @@ pub(super) fn claim(name: &Name, applicant: &Applicant, new_tag: &str) -> Result
     }
 }
 
-/// Returns the record that shuts a node out. `force` accepts an unknown name.
+/// Returns the record that revokes a node. `force` accepts an unknown name.
 pub(super) fn revoke(name: &Name, force: bool) -> Result<Machine, Status> {
     if !name.is_enforced {
         let why =
@@ -87,8 +88,8 @@ mod tests {
         Name { machine, is_in_use, is_enforced: true, ..Name::default() }
     }
 
-    /// Asks with the token, and returns the new record or the status code.
-    fn ask(name: &Name, tag: Option<&str>, secret: &str) -> String {
+    /// Claims the name with the token, and returns the new record or the status code.
+    fn try_claim(name: &Name, tag: Option<&str>, secret: &str) -> String {
         let applicant = Applicant { tag: tag.map(str::to_owned), secret_hash: secret.to_owned(), has_token: true };
         claim(name, &applicant, "new")
             .map_or_else(|it| it.code.to_string(), |it| format!("{}/{}", it.tag, it.secret_hash))
@@ -97,35 +98,41 @@ mod tests {
     #[test]
     fn a_name_stays_with_its_machine_until_the_node_is_deleted() {
         for record in ["", "/", "/a", "t/", "t/a"] {
-            assert_eq!([ask(&name(record, true), None, "b"), ask(&name(record, true), None, "")], ["409", "409"]);
-            assert_eq!(ask(&name(record, false), None, "b"), "new/b");
+            assert_eq!(
+                [try_claim(&name(record, true), None, "b"), try_claim(&name(record, true), None, "")],
+                ["409", "409"]
+            );
+            assert_eq!(try_claim(&name(record, false), None, "b"), "new/b");
         }
-        assert_eq!(ask(&name("t/a", true), Some(""), "b"), "409");
+        assert_eq!(try_claim(&name("t/a", true), Some(""), "b"), "409");
         let former = Applicant { tag: Some("u".to_owned()), secret_hash: "b".to_owned(), has_token: false };
         assert!(claim(&name("t/a", false), &former, "new").is_err());
     }
 
     #[test]
     fn a_machine_is_known_by_its_secret_or_its_certificate() {
-        assert_eq!(ask(&name("t/a", true), None, "a"), "t/a");
-        assert_eq!(ask(&name("t/", true), Some("t"), "a"), "t/a");
-        assert_eq!(ask(&name("t/a", true), Some("t"), ""), "t/a");
-        assert_eq!(ask(&name("", true), Some(""), "a"), "/a");
-        assert_eq!(ask(&name("", false), Some("t"), "a"), "t/a");
+        assert_eq!(try_claim(&name("t/a", true), None, "a"), "t/a");
+        assert_eq!(try_claim(&name("t/", true), Some("t"), "a"), "t/a");
+        assert_eq!(try_claim(&name("t/a", true), Some("t"), ""), "t/a");
+        assert_eq!(try_claim(&name("", true), Some(""), "a"), "/a");
+        assert_eq!(try_claim(&name("", false), Some("t"), "a"), "t/a");
     }
 
     #[test]
     fn a_revoked_machine_stays_out_and_its_name_is_free_without_the_node() {
         let machine = revoke(&name("t/a", true), false).ok();
         let [present, deleted] = [true, false].map(|it| Name { machine: machine.clone(), ..name("", it) });
-        assert_eq!([ask(&present, None, "b"), ask(&deleted, None, "a"), ask(&deleted, Some("t"), "b")], ["403"; 3]);
-        assert_eq!(ask(&deleted, None, "b"), "new/b");
+        assert_eq!(
+            [try_claim(&present, None, "b"), try_claim(&deleted, None, "a"), try_claim(&deleted, Some("t"), "b")],
+            ["403"; 3]
+        );
+        assert_eq!(try_claim(&deleted, None, "b"), "new/b");
         assert_eq!([false, true].map(|force| revoke(&name("", false), force).is_ok()), [false, true]);
     }
 
     #[test]
     fn older_servers_rule_out_tags_and_revocation() {
-        assert_eq!(ask(&Name::default(), None, "a"), "/a");
+        assert_eq!(try_claim(&Name::default(), None, "a"), "/a");
         assert!(revoke(&Name::default(), true).is_err());
     }
 }

@@ -11,11 +11,12 @@ use rt::time::Timestamp;
 use store::mvcc::Tree;
 use store::{ClientError, Compare, CompareResult, CompareTarget, Format, PutRequest, RequestOp, TxnRequest};
 
-/// Time for which a name is kept for a machine that has joined but not registered its Node. Shorter than the store's history.
+/// Time that a name is reserved for a machine that has joined but not registered its Node. Shorter than the store's
+/// history.
 const RESERVED_SECONDS: u64 = 120;
 
-/// Attempts at a change. Only another request for the same name makes one fail.
-const ATTEMPTS: usize = 5;
+/// Maximum number of attempts at an update. Only a concurrent request for the same name makes one fail.
+const MAX_ATTEMPTS: usize = 5;
 
 /// Stores the record that `decide` returns for the current state of a node's name.
 ///
@@ -28,7 +29,7 @@ pub(super) async fn update(
 ) -> Result<Machine, Status> {
     let failed = |error: ClientError| Status::unavailable(error.to_string());
     let (key, node_key) = (Bytes::from(Machine::key(node)), object_key(Node::resource(), "", node));
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_ATTEMPTS {
         let tree = store.tree().await.map_err(failed)?;
         let (machine, seconds) = (Machine::read(&tree, node), Timestamp::now().unix_ns / 1_000_000_000);
         let is_in_use =
@@ -39,7 +40,7 @@ pub(super) async fn update(
         if !is_enforced || name.machine.as_ref() == Some(&machine) {
             return Ok(machine);
         }
-        // A node must not fend off its revocation by changing its Node or its record all the time.
+        // A node must not be able to block its revocation by constantly updating its Node or its record.
         let read = match (machine.revoked, is_in_use) {
             (true, _) => &[][..],
             (false, true) => &[&key],
@@ -51,7 +52,7 @@ pub(super) async fn update(
             success: vec![RequestOp::Put(PutRequest { key: key.clone(), value, ..PutRequest::default() })],
             ..TxnRequest::default()
         };
-        // Anybody with the agents' token can add names, so only existing nodes may use the room above the quota.
+        // Any holder of the agent token can add names, so only existing nodes may use the reserve above the quota.
         let response = match machine.revoked || is_in_use {
             true => store.txn_from_reserve(txn).await,
             false => store.txn(txn).await,
@@ -63,8 +64,8 @@ pub(super) async fn update(
     Err(Status::unavailable(format!("other requests for the name {node} are in progress; try again")))
 }
 
-/// Returns whether a machine has just joined, and no Node was deleted since. An agent without a secret gets no reservation, because it
-/// could not repeat a request whose response was lost.
+/// Returns whether a machine has just joined, and no Node was deleted since. An agent without a secret gets no
+/// reservation, because it could not retry a request whose response was lost.
 fn is_starting(tree: &Tree, node_key: &Bytes, machine: &Machine, seconds: i64) -> bool {
     let is_recent =
         seconds.abs_diff(machine.joined_seconds) < RESERVED_SECONDS && machine.joined_revision >= tree.compacted();

@@ -1,10 +1,10 @@
-//! Compares the clocks of servers. Pure.
+//! Compares the clocks of servers. Does no I/O.
 
 use crate::server::admin::clock::{MAX_SKEW_SECONDS, describe};
 use remedy::Remedy;
 
-/// Returns the problems of clocks, given each server's name and its offset in seconds from any one clock. If most clocks
-/// agree, the others are taken to be wrong.
+/// Returns clock problems, given each server's name and its offset in seconds from a common reference. If most clocks
+/// agree, the others are assumed to be wrong.
 pub(super) fn compare(clocks: &[(&str, i64)]) -> Vec<String> {
     let mut sorted = clocks.to_vec();
     sorted.sort_by_key(|(_, offset)| *offset);
@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn the_minority_is_wrong_whoever_asks() {
+    fn the_minority_is_reported_regardless_of_the_reference_clock() {
         let expected = || expect!["s3: its clock is 3 hours behind those of s1, s2; correct the clock that is wrong"];
         check(&[0, 1, -10_800], expected());
         check(&[10_800, 10_801, 0], expected());
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn three_minutes_are_no_problem() {
+    fn three_minutes_of_skew_are_tolerated() {
         check(&[0, 180, 7], expect![""]);
         check(&[], expect![""]);
     }

@@ -1,4 +1,4 @@
-//! The figures of the status as metrics. Those that etcd or Prometheus' client libraries have keep their names.
+//! Exports the status as metrics. Those that also exist in etcd or Prometheus' client libraries have the same names.
 
 use super::{ServerStatus, problems};
 use crate::server::admin::Report;

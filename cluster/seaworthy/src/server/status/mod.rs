@@ -2,7 +2,7 @@
 //!
 //! | path | response |
 //! |---|---|
-//! | `/seaworthy/status` | the [`ClusterStatus`], for which this server asks all others |
+//! | `/seaworthy/status` | the [`ClusterStatus`], for which this server queries all others |
 //! | `/seaworthy/status/own` | this server's [`ServerStatus`] |
 //!
 //! Neither needs a majority.
@@ -23,7 +23,7 @@ use rt::tls::ClientTls;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Time limit for the status of another server, which answers from memory.
+/// Timeout for the status of another server, which responds from memory.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Interval between warnings of an authority that is not valid.
@@ -47,14 +47,14 @@ pub struct ClusterStatus {
     pub problems: Vec<String>,
 }
 
-/// A member with its answer.
+/// A member with its reported status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
     #[serde(flatten)]
     pub member: MemberInfo,
     /// Number of entries by which it is behind the most advanced member.
     pub lag: Option<u64>,
-    /// `None` if it has not answered.
+    /// `None` if it has not responded.
     pub status: Option<ServerStatus>,
 }
 
@@ -80,7 +80,7 @@ pub struct ServerStatus {
     pub quota_bytes: u64,
     /// IDs of the members whose state has another hash than this one's.
     pub diverged: Vec<u64>,
-    /// Address and version of the member of an external etcd that it uses. The size and the quota are then that member's.
+    /// Address and version of the external etcd member in use. The size and the quota are then that member's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd: Option<String>,
     #[serde(flatten)]
@@ -129,9 +129,9 @@ impl ServerStatus {
     }
 }
 
-/// The result of asking a member's address.
+/// The result of querying a member's address.
 #[derive(Clone, Debug)]
-struct Answer {
+struct StatusResult {
     status: Result<ServerStatus, Absence>,
     /// Seconds by which the clock there is ahead of this server's.
     offset_seconds: Option<i64>,
@@ -151,18 +151,24 @@ enum Absence {
 }
 
 impl ClusterStatus {
-    /// Combines the members with their answers, which are in the same order. `own` is the name of the server that has asked.
-    fn new(MemberList { cluster_id, members }: MemberList, answers: Vec<Answer>, own: &str, now: Timestamp) -> Self {
-        let identified = |(member, answer): (MemberInfo, Answer)| {
+    /// Combines the members with their responses, which are in the same order. `own` is the name of the querying
+    /// server.
+    fn new(
+        MemberList { cluster_id, members }: MemberList,
+        responses: Vec<StatusResult>,
+        own: &str,
+        now: Timestamp,
+    ) -> Self {
+        let identified = |(member, answer): (MemberInfo, StatusResult)| {
             let status = answer.status.and_then(|status| problems::identify(&cluster_id, &member, status));
-            (member, Answer { status, ..answer })
+            (member, StatusResult { status, ..answer })
         };
-        let answers: Vec<(MemberInfo, Answer)> = members.into_iter().zip(answers).map(identified).collect();
-        let servers = || answers.iter().filter_map(|(_, answer)| answer.status.as_ref().ok());
+        let responses: Vec<(MemberInfo, StatusResult)> = members.into_iter().zip(responses).map(identified).collect();
+        let servers = || responses.iter().filter_map(|(_, answer)| answer.status.as_ref().ok());
         let newest = servers().map(|server| server.applied).max().unwrap_or(0);
         let snapshots = servers().filter_map(|server| server.report.last_snapshot.clone());
-        let leader = answers.iter().find(|(member, _)| member.role == MemberRole::Leader);
-        let status = |(member, answer): &(MemberInfo, Answer)| MemberStatus {
+        let leader = responses.iter().find(|(member, _)| member.role == MemberRole::Leader);
+        let status = |(member, answer): &(MemberInfo, StatusResult)| MemberStatus {
             member: member.clone(),
             lag: answer.status.as_ref().ok().map(|server| newest - server.applied),
             status: answer.status.clone().ok(),
@@ -170,9 +176,9 @@ impl ClusterStatus {
         Self {
             cluster_id,
             leader: leader.map(|(member, _)| member.server.name.clone()),
-            members: answers.iter().map(status).collect(),
+            members: responses.iter().map(status).collect(),
             last_snapshot: snapshots.max_by_key(|snapshot| snapshot.unix_seconds),
-            problems: problems::of_cluster(&answers, own, newest, now),
+            problems: problems::of_cluster(&responses, own, newest, now),
         }
     }
 }
@@ -182,7 +188,7 @@ pub(crate) struct StatusEndpoint {
     pub(crate) tracker: Tracker,
     /// All other areas.
     pub(crate) areas: Areas,
-    /// An administrator's certificate, with which other servers are asked.
+    /// An administrator's certificate, used to query other servers.
     pub(crate) tls: ClientTls,
 }
 
@@ -209,22 +215,23 @@ impl StatusEndpoint {
 
     async fn cluster(&self) -> Result<ClusterStatus, Status> {
         let (list, own) = (self.tracker.members().await, self.tracker.known().own);
-        // All are read at once, or the wait for a silent server would look like lag.
+        // Query all servers concurrently, or waiting for an unresponsive one would look like lag.
         let spawn = |member: &MemberInfo| {
-            let local = (member.server == own).then(|| Answer { status: Ok(self.own()), offset_seconds: Some(0) });
-            let remote = ask(member.server.api.clone(), self.tls.clone());
+            let local =
+                (member.server == own).then(|| StatusResult { status: Ok(self.own()), offset_seconds: Some(0) });
+            let remote = fetch_status(member.server.api.clone(), self.tls.clone());
             let answer = async move { if let Some(answer) = local { answer } else { remote.await } };
             rt::task::spawn("status", answer).abort_on_drop()
         };
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for task in list.members.iter().map(spawn).collect::<Vec<_>>() {
-            answers.push(task.await.map_err(Status::internal)?);
+            responses.push(task.await.map_err(Status::internal)?);
         }
-        Ok(ClusterStatus::new(list, answers, &own.name, Timestamp::now()))
+        Ok(ClusterStatus::new(list, responses, &own.name, Timestamp::now()))
     }
 }
 
-async fn ask(api: String, tls: ClientTls) -> Answer {
+async fn fetch_status(api: String, tls: ClientTls) -> StatusResult {
     let client = Client::new(ClientConfig { tls: tls.clone(), ..ClientConfig::new(vec![api.clone()], "seaworthy") });
     let client = client.with_limits(TIMEOUT, 2);
     let request = client.request(Method::GET, "/seaworthy/status/own", JSON, Vec::new().into());
@@ -233,9 +240,9 @@ async fn ask(api: String, tls: ClientTls) -> Answer {
         Ok(Err(_)) => {
             let why = clock::unverified(&api, &tls).await;
             let offset_seconds = if why == Some(Unverified::Validity) { clock::probe(&api).await } else { None };
-            return Answer { status: Err(why.map_or(Absence::Silent, Absence::Unverified)), offset_seconds };
+            return StatusResult { status: Err(why.map_or(Absence::Silent, Absence::Unverified)), offset_seconds };
         }
-        Err(_) => return Answer { status: Err(Absence::Silent), offset_seconds: None },
+        Err(_) => return StatusResult { status: Err(Absence::Silent), offset_seconds: None },
     };
     let offset_seconds = clock::offset(&response);
     let status = match response.success() {
@@ -244,7 +251,7 @@ async fn ask(api: String, tls: ClientTls) -> Answer {
         Err(error) if error.code() == 404 => Err(Absence::OlderRelease),
         Err(error) => Err(Absence::Failed(error.to_string())),
     };
-    Answer { status, offset_seconds }
+    StatusResult { status, offset_seconds }
 }
 
 /// Warns for as long as the authority needs a rotation.

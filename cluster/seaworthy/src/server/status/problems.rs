@@ -1,6 +1,6 @@
-//! Decides what needs an operator's attention. Pure.
+//! Finds the problems that need an operator's attention. Does no I/O.
 
-use super::{Absence, Answer, ServerStatus, clocks};
+use super::{Absence, ServerStatus, StatusResult, clocks};
 use crate::server::admin::Report;
 use crate::server::admin::clock::Unverified;
 use crate::server::membership::{MemberInfo, MemberRole, settings};
@@ -11,16 +11,16 @@ use std::collections::BTreeMap;
 /// Number of entries by which a member may be behind: several seconds of writes on a busy cluster.
 const MAX_LAG: u64 = 5_000;
 
-/// Share of the quota from which space needs attention, the same at which the log warns.
+/// Quota usage at which a problem is reported. The log warns at the same level.
 const QUOTA_PERCENT: u64 = 80;
 
-/// Time before its end from which a certificate needs attention. Automatic renewal is due a month earlier.
+/// Days before its expiry at which a certificate is reported. Automatic renewal is due a month earlier.
 const CERTIFICATE_DAYS: i64 = 90;
 
-/// The same for the authority. In its last year, the certificates that it issues end with it.
+/// Days before its expiry at which the authority is reported. In its last year, new certificates expire with it.
 const AUTHORITY_DAYS: i64 = 365;
 
-/// Accepts the answer from a member's address only if it comes from that member.
+/// Accepts the response from a member's address only if it comes from that member.
 pub(super) fn identify(cluster_id: &str, member: &MemberInfo, status: ServerStatus) -> Result<ServerStatus, Absence> {
     // A learner knows neither ID until the leader has reached it.
     let is_arriving =
@@ -33,17 +33,22 @@ pub(super) fn identify(cluster_id: &str, member: &MemberInfo, status: ServerStat
 
 /// Returns the problems of a cluster as the server `own` sees it. `newest` is the highest applied index. A problem that
 /// several servers have is listed once, after their names.
-pub(super) fn of_cluster(answers: &[(MemberInfo, Answer)], own: &str, newest: u64, now: Timestamp) -> Vec<String> {
+pub(super) fn of_cluster(
+    answers: &[(MemberInfo, StatusResult)],
+    own: &str,
+    newest: u64,
+    now: Timestamp,
+) -> Vec<String> {
     let offsets = answers.iter().filter_map(|(member, answer)| Some((&*member.server.name, answer.offset_seconds?)));
     let clocks = clocks::compare(&offsets.collect::<Vec<_>>());
     let mut grouped: Vec<(String, Vec<&str>)> = Vec::new();
     for (member, answer) in answers {
         let mut problems = match &answer.status {
             // Certificates cannot be judged until the clocks agree.
-            Ok(server) if !clocks.is_empty() => of_operation(server),
+            Ok(server) if !clocks.is_empty() => operational_problems(server),
             Ok(server) => of_server(server, now),
             Err(Absence::Unverified(Unverified::Validity) | Absence::Unauthorized) if !clocks.is_empty() => Vec::new(),
-            Err(absence) => vec![of_absence(member, absence, own)],
+            Err(absence) => vec![absence_problem(member, absence, own)],
         };
         let lag = answer.status.as_ref().ok().map(|server| newest - server.applied);
         if let Some(lag) = lag.filter(|lag| *lag > MAX_LAG) {
@@ -72,17 +77,18 @@ pub(super) fn of_cluster(answers: &[(MemberInfo, Answer)], own: &str, newest: u6
     majority.into_iter().chain(clocks).chain(named).chain(settings::differences(&settings)).chain(nodes).collect()
 }
 
-/// Advises a recovery only if too few voters run. One that cannot be verified or gives an error runs, and may have newer writes.
-fn majority(answers: &[(MemberInfo, Answer)]) -> Option<String> {
+/// Advises a recovery only if too few voters are running. One that cannot be verified or returns an error is running,
+/// and may have newer writes.
+fn majority(answers: &[(MemberInfo, StatusResult)]) -> Option<String> {
     let voters = || answers.iter().filter(|(member, _)| member.role == MemberRole::Voter);
-    let runs = |answer: &Answer| !matches!(answer.status, Err(Absence::Silent | Absence::Displaced(_)));
+    let runs = |answer: &StatusResult| !matches!(answer.status, Err(Absence::Silent | Absence::Displaced(_)));
     let (all, answering) = (voters().count(), voters().filter(|(_, answer)| runs(answer)).count());
     let has_leader = answers.iter().any(|(member, _)| member.role == MemberRole::Leader);
     (!has_leader && all > 0 && 2 * answering <= all)
         .then(|| format!("no majority: {answering} of {all} voters answered; {}", Remedy::StartOrRecover))
 }
 
-fn of_absence(member: &MemberInfo, absence: &Absence, own: &str) -> String {
+fn absence_problem(member: &MemberInfo, absence: &Absence, own: &str) -> String {
     let (id, api) = (member.id, &member.server.api);
     match absence {
         Absence::Silent => format!("does not answer at {api}; {}", Remedy::StartServer),
@@ -108,13 +114,13 @@ fn of_absence(member: &MemberInfo, absence: &Absence, own: &str) -> String {
     }
 }
 
-/// Returns the problems that a server can see by itself.
+/// Returns the problems that a server can detect locally.
 pub(super) fn of_server(server: &ServerStatus, now: Timestamp) -> Vec<String> {
-    [of_operation(server), of_certificates(&server.report, now)].concat()
+    [operational_problems(server), of_certificates(&server.report, now)].concat()
 }
 
-/// Returns those of them that do not depend on the time.
-fn of_operation(server: &ServerStatus) -> Vec<String> {
+/// Returns a server's problems that do not depend on the time.
+fn operational_problems(server: &ServerStatus) -> Vec<String> {
     let mut problems: Vec<String> = server.unready.iter().map(|why| format!("not ready: {why}")).collect();
     problems.extend(server.diverged.iter().map(|id| {
         format!("alarm: its data differs from that of member {id}; save a snapshot of each, then replace the wrong one")
@@ -134,7 +140,7 @@ fn of_operation(server: &ServerStatus) -> Vec<String> {
     problems
 }
 
-/// Returns the problems of certificates that are not valid yet, or end soon.
+/// Returns the problems of certificates that are not valid yet, or expire soon.
 pub(super) fn of_certificates(report: &Report, now: Timestamp) -> Vec<String> {
     let now = now.unix_ns / 1_000_000_000;
     let time = |seconds| api::Timestamp::from_second(seconds).unwrap_or(api::Timestamp::MAX);
@@ -168,11 +174,11 @@ mod tests {
     use crate::server::status::ClusterStatus;
     use expect_test::{Expect, expect};
 
-    /// Judges three healthy servers after a change; `None` is a server that does not answer.
+    /// Checks the problems of three healthy servers after a change; `None` is a server that does not respond.
     fn check(leader: u64, change: impl Fn(ServerStatus) -> Option<ServerStatus>, expected: Expect) {
         let role = |id| if id == leader { MemberRole::Leader } else { MemberRole::Voter };
-        let answer = |id| Answer { status: change(healthy(id)).ok_or(Absence::Silent), offset_seconds: None };
-        expected.assert_eq(&judge([1, 2, 3].map(|id| (role(id), answer(id)))));
+        let answer = |id| StatusResult { status: change(healthy(id)).ok_or(Absence::Silent), offset_seconds: None };
+        expected.assert_eq(&find_problems([1, 2, 3].map(|id| (role(id), answer(id)))));
     }
 
     fn healthy(id: u64) -> ServerStatus {
@@ -180,8 +186,8 @@ mod tests {
     }
 
     /// Returns the problems that s1 finds.
-    fn judge<const N: usize>(servers: [(MemberRole, Answer); N]) -> String {
-        let member = |(id, (role, _)): (u64, &(MemberRole, Answer))| MemberInfo {
+    fn find_problems<const N: usize>(servers: [(MemberRole, StatusResult); N]) -> String {
+        let member = |(id, (role, _)): (u64, &(MemberRole, StatusResult))| MemberInfo {
             id,
             server: Named { name: format!("s{id}"), peer: format!("s{id}:2380"), api: format!("s{id}:6443") },
             role: *role,
@@ -209,9 +215,9 @@ mod tests {
         let beside = |absence: Absence, offset_seconds| {
             let mut own = healthy(1);
             own.report.valid_from.insert("authority".to_owned(), if offset_seconds > Some(0) { 7_200 } else { 0 });
-            let own = (MemberRole::Voter, Answer { status: Ok(own), offset_seconds: Some(0) });
-            let other = (MemberRole::Voter, Answer { status: Err(absence), offset_seconds });
-            judge([own, other.clone(), other])
+            let own = (MemberRole::Voter, StatusResult { status: Ok(own), offset_seconds: Some(0) });
+            let other = (MemberRole::Voter, StatusResult { status: Err(absence), offset_seconds });
+            find_problems([own, other.clone(), other])
         };
         let invalid = || Absence::Unverified(Unverified::Validity);
         expect!["s1: its clock is 3 hours behind those of s2, s3; correct the clock that is wrong"]
@@ -227,16 +233,16 @@ mod tests {
 
     #[test]
     fn a_learner_is_listed_with_its_peer_address() {
-        let answer = |status| Answer { status: Ok(status), offset_seconds: Some(0) };
+        let answer = |status| StatusResult { status: Ok(status), offset_seconds: Some(0) };
         let waiting = ServerStatus { id: 0, unready: Some("it is joining".to_owned()), ..healthy(2) };
         expect![[r#"
             s2: not ready: it is joining
             s2: has no vote yet; if that lasts, check that the other servers reach its peer port, s2:2380"#]]
-        .assert_eq(&judge([(MemberRole::Leader, answer(healthy(1))), (MemberRole::Learner, answer(waiting))]));
+        .assert_eq(&find_problems([(MemberRole::Leader, answer(healthy(1))), (MemberRole::Learner, answer(waiting))]));
     }
 
     #[test]
-    fn space_lag_alarms_and_strangers_need_attention() {
+    fn space_lag_alarms_and_foreign_servers_need_attention() {
         let change = |server: ServerStatus| {
             Some(match server.id {
                 1 => ServerStatus { bytes: 80, diverged: vec![2], ..server },

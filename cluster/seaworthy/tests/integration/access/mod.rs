@@ -1,7 +1,7 @@
-//! Compares who may do what with upstream, whose answers are in `table.txt`.
+//! Compares authorization decisions with upstream's, which are in `table.txt`.
 //!
 //! ```text
-//! table.txt ─┬▶ SubjectAccessReviews of the administrator ──▶ server ──▶ the same answer
+//! table.txt ─┬▶ SubjectAccessReviews of the administrator ──▶ server ──▶ the same decision
 //!            └▶ some requests themselves, by impersonation ─▶        ──▶ 403, or anything else
 //! ```
 
@@ -32,13 +32,13 @@ const OBJECTS: &str = include_str!("objects.json");
 
 const REVIEWS: &str = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
 
-/// Reviews and requests under way at a time.
-const AT_ONCE: usize = 32;
+/// Number of concurrent reviews and requests.
+const CONCURRENCY: usize = 32;
 
-/// One question of the table, with upstream's answer.
+/// One case of the table, with upstream's decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
-    /// The users of the section, and the one who asks.
+    /// The users of the section, and the requesting user.
     section: &'static str,
     user: &'static str,
     verb: &'static str,
@@ -57,7 +57,7 @@ impl fmt::Display for Row {
     }
 }
 
-/// Returns the rows of the table: each verb, object and user of a line is one.
+/// Returns the rows of the table, one for each combination of verb, object and user in a line.
 fn rows() -> Vec<Row> {
     let (mut rows, mut section) = (Vec::new(), "");
     for line in TABLE.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
@@ -133,8 +133,8 @@ impl Row {
         SubjectAccessReview { spec, ..SubjectAccessReview::default() }
     }
 
-    /// Returns the request that the row is about; `None` if no single request is. Allowed ones change nothing, because they
-    /// have an empty body or are dry runs.
+    /// Returns the request for this row, or `None` if there is no single one. Allowed requests change nothing, because
+    /// they have an empty body or are dry runs.
     fn request(&self) -> Option<(Method, String)> {
         let Some([group, plural, subresource]) = self.resource() else {
             return (self.verb == "get").then(|| (Method::GET, self.object.to_owned()));
@@ -160,8 +160,8 @@ impl Row {
         Some((method, format!("{path}?dryRun=All")))
     }
 
-    /// Returns whether this cluster departs from upstream on purpose. Upstream's controllers have service accounts of their own;
-    /// here they are one user, to whom `cluster/rbac/facts/seaworthy.tsv` binds their roles.
+    /// Returns whether this cluster differs from upstream on purpose. Upstream's controllers have their own service
+    /// accounts; here they are one user, to which `cluster/rbac/facts/seaworthy.tsv` binds their roles.
     fn is_exempt(&self) -> bool {
         self.user == "system:kube-controller-manager" && !self.is_allowed
     }
@@ -188,7 +188,7 @@ async fn prepare(admin: &Client, rows: &[Row]) {
             "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": user}],
         })
     });
-    stream::iter(bindings).for_each_concurrent(AT_ONCE, |binding| create(admin, binding)).await;
+    stream::iter(bindings).for_each_concurrent(CONCURRENCY, |binding| create(admin, binding)).await;
 }
 
 async fn create(admin: &Client, object: Value) {
@@ -217,8 +217,8 @@ async fn impersonate(up: &Up, tls: &ClientTls, token: &str, row: &Row, (method, 
     let groups: String = groups.iter().map(|group| format!("Impersonate-Group: {group}\r\n")).collect();
     let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nAuthorization: Bearer {token}\r\n\
-         Impersonate-User: {user}\r\n{groups}Content-Type: {kind}\r\nContent-Length: 2\r\n\r\n{{}}"
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nAuthorization: Bearer \
+         {token}\r\nImpersonate-User: {user}\r\n{groups}Content-Type: {kind}\r\nContent-Length: 2\r\n\r\n{{}}"
     );
     let mut stream = TcpStream::connect_secured(&address, tls).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -229,7 +229,7 @@ async fn impersonate(up: &Up, tls: &ClientTls, token: &str, row: &Row, (method, 
 }
 
 #[test]
-fn everybody_may_do_what_upstream_allows() {
+fn authorization_decisions_match_upstream() {
     let place = Place::new("access");
     let rows = rows();
     assert!(rows.len() >= 400, "{} rows", rows.len());
@@ -239,7 +239,7 @@ fn everybody_may_do_what_upstream_allows() {
             let is_allowed = review(up.admin(), row).await;
             (is_allowed != row.is_allowed).then(|| format!("{row}: upstream says {}", row.is_allowed))
         });
-        let reviews: Vec<Option<String>> = reviews.buffer_unordered(AT_ONCE).collect().await;
+        let reviews: Vec<Option<String>> = reviews.buffer_unordered(CONCURRENCY).collect().await;
 
         let kubeconfig = fs::read_to_string(up.kubeconfig()).unwrap();
         let authority = STANDARD.decode(value(&kubeconfig, "certificate-authority-data")).unwrap();
@@ -254,7 +254,7 @@ fn everybody_may_do_what_upstream_allows() {
             let code = impersonate(up, &tls, token, row, request).await;
             ((code != 403) != row.is_allowed).then(|| format!("{row}: {text} is answered with {code}"))
         });
-        let answers: Vec<Option<String>> = answers.buffer_unordered(AT_ONCE).collect().await;
+        let answers: Vec<Option<String>> = answers.buffer_unordered(CONCURRENCY).collect().await;
         reviews.into_iter().chain(answers).flatten().collect()
     });
     assert!(wrong.is_empty(), "{} differences:\n{}", wrong.len(), wrong.join("\n"));

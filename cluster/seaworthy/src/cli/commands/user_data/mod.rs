@@ -5,8 +5,8 @@
 //!          PreparedCluster ─┘                                                            /etc/seaworthy, units
 //! ```
 //!
-//! All machines get the same file. The script finds out by a machine's addresses whether it is a server. What a user has
-//! typed is only in files that the script copies or reads as values, never in its code.
+//! All machines get the same file. The script determines from a machine's addresses whether it is a server. User input
+//! appears only in files that the script copies or reads as values, never in its code.
 //!
 //! **Invariant:** the file fits into the user data of EC2, which has 16 KiB (`the_file_is_valid_and_fits`).
 
@@ -29,14 +29,14 @@ mod tests;
 
 /// The script that makes a machine a server or a node.
 const SCRIPT: &str = include_str!("first-boot.sh");
-/// Directory of the script and of what it reads, as the script has it.
+/// Directory of the script and its input files. Must match the path in the script.
 const DIR: &str = "/etc/seaworthy/first-boot";
 /// Port for other servers, and port for clients.
 const PORTS: [u16; 2] = [2380, 6443];
 /// Number of digits of a SHA-256 checksum.
-const SUM_DIGITS: usize = 64;
+const CHECKSUM_DIGITS: usize = 64;
 
-/// Beginning of the file, by whose first line cloud-init recognizes it.
+/// Header of the file. cloud-init recognizes the format by its first line.
 const HEAD: &str = "#cloud-config
 # Makes new machines servers and nodes of a Seaworthy cluster.";
 const SECRET_CLUSTER: &str = "# Secret: whoever can read this has full access to the cluster.";
@@ -45,13 +45,13 @@ const SECRET_TOKEN: &str = "# Secret: whoever can read this can add nodes to the
 /// The secrets that the machines get.
 #[derive(Debug)]
 enum Access {
-    /// Those of a new cluster.
+    /// The secrets of a new cluster.
     New(Box<PreparedCluster>),
-    /// The token of agents, to join existing servers.
+    /// The agent token, to join existing servers.
     Join(JoinToken),
 }
 
-/// What is in the file, apart from secrets. Every text is checked.
+/// The validated contents of the file, apart from secrets.
 #[derive(Debug)]
 struct Plan {
     servers: Vec<(String, Ipv4Addr)>,
@@ -82,7 +82,7 @@ struct File {
 /// Prints the file, and writes the kubeconfig of a new cluster if its path is given; `read` reads a file with a token.
 ///
 /// # Errors
-/// Returns the mistake or the reason, in one sentence.
+/// Returns a one-sentence message if an argument is invalid or the output cannot be written.
 pub async fn print(args: UserDataArgs, read: impl Fn(&str) -> Result<String, String>) -> Result<(), String> {
     let plan = plan(&args)?;
     let access = match &args.token_file {
@@ -140,7 +140,9 @@ fn plan(args: &UserDataArgs) -> Result<Plan, String> {
     Ok(Plan {
         servers_are_nodes: !args.dedicated_servers,
         server_settings: settings(&ranges, &[("server", named), ("tls-name", args.tls_names.clone())]),
-        node_settings: settings(&ranges, &[("server", apis)]) + &of_runtime(containers)? + &of_node(args)?,
+        node_settings: settings(&ranges, &[("server", apis)])
+            + &runtime_settings_toml(containers)?
+            + &node_settings_toml(args)?,
         node_labels: args.node_labels.clone(),
         servers,
         archive,
@@ -182,14 +184,14 @@ fn archive(args: &UserDataArgs) -> Result<(String, String), String> {
             "an archive from a URL needs its checksum: set --sha256 to what `sha256sum` prints for it".to_owned()
         );
     }
-    if !sum.is_empty() && (sum.len() != SUM_DIGITS || !sum.bytes().all(|byte| byte.is_ascii_hexdigit())) {
-        return Err(format!("{sum:?} is not a SHA-256 checksum, which has {SUM_DIGITS} hexadecimal digits"));
+    if !sum.is_empty() && (sum.len() != CHECKSUM_DIGITS || !sum.bytes().all(|byte| byte.is_ascii_hexdigit())) {
+        return Err(format!("{sum:?} is not a SHA-256 checksum, which has {CHECKSUM_DIGITS} hexadecimal digits"));
     }
     Ok((archive, sum.to_lowercase()))
 }
 
 /// Returns the settings of the Nodes, apart from their labels.
-fn of_node(args: &UserDataArgs) -> Result<String, String> {
+fn node_settings_toml(args: &UserDataArgs) -> Result<String, String> {
     let (node_taints, cloud_provider) = (args.node_taints.clone(), args.cloud_provider.clone());
     let cloud = cloud_provider.clone().map(|name| ("cloud-provider", name));
     let text = settings(cloud.as_slice(), &[("node-taint", node_taints.clone())]);
@@ -198,7 +200,7 @@ fn of_node(args: &UserDataArgs) -> Result<String, String> {
 }
 
 /// Returns the settings of the container runtime.
-fn of_runtime(containers: RuntimeArgs) -> Result<String, String> {
+fn runtime_settings_toml(containers: RuntimeArgs) -> Result<String, String> {
     let RuntimeArgs {
         runtime,
         registry_mirrors,
@@ -244,7 +246,7 @@ fn of_runtime(containers: RuntimeArgs) -> Result<String, String> {
     Ok(settings(&single, &lists))
 }
 
-/// Returns the lines of a configuration file. Leaves out lists without values.
+/// Returns the lines of a configuration file. Omits empty lists.
 fn settings(single: &[(&str, String)], lists: &[(&str, Vec<String>)]) -> String {
     let value = |text: &String| toml::Value::String(text.clone());
     let single = single.iter().map(|(name, text)| (name, value(text)));
@@ -288,7 +290,7 @@ fn variables(plan: &Plan, servers: &[(String, Ipv4Addr)]) -> String {
     ];
     let mut text = String::new();
     for (name, value) in all {
-        // Within single quotes, a shell takes everything but these quotes as it is.
+        // Within single quotes, a shell treats everything but a single quote literally.
         let _ = writeln!(text, "{name}='{}'", value.replace('\'', r"'\''"));
     }
     text

@@ -98,7 +98,7 @@ fn machines_get_the_settings_of_their_roles() {
     "#]],
     );
     let parts: Vec<String> = files(&text).into_iter().map(|(path, _)| path).collect();
-    // A machine that joins gets no secrets of servers.
+    // A joining machine gets no server secrets.
     check(
         &parts.join("\n"),
         &expect![[r#"
@@ -124,7 +124,7 @@ fn check(text: &str, expected: &Expect) {
 }
 
 #[test]
-fn what_users_type_stays_text() {
+fn user_input_is_never_executed() {
     let typed = "https://example.com/it's a \"file\"?a=$HOME&b=`id`&c=$(id)\\";
     let mut args = three();
     args.archive = Some(typed.to_owned());
@@ -139,7 +139,7 @@ fn what_users_type_stays_text() {
 }
 
 #[test]
-fn wrong_flags_are_named_in_one_sentence() {
+fn invalid_flags_are_reported_in_one_sentence() {
     let wrong = |change: fn(&mut UserDataArgs)| {
         let mut args = three();
         change(&mut args);

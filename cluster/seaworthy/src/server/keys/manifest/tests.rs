@@ -6,7 +6,7 @@ use rt::random::Random;
 #[derive(Default)]
 struct Server {
     disk: Keyring,
-    /// A key that it has made and not saved yet.
+    /// A key that it has generated but not saved yet.
     unsaved: Vec<String>,
     round: Option<Round>,
     is_down: bool,
@@ -201,7 +201,7 @@ fn only_tokens_rotate_while_a_minority_is_down() {
 }
 
 #[test]
-fn learners_neither_block_nor_carry_the_rotation_of_a_token() {
+fn learners_neither_block_nor_count_toward_a_token_rotation() {
     let rotates = |size, learners: &[u64], down: &[u64]| {
         let mut world = World::new(size);
         learners.iter().for_each(|id| world.server(*id).is_learner = true);

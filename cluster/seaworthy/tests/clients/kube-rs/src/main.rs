@@ -1,10 +1,10 @@
-//! A controller as people write them with kube-rs, and the actions of a user meanwhile, on the cluster of $KUBECONFIG.
+//! A typical kube-rs controller and a concurrent user, on the cluster in $KUBECONFIG.
 //!
 //! ```text
 //! ConfigMap app=replicated, replicas: "2" ─▶ reconcile ─▶ Deployment of the same name, owned ─▶ annotation ready: "2"
 //! ```
 //!
-//! Its finalizer records deleted objects. The program exits with 0 when everything is as it should be.
+//! Its finalizer records deleted objects. The program exits with 0 if all checks pass.
 
 use anyhow::{Context as _, ensure};
 use futures::StreamExt;

@@ -11,8 +11,8 @@ use tokio::time::{sleep, timeout};
 const NAME: &str = "sites";
 const DURATION_SECONDS: u8 = 6;
 /// A leader that cannot renew the lease for this long stops, before another can take it.
-const RENEW_WITHIN: Duration = Duration::from_secs(4);
-const RETRY: Duration = Duration::from_millis(500);
+const RENEW_DEADLINE: Duration = Duration::from_secs(4);
+const RETRY_PERIOD: Duration = Duration::from_millis(500);
 
 struct Candidate<'a> {
     leases: Api<Lease>,
@@ -27,8 +27,8 @@ pub async fn lead(client: Client, identity: &str, work: impl Future<Output = ()>
     let mut candidate = Candidate { leases, identity, seen: (None, Instant::now()) };
     candidate.acquire().await;
     let renew = async {
-        while timeout(RENEW_WITHIN, candidate.acquire()).await.is_ok() {
-            sleep(RETRY).await;
+        while timeout(RENEW_DEADLINE, candidate.acquire()).await.is_ok() {
+            sleep(RETRY_PERIOD).await;
         }
     };
     tokio::select! {
@@ -40,11 +40,11 @@ pub async fn lead(client: Client, identity: &str, work: impl Future<Output = ()>
 impl Candidate<'_> {
     async fn acquire(&mut self) {
         while !self.try_acquire().await.inspect_err(|error| eprintln!("{error}")).unwrap_or(false) {
-            sleep(RETRY).await;
+            sleep(RETRY_PERIOD).await;
         }
     }
 
-    /// Takes or renews the lease, unless another holds it. The write fails if another was faster.
+    /// Acquires or renews the lease, unless another candidate holds it. The write fails on a conflict.
     async fn try_acquire(&mut self) -> kube::Result<bool> {
         let found = self.leases.get_opt(NAME).await?;
         let exists = found.is_some();

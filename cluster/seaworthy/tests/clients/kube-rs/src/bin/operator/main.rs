@@ -1,6 +1,7 @@
-//! An operator as people write them with kube-rs: it applies a Deployment for each Site.
+//! A typical kube-rs operator: it applies a Deployment for each Site.
 //!
-//! Usage: `operator NAME PORT`. It serves its webhooks at PORT with tls.crt and tls.key, and reconciles while it holds the lease.
+//! Usage: `operator NAME PORT`. It serves its webhooks at PORT with tls.crt and tls.key, and reconciles while it holds
+//! the lease.
 
 mod lease;
 mod webhooks;

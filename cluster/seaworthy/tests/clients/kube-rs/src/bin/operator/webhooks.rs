@@ -26,12 +26,12 @@ pub async fn serve(port: u16) -> anyhow::Result<()> {
         let handshake = tls.accept(listener.accept().await?.0);
         tokio::spawn(async move {
             let stream = TokioIo::new(handshake.await?);
-            anyhow::Ok(http1::Builder::new().serve_connection(stream, service_fn(answer)).await?)
+            anyhow::Ok(http1::Builder::new().serve_connection(stream, service_fn(handle_review)).await?)
         });
     }
 }
 
-async fn answer(call: Request<Incoming>) -> anyhow::Result<Response<String>> {
+async fn handle_review(call: Request<Incoming>) -> anyhow::Result<Response<String>> {
     let (head, body) = call.into_parts();
     let review: AdmissionReview<DynamicObject> = serde_json::from_slice(&body.collect().await?.to_bytes())?;
     let request: AdmissionRequest<DynamicObject> = review.try_into()?;
