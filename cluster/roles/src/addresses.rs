@@ -1,8 +1,8 @@
 //! Addresses of pods, and of hollow nodes on a real machine.
 //!
 //! Real pods have addresses from a range that no machine uses otherwise. Hollow pods have addresses in 127.0.0.0/8,
-//! where Linux answers for every address without any set-up, so each of them really listens on an address of its own.
-//! Nodes get addresses from the end of the range, pods from its beginning.
+//! which Linux routes locally without any setup, so each really listens on its own address. Nodes get addresses from
+//! the end of the range, pods from its start.
 
 use ipnet::{IpNet, Ipv4Net};
 use rt::net::Range;
@@ -17,17 +17,17 @@ pub const NODE_BITS: u8 = 24;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PodRange(Ipv4Net);
 
-/// Error for a text that is not a usable range of pod addresses, as a sentence for the operator.
+/// An error parsing a pod CIDR range. Its message is meant for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0} is not a valid pod CIDR: use a range such as 10.244.0.0/16, or 127.64.0.0/10 for hollow nodes, with a prefix of /8 to \
-     /23 and outside 127.0.0.0/16"
+    "{0} is not a valid pod CIDR: use a range such as 10.244.0.0/16, or 127.64.0.0/10 for hollow nodes, with a prefix \
+     of /8 to /23 and outside 127.0.0.0/16"
 )]
 pub struct RangeError(String);
 
 impl Default for PodRange {
-    /// Returns 127.64.0.0/10, a quarter of the loopback addresses and far from those that programs pick by hand. It has
-    /// room for 16,319 nodes.
+    /// Returns 127.64.0.0/10, a quarter of the loopback addresses and far from the commonly used ones. It has room for
+    /// 16,319 nodes.
     fn default() -> Self {
         Self(Ipv4Net::new_assert(Ipv4Addr::new(127, 64, 0, 0), 10))
     }
@@ -40,7 +40,7 @@ impl FromStr for PodRange {
         match api::names::cidr(text) {
             Some(IpNet::V4(network)) if (8..NODE_BITS).contains(&network.prefix_len()) => {
                 let base = network.network();
-                // Addresses that begin with 127.0 belong to the programs of the machine.
+                // Addresses in 127.0.0.0/16 are left to the machine's other programs.
                 let ours = !base.is_unspecified() && !base.is_multicast() && base.octets()[..2] != [127, 0];
                 ours.then_some(Self(network.trunc())).ok_or_else(|| RangeError(text.to_owned()))
             }
@@ -83,7 +83,7 @@ impl PodRange {
         Ipv4Addr::from(u32::from(self.0.addr()) + 1)
     }
 
-    /// Returns the last block of the range, which nodes get last.
+    /// Returns the last block of the range, which is the last to be assigned.
     pub fn last_block(self) -> String {
         Ipv4Net::new_assert(self.0.broadcast(), NODE_BITS).trunc().to_string()
     }
@@ -93,8 +93,7 @@ impl PodRange {
         IpAddr::V4(Ipv4Addr::from(u32::from(self.0.broadcast()) - 1 - place))
     }
 
-    /// Returns an address for a node of which only the name is known. Two names can get the same address, but rarely
-    /// do.
+    /// Derives a node's address from its name. Collisions are possible but rare.
     pub fn node_named(self, name: &str) -> IpAddr {
         self.node(rt::hash::fnv32(name) % self.nodes())
     }
@@ -117,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_range_for_pods_is_refused() {
+    fn invalid_pod_ranges_are_rejected() {
         for wrong in [
             "0.0.0.0/8",
             "224.0.0.0/16",

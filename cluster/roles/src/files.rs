@@ -1,17 +1,17 @@
-//! Small files that outlive the process: a token, an authority, a kubeconfig. Each is replaced as a whole.
+//! Small persistent files, such as a token, an authority or a kubeconfig. Each is replaced atomically.
 //!
 //! Like all files that `rt` writes, only their owner can read them (mode 0600).
 
 use rt::disk::Dir;
 use std::io::{self, ErrorKind};
 
-/// Limit for reading. The largest of these files is a kubeconfig, with a few kilobytes.
+/// Maximum file size. The largest of these files is a kubeconfig, with a few kilobytes.
 const MAX_BYTES: usize = 1 << 20;
 
 /// Reads the text of a file; returns `None` if there is none.
 ///
 /// # Errors
-/// Returns errors of the disk, and `InvalidData` if the file is not UTF-8.
+/// Returns I/O errors, and `InvalidData` if the file is not UTF-8.
 pub async fn read(dir: &Dir, name: &str) -> io::Result<Option<String>> {
     let file = match dir.open_file(name).await {
         Ok(file) => file,
@@ -26,7 +26,7 @@ pub async fn read(dir: &Dir, name: &str) -> io::Result<Option<String>> {
 /// Reads a file whose directory need not exist and is not created; returns `None` if there is none.
 ///
 /// # Errors
-/// Returns errors of the disk.
+/// Returns I/O errors.
 pub async fn peek(path: &str) -> io::Result<Option<Vec<u8>>> {
     match rt::fs::read(&rt::process::absolute(path)?, MAX_BYTES).await {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
@@ -34,25 +34,25 @@ pub async fn peek(path: &str) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Replaces or creates a file. The new text is durable when this returns; until then the old file stays. A file
-/// that has the text already is not written, so that a process starts on a full disk.
+/// Replaces or creates a file atomically. The new text is durable when this returns. An unchanged file is not written,
+/// so that a process can start on a full disk.
 ///
 /// # Errors
-/// Returns errors of the disk.
+/// Returns I/O errors.
 pub async fn replace(dir: &Dir, name: &str, text: &str) -> io::Result<()> {
     if read(dir, name).await.is_ok_and(|old| old.as_deref() == Some(text)) {
-        // The process that renamed it may have ended before its sync.
+        // The process that renamed it may have exited before its sync.
         return dir.sync().await;
     }
     dir.replace(name, &format!(".{name}.tmp"), text.to_owned()).await
 }
 
-/// Returns whether `found` is what a crash or a cut-off copy leaves of `whole`: its beginning, white space or zeros.
+/// Returns whether `found` could be `whole` after a crash or a truncated copy: a prefix, white space or zeros.
 pub fn is_remnant(found: &str, whole: &str) -> bool {
     whole.starts_with(found.trim_end_matches(|letter: char| letter == '\0' || letter.is_whitespace()))
 }
 
-/// Splits a path into its directory and its last part.
+/// Splits a path into its directory and its file name.
 pub fn split(path: &str) -> (&str, &str) {
     match path.rsplit_once('/') {
         Some(("", name)) => ("/", name),

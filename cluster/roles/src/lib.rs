@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `server` | [`Server`], and the control plane on a store |
 //! | `agent` | [`Agent`], its container runtime and its node's network |
-//! | `addresses`, `files` | ranges of pods' addresses; small files that are replaced as a whole |
+//! | `addresses`, `files` | pod address ranges; small files that are replaced atomically |
 //!
 //! **Invariant:** a module uses only those that follow it in the table (`the_programs_modules_import_one_way`).
 

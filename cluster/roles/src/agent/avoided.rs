@@ -1,4 +1,4 @@
-//! The file through which the agent tells its gateway, and its own next process, which nodes the service proxy avoids.
+//! The file that lists the nodes which the service proxy avoids, for the gateway and for the agent's next run.
 
 use crate::files;
 use rt::Live;
@@ -7,13 +7,13 @@ use rt::time::sleep;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// File with a name in each line, in a directory that a reboot clears.
+/// File with one name per line, in a directory that is cleared on reboot.
 const FILE: &str = "avoided-nodes";
 
 /// Interval between reads, and between attempts to write.
-const EVERY: Duration = Duration::from_millis(500);
+const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Keeps the file in `run_dir` equal to `avoided`, for ever.
+/// Writes `avoided` to the file in `run_dir` whenever it changes, forever.
 pub(crate) async fn write(run_dir: String, avoided: Live<BTreeSet<String>>) {
     loop {
         let changed = avoided.changed();
@@ -22,20 +22,20 @@ pub(crate) async fn write(run_dir: String, avoided: Live<BTreeSet<String>>) {
             Ok(()) => changed.await,
             Err(error) => {
                 tracing::debug!(%error, "cannot tell the gateway which nodes to avoid");
-                sleep(EVERY).await;
+                sleep(SYNC_INTERVAL).await;
             }
         }
     }
 }
 
-/// Keeps `avoided` equal to the file in `run_dir`, for ever.
+/// Keeps `avoided` in sync with the file in `run_dir`, forever.
 pub(crate) async fn follow(run_dir: String, avoided: Live<BTreeSet<String>>) {
     loop {
         let nodes = read(&run_dir).await;
         if nodes != avoided.get() {
             avoided.set(nodes);
         }
-        sleep(EVERY).await;
+        sleep(SYNC_INTERVAL).await;
     }
 }
 

@@ -1,9 +1,9 @@
-//! Claims on the folders in which this machine's pods have their files. Each folder belongs to one agent, which removes
-//! whatever belongs to none of its pods.
+//! Ownership of the directories that hold the files of this machine's pods. Each directory belongs to one agent, which
+//! removes all files that belong to none of its pods.
 //!
 //! ```text
 //! ROOT/seaworthy-agent     the directory of the agent that keeps its pods' files here
-//! DIR/root-dir             the folder in which the agent with this directory keeps them
+//! DIR/root-dir             the directory in which the agent with this directory keeps them
 //! ```
 
 use crate::files;
@@ -11,28 +11,28 @@ use kubelet::Folders;
 use rt::disk::Dir;
 use std::io::{self, ErrorKind};
 
-/// File in the folder of pods.
+/// File in the pods' root directory.
 const OWNER: &str = "seaworthy-agent";
 /// File in the agent's directory.
 const ROOT: &str = "root-dir";
 
-/// The reason why an agent cannot keep its pods' files in a folder, as a sentence for the operator.
+/// An error claiming a directory for pods' files. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
-    /// Another agent uses the folder.
+    /// Another agent uses the directory.
     #[error(
-        "{root} is in use by the agent with the data directory {owner}; choose another directory with --root-dir, or stop \
-         that agent's containers with `seaworthy reset --data-dir`"
+        "{root} is in use by the agent with the data directory {owner}; choose another directory with --root-dir, or \
+         stop that agent's containers with `seaworthy reset --data-dir`"
     )]
     Taken {
         root: String,
         /// The other agent's directory.
         owner: String,
     },
-    /// This node's pods already have their files in another folder.
+    /// This node's pods already have their files in another directory.
     #[error(
-        "this node's pods keep their files in {0}; set --root-dir to it, or stop the containers with \
-         `seaworthy reset --data-dir`"
+        "this node's pods keep their files in {0}; set --root-dir to it, or stop the containers with `seaworthy reset \
+         --data-dir`"
     )]
     Elsewhere(String),
     /// Reading or writing a file failed.
@@ -40,8 +40,8 @@ pub enum ClaimError {
     Io { path: String, error: io::Error },
 }
 
-/// Returns the folders for pods' files: those below `root`, or else Kubernetes' usual ones, where log shippers and
-/// volume drivers look.
+/// Returns the directories for pods' files: those under `root`, or else Kubernetes' defaults, where log shippers and
+/// volume drivers expect them.
 pub(crate) fn folders(root: Option<&str>) -> Folders {
     root.map_or_else(Folders::default, |root| Folders {
         root: root.to_owned(),
@@ -50,10 +50,10 @@ pub(crate) fn folders(root: Option<&str>) -> Folders {
     })
 }
 
-/// Claims the folder `root` for the agent with the directory `dir`.
+/// Claims the directory `root` for the agent with the directory `dir`.
 ///
 /// # Errors
-/// Fails if the folder belongs to another agent, or if this agent already has another folder.
+/// Fails if `root` belongs to another agent, or if this agent has already claimed another directory.
 pub(crate) async fn claim(root: &str, dir: &str) -> Result<(), ClaimError> {
     let io = |path: &str| {
         let path = path.to_owned();
@@ -66,7 +66,7 @@ pub(crate) async fn claim(root: &str, dir: &str) -> Result<(), ClaimError> {
     }
     match files::read(&shared, OWNER).await.map_err(io(root))? {
         Some(owner) if owner == dir => {}
-        // An owner whose directory was deleted does not come back.
+        // An owner whose directory was deleted has lost its claim.
         Some(owner) if rt::fs::metadata(&format!("{owner}/{ROOT}")).await.is_ok() => {
             return Err(ClaimError::Taken { root: root.to_owned(), owner });
         }
@@ -75,16 +75,16 @@ pub(crate) async fn claim(root: &str, dir: &str) -> Result<(), ClaimError> {
     files::replace(&own, ROOT, root).await.map_err(io(dir))
 }
 
-/// Returns whether the agent with this directory has a claim. Each agent with real containers makes one before it changes
-/// anything else on the machine.
+/// Returns whether the agent with this directory has a claim. Each agent with real containers makes one before it
+/// changes anything else on the machine.
 pub(crate) async fn exists(dir: &str) -> bool {
     rt::fs::metadata(&format!("{dir}/{ROOT}")).await.is_ok()
 }
 
-/// Returns the UIDs of the pods that have files in the folder of the agent with this directory.
+/// Returns the UIDs of the pods that have files in the directory claimed by the agent in `dir`.
 ///
 /// # Errors
-/// Returns errors of the disk.
+/// Returns I/O errors.
 pub(crate) async fn pods(dir: &str) -> io::Result<Vec<String>> {
     let Some(root) = files::read(&Dir::open(dir).await?, ROOT).await? else { return Ok(Vec::new()) };
     match rt::fs::read_dir(folders(Some(&root)).pod("").trim_end_matches('/')).await {
@@ -93,7 +93,7 @@ pub(crate) async fn pods(dir: &str) -> io::Result<Vec<String>> {
     }
 }
 
-/// Removes the files of an agent's pods, whose containers have ended, and releases the folder.
+/// Removes the files of an agent's pods, whose containers have stopped, and releases the claim.
 ///
 /// # Errors
 /// Fails if something cannot be removed.
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_has_the_pods_of_one_agent() {
+    fn a_root_directory_belongs_to_one_agent() {
         rt::task::block_on(async {
             let top = std::env::temp_dir().join(format!("seaworthy-claim-{}", std::process::id()));
             let at = |name: &str| top.join(name).to_string_lossy().into_owned();

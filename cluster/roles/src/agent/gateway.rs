@@ -1,16 +1,16 @@
-//! The gateway of a node: cluster DNS, and Ingresses on ports 80 and 443. It is a process of its own, so that both go on
-//! while the agent is killed, restarted or upgraded.
+//! The gateway of a node: cluster DNS, and Ingresses on ports 80 and 443. It is a separate process, so that both keep
+//! running while the agent is killed, restarted or upgraded.
 //!
 //! ```text
-//! agent ─ gateway.json: API servers, certificate, addresses ─▶ seaworthy gateway ─┬▶ dns      at the cluster DNS address
-//!   └─ starts it, finds it again, replaces it after an upgrade                    └▶ ingress  on all addresses
+//! agent ─ gateway.json: API servers, certificate, addresses ─▶ seaworthy gateway ─┬▶ dns      at the cluster DNS IP
+//!   └─ starts it, adopts it, replaces it after an upgrade                         └▶ ingress  on all addresses
 //! ```
 //!
-//! The agent rewrites the file when its certificate is renewed, and the gateway reads it again from time to time.
+//! The agent rewrites the file when its certificate is renewed, and the gateway reloads it periodically.
 //!
-//! After an upgrade, the agent starts a new gateway beside the old one. The new one lists the cluster's objects, shares the
-//! old one's sockets, and only then tells it to drain. So the ports never close, and an agent that dies meanwhile changes
-//! nothing.
+//! After an upgrade, the agent starts a new gateway alongside the old one. The new one lists the cluster's objects,
+//! shares the old one's sockets, and only then signals it to drain. So the ports never close, even if the agent dies
+//! meanwhile.
 //!
 //! **Invariant:** an upgrade loses no request (`an_upgraded_agent_drops_no_request`).
 
@@ -36,35 +36,35 @@ use std::time::Duration;
 
 /// File with the gateway's settings, in the node's directory. It has the node's private key.
 const FILE: &str = "gateway.json";
-/// File with the gateway's output, beside it.
+/// The gateway's log file, in the same directory.
 const LOG: &str = "gateway.log";
-/// Size above which the log is emptied.
-const LOG_BYTES: u64 = 10 << 20;
+/// Size above which the log is truncated.
+const MAX_LOG_BYTES: u64 = 10 << 20;
 
 const DNS_PORT: u16 = 53;
 pub(crate) const HTTP_PORT: u16 = 80;
 pub(crate) const HTTPS_PORT: u16 = 443;
 
-/// Interval at which the agent checks that the gateway runs and has its present certificate.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Interval at which a new gateway checks whether it can do without its predecessors.
-const RELIEVE_EVERY: Duration = Duration::from_millis(50);
-/// Pause before cluster DNS is started again.
-const DNS_RETRY: Duration = Duration::from_millis(200);
-/// Interval at which the gateway reads its settings again: it has to keep up with a rotation of the authority.
-const READ_EVERY: Duration = Duration::from_secs(1);
+/// Interval at which the agent checks that the gateway is running and has the current certificate.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a new gateway checks whether it can stop its predecessors.
+const TAKEOVER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Delay before cluster DNS is restarted.
+const DNS_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Interval at which the gateway reloads its settings. It has to keep up with a rotation of the authority.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for the gateway to finish its requests before it is killed.
-const STOP_LIMIT: Duration = Duration::from_secs(30);
-/// The same for a gateway that is replaced, and so keeps nobody waiting.
-const DRAIN_LIMIT: Duration = ingress::DRAIN_FOR.saturating_add(STOP_LIMIT);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for a replaced gateway to drain before it is killed. It can be longer, because nothing waits for it.
+const DRAIN_TIMEOUT: Duration = ingress::DRAIN_FOR.saturating_add(STOP_TIMEOUT);
 
-/// The reason why a gateway's settings cannot be used, as a sentence for the operator.
+/// An error in a gateway's settings. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum GatewayError {
     /// A file cannot be read or written.
     #[error("{file}: {error}")]
     Io { file: String, error: std::io::Error },
-    /// The file holds no settings.
+    /// The file cannot be parsed.
     #[error("{file}: {error}")]
     Malformed { file: String, error: serde_json::Error },
     /// The certificate in it is invalid.
@@ -85,7 +85,7 @@ struct GatewayFile {
     keys: Keys,
     /// The cluster's domain.
     domain: String,
-    /// Address of cluster DNS, which the node has.
+    /// Address of cluster DNS, which is assigned to the node.
     dns: IpAddr,
     /// Name servers of zones outside of the cluster.
     stub_zones: StubZones,
@@ -95,12 +95,12 @@ struct GatewayFile {
     /// True if the node enforces NetworkPolicies itself. Other CNI plugins have their own use for packet marks.
     #[serde(default)]
     marks_packets: bool,
-    /// Ranges of all pods of the cluster, those of earlier configurations too. They are for whoever removes the node.
+    /// The cluster's pod ranges, including those of earlier configurations. They are needed to remove the node.
     pods: Vec<String>,
-    /// Folder with the notes of the gateway's processes.
+    /// Directory with the PID files of the gateway's processes.
     #[serde(default)]
     run_dir: String,
-    /// Inode of the program that runs. Another one means that the program was upgraded.
+    /// Inode of the running binary. A different one means that it was upgraded.
     program: u64,
 }
 
@@ -118,11 +118,11 @@ async fn read(path: &str) -> Result<GatewayFile, GatewayError> {
     serde_json::from_str(&text).map_err(|error| GatewayError::Malformed { file: path.to_owned(), error })
 }
 
-/// Serves cluster DNS and Ingresses until `end`, with the settings in the file at `path`. Then finishes the requests
-/// under way.
+/// Serves cluster DNS and Ingresses until `end`, with the settings in the file at `path`. Then finishes the requests in
+/// flight.
 ///
 /// # Errors
-/// Fails if the settings cannot be read. Ports in use are no error: the gateway waits for them.
+/// Fails if the settings cannot be read. A port in use is not an error: the gateway waits for it.
 pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<'a, Result<(), GatewayError>> {
     Box::pin(async move {
         let mut settings = read(path).await?;
@@ -141,7 +141,7 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
             ..DnsConfig::new(vec![SocketAddr::new(settings.dns, DNS_PORT)], &settings.domain)
         };
         let (dns_view, dns_failed) = (dns.view.clone(), Arc::new(AtomicBool::new(false)));
-        let dns = keep_dns(dns, client("cluster-dns"), dns_failed.clone());
+        let dns = serve_dns(dns, client("cluster-dns"), dns_failed.clone());
         let _dns = rt::task::spawn("cluster-dns", dns).abort_on_drop();
         let everywhere = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port);
         let [headers, proxy_protocol] =
@@ -156,15 +156,15 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
         let view = ingress.view.clone();
         let avoided = super::avoided::follow(settings.run_dir.clone(), ingress.avoided.clone());
         let _avoided = rt::task::spawn("avoided-nodes", avoided).abort_on_drop();
-        // Ports that cannot be shared come free only when the predecessors end, so a failed attempt counts too.
+        // Ports that cannot be shared are freed only when the predecessors exit, so a failed attempt counts too.
         let has_started = move || {
             view.has_started() && (dns_failed.load(Ordering::Relaxed) || !dns_view.status().listening.is_empty())
         };
-        let _relief = rt::task::spawn("gateway-relief", relieve(predecessors, has_started)).abort_on_drop();
+        let _relief = rt::task::spawn("gateway-relief", stop_predecessors(predecessors, has_started)).abort_on_drop();
         let ingress = ingress::run(ingress, client("ingress-controller"));
         let renew = async {
             loop {
-                sleep(READ_EVERY).await;
+                sleep(RELOAD_INTERVAL).await;
                 match read(path).await {
                     Ok(newer) if newer == settings => {}
                     Ok(newer) => match newer.client_tls() {
@@ -186,44 +186,44 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
     })
 }
 
-/// Ends the gateways that this one replaces, once it has started.
-async fn relieve(predecessors: Vec<Daemon>, has_started: impl Fn() -> bool) {
+/// Stops the gateways that this one replaces, once it has started.
+async fn stop_predecessors(predecessors: Vec<Daemon>, has_started: impl Fn() -> bool) {
     while !predecessors.is_empty() && !has_started() {
-        sleep(RELIEVE_EVERY).await;
+        sleep(TAKEOVER_POLL_INTERVAL).await;
     }
-    stop_all(predecessors, DRAIN_LIMIT).await;
+    stop_all(predecessors, DRAIN_TIMEOUT).await;
 }
 
 async fn stop_all(daemons: Vec<Daemon>, limit: Duration) {
     let stop =
         |daemon: Daemon| rt::task::spawn("gateway-stop", async move { daemon.stop(limit).await }).abort_on_drop();
     for stopping in daemons.into_iter().map(stop).collect::<Vec<_>>() {
-        // A task that has panicked is in the log.
+        // A panic in the task has already been logged.
         let _ = stopping.await;
     }
 }
 
-/// Serves cluster DNS for ever, and sets `failed` after an attempt in vain. Its address may come up later.
-async fn keep_dns(mut config: DnsConfig, client: Client, failed: Arc<AtomicBool>) {
-    let mut said = String::new();
+/// Serves cluster DNS forever, and sets `failed` after a failed attempt. Its address may come up later.
+async fn serve_dns(mut config: DnsConfig, client: Client, failed: Arc<AtomicBool>) {
+    let mut printed = String::new();
     loop {
         let Err(error) = dns::run(config.clone(), client.clone()).await;
         config.predecessors.clear();
         failed.store(true, Ordering::Relaxed);
         let error = error.to_string();
-        if said != error {
+        if printed != error {
             tracing::warn!(
                 error,
-                "cluster DNS does not answer on this node; if another cluster on this machine has the address, choose another range \
-                 with --service-cidr"
+                "cluster DNS does not answer on this node; if another cluster on this machine has the address, choose \
+                 another range with --service-cidr"
             );
-            said = error;
+            printed = error;
         }
-        sleep(DNS_RETRY).await;
+        sleep(DNS_RETRY_DELAY).await;
     }
 }
 
-/// The gateway's process, from the side of the agent.
+/// The agent's handle to the gateway process.
 pub(crate) struct Gateway {
     daemon: Daemon,
     /// The node's directory.
@@ -236,7 +236,7 @@ pub(crate) struct Gateway {
 pub(crate) struct GatewayConfig {
     /// The node's directory.
     pub(crate) dir: String,
-    /// Folder that a reboot clears.
+    /// Directory that is cleared on reboot.
     pub(crate) run_dir: String,
     /// Path of this program.
     pub(crate) program: String,
@@ -266,24 +266,24 @@ fn daemon(dir: &str, run_dir: &str, program: &str, linux: &Linux) -> Daemon {
     Daemon::new(linux.processes.clone(), program, &format!("{run_dir}/gateway"))
 }
 
-/// What a node's network had, as its gateway was told.
-pub(crate) struct Left {
+/// The network settings that a stopped node's gateway was configured with.
+pub(crate) struct Leftovers {
     /// Address of cluster DNS.
     pub(crate) dns: IpAddr,
     /// Ranges of all pods of the cluster.
     pub(crate) pods: Vec<Range>,
 }
 
-/// Ends the gateway of a node whose agent does not run.
-pub(crate) async fn end(dir: &str, run_dir: &str, linux: &Linux) -> Option<Left> {
+/// Stops the gateway of a node whose agent is not running.
+pub(crate) async fn end(dir: &str, run_dir: &str, linux: &Linux) -> Option<Leftovers> {
     let daemon = daemon(dir, run_dir, "", linux);
     daemon.find().await;
     let mut all = daemon.predecessors().await;
     all.push(daemon);
-    stop_all(all, STOP_LIMIT).await;
+    stop_all(all, STOP_TIMEOUT).await;
     let settings = read(&format!("{dir}/{FILE}")).await.ok()?;
     let pods = settings.pods.iter().filter_map(|range| range.parse().ok()).collect();
-    Some(Left { dns: settings.dns, pods })
+    Some(Leftovers { dns: settings.dns, pods })
 }
 
 impl Gateway {
@@ -309,7 +309,7 @@ impl Gateway {
         Gateway { daemon, dir: config.dir, settings, keys: config.keys }
     }
 
-    /// Keeps the gateway running, for ever. It runs on when the future is dropped.
+    /// Keeps the gateway running, forever. The process continues when the future is dropped.
     pub(crate) async fn keep(mut self) {
         self.daemon.find().await;
         let mut written = read(&format!("{}/{FILE}", self.dir)).await.ok();
@@ -321,8 +321,11 @@ impl Gateway {
         if written.as_ref().is_some_and(|written| !is_same_gateway(written, &self.settings))
             && let Err(error) = self.daemon.retire().await
         {
-            tracing::warn!(%error, "cannot keep this node's gateway until the new one runs; its ports close for a moment");
-            self.daemon.stop(STOP_LIMIT).await;
+            tracing::warn!(
+                %error,
+                "cannot keep this node's gateway until the new one runs; its ports close for a moment"
+            );
+            self.daemon.stop(STOP_TIMEOUT).await;
         }
         loop {
             (self.settings.authority, self.settings.keys) = self.keys.get();
@@ -338,8 +341,8 @@ impl Gateway {
             {
                 tracing::warn!(%error, "cannot start this node's gateway; cluster DNS does not answer");
             }
-            self.daemon.trim_log(LOG_BYTES).await;
-            sleep(LOOK_EVERY).await;
+            self.daemon.trim_log(MAX_LOG_BYTES).await;
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -350,8 +353,8 @@ impl Gateway {
     }
 }
 
-/// Returns whether a gateway with the settings `running` need not be restarted for `wanted`: it reads a new certificate by
-/// itself, and has no use for the pods' ranges.
+/// Returns whether a gateway with the settings `running` can serve `wanted` without a restart. It reloads certificates
+/// by itself, and does not use the pod ranges.
 fn is_same_gateway(running: &GatewayFile, wanted: &GatewayFile) -> bool {
     let GatewayFile { authority, keys, pods, .. } = wanted.clone();
     GatewayFile { authority, keys, pods, ..running.clone() } == *wanted

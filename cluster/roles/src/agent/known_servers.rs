@@ -1,4 +1,4 @@
-//! `servers.json`: the servers' addresses and generation as an agent has learned them, for its next start and its gateway.
+//! `servers.json`: the servers' addresses and generation as an agent last saw them, for its next start and its gateway.
 
 use crate::files;
 use client::{Learned, Servers};
@@ -10,16 +10,16 @@ use std::time::Duration;
 /// File in a node's directory.
 const FILE: &str = "servers.json";
 
-/// Name of the client that asks for the addresses.
+/// Name of the client that fetches the addresses.
 pub const COMPONENT: &str = "server-list";
 
-/// Pause after the file could not be written.
-const SAVE_RETRY: Duration = Duration::from_secs(5);
+/// Delay before retrying a failed write.
+const SAVE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Returns the `given` servers, with what the node in `dir` has learned earlier.
+/// Returns the `given` servers, together with those that the node in `dir` has saved.
 ///
 /// # Errors
-/// Those of the disk. A damaged file is ignored, because servers tell its contents again.
+/// Returns I/O errors. A corrupt file is ignored, because its contents can be fetched from the servers again.
 pub async fn load(dir: &str, given: Vec<String>) -> io::Result<Servers> {
     let servers = Servers::new(given);
     let text = match files::read(&Dir::open(dir).await?, FILE).await {
@@ -49,7 +49,7 @@ pub(crate) async fn remember(dir: String, servers: Servers) {
             Ok(()) => saved = learned,
             Err(error) => {
                 tracing::warn!(%error, "cannot write {dir}/{FILE}");
-                sleep(SAVE_RETRY).await;
+                sleep(SAVE_RETRY_DELAY).await;
             }
         }
     }

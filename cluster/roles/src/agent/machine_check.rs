@@ -1,11 +1,11 @@
-//! `seaworthy agent --check`: tries on this machine what a node with real containers needs.
+//! `seaworthy agent --check`: tests whether this machine can run a node with real containers.
 //!
 //! ```text
 //! podnet::check: kernel, addresses, ports, firewall ─▶ findings
-//! a pod's sandbox by a containerd in a temporary folder ─ reached by its address, and by that of a Service
+//! a pod sandbox from a containerd in a temporary directory ─ reached at its own address and at a Service's
 //! ```
 //!
-//! Nothing that was made for the trial stays.
+//! Everything that the check creates is removed afterwards.
 
 use crate::addresses::range;
 use crate::agent::runtime::{Machine, RuntimeConfig, RuntimeKind};
@@ -26,18 +26,19 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// Folder of the tried containerd.
+/// Directory of the temporary containerd.
 const DIR: &str = "/run/seaworthy/check";
-/// Table of the rules that are tried.
+/// nftables table for the test rules.
 const TABLE: &str = "seaworthy-check";
-/// A port on which nothing in a sandbox listens: its kernel refuses connections, which shows that it was reached.
-const CLOSED: u16 = 9;
-/// Offset of the tried cluster IP. Services get addresses far below.
-const SERVICE: u32 = 250;
-/// Time limit for a refusal, which takes less than a millisecond.
-const REFUSED_WITHIN: Duration = Duration::from_secs(2);
+/// A closed port in the sandbox. A refused connection shows that the sandbox was reached.
+const CLOSED_PORT: u16 = 9;
+/// Offset of the test cluster IP. Real Services get much lower addresses.
+const SERVICE_IP_OFFSET: u32 = 250;
+/// Timeout for the refusal, which takes less than a millisecond.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Checks whether this machine can be a node with this configuration. `ip` is the node's address, by default the machine's.
+/// Checks whether this machine can be a node with this configuration. `ip` is the node's address, by default the
+/// machine's.
 pub fn check_machine(runtime: &RuntimeConfig, ip: Option<IpAddr>) -> BoxFuture<'_, Vec<Finding>> {
     Box::pin(async move {
         let linux = Linux::real();
@@ -67,14 +68,14 @@ pub fn check_machine(runtime: &RuntimeConfig, ip: Option<IpAddr>) -> BoxFuture<'
         if !matches!(runtime.kind, RuntimeKind::Socket(_)) {
             let programs = async { containerd::check(&linux).await.map_err(|error| error.to_string()) };
             trials.push(Trial(Box::pin(programs)));
-            trials.push(Trial(Box::pin(reach_a_sandbox(runtime, &linux))));
+            trials.push(Trial(Box::pin(check_sandbox(runtime, &linux))));
         }
         podnet::check::check(&config, trials, &linux).await
     })
 }
 
 /// Starts a pod's sandbox, connects to it, and removes everything.
-async fn reach_a_sandbox(runtime: &RuntimeConfig, linux: &Linux) -> Result<(), String> {
+async fn check_sandbox(runtime: &RuntimeConfig, linux: &Linux) -> Result<(), String> {
     let config = ContainerdConfig { cluster_cidrs: vec![runtime.pods.to_string()], ..ContainerdConfig::new(DIR) };
     let failed = |error: &dyn std::fmt::Display| format!("cannot run a pod on this machine: {error}");
     let cri = containerd::start(&config, linux).await.map_err(|error| failed(&error))?;
@@ -93,23 +94,23 @@ async fn try_sandbox(runtime: &RuntimeConfig, linux: &Linux, cri: &impl Containe
     let sandboxes = cri.list(None).await.map_err(failed)?.sandboxes;
     let ip = sandboxes.iter().find(|sandbox| sandbox.id == id).and_then(|sandbox| sandbox.ips.first().copied());
     let ip = ip.ok_or("a pod on this machine got no address: see the configuration of the CNI plugins")?;
-    let reached = reach(SocketAddr::new(ip, CLOSED)).await;
+    let reached = reach(SocketAddr::new(ip, CLOSED_PORT)).await;
     reached.map_err(|why| format!("this machine does not reach its own pod at {ip}: {why}"))?;
-    let address = runtime.services.at(SERVICE);
+    let address = runtime.services.at(SERVICE_IP_OFFSET);
     let rules = Nftables::new(linux.network.clone(), TABLE);
     let applied = rules.apply(&tables(address, ip), Changed::ALL).await;
-    let reached = reach(SocketAddr::new(address.into(), CLOSED)).await;
+    let reached = reach(SocketAddr::new(address.into(), CLOSED_PORT)).await;
     let removed = proxy::remove(&*linux.network, TABLE).await;
     applied.and(removed).map_err(|error| format!("the addresses of Services do not work: {error}"))?;
     reached.map_err(|why| format!("the Service address {address} does not lead to its pod: {why}"))
 }
 
-/// Waits until somebody answers at `address`, be it with a refusal.
+/// Waits until `address` accepts or refuses a connection.
 ///
 /// # Errors
-/// The reason why nobody does.
+/// Returns the reason if it does neither.
 async fn reach(address: SocketAddr) -> Result<(), &'static str> {
-    match timeout(REFUSED_WITHIN, TcpStream::connect(&address.to_string())).await {
+    match timeout(CONNECT_TIMEOUT, TcpStream::connect(&address.to_string())).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
         Ok(Err(error)) if error.kind() == ErrorKind::NetworkUnreachable => {
@@ -121,7 +122,7 @@ async fn reach(address: SocketAddr) -> Result<(), &'static str> {
 
 /// Returns the tables of a Service at `address` whose only endpoint is `pod`.
 fn tables(address: Ipv4Addr, pod: IpAddr) -> Tables {
-    let port = i32::from(CLOSED);
+    let port = i32::from(CLOSED_PORT);
     let service = Service {
         metadata: ObjectMeta::default(),
         spec: Some(ServiceSpec {

@@ -1,7 +1,7 @@
 //! An agent: a node's kubelet over its container runtime, and its service proxy.
 //!
-//! These components assume that the versions of objects only rise. When the cluster goes back in time, as by a restore, the agent
-//! replaces them. The new ones adopt the running containers and register the Node, as after any restart.
+//! These components assume that resource versions only increase. When the cluster goes back in time, as in a restore,
+//! the agent replaces them. The new ones adopt the running containers and register the Node, as after any restart.
 
 mod avoided;
 pub(crate) mod claim;
@@ -36,12 +36,12 @@ use telemetry::Registry;
 /// Port of the Service `kubernetes`, through which pods reach the API servers.
 const API_PORT: u16 = 443;
 
-/// Minimum time between two reports of a node's status. Kubernetes waits 10 s, but the status rarely changes, and people
-/// should see a change at once.
+/// Minimum interval between reports of a node's status. Kubernetes waits 10 s, but the status rarely changes, and users
+/// should see a change immediately.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time for replaced components to release their ports and finish their writes to the disk.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Configuration of an agent.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ pub struct AgentConfig {
     pub servers: Option<Servers>,
     /// TLS settings of the connections to them; no TLS by default.
     pub tls: ClientTls,
-    /// TLS settings under which the node's network asks them, which has rights of its own.
+    /// TLS settings of the node's network components, which have their own permissions.
     pub network_tls: ClientTls,
     /// TLS settings of the agent's own server, which serves logs and terminals. Without them there is no such server.
     pub server_tls: Option<ServerTls>,
@@ -80,14 +80,14 @@ pub struct AgentConfig {
     pub kernel: Option<Linux>,
     /// The cloud of this machine, for its volumes and spot notices.
     pub cloud: Option<cloudcontrol::node::Config>,
-    /// Certificate for the processes that run beside this one; without it, the node has no gateway.
+    /// Certificate for the agent's companion processes; without it, the node has no gateway.
     pub keys: Option<NetworkKeys>,
-    /// True if a node with hollow containers runs a service proxy and enforces NetworkPolicies, whose tables its simulated
-    /// network has to accept. Nodes with real containers always do.
+    /// True if a node with hollow containers runs a service proxy and enforces NetworkPolicies, whose tables its
+    /// simulated network has to accept. Nodes with real containers always do.
     pub serves_services: bool,
     /// View through which trials observe the service proxy.
     pub proxy: Arc<ProxyView>,
-    /// The metrics that the agent's own server shows.
+    /// The metrics that the agent's own server exports.
     pub metrics: Registry,
     /// True while another machine runs this node. The components are then stopped, and the containers are left alone.
     pub standby: Live<bool>,
@@ -125,7 +125,7 @@ impl AgentConfig {
     }
 }
 
-/// The reason why an agent cannot start, as a sentence for the operator.
+/// An error starting an agent. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
     /// The runtime's state cannot be read.
@@ -177,7 +177,7 @@ impl Agent {
     pub fn start(mut config: AgentConfig) -> BoxFuture<'static, Result<Self, AgentError>> {
         Box::pin(async move {
             if config.runtime.is_real() {
-                // Names in the kernel follow from it, and the gateway is given it.
+                // Kernel object names are derived from this path, and it is passed to the gateway.
                 config.data_dir = rt::process::absolute(&config.data_dir).map_err(RuntimeError::Machine)?;
             }
             let base = Base::open(config).await?;
@@ -292,13 +292,13 @@ impl Base {
             tokio::select! {
                 biased;
                 () = rewound => tracing::info!("the cluster went back to an earlier state; reading all objects again"),
-                () = self.standby_is(true) => tracing::info!("leaving the node to another machine"),
+                () = self.wait_for_standby(true) => tracing::info!("leaving the node to another machine"),
             }
-            // Not a graceful stop: pending writes follow from objects that no longer count.
+            // Not a graceful stop: pending writes are based on objects that are no longer valid.
             *lock(&components) = None;
             let started = loop {
-                rt::time::sleep(RESTART_PAUSE).await;
-                self.standby_is(false).await;
+                rt::time::sleep(RESTART_DELAY).await;
+                self.wait_for_standby(false).await;
                 rewound = self.servers.rewound();
                 match self.start().await {
                     Ok(started) => break started,
@@ -309,7 +309,7 @@ impl Base {
         }
     }
 
-    async fn standby_is(&self, wanted: bool) {
+    async fn wait_for_standby(&self, wanted: bool) {
         loop {
             let changed = self.config.standby.changed();
             if self.config.standby.get() == wanted {

@@ -1,12 +1,12 @@
-//! The network of a node with real containers: what runs beside its kubelet, and what it leaves in the kernel.
+//! The network of a node with real containers: the components besides its kubelet, and their kernel state.
 //!
 //! ```text
 //! Nodes ────────────────▶ podnet ─▶ routes, VXLAN          Services, slices ─▶ proxy ─▶ nftables
-//! NetworkPolicies, Pods ─▶ policy ─▶ nftables ◀─ asked by the kubelet before a pod starts
-//! gateway, a process of its own: cluster DNS and Ingresses
+//! NetworkPolicies, Pods ─▶ policy ─▶ nftables ◀─ called by the kubelet before a pod starts
+//! gateway, a separate process: cluster DNS and Ingresses
 //! ```
 //!
-//! The kernel keeps routes and rules while the agent is down, and the gateway runs on.
+//! While the agent is down, the kernel keeps its routes and rules, and the gateway keeps running.
 
 use crate::addresses::range;
 use crate::agent::AgentConfig;
@@ -27,9 +27,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time for which the container runtime may take to list its sandboxes, and the pause before the next try.
-const LIST_LIMIT: Duration = Duration::from_secs(10);
-const LIST_AGAIN: Duration = Duration::from_secs(1);
+/// Timeout for listing the runtime's sandboxes, and the delay before a retry.
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
+const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The tasks of a node's network. Dropping them leaves everything in the kernel as it is.
 pub(crate) struct NodeNetwork {
@@ -38,11 +38,11 @@ pub(crate) struct NodeNetwork {
     pub(crate) guard: Arc<dyn PodGuard>,
 }
 
-/// Names of what belongs to one node in the kernel, where several nodes may share a machine.
+/// The names of one node's kernel objects. Several nodes may share a machine.
 struct Names {
     services: String,
     policies: String,
-    /// Folder that a reboot clears.
+    /// Directory that is cleared on reboot.
     run_dir: String,
 }
 
@@ -55,8 +55,8 @@ impl Names {
     }
 }
 
-/// Starts to enforce NetworkPolicies on a node with a simulated network. Returns what keeps its pods from starting too
-/// early.
+/// Starts enforcing NetworkPolicies on a node with a simulated network. Returns the guard that delays pods until their
+/// policies apply.
 pub(crate) fn guard_simulated(node: &str, containers: Arc<dyn ContainerRuntime>, client: Client) -> Arc<dyn PodGuard> {
     let running = list_running(containers);
     let policies = PolicyConfig { node: node.to_owned(), dns: Vec::new(), host: Arc::new(SimulatedHost), running };
@@ -71,16 +71,16 @@ fn list_running(containers: Arc<dyn ContainerRuntime>) -> ListRunning {
     Arc::new(move || Box::pin(running_pods(containers.clone())))
 }
 
-/// Returns the pods that have addresses of their own, as soon as the runtime answers.
+/// Returns the pods that have their own addresses, as soon as the runtime responds.
 async fn running_pods(containers: Arc<dyn ContainerRuntime>) -> Vec<RunningPod> {
     let running = |Sandbox { pod: PodId { uid, namespace, name }, ips, ready, .. }| {
         (ready && !ips.is_empty()).then_some(RunningPod { namespace, name, uid, addresses: ips })
     };
     loop {
-        match timeout(LIST_LIMIT, containers.list(None)).await {
+        match timeout(LIST_TIMEOUT, containers.list(None)).await {
             Ok(Ok(listing)) => return listing.sandboxes.into_iter().filter_map(running).collect(),
-            // The node agent reports the trouble of its runtime.
-            Ok(Err(_)) | Err(_) => sleep(LIST_AGAIN).await,
+            // The node agent already reports runtime errors.
+            Ok(Err(_)) | Err(_) => sleep(LIST_RETRY_DELAY).await,
         }
     }
 }
@@ -165,11 +165,11 @@ impl NodeNetwork {
     }
 }
 
-/// Ends the gateway of the node with this directory, whose agent does not run, and removes everything that the node has in
-/// the kernel's network.
+/// Stops the gateway of the node with this directory, whose agent is not running, and removes the node's network state
+/// from the kernel.
 ///
 /// # Errors
-/// Those of the kernel.
+/// Returns kernel errors.
 pub(crate) async fn remove(dir: &str, linux: &Linux) -> io::Result<()> {
     let names = Names::of(dir);
     let left = gateway::end(dir, &names.run_dir, linux).await;
@@ -182,7 +182,7 @@ pub(crate) async fn remove(dir: &str, linux: &Linux) -> io::Result<()> {
     Ok(())
 }
 
-/// The network of the node's pods as the kubelet asks for it.
+/// The kubelet's interface to the node's pod network.
 #[derive(Debug)]
 struct Guard {
     /// `None` if another program enforces NetworkPolicies.

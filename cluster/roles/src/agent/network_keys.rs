@@ -4,13 +4,12 @@ use rt::tls::Pair;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Mutex};
 
-/// The present client certificate of a node's network, for the processes that run beside its agent. Clones are renewed
-/// together.
+/// The current client certificate of a node's network, for the agent's companion processes. All clones see a renewal.
 #[derive(Clone)]
 pub struct NetworkKeys(Arc<Mutex<(String, Keys)>>);
 
 impl NetworkKeys {
-    /// Takes the certificates of the trusted authorities, and the certificate with its key.
+    /// Creates a handle from the trusted CA certificates and a certificate with its key.
     pub fn new(authority: &str, keys: Keys) -> Self {
         Self(Arc::new(Mutex::new((authority.to_owned(), keys))))
     }

@@ -1,7 +1,7 @@
 //! Whether a node reserves memory for the system by default, and limits the disk space of each pod.
 //!
-//! Nodes that earlier releases started reserved none, and their pods may need all of it. So only a node that was new under
-//! this release or a later one does, and a file in its directory says so.
+//! Nodes started by earlier releases reserved none, and their pods may need all of it. So only a node created by this
+//! release or a later one does, as recorded by a file in its directory.
 
 use super::claim;
 use crate::files;
@@ -14,7 +14,7 @@ const FILE: &str = "reserves-memory";
 /// Returns whether the agent with this directory reserves memory by default. Call it before the agent's first claim.
 ///
 /// # Errors
-/// Returns errors of the disk.
+/// Returns I/O errors.
 pub(crate) async fn by_default(dir: &str) -> io::Result<bool> {
     let own = Dir::open(dir).await?;
     if !claim::exists(dir).await {

@@ -24,7 +24,7 @@ use std::sync::Arc;
 /// The kind of a node's container runtime.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum RuntimeKind {
-    /// Programs in memory that stand for containers.
+    /// In-memory programs that simulate containers.
     #[default]
     Hollow,
     /// A containerd that the node runs itself.
@@ -33,7 +33,7 @@ pub enum RuntimeKind {
     Socket(String),
 }
 
-/// Error for an unknown runtime, as a sentence for the operator.
+/// An error for an unknown runtime. Its message is meant for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown container runtime {0:?}; use hollow, containerd or unix:///PATH/TO/SOCKET")]
 pub struct RuntimeKindError(String);
@@ -61,13 +61,13 @@ impl fmt::Display for RuntimeKind {
     }
 }
 
-/// Folder in which CNI plugins put their configuration when they are installed.
+/// Directory in which CNI plugins install their configuration.
 const CNI_CONF_DIR: &str = "/etc/cni/net.d";
 
-/// File in a node's directory with the path of the socket of the machine's runtime, which the node uses.
+/// File in a node's directory with the socket path of the external runtime that the node uses.
 const SOCKET: &str = "runtime-socket";
 
-/// Addresses of name servers, by the zone whose names they know: `corp.example`.
+/// Addresses of name servers by zone, such as `corp.example`.
 pub type StubZones = BTreeMap<String, Vec<SocketAddr>>;
 
 /// Configuration of a node's container runtime.
@@ -76,7 +76,7 @@ pub struct RuntimeConfig {
     pub kind: RuntimeKind,
     /// Mirrors and authorities of registries, for a containerd that the node runs itself.
     pub registries: Registries,
-    /// Archives of images that this containerd imports, and folders of such archives.
+    /// Image archives for this containerd to import, or directories of such archives.
     pub image_archives: Vec<String>,
     /// Files to merge into the configuration of this containerd.
     pub containerd_configs: Vec<String>,
@@ -86,45 +86,45 @@ pub struct RuntimeConfig {
     pub pods: PodRange,
     /// Address range of the cluster IPs of Services.
     pub services: ServiceCidr,
-    /// The way to the pods of other nodes.
+    /// How traffic reaches the pods of other nodes.
     pub pod_network: PodNetwork,
     /// True if Services and Ingresses use the pods of nodes that this one cannot reach, as in Kubernetes.
     pub keeps_unreachable_nodes: bool,
     /// The proxies in front of Ingresses.
     pub trusted_proxies: ingress::TrustedProxies,
-    /// Name servers that cluster DNS asks for the names of certain zones.
+    /// Name servers to which cluster DNS forwards queries for specific zones.
     pub stub_zones: StubZones,
     /// Path of this program, which the node's gateway runs as well. Without it the node serves neither cluster DNS nor
     /// Ingresses.
     pub program: Option<String>,
-    /// Settings by which the node keeps itself healthy.
+    /// Settings for node maintenance, such as eviction and garbage collection.
     pub upkeep: Upkeep,
-    /// Folder for the files of pods, including their logs. By default Kubernetes' own.
+    /// Directory for the files of pods, including their logs. Defaults to that of Kubernetes.
     pub root_dir: Option<String>,
 }
 
-/// The reason why real containers cannot run, as a sentence for the operator.
+/// An error running real containers. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
     /// The node's own containerd does not start.
     #[error(transparent)]
     Containerd(#[from] containerd::StartError),
-    /// The folder for the files of pods cannot be used.
+    /// The directory for the files of pods cannot be used.
     #[error(transparent)]
     Claim(#[from] ClaimError),
-    /// The machine's runtime does not answer.
+    /// The machine's runtime does not respond.
     #[error(transparent)]
     Cri(#[from] cri::OpenError),
-    /// The configuration of the credential providers is wrong.
+    /// The configuration of the credential providers is invalid.
     #[error("cannot load the image credential providers: {0}")]
     Plugins(String),
     /// The machine's properties cannot be read.
     #[error("cannot read this machine's properties: {0}")]
     Machine(std::io::Error),
-    /// Pods of a node cannot be ended in the machine's runtime.
+    /// A node's pods cannot be stopped in the machine's runtime.
     #[error(
-        "cannot end the node's pods in the container runtime at {socket}: {error}; start the runtime, or delete {file} if it no \
-         longer exists"
+        "cannot end the node's pods in the container runtime at {socket}: {error}; start the runtime, or delete \
+         {file} if it no longer exists"
     )]
     Pods {
         socket: String,
@@ -132,7 +132,7 @@ pub enum RuntimeError {
         /// The file that names the runtime.
         file: String,
     },
-    /// What the node has in the kernel's network cannot be removed.
+    /// The node's network state cannot be removed from the kernel.
     #[error("cannot remove the node's network: {0}")]
     Network(std::io::Error),
     /// A file of a node cannot be read or removed.
@@ -154,7 +154,7 @@ pub(crate) struct Opened {
 /// A real machine as a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
-    /// Name of the machine, made of the characters that the name of a Node can have.
+    /// The host name, reduced to the characters that a Node name allows.
     pub name: String,
     /// The address by which others reach it.
     pub ip: IpAddr,
@@ -244,12 +244,12 @@ impl RuntimeConfig {
     }
 }
 
-/// Ends the real containers of all nodes in a data directory, together with their containerds and their network. Returns the
-/// number of pods. Images stay, and so does everything in the machine's own runtime that is not a pod of these nodes.
-/// The path is absolute, and the caller holds the directory's lock.
+/// Stops the real containers of all nodes in a data directory, together with their containerds and their network.
+/// Returns the number of pods. Keeps images, and everything in the machine's own runtime that is not a pod of these
+/// nodes. The path is absolute, and the caller holds the directory's lock.
 ///
 /// # Errors
-/// Fails if something does not end.
+/// Fails if something cannot be stopped.
 pub fn end_nodes(data_dir: &str) -> BoxFuture<'_, Result<usize, RuntimeError>> {
     Box::pin(async move {
         let io = |error| RuntimeError::Io { file: data_dir.to_owned(), error };
@@ -269,7 +269,7 @@ pub fn end_nodes(data_dir: &str) -> BoxFuture<'_, Result<usize, RuntimeError>> {
                 let end = async { containerd::end(containerd::resume(&config, &linux).await?, &config, &linux).await };
                 ended += end.await.map_err(RuntimeError::from)?;
             }
-            ended += end_pods_at_socket(&dir, &linux).await?;
+            ended += stop_pods_at_socket(&dir, &linux).await?;
             network::remove(&dir, &linux).await.map_err(RuntimeError::Network)?;
             claim::release(&dir, &*linux.mounts).await.map_err(io)?;
         }
@@ -277,10 +277,10 @@ pub fn end_nodes(data_dir: &str) -> BoxFuture<'_, Result<usize, RuntimeError>> {
     })
 }
 
-/// Ends the pods that the node with this directory has in the machine's runtime. Returns their number.
+/// Stops the pods that the node with this directory has in the machine's runtime. Returns their number.
 ///
-/// They are told from the pods of others by their files, which each pod has from before its start until after its end.
-async fn end_pods_at_socket(dir: &str, linux: &Linux) -> Result<usize, RuntimeError> {
+/// They are identified by their files, which exist from before a pod starts until after it stops.
+async fn stop_pods_at_socket(dir: &str, linux: &Linux) -> Result<usize, RuntimeError> {
     let io = |error| RuntimeError::Io { file: dir.to_owned(), error };
     let Some(socket) = files::read(&Dir::open(dir).await.map_err(io)?, SOCKET).await.map_err(io)? else { return Ok(0) };
     let pods = claim::pods(dir).await.map_err(io)?;
@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runtimes_are_named_as_upstream_names_their_sockets() {
+    fn runtime_sockets_use_the_upstream_syntax() {
         for text in ["hollow", "containerd", "unix:///run/crio/crio.sock"] {
             assert_eq!(text.parse::<RuntimeKind>().unwrap().to_string(), text);
         }

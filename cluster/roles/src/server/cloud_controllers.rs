@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Time limit for another server's `/readyz`.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns their task, or `None` if none of them runs.
+/// Starts the cloud controllers. Returns their task, or `None` if none is enabled.
 pub(crate) fn start(
     config: &ControlConfig,
     store: StoreHandle,

@@ -30,7 +30,7 @@ pub const CONTROLLERS: &str = "kube-controller-manager";
 pub const SCHEDULER: &str = "kube-scheduler";
 
 /// Interval between checks whether the store has a leader: shorter than the election of its only member.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Configuration of a control plane.
 #[derive(Clone)]
@@ -49,22 +49,22 @@ pub struct ControlConfig {
     pub failover: Option<Failover>,
     /// The cloud whose machines, volumes and load balancers the cluster manages.
     pub cloud: Option<cloudcontrol::Config>,
-    /// The way in which clients authenticate.
+    /// How clients authenticate.
     pub access: Access,
-    /// The paths that the API server answers besides the API, from before the controllers start.
+    /// Additional paths that the API server serves, starting before the controllers do.
     pub endpoints: Option<Arc<Endpoints>>,
     /// Returns the store as the API server sees it, given that of this process. For trials, in which this view may lag.
     pub view: Arc<dyn Fn(StoreHandle) -> Arc<dyn Store> + Send + Sync>,
-    /// True if there is no other server, and the previous process of this one has certainly ended. Then each role
-    /// starts as soon as the role that it depends on is ready, and does not wait for a Lease to expire: the cluster is
-    /// ready seconds sooner.
+    /// True if there is no other server, and this server's previous process has certainly exited. Then each role starts
+    /// as soon as the role that it depends on is ready, without waiting for a Lease to expire. This saves several
+    /// seconds.
     pub sole: bool,
 }
 
-/// A function that returns the handler of further paths, once the API server runs.
+/// A function that creates the handler for additional paths, once the API server is running.
 pub type Endpoints = dyn Fn(&ApiServer, Components) -> Arc<dyn Extension> + Send + Sync;
 
-/// The way in which clients of the API server authenticate, its own components among them.
+/// How clients of the API server authenticate, including its own components.
 #[derive(Clone)]
 pub enum Access {
     /// The authenticator vouches for clients and for the components, which present no credentials.
@@ -178,7 +178,7 @@ impl Control {
         let authenticator = config.authenticator();
         if config.sole {
             while !store.has_leader() {
-                sleep(LOOK_EVERY).await;
+                sleep(LEADER_POLL_INTERVAL).await;
             }
         }
         let servers = Servers::pinned(config.api_servers.clone());
@@ -254,7 +254,7 @@ impl Control {
         [controllers.audit(), scheduler.audit()].into_iter().flatten().reduce(|all, more| [all, more].concat())
     }
 
-    /// Returns the number of answered requests, by verb, resource and code.
+    /// Returns the number of completed requests, by verb, resource and code.
     pub(crate) fn requests(&self) -> BTreeMap<(String, String, u16), u64> {
         let mut requests = BTreeMap::new();
         for ((kind, code), count) in self.api.view().requests {
@@ -263,7 +263,7 @@ impl Control {
         requests
     }
 
-    /// Gives up leadership and answers pending requests.
+    /// Gives up leadership and completes pending requests.
     pub async fn shutdown(&self) {
         self.components.controllers.stop();
         self.components.scheduler.stop();
@@ -280,7 +280,7 @@ fn sign_token(tokens: TokenConfig) -> Arc<SignToken> {
     })
 }
 
-/// Returns the answer to what controllers ask about the senders of requests for certificates.
+/// Returns the authorization check that controllers apply to the requesters of certificates.
 fn may_create(authorizer: Arc<ClusterAuthorizer>) -> Arc<MayCreate> {
     Arc::new(move |request, subresource| {
         let user = User {
@@ -327,8 +327,7 @@ impl Components {
         }
         if let Some(following) = self.scheduler.following() {
             let sizes = self.scheduler.view().summary.queue;
-            // No age: an unschedulable pod waits for as long as nothing can be done for it, and no guarantee limits
-            // that.
+            // Report no age: an unschedulable pod may wait indefinitely, and no guarantee limits that.
             let queue = ((sizes.active + sizes.backoff) as u64, Duration::ZERO);
             let queues = BTreeMap::from([("pods".to_owned(), queue)]);
             components.insert(SCHEDULER, ComponentView { caches: following.caches(), queues });

@@ -7,10 +7,10 @@ pub(crate) const INGRESS: &str = "ingress";
 pub(crate) const LOAD_BALANCERS: &str = "servicelb";
 pub(crate) const LOCAL_STORAGE: &str = "local-storage";
 pub(crate) const SCHEDULER: &str = "scheduler";
-/// Stands for all components and controllers, also those of later releases.
+/// Matches all components and controllers, including those of later releases.
 const ALL: &str = "*";
 
-/// Other names of components, in the form of [`normalized`]: those of k3s and Kubernetes.
+/// The names of components in k3s and Kubernetes, in the form that [`normalized`] returns.
 const ALIASES: [(&str, &str); 13] = [
     ("traefik", INGRESS),
     ("localpath", LOCAL_STORAGE),
@@ -32,10 +32,10 @@ const ALIASES: [(&str, &str); 13] = [
 pub struct Disabled(BTreeSet<&'static str>);
 
 impl Disabled {
-    /// Adds a component or controller. Hyphens and the ending `controller` are optional.
+    /// Adds a component or controller. Hyphens and the suffix `controller` are optional.
     ///
     /// # Errors
-    /// Returns a sentence that lists the valid names.
+    /// Returns a message that lists the valid names.
     pub fn insert(&mut self, name: &str) -> Result<(), String> {
         let wanted = normalized(name);
         let wanted = ALIASES.iter().find(|(alias, _)| *alias == wanted).map_or(wanted, |(_, own)| normalized(own));
@@ -60,7 +60,7 @@ impl Disabled {
         self.0.iter().copied()
     }
 
-    /// Creates the controllers that run. That of load balancers does even without `servicelb`, to withdraw its
+    /// Creates the enabled controllers. The load balancer controller runs even without `servicelb`, to withdraw its
     /// addresses.
     pub(crate) fn controllers(&self, config: &controllers::Config) -> Vec<Box<dyn Controller>> {
         let config = controllers::Config {

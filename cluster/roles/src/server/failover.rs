@@ -1,4 +1,4 @@
-//! The timeouts after which leaders and pods move. They are kept in the store, so that all servers use the same.
+//! The failover timeouts of leaders and pods. They are kept in the store, so that all servers use the same values.
 //!
 //! ```text
 //! flags of a server that starts ──▶ the store ──▶ every server's elections, node lifecycle controller and admission
@@ -20,9 +20,9 @@ use store::{PutRequest, RequestOp, TxnRequest};
 const KEY: &str = "/seaworthy/failover";
 
 /// Interval between reads of the local store. It adds to the time of a takeover.
-const READ_EVERY: Duration = Duration::from_millis(100);
-/// Pause after the settings could not be written.
-const WRITE_RETRY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Delay before retrying a failed write of the settings.
+const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The settings of `--failover fast`.
 const FAST: [(&str, &str); 4] = [
@@ -32,9 +32,9 @@ const FAST: [(&str, &str); 4] = [
     ("default-unreachable-toleration-seconds", "4"),
 ];
 
-/// Shortest grace period. A node needs 3 s to leave a silent server, and the store 2 s to elect a leader.
-const LEAST_GRACE: Duration = Duration::from_secs(6);
-/// Range of all durations. A Lease has whole seconds, and no timer overflows.
+/// Minimum grace period. A node needs 3 s to leave an unresponsive server, and the store 2 s to elect a leader.
+const MIN_GRACE_PERIOD: Duration = Duration::from_secs(6);
+/// Valid range of all durations. A Lease has whole seconds, and timers must not overflow.
 const DURATIONS: std::ops::RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(24 * 3600);
 
 /// The timeouts of a cluster. The default is that of Kubernetes.
@@ -51,7 +51,7 @@ impl Failover {
     /// Applies a flag, named without its dashes. The preset `failover` has to come first.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if the flag is invalid.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         self.apply(name, value).map_err(|allowed| format!("--{name} cannot be {value:?}; use {allowed}"))?;
         self.flags.push(format!("--{name}={value}"));
@@ -65,7 +65,7 @@ impl Failover {
             "failover" if value == "fast" => FAST.iter().try_for_each(|(name, value)| self.apply(name, value))?,
             "failover" => return Err("default or fast"),
             "node-monitor-grace-period" => {
-                let grace = duration(value).ok().filter(|grace| *grace >= LEAST_GRACE);
+                let grace = duration(value).ok().filter(|grace| *grace >= MIN_GRACE_PERIOD);
                 nodes.node_monitor_grace_period = grace.ok_or("a duration from 6s to 24h, with its unit")?;
             }
             "node-startup-grace-period" => nodes.node_startup_grace_period = duration(value)?,
@@ -92,10 +92,10 @@ impl Failover {
         Ok(())
     }
 
-    /// Checks that the settings fit together, by the rules of Kubernetes.
+    /// Checks that the settings are consistent, by the rules of Kubernetes.
     ///
     /// # Errors
-    /// Returns the mistake, in one sentence.
+    /// Returns a one-sentence message if they are not.
     pub fn validate(&self) -> Result<(), String> {
         let LeaseTiming { duration, renew_deadline, retry_period } = self.lease;
         if duration <= renew_deadline {
@@ -113,15 +113,15 @@ impl Failover {
         Ok(())
     }
 
-    /// Returns the settings that the cluster would have after a restart of a server with `own` flags. If they are the same as
-    /// now, so is their text.
+    /// Returns the settings that the cluster would have after a restart of a server with `own` flags. If they equal the
+    /// current ones, they also have the same text.
     pub fn after_restart(own: Option<Self>, store: &StoreHandle) -> Self {
         let stored = stored(&store.latest()).unwrap_or_default();
-        own.filter(|own| !own.is_like(&stored)).unwrap_or(stored)
+        own.filter(|own| !own.has_same_timeouts(&stored)).unwrap_or(stored)
     }
 
     /// Returns whether both have the same timeouts, whichever flags have set them.
-    fn is_like(&self, other: &Self) -> bool {
+    fn has_same_timeouts(&self, other: &Self) -> bool {
         (&self.nodes, self.tolerations, self.lease) == (&other.nodes, other.tolerations, other.lease)
     }
 }
@@ -131,7 +131,7 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
     parsed.filter(|duration| DURATIONS.contains(duration)).ok_or("a duration from 100ms to 24h, such as 5s")
 }
 
-/// Parses a rate of nodes per second. Returns the time between two, or `None` for a rate of 0.
+/// Parses a rate of nodes per second. Returns the interval between evictions, or `None` for a rate of 0.
 fn interval(text: &str) -> Result<Option<Duration>, &'static str> {
     let rate = text.parse::<f64>().ok().filter(|rate| *rate == 0.0 || (1e-5..=1e3).contains(rate));
     let rate = rate.ok_or("a number of nodes per second up to 1000, such as 0.1")?;
@@ -142,7 +142,7 @@ fn seconds(text: &str) -> Result<u32, &'static str> {
     text.parse().map_err(|_| "a whole number of seconds, such as 30")
 }
 
-/// The flags, separated by spaces. Releases compare and store this form, so it must stay.
+/// Formats the flags, separated by spaces. Different releases compare and store this format, so it must not change.
 impl fmt::Display for Failover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.flags.join(" "))
@@ -167,11 +167,11 @@ fn stored(tree: &Tree) -> Result<Failover, String> {
     tree.get(KEY.as_bytes()).map_or(Ok(Failover::default()), |kv| String::from_utf8_lossy(&kv.value).parse())
 }
 
-/// Makes `wanted` the settings of the cluster, as soon as the store takes writes.
+/// Stores `wanted` as the settings of the cluster, as soon as the store accepts writes.
 pub(crate) async fn store(store: StoreHandle, wanted: Failover) {
     loop {
         if let Ok(tree) = store.tree().await {
-            if stored(&tree).is_ok_and(|stored| stored.is_like(&wanted)) {
+            if stored(&tree).is_ok_and(|stored| stored.has_same_timeouts(&wanted)) {
                 return;
             }
             let put = PutRequest { key: KEY.into(), value: wanted.to_string().into(), ..PutRequest::default() };
@@ -180,30 +180,30 @@ pub(crate) async fn store(store: StoreHandle, wanted: Failover) {
                 return;
             }
         }
-        sleep(WRITE_RETRY).await;
+        sleep(WRITE_RETRY_DELAY).await;
     }
 }
 
-/// The values by which a server's components follow the cluster's settings, and its silent servers.
+/// The live values through which a server's components see the cluster's settings and its unresponsive servers.
 pub(crate) struct Follower {
     pub(crate) store: StoreHandle,
     pub(crate) nodes: Live<nodelifecycle::Config>,
     pub(crate) tolerations: Live<DefaultTolerations>,
     pub(crate) takeover: Live<Takeover>,
-    /// Restarts the controllers, whose timers follow from `nodes`.
+    /// Restarts the controllers, whose timers depend on `nodes`.
     pub(crate) reload: Live<()>,
 }
 
 impl Follower {
-    /// Updates the values at once. Returns the future that keeps them up to date. `wanted` is about to be stored, and applies
-    /// already, which saves a restart of the controllers.
+    /// Updates the values immediately, and returns a future that keeps them up to date. `wanted` is applied before it
+    /// is stored, which saves a restart of the controllers.
     pub(crate) fn follow(self, wanted: Option<&Failover>) -> impl Future<Output = ()> + use<> {
         let mut revision = 0;
         self.update(&mut revision);
         wanted.inspect(|wanted| self.apply(wanted));
         async move {
             loop {
-                sleep(READ_EVERY).await;
+                sleep(POLL_INTERVAL).await;
                 self.update(&mut revision);
             }
         }
@@ -250,11 +250,12 @@ mod tests {
     fn the_defaults_are_those_of_kubernetes() {
         // From `--help` of kube-controller-manager and kube-apiserver.
         let kubernetes = "--node-monitor-grace-period=50s --node-startup-grace-period=1m0s --node-monitor-period=5s \
-            --node-eviction-rate=0.1 --secondary-node-eviction-rate=0.01 --large-cluster-size-threshold=50 \
-            --unhealthy-zone-threshold=0.55 --default-not-ready-toleration-seconds=300 \
-            --default-unreachable-toleration-seconds=300 --leader-elect-lease-duration=15s \
-            --leader-elect-renew-deadline=10s --leader-elect-retry-period=2s";
-        assert!(parse(kubernetes).unwrap().is_like(&Failover::default()));
+                          --node-eviction-rate=0.1 --secondary-node-eviction-rate=0.01 \
+                          --large-cluster-size-threshold=50 --unhealthy-zone-threshold=0.55 \
+                          --default-not-ready-toleration-seconds=300 --default-unreachable-toleration-seconds=300 \
+                          --leader-elect-lease-duration=15s --leader-elect-renew-deadline=10s \
+                          --leader-elect-retry-period=2s";
+        assert!(parse(kubernetes).unwrap().has_same_timeouts(&Failover::default()));
     }
 
     #[test]
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_failover_settings_are_reported() {
         for (flags, why) in [
             ("--failover=quick", "use default or fast"),
             ("--node-monitor-grace-period=2s", "from 6s"),

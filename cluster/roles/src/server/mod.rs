@@ -23,7 +23,7 @@ pub struct ServerConfig {
     pub control: Option<ControlConfig>,
 }
 
-/// The reason why a server cannot start or continue, as a sentence for the operator.
+/// An error starting or running a server. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     /// The store's member cannot start.
@@ -57,7 +57,7 @@ impl Server {
     /// Starts a member, and beside it a control plane on etcd. For trials, in which the members stand in for etcd's.
     ///
     /// # Errors
-    /// Those of [`Self::start`].
+    /// Same as [`Self::start`].
     pub fn start_on_etcd(config: ServerConfig, etcd: etcd::EtcdStore) -> BoxFuture<'static, Result<Self, ServerError>> {
         Box::pin(Self::on(config, Some(StoreHandle::Etcd(etcd))))
     }
@@ -87,7 +87,7 @@ impl Server {
         &self.store
     }
 
-    /// Lets its API server answer further paths, unless it already serves the debug endpoints.
+    /// Adds paths to its API server, unless that already serves the debug endpoints.
     pub fn extend_api(&self, extension: std::sync::Arc<dyn apiserver::Extension>) {
         if let Some(control) = &self.control {
             control.api.extend(extension);
@@ -105,7 +105,7 @@ impl Server {
         self.control.as_ref()?.audit()
     }
 
-    /// Returns the number of requests that the API server has answered, by verb, resource and code.
+    /// Returns the number of requests that the API server has completed, by verb, resource and code.
     pub fn requests(&self) -> BTreeMap<(String, String, u16), u64> {
         self.control.as_ref().map(Control::requests).unwrap_or_default()
     }
@@ -116,7 +116,7 @@ impl Server {
     }
 
     /// Waits until a role has stopped, and returns the reason. Any reason but [`StopReason::Shutdown`] is a failure of
-    /// the process. May be dropped and called again.
+    /// the process. Cancel safe.
     pub async fn stopped(&self) -> StopReason {
         self.store.stopped().await
     }

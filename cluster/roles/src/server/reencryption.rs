@@ -7,7 +7,7 @@
 //! | history | it is compacted |
 //! | log and snapshot files | each server purges its own, and records that in the store |
 //!
-//! Each step follows from the store's content, so any server can continue after an interruption.
+//! Each step is derived from the store's content, so any server can continue after an interruption.
 
 use crate::server::store_handle::StoreHandle;
 use api::Status;
@@ -26,15 +26,15 @@ use store::{
 const PURGE: &str = "/seaworthy/purge";
 
 /// Time after which [`advance`] reports its progress, well within the timeout of a request.
-const TURN: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Number of Secrets that are rewritten at once. They share a sync, and take at most 24 MiB.
-const REWRITES_AT_ONCE: usize = 16;
+/// Number of Secrets that are rewritten concurrently. They share a sync, and take at most 24 MiB.
+const MAX_CONCURRENT_REWRITES: usize = 16;
 
 /// Interval between checks of the local tree. Watches get as long to read the rewrites before a compaction.
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Longest backoff after a failed purge. Each attempt takes two log segments from a disk that may be nearly full.
+/// Maximum backoff after a failed purge. Each attempt takes two log segments from a disk that may be nearly full.
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
 /// The work that is left before the old key can be dropped.
@@ -47,8 +47,8 @@ pub enum Progress {
     Done,
 }
 
-/// A request to all members to purge their files. It stays in the store, because a member that joins later may receive old
-/// log entries.
+/// A request to all members to purge their files. It stays in the store, because a member that joins later may receive
+/// old log entries.
 #[derive(Serialize, Deserialize)]
 struct Purge {
     /// The revision at which the store named the key.
@@ -61,7 +61,7 @@ struct Purge {
 /// # Errors
 /// The store is unavailable or full, or a Secret cannot be decrypted. The steps taken so far are kept.
 pub async fn advance(store: &StoreHandle, encryption: &Encryption) -> Result<Progress, Status> {
-    let deadline = Instant::now() + TURN;
+    let deadline = Instant::now() + PROGRESS_INTERVAL;
     loop {
         let tree = store.tree().await.map_err(failed)?;
         if let Some(txn) = encryption.enforce(&tree, store.format())? {
@@ -77,13 +77,13 @@ pub async fn advance(store: &StoreHandle, encryption: &Encryption) -> Result<Pro
         }
         let outdated = Encryption::outdated(&tree);
         if outdated.is_empty() {
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
             store.compact(tree.revision()).await.map_err(failed)?;
             commit(store.clone(), Purge { rotation, done: BTreeSet::new() }.replace(&tree)).await.map_err(failed)?;
         } else if Instant::now() >= deadline {
             return Ok(Progress::Rewriting(outdated.len()));
         }
-        for secrets in outdated.chunks(REWRITES_AT_ONCE).take_while(|_| Instant::now() < deadline) {
+        for secrets in outdated.chunks(MAX_CONCURRENT_REWRITES).take_while(|_| Instant::now() < deadline) {
             rewrite(store, encryption, &tree, secrets).await?;
         }
     }
@@ -119,13 +119,13 @@ async fn rewrite(
     }
 }
 
-/// Purges this member's files whenever a rotation asks for it, for ever.
+/// Purges this member's files whenever a rotation requests it, forever.
 pub async fn purge_on_request(store: StoreHandle) {
-    let (mut pause, mut purged) = (POLL, 0);
+    let (mut pause, mut purged) = (POLL_INTERVAL, 0);
     loop {
         sleep(pause).await;
-        pause = match purge_if_asked(&store, &mut purged).await {
-            Ok(()) => POLL,
+        pause = match purge_if_requested(&store, &mut purged).await {
+            Ok(()) => POLL_INTERVAL,
             Err(error) => {
                 tracing::warn!(%error, "cannot remove old versions of Secrets from the store's files; retrying");
                 (2 * pause).min(MAX_BACKOFF)
@@ -135,9 +135,9 @@ pub async fn purge_on_request(store: StoreHandle) {
 }
 
 /// `purged` is the last rotation for which this process has purged.
-async fn purge_if_asked(store: &StoreHandle, purged: &mut i64) -> Result<(), ClientError> {
+async fn purge_if_requested(store: &StoreHandle, purged: &mut i64) -> Result<(), ClientError> {
     let asked = |tree: &Tree| Purge::read(tree).filter(|purge| !purge.done.contains(&store.member()));
-    // The local tree of a restarted member may show a request that it has answered, so a current one decides.
+    // A restarted member's local tree may show a request that it has already handled, so check a current tree.
     while asked(&store.latest()).is_some()
         && let Ok(tree) = store.tree().await
         && let Some(mut purge) = asked(&tree)
@@ -187,7 +187,7 @@ fn revision_of(tree: &Tree, key: &str) -> i64 {
     tree.get(key.as_bytes()).map_or(0, |kv| kv.mod_revision)
 }
 
-/// Sends a transaction, also over the quota. Callers see in the next tree whether its comparisons held.
+/// Sends a transaction, even over the quota. Callers see in the next tree whether its comparisons held.
 async fn commit(store: StoreHandle, txn: TxnRequest) -> Result<(), ClientError> {
     store.txn_from_reserve(txn).await.map(drop)
 }

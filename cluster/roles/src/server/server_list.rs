@@ -1,8 +1,8 @@
-//! The way of the servers' addresses and generation from the store's roster to all clients.
+//! Propagates the servers' addresses and generation from the store's roster to all clients.
 //!
 //! ```text
 //! roster ─┬▶ the clients of the server's own controllers
-//!         └▶ its API server ── /seaworthy/servers ─▶ all clients of an agent ─▶ servers.json ─▶ its next start, its gateway
+//!         └▶ its API server ── /seaworthy/servers ─▶ an agent's clients ─▶ servers.json ─▶ its next start, its gateway
 //! ```
 
 use crate::server::control::ControlConfig;
@@ -18,9 +18,9 @@ use store::roster::Roster;
 use store::server::MemberAddress;
 
 /// Interval between reads of the roster: less than it takes to add one server and remove another.
-const READ_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Passes the roster on to a server's API server, its controllers and its own clients, at once and whenever it changes.
+/// Publishes the roster to a server's API server, its controllers and its own clients, now and whenever it changes.
 pub(crate) fn publish(store: StoreHandle, control: &ControlConfig, own: Servers) -> AbortOnDrop<()> {
     let (list, ports, reload) =
         (control.api.servers.clone(), control.controllers.server_ports.clone(), control.reload.clone());
@@ -44,7 +44,7 @@ pub(crate) fn publish(store: StoreHandle, control: &ControlConfig, own: Servers)
     pass_on(&known);
     let follow = async move {
         loop {
-            sleep(READ_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             let roster = store.roster();
             if !Arc::ptr_eq(&roster, &known) {
                 pass_on(&roster);
@@ -66,8 +66,8 @@ fn api_addresses(roster: &Roster) -> Vec<String> {
     addresses.into_iter().filter(|address| **address != up_address().client).cloned().collect()
 }
 
-/// Returns the addresses of the only member of `seaworthy up`. Nobody connects to them, but they name the cluster that the
-/// data directory belongs to, so they must not change.
+/// Returns the addresses of the only member of `seaworthy up`. Nothing connects to them, but they identify the cluster
+/// that the data directory belongs to, so they must not change.
 pub fn up_address() -> MemberAddress {
     MemberAddress { name: "up".to_owned(), peer: store::roster::NO_PEER.to_owned(), client: "embedded:2".to_owned() }
 }

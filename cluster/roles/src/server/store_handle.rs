@@ -29,7 +29,7 @@ impl Deref for StoreHandle {
 }
 
 impl StoreHandle {
-    /// Returns the store as an API server takes it.
+    /// Returns the store as a shared trait object, for an API server.
     pub fn shared(&self) -> Arc<dyn Store> {
         match self.clone() {
             Self::Embedded(local) => Arc::new(local),
@@ -58,7 +58,7 @@ impl StoreHandle {
         }
     }
 
-    /// Returns the IDs of the servers that were heard of lately.
+    /// Returns the IDs of the servers that were recently active.
     pub fn running(&self) -> Vec<u64> {
         match self {
             Self::Embedded(local) => local.health().members.into_keys().collect(),
@@ -66,14 +66,14 @@ impl StoreHandle {
         }
     }
 
-    /// Returns the names of the servers that have stopped answering this one, if it leads the store. etcd tells of none.
+    /// Returns the names of the servers that have stopped responding, if this one leads the store. Empty on etcd.
     pub(crate) fn silent_servers(&self) -> BTreeSet<String> {
         let Self::Embedded(local) = self else { return BTreeSet::new() };
         let name = |id| Some(local.roster().members.get(&id)?.address.name.clone());
         local.silent_members().into_iter().filter_map(name).collect()
     }
 
-    /// Returns whether this server is in touch with the store's leader.
+    /// Returns whether this server is in contact with the store's leader.
     pub fn has_leader(&self) -> bool {
         match self {
             Self::Embedded(local) => local.has_leader(),
@@ -81,7 +81,7 @@ impl StoreHandle {
         }
     }
 
-    /// Returns the ID of the server that does the work for which one is enough, or 0. Servers may disagree for a moment.
+    /// Returns the ID of the server that runs singleton tasks, or 0. Servers may briefly disagree.
     pub fn leader(&self) -> u64 {
         match self {
             Self::Embedded(local) => local.view().leader,
