@@ -20,8 +20,8 @@ use tokio::sync::mpsc;
 
 const TABLE: &str = "seaworthy-services-bench";
 /// Number of Services of a large cluster.
-const MANY: usize = 5_000;
-const FEW: usize = 5;
+const MANY_SERVICES: usize = 5_000;
+const FEW_SERVICES: usize = 5;
 /// Number of changes, and of connections, of which the median is printed.
 const CHANGES: usize = 40;
 const CONNECTIONS: usize = 3_000;
@@ -35,10 +35,10 @@ fn main() {
 fn measure() {
     let _lan = Lan::new();
     block_on(async {
-        // Connections one after the other: each is the first packet of its own, which looks its Service up.
+        // Sequential connections: the first packet of each causes a Service lookup.
         let time = |to: &str| tell("b", &format!("time {CONNECTIONS} udp {to}")).parse::<f64>().unwrap();
         let mut latencies = Vec::new();
-        for count in [FEW, MANY] {
+        for count in [FEW_SERVICES, MANY_SERVICES] {
             let network = Nftables::new(Linux::real().network, TABLE);
             let tables = tables(count);
             let started = Instant::now();
@@ -48,18 +48,18 @@ fn measure() {
             let last = ip(count - 1);
             latencies.push([time(&format!("{last}:80")), time(&format!("{last}:80"))]);
         }
-        for (count, [first, second]) in [FEW, MANY].into_iter().zip(latencies) {
+        for (count, [first, second]) in [FEW_SERVICES, MANY_SERVICES].into_iter().zip(latencies) {
             println!(
                 "{count} Services: first packet and its answer in {first:.1} and {second:.1} µs (medians of two runs)"
             );
         }
 
         let (key, service, slice) = one(0, "a");
-        let mut tables = tables(MANY);
+        let mut tables = tables(MANY_SERVICES);
         tables.update(&key, Some(&service), [&slice].into_iter());
         Nftables::new(Linux::real().network, TABLE).apply(&tables, Changed::ALL).await.unwrap();
         compare("throughput", |to| tell("b", &format!("send 1 {to}")).parse().unwrap());
-        // Each connection keeps its port in the kernel's table for half a minute, so the rounds share the usual number.
+        // Each connection stays in the conntrack table for half a minute, so the rounds split the usual number.
         let latency = |to: &str| tell("b", &format!("time {} udp {to}", CONNECTIONS / ROUNDS)).parse::<f64>().unwrap();
         compare("first packets answered per second", |to| 1.0 / latency(to));
         change_endpoints().await;
@@ -67,7 +67,7 @@ fn measure() {
     });
 }
 
-/// The kernel's network, which reports when it has taken a change.
+/// The kernel's network, wrapped to report each applied change.
 #[derive(Debug)]
 struct Observed {
     kernel: Nftables,
@@ -88,14 +88,14 @@ impl HostNetwork for Observed {
     }
 }
 
-/// Prints the time from the API's answer to a change of endpoints until a proxy has put it into the kernel. Each change
-/// follows the last at once, so it also waits for the proxy's pause between updates.
+/// Prints the time from the API's response to an endpoint change until a proxy has applied it to the kernel. Changes
+/// follow each other immediately, so this includes the proxy's delay between updates.
 async fn change_endpoints() {
     let (config, store) = (apiserver::Config::new("127.0.0.1:0"), Arc::new(MemoryStore::new()));
     let server = ApiServer::start(config, store, Arc::new(AllowAll), Arc::new(AllowAll)).await.unwrap();
     server.bootstrapped().await;
     let client = Client::new(ClientConfig::new(vec![server.address().to_string()], "bench"));
-    for number in 0..MANY {
+    for number in 0..MANY_SERVICES {
         let (_, mut service, slice) = one(number, "a,b,far");
         service.spec.as_mut().unwrap().cluster_ip = None;
         client.create(&service).await.unwrap();
@@ -109,7 +109,7 @@ async fn change_endpoints() {
 
     let mut times = Vec::new();
     for change in 0..CHANGES {
-        let (.., slice) = one(MANY / 2, if change % 2 == 0 { "a,b" } else { "a,b,far" });
+        let (.., slice) = one(MANY_SERVICES / 2, if change % 2 == 0 { "a,b" } else { "a,b,far" });
         client.update(&slice).await.unwrap();
         let answered = Instant::now();
         in_kernel.recv().await.unwrap();
@@ -118,11 +118,12 @@ async fn change_endpoints() {
     times.sort();
     let (median, slowest) = (times[CHANGES / 2], times[CHANGES - 1]);
     println!(
-        "{MANY} Services: from the API's answer into the kernel: {median:?} (median of {CHANGES}; at most {slowest:?})"
+        "{MANY_SERVICES} Services: from the API's answer into the kernel: {median:?} (median of {CHANGES}; at most \
+         {slowest:?})"
     );
 }
 
-/// Measures a rate by a Service's address and by the pod's own in turns, and prints their ratio.
+/// Measures a rate alternately through a Service's address and the pod's own, and prints their ratio.
 fn compare(what: &str, rate: impl Fn(&str) -> f64) {
     let service = format!("{}:80", ip(0));
     let mut ratios: Vec<f64> = (0..ROUNDS).map(|_| rate(&service) / rate("10.42.0.2:8080")).collect();

@@ -1,4 +1,4 @@
-//! Answers to load balancers that ask a node for its endpoints of a Service (`healthCheckNodePort`).
+//! Serves load balancers' health checks for a Service's endpoints on this node (`healthCheckNodePort`).
 
 use crate::tables::Tables;
 use client::ServiceKey;
@@ -17,18 +17,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Number of questions that are answered at a time for one Service. Load balancers ask every few seconds.
-const CONNECTIONS_MAX: usize = 64;
-/// Time that a connection may take.
-const CONNECTION_LIMIT: Duration = Duration::from_secs(10);
-/// Time between attempts to accept a connection after an error, such as one of too many open files.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Maximum number of concurrent connections for one Service. Load balancers check every few seconds.
+const MAX_CONNECTIONS: usize = 64;
+/// Maximum duration of a connection.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay after a failure to accept a connection, such as too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Header by which a load balancer may weigh the nodes.
-const WEIGHT: HeaderName = HeaderName::from_static("x-load-balancing-endpoint-weight");
+const WEIGHT_HEADER: HeaderName = HeaderName::from_static("x-load-balancing-endpoint-weight");
 
-/// What a load balancer is told.
+/// The result of a health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Answer {
+struct HealthStatus {
     service: ServiceKey,
     endpoints: usize,
     /// Whether the kernel has the latest rules.
@@ -40,7 +40,7 @@ struct Answer {
 pub(crate) struct HealthServers(BTreeMap<u16, Server>);
 
 struct Server {
-    answer: Arc<Mutex<Answer>>,
+    answer: Arc<Mutex<HealthStatus>>,
     /// `None` if the port cannot be used.
     task: Option<AbortOnDrop<()>>,
 }
@@ -51,7 +51,7 @@ impl HealthServers {
         let mut wanted = BTreeMap::new();
         for (key, service) in tables.services() {
             if let Some(health) = service.exposure.health {
-                let answer = Answer { service: key.clone(), endpoints: health.endpoints, is_healthy };
+                let answer = HealthStatus { service: key.clone(), endpoints: health.endpoints, is_healthy };
                 wanted.entry(health.port).or_insert(answer);
             }
         }
@@ -67,11 +67,12 @@ impl HealthServers {
             let task = match listen(port).await {
                 Ok(listener) => Some(rt::task::spawn("health", serve(listener, answer.clone())).abort_on_drop()),
                 Err(error) => {
-                    // It is tried again from time to time, and reported once.
+                    // The port is retried periodically, but the error is reported only once.
                     if server.is_none() {
                         tracing::warn!(
                             port, service = %format!("{namespace}/{name}"), %error,
-                            "cannot open the port on which load balancers ask for a Service's health: free it on this node"
+                            "cannot open the port on which load balancers ask for a Service's health: free it on this \
+                             node"
                         );
                     }
                     None
@@ -82,7 +83,7 @@ impl HealthServers {
     }
 }
 
-/// Listens on all addresses, or on those of IPv4 where there is no IPv6.
+/// Listens on all addresses, or on IPv4 only if IPv6 is unavailable.
 async fn listen(port: u16) -> io::Result<TcpListener> {
     match TcpListener::bind(&format!("[::]:{port}")).await {
         Ok(listener) => Ok(listener),
@@ -90,12 +91,12 @@ async fn listen(port: u16) -> io::Result<TcpListener> {
     }
 }
 
-async fn serve(listener: TcpListener, answer: Arc<Mutex<Answer>>) {
-    let seats = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+async fn serve(listener: TcpListener, answer: Arc<Mutex<HealthStatus>>) {
+    let seats = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let Ok(seat) = seats.clone().acquire_owned().await else { return };
         let Ok((stream, _)) = listener.accept().await else {
-            rt::time::sleep(PAUSE).await;
+            rt::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         let answer = answer.clone();
@@ -105,19 +106,19 @@ async fn serve(listener: TcpListener, answer: Arc<Mutex<Answer>>) {
                 async move { Ok::<_, Infallible>(response) }
             });
             let connection = http1::Builder::new().serve_connection(rt::http::Io::new(stream), respond);
-            let _ = rt::time::timeout(CONNECTION_LIMIT, connection).await;
+            let _ = rt::time::timeout(CONNECTION_TIMEOUT, connection).await;
             drop(seat);
         };
         drop(rt::task::spawn("health-connection", connection));
     }
 }
 
-/// Builds the answer that kube-proxy gives.
-fn response(answer: &Answer) -> Response<Full<Bytes>> {
-    let Answer { service: (namespace, name), endpoints, is_healthy } = answer;
+/// Builds the same response as kube-proxy.
+fn response(answer: &HealthStatus) -> Response<Full<Bytes>> {
+    let HealthStatus { service: (namespace, name), endpoints, is_healthy } = answer;
     let body = format!(
-        "{{\n\t\"service\": {{\n\t\t\"namespace\": \"{namespace}\",\n\t\t\"name\": \"{name}\"\n\t}},\n\
-         \t\"localEndpoints\": {endpoints},\n\t\"serviceProxyHealthy\": {is_healthy}\n}}"
+        "{{\n\t\"service\": {{\n\t\t\"namespace\": \"{namespace}\",\n\t\t\"name\": \
+         \"{name}\"\n\t}},\n\t\"localEndpoints\": {endpoints},\n\t\"serviceProxyHealthy\": {is_healthy}\n}}"
     );
     let mut response = Response::new(Full::new(Bytes::from(body)));
     let serves = *endpoints > 0 && *is_healthy;
@@ -125,6 +126,6 @@ fn response(answer: &Answer) -> Response<Full<Bytes>> {
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.insert(WEIGHT, HeaderValue::from(*endpoints));
+    headers.insert(WEIGHT_HEADER, HeaderValue::from(*endpoints));
     response
 }

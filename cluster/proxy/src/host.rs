@@ -1,4 +1,4 @@
-//! The network of a host that applies the tables: the simulated one.
+//! The interface of a host network that applies the tables, and its simulated implementation.
 
 use crate::tables::{Changed, Tables};
 use rt::task::BoxFuture;
@@ -6,15 +6,15 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 use std::io;
 
-/// The network of a host, which redirects connections by the tables of a proxy. What it was given outlives the proxy.
+/// The network of a host, which redirects connections by the tables of a proxy. Applied tables outlive the proxy.
 pub trait HostNetwork: Debug + Send + Sync {
     /// Applies the tables in `changed`.
     ///
     /// # Errors
-    /// A sentence with the cause and remedy. Some of the changes may have been applied: repeat them with the next ones.
+    /// Returns the cause and remedy. Some of the changes may have been applied: repeat them with the next ones.
     fn apply<'a>(&'a self, tables: &'a Tables, changed: Changed) -> BoxFuture<'a, io::Result<()>>;
 
-    /// Looks after what was applied for as long as the proxy runs.
+    /// Maintains the applied tables for as long as the proxy runs.
     fn keep(&self) -> BoxFuture<'_, Infallible>;
 }
 

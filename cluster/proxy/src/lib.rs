@@ -1,5 +1,5 @@
-//! The service proxy of a node: tables that are computed from Services and EndpointSlices and applied by the host's network.
-//! A simulated network gets those of cluster DNS as well, which real nodes serve by the crate `dns`.
+//! The service proxy of a node. It computes tables from Services and EndpointSlices, and the host's network applies
+//! them. A simulated network also gets the cluster DNS table, which real nodes serve with the crate `dns`.
 //!
 //! ```text
 //! Services, EndpointSlices, its Node ──informers──▶ Tables::update (pure, per Service) ──▶ HostNetwork::apply
@@ -7,19 +7,19 @@
 //!                                                       └─ Nftables: rules::changes (pure) ──▶ one transaction of nft
 //! ```
 //!
-//! A Service's entries are computed only when the Service or one of its slices changes, and the kernel is told only what
-//! changed. The host's network is updated at most every [`SYNC_EVERY`]. Endpoints on nodes that this one cannot reach are left
-//! out while there are others; see `reachability`.
+//! A Service's entries are computed only when the Service or one of its slices changes, and only the differences are
+//! sent to the kernel. The host's network is updated at most every [`SYNC_EVERY`]. Endpoints on nodes that this one
+//! cannot reach are omitted while there are others; see `reachability`.
 //!
-//! [`Nftables`] serves what kube-proxy serves: cluster IPs, node ports, external IPs and load balancers for TCP, UDP and
-//! SCTP, with affinity and all traffic policies. Differences: a Service with `internalTrafficPolicy: Local` and no endpoint
-//! on the node is refused at once, not after a timeout; a client keeps its address whenever the endpoint is on the node
-//! that it asked; a load balancer with a list of allowed clients is closed for a family of addresses that the list does not
-//! mention.
+//! [`Nftables`] serves the same as kube-proxy: cluster IPs, node ports, external IPs and load balancers for TCP, UDP
+//! and SCTP, with affinity and all traffic policies. Differences: a Service with `internalTrafficPolicy: Local` and no
+//! endpoint on the node is refused immediately, not after a timeout; a client keeps its address whenever the endpoint
+//! is on the node that it connected to; a load balancer with source ranges is closed for an address family that they do
+//! not mention.
 //!
-//! Limits: the simulated network knows TCP connections to cluster IPs alone. Names have the cluster's domain, and
-//! `service.namespace` and `service.namespace.svc` as a search list would complete them; names of pods stand for any address,
-//! whether or not a pod has it; no `ExternalName`.
+//! Limits: the simulated network supports only TCP connections to cluster IPs. Names have the cluster's domain, or are
+//! `service.namespace` and `service.namespace.svc` as a search list would complete them; pod names resolve for any
+//! address, whether or not a pod has it; no `ExternalName`.
 
 mod health;
 mod host;
@@ -61,12 +61,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Shortest time between two updates of the host's network. A rollout changes slices many times a second, and clients
-/// retry connections that fail because the tables lag for a moment. Upstream's default `minSyncPeriod` is a second.
+/// Minimum interval between updates of the host's network. A rollout changes slices many times a second, and clients
+/// retry connections that fail because the tables briefly lag. Upstream's default `minSyncPeriod` is a second.
 pub const SYNC_EVERY: Duration = Duration::from_millis(100);
 
-/// Longest wait for a pod's address, which comes through the API. Containers must also start while that is down.
-const POD_KNOWN_WITHIN: Duration = Duration::from_secs(2);
+/// Timeout for a pod's address to arrive through the API. Containers must also start while the API is down.
+const POD_ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Label of a node with the name of its zone.
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -129,16 +129,17 @@ impl ProxyView {
         tables.as_ref().map(|tables| (tables.redirects(), tables.names())).unwrap_or_default()
     }
 
-    /// Returns why the host's network did not take the last tables, if so, and what to do.
+    /// Returns the error with its remedy if the host's network rejected the last tables.
     pub fn trouble(&self) -> Option<String> {
         rt::lock(&self.trouble).clone()
     }
 
-    /// Waits for a short time until the rules know a pod's addresses, so that its first connections keep their source.
+    /// Waits briefly until the rules include a pod's addresses, so that its first connections keep their source
+    /// address.
     pub async fn await_pod(&self, addresses: &[IpAddr]) {
         let knows = |tables: &Tables| addresses.iter().all(|ip| tables.pods().iter().any(|range| range.contains(*ip)));
         let began = Instant::now();
-        while began.elapsed() < POD_KNOWN_WITHIN && !rt::lock(&self.applied).as_ref().is_some_and(knows) {
+        while began.elapsed() < POD_ADDRESS_TIMEOUT && !rt::lock(&self.applied).as_ref().is_some_and(knows) {
             rt::time::sleep(SYNC_EVERY / 4).await;
         }
     }
@@ -153,7 +154,7 @@ impl ProxyView {
     }
 }
 
-/// Keeps the host's tables up to date for ever. They stay as they are when the future is dropped.
+/// Keeps the host's tables up to date forever. They stay as they are when the future is dropped.
 pub fn run(config: ProxyConfig, client: Client) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         tokio::select! {
@@ -174,8 +175,7 @@ async fn follow(config: &ProxyConfig, client: Client) {
     };
     let following = informers(config, client).start();
     let mut subscription = following.subscribe();
-    // Until everything was listed once, a missing object may still exist, so connections go on by the tables that are
-    // there.
+    // Until the initial listing is complete, a missing object may still exist, so the existing tables stay in effect.
     following.synced().await;
     let _prober = config.avoids_unreachable.then(|| {
         let (node, following, recorder) = (config.node.clone(), following.clone(), recorder.clone());
@@ -255,7 +255,7 @@ fn informers(config: &ProxyConfig, client: Client) -> Informers {
     if config.machine.is_some() || config.avoids_unreachable {
         informers.follow::<Node>();
     } else if !config.node.is_empty() {
-        // It tells its zone and the addresses of its pods.
+        // The Node provides the zone and the pod address ranges.
         informers.follow_fields::<Node>(&format!("metadata.name={}", config.node));
     }
     if config.foreign_ipam {

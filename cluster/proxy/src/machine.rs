@@ -14,12 +14,12 @@ use std::time::Duration;
 
 /// Interval between observations. For each, the kernel walks its table of connections.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Time limit for resolving a server's name, for which the first rules wait.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
-/// Bytes read of a table of sockets, about 1,500 lines. Listening TCP sockets come first.
-const TABLE_BYTES: usize = 256 << 10;
-/// Linux' first ephemeral port. UDP clients from here on look like servers.
-const EPHEMERAL: u16 = 32_768;
+/// Timeout for resolving a server's name. The first rules wait for this.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of bytes to read from a socket table, about 1,500 lines. Listening TCP sockets come first.
+const MAX_TABLE_BYTES: usize = 256 << 10;
+/// The first ephemeral port on Linux. Above it, UDP clients cannot be distinguished from servers.
+const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
 /// A real machine, whose own ports no Service may take.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ pub(crate) struct Observed {
 }
 
 impl Machine {
-    /// Observes now, and from time to time until the task is dropped.
+    /// Observes the machine now, and then periodically until the task is dropped.
     pub(crate) async fn watch(self, sender: watch::Sender<Observed>) -> AbortOnDrop<()> {
         self.observe(&sender).await;
         let repeat = async move {
@@ -63,7 +63,7 @@ impl Machine {
             [("tcp", Protocol::Tcp), ("tcp6", Protocol::Tcp), ("udp", Protocol::Udp), ("udp6", Protocol::Udp)]
         {
             // A kernel without IPv6 lacks its tables.
-            let table = rt::fs::read_at(&format!("/proc/net/{file}"), 0, TABLE_BYTES).await.unwrap_or_default();
+            let table = rt::fs::read_at(&format!("/proc/net/{file}"), 0, MAX_TABLE_BYTES).await.unwrap_or_default();
             now.listeners.extend(
                 String::from_utf8_lossy(&table).lines().filter_map(|line| Some((protocol, listener(line, protocol)?))),
             );
@@ -71,7 +71,7 @@ impl Machine {
         let servers = self.servers.addresses();
         now.servers.retain(|server, _| servers.contains(server));
         for server in servers {
-            if let Ok(Ok(mut found)) = timeout(LOOKUP_LIMIT, lookup_host(&server)).await {
+            if let Ok(Ok(mut found)) = timeout(LOOKUP_TIMEOUT, lookup_host(&server)).await {
                 found.sort();
                 now.servers.insert(server, found);
             }
@@ -85,7 +85,7 @@ fn listener(line: &str, protocol: Protocol) -> Option<SocketAddr> {
     let mut fields = line.split_whitespace();
     let ((ip, port), state) = (fields.nth(1)?.split_once(':')?, fields.nth(1)?);
     let port = u16::from_str_radix(port, 16).ok()?;
-    let listens = if protocol == Protocol::Tcp { state == "0A" } else { state == "07" && port < EPHEMERAL };
+    let listens = if protocol == Protocol::Tcp { state == "0A" } else { state == "07" && port < FIRST_EPHEMERAL_PORT };
     let word = |at: usize| Some(u32::from_str_radix(ip.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
     let ip = match ip.len() {
         8 => IpAddr::from(word(0)?),

@@ -14,10 +14,10 @@ pub(crate) fn pods_domain(domain: &str) -> String {
     format!("pod.{domain}")
 }
 
-/// Returns the names that stand for a Service, with their addresses, as a resolver with a search list knows them.
+/// Returns the names of a Service with their addresses, including the short forms that a search list would resolve.
 ///
-/// A headless Service's name stands for its ready endpoints. Each ready endpoint with a hostname also has a name of its
-/// own below it.
+/// A headless Service's name resolves to its ready endpoints. Each ready endpoint with a hostname also has its own name
+/// below it.
 pub(crate) fn names<'a>(
     service: &Service,
     slices: impl Iterator<Item = &'a EndpointSlice> + Clone,

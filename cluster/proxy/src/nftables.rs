@@ -1,8 +1,8 @@
 //! The network of a real node, whose kernel gets the rules through nft(8).
 //!
 //! ```text
-//! apply: tables ──rules::changes──▶ one transaction ──if it fails──▶ the whole table anew ──if that fails──▶ which part?
-//! keep:  rules gone? ▶ the whole table anew        flows to endpoints that are gone? ▶ the kernel forgets them
+//! apply: tables ──rules::changes──▶ one transaction ──on failure──▶ replace the table ──on failure──▶ find the cause
+//! keep:  rules gone? ▶ replace the table        flows to removed endpoints? ▶ delete their conntrack entries
 //! ```
 
 use crate::health::HealthServers;
@@ -22,15 +22,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
 
-/// Time between two looks at whether the rules are still there. Each is one question to the kernel: how many rules has
-/// the first chain? `nft flush ruleset`, with which firewalls like to start, leaves none.
-const CHECK_EVERY: Duration = Duration::from_secs(3);
-/// Time between two comparisons of the kernel's flows with the Services, if no endpoint of UDP has changed.
-const COMPARE_EVERY: Duration = Duration::from_secs(30);
-/// Shortest time between two of them: the kernel may know hundreds of thousands of flows.
-const COMPARE_PAUSE: Duration = Duration::from_secs(1);
-/// Time after which chains that are no longer used are deleted. Kernels before 6.2 need a moment to notice.
-const RETIRED_FOR: Duration = Duration::from_secs(2);
+/// Interval between checks that the rules still exist. Each check asks the kernel for the number of rules in the first
+/// chain. Firewalls often start with `nft flush ruleset`, which removes them all.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// Interval between scans for stale flows, if no UDP endpoint has changed.
+const FLOW_SCAN_INTERVAL: Duration = Duration::from_secs(30);
+/// Minimum interval between such scans. The kernel may track hundreds of thousands of flows.
+const MIN_FLOW_SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before unused chains are deleted. Kernels before 6.2 briefly consider them still in use.
+const CHAIN_DELETE_DELAY: Duration = Duration::from_secs(2);
 
 /// The network of this machine. Its rules are in a table of their own, and no other table is changed.
 pub struct Nftables {
@@ -43,14 +43,14 @@ pub struct Nftables {
 
 #[derive(Default)]
 struct State {
-    /// The tables as they should be, once there are any.
+    /// The desired tables, once there are any.
     wanted: Option<Tables>,
     /// The tables that the kernel has. `None` if that is not known.
     applied: Option<Tables>,
     /// Chains to delete, and when they were last used.
     retired: BTreeSet<String>,
     retired_at: Option<Instant>,
-    /// The error that was reported last: one that stays is reported once.
+    /// The last reported error, so that a persistent one is reported only once.
     reported: String,
 }
 
@@ -60,7 +60,7 @@ impl Nftables {
         Nftables { network, table: table.to_owned(), state: Mutex::default(), changed: Notify::new() }
     }
 
-    /// Brings the kernel from what it has to `wanted`.
+    /// Updates the kernel's rules to match `wanted`.
     async fn sync(&self, state: &mut State) -> io::Result<()> {
         let Some(wanted) = state.wanted.clone() else { return Ok(()) };
         if let Some(applied) = state.applied.take() {
@@ -85,13 +85,13 @@ impl Nftables {
                 Err(error) => {
                     tracing::warn!(
                         table = self.table, %error,
-                        "the kernel refused a change of the Services' rules, perhaps because another program changed the \
-                         table: replacing all of it"
+                        "the kernel refused a change of the Services' rules, perhaps because another program changed \
+                         the table: replacing all of it"
                     );
                 }
             }
         }
-        // An earlier agent may have left a table whose clients shall keep their endpoints.
+        // An earlier agent may have left a table with session affinity entries to preserve.
         let before = self.network.table(&self.table).await.ok().flatten().unwrap_or_default();
         let clients = rules::remembered(&before);
         let mut result = self.network.set_table(&self.table, &rules::all(&wanted, &clients)).await;
@@ -107,7 +107,7 @@ impl Nftables {
         Ok(())
     }
 
-    /// Finds the part of nftables that the kernel lacks, if that is why it refuses all rules.
+    /// Identifies the nftables feature that the kernel lacks, if that is why it rejects all rules.
     async fn explain(&self, error: io::Error) -> io::Error {
         if error.kind() == ErrorKind::NotFound {
             return error;
@@ -116,8 +116,8 @@ impl Nftables {
             let message = "the kernel lets only root change its packet filters: run this program as root";
             return io::Error::new(ErrorKind::PermissionDenied, message);
         }
-        // The parts that not every kernel has, each with a rule that needs it.
-        const PARTS: [(&str, &str, &str); 5] = [
+        // Optional kernel features, each with a rule that needs it.
+        const FEATURES: [(&str, &str, &str); 5] = [
             ("nat", "nft_chain_nat", "accept"),
             ("fib", "nft_fib_inet", "fib daddr type local accept"),
             ("numgen", "nft_numgen", "numgen random mod 2 == 0 accept"),
@@ -125,11 +125,11 @@ impl Nftables {
             ("redirection", "nft_nat", "meta nfproto ipv4 dnat ip to 192.0.2.1"),
         ];
         let probe = format!("{}-probe", self.table);
-        for (part, module, rule) in PARTS {
-            // All of it is gone at the end of the transaction.
+        for (part, module, rule) in FEATURES {
+            // The transaction removes everything that it creates.
             let script = format!(
-                "table inet {probe} {{\nchain probe {{\ntype nat hook output priority 0\n{rule}\n}}\n}}\n\
-                 delete table inet {probe}\n"
+                "table inet {probe} {{\nchain probe {{\ntype nat hook output priority 0\n{rule}\n}}\n}}\ndelete table \
+                 inet {probe}\n"
             );
             if self.network.change_table(&probe, &script).await.is_err() {
                 return io::Error::new(
@@ -143,8 +143,8 @@ impl Nftables {
         error
     }
 
-    /// Restores rules that are gone, tries again what failed, and deletes chains that are no longer used. Returns the
-    /// tables as they should be, and whether the kernel has them.
+    /// Restores missing rules, retries failed updates, and deletes unused chains. Returns the desired tables, and
+    /// whether the kernel has them.
     async fn check(&self) -> Option<(Tables, bool)> {
         let mut state = self.state.lock().await;
         if state.applied.is_some()
@@ -163,7 +163,7 @@ impl Nftables {
             state.reported = error.to_string();
             tracing::warn!(table = self.table, %error, "cannot restore the Services' rules");
         }
-        if state.retired_at.is_some_and(|at| at.elapsed() >= RETIRED_FOR) {
+        if state.retired_at.is_some_and(|at| at.elapsed() >= CHAIN_DELETE_DELAY) {
             self.delete_retired(&mut state).await;
         }
         Some((state.wanted.clone()?, state.applied.is_some()))
@@ -181,8 +181,8 @@ impl Nftables {
         }
     }
 
-    /// Makes the kernel forget the flows that go where no endpoint is any more.
-    async fn forget_stale(&self, flows: &Flows) -> io::Result<()> {
+    /// Deletes the conntrack entries of flows to endpoints that no longer exist.
+    async fn delete_stale_flows(&self, flows: &Flows) -> io::Result<()> {
         let addresses = self.network.addresses().await?;
         let node: Vec<IpAddr> = addresses.addresses.iter().map(|address| address.ip).collect();
         let all = self.network.connections(Protocol::Udp).await?;
@@ -218,24 +218,24 @@ impl HostNetwork for Nftables {
             let mut health = HealthServers::default();
             let (mut flows, mut compared_at, mut has_failed) = (Flows::default(), Instant::now(), false);
             loop {
-                let _ = rt::time::timeout(CHECK_EVERY, self.changed.notified()).await;
+                let _ = rt::time::timeout(CHECK_INTERVAL, self.changed.notified()).await;
                 let Some((tables, is_healthy)) = self.check().await else { continue };
                 health.update(&tables, is_healthy).await;
                 let now = Flows::new(&tables);
-                if is_healthy && !now.is_empty() && (now != flows || compared_at.elapsed() >= COMPARE_EVERY) {
-                    let compared = self.forget_stale(&now).await;
+                if is_healthy && !now.is_empty() && (now != flows || compared_at.elapsed() >= FLOW_SCAN_INTERVAL) {
+                    let compared = self.delete_stale_flows(&now).await;
                     if let Err(error) = &compared
                         && !has_failed
                     {
                         tracing::warn!(
                             %error,
-                            "cannot read the kernel's UDP flows, so clients may stay with endpoints that are gone: load the \
-                             module nf_conntrack_netlink"
+                            "cannot read the kernel's UDP flows, so clients may stay with endpoints that are gone: \
+                             load the module nf_conntrack_netlink"
                         );
                     }
                     has_failed = compared.is_err();
                     (flows, compared_at) = (now, Instant::now());
-                    rt::time::sleep(COMPARE_PAUSE).await;
+                    rt::time::sleep(MIN_FLOW_SCAN_INTERVAL).await;
                 }
             }
         })
@@ -248,7 +248,7 @@ impl fmt::Debug for Nftables {
     }
 }
 
-/// Removes all that [`Nftables`] left in the kernel: its table. Succeeds if there is none.
+/// Removes the table of an [`Nftables`] from the kernel. Succeeds if there is none.
 ///
 /// # Errors
 /// The error output of nft; `NotFound`, naming the package to install, without nft.

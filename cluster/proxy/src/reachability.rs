@@ -1,17 +1,17 @@
 //! Finds the nodes that this one cannot reach, so that new connections go to the pods of others.
 //!
-//! A probe is a TCP connection to the port of a node's agent. A refusal is an answer too, because it comes from the node's
-//! kernel, and pods serve without their agent. If there is none, the probe is repeated, also at the node's address in the
-//! pod network, which firewalls let pass, and at its pods.
+//! A probe is a TCP connection to the port of a node's agent. A refusal counts as a response, because it comes from the
+//! node's kernel, and pods keep serving without their agent. Without a response, the probe is repeated, also at the
+//! node's address in the pod network, which firewalls allow, and at its pods.
 //!
 //! ```text
-//! unproven ──the node answers──▶ reachable ──nothing answers for 2 s──▶ lost ──the node answers──▶ reachable
-//!     ▲                              │                                    │
-//!     └────── only a pod answers ◀───┴────────────────────────────────────┘
+//! unproven ──node responds──▶ reachable ──no response for 2 s──▶ lost ──node responds──▶ reachable
+//!     ▲                            │                               │
+//!     └──── only a pod responds ◀──┴───────────────────────────────┘
 //! ```
 //!
-//! **Invariant:** a node that has never answered is never avoided, so a firewall costs no traffic
-//! (`only_a_node_that_has_answered_is_avoided`).
+//! **Invariant:** a node that has never responded is never avoided, so a firewall costs no traffic
+//! (`only_a_previously_reachable_node_is_avoided`).
 //! **Invariant:** a node that has lost most of its peers avoids none (`a_node_that_loses_most_peers_suspects_itself`).
 
 use api::ObjectExt;
@@ -33,18 +33,19 @@ use std::time::Duration;
 use telemetry::{Metric, Registry};
 use tokio::sync::mpsc;
 
-/// The ports that are tried in turn at a node's address in the pod network. A firewall may admit only that of Ingresses. At the
-/// node's own address, a load balancer's rules on this machine could answer for that port.
+/// The ports that are tried in turn at a node's address in the pod network. A firewall may allow only the Ingress port.
+/// At the node's own address, a load balancer's rules on this machine could intercept that port.
 const GATEWAY_PORTS: [u16; 2] = [AGENT_PORT, 80];
-/// Shortest time between two checks of one node.
-const ROUND: Duration = Duration::from_secs(1);
-/// Time between the starts of two checks. It bounds a node's work to 20 checks a second, and to 40 at a time.
-const PACE: Duration = Duration::from_millis(50);
-/// A check ends after this many probes, at this interval. Each has a new connection, so TCP's backoff delays none.
+/// Minimum interval between checks of one node.
+const MIN_ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between the starts of checks. It limits a node to 20 checks a second, and to 40 concurrent ones.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Number and interval of the probes in a check. Each uses a new connection, so TCP's backoff delays none.
 const PROBES: usize = 5;
-const PROBE_EVERY: Duration = Duration::from_millis(400);
-/// Number of nodes that are checked even if fewer have endpoints. The others tell whether this node is the one that is cut off.
-const LEAST_PEERS: usize = 5;
+const PROBE_INTERVAL: Duration = Duration::from_millis(400);
+/// Minimum number of nodes to check, even if fewer have endpoints. The extra ones show whether this node itself is cut
+/// off.
+const MIN_PEERS: usize = 5;
 
 const AVOIDED: Metric<0> =
     Metric::gauge("seaworthy_proxy_avoided_nodes", &[], "Unreachable nodes whose pods get no new connections.");
@@ -74,7 +75,7 @@ enum Outcome {
     Unknown,
 }
 
-/// The nodes that have answered once, each with whether it is lost.
+/// The nodes that have responded at least once, each with whether it is lost.
 #[derive(Debug, Default)]
 struct Proven(BTreeMap<String, bool>);
 
@@ -95,7 +96,7 @@ impl Proven {
     }
 }
 
-/// Checks the other nodes, and publishes those to avoid. Those that `avoided` has at the start stay until they answer.
+/// Checks the other nodes, and publishes those to avoid. Nodes initially in `avoided` stay there until they respond.
 pub(crate) struct Prober {
     /// This node; empty on another host.
     pub(crate) node: String,
@@ -106,7 +107,7 @@ pub(crate) struct Prober {
 }
 
 impl Prober {
-    /// Checks the nodes in turn, for ever.
+    /// Checks the nodes in turn, forever.
     pub(crate) async fn run(self) {
         let lost: BTreeMap<_, _> = self.avoided.get().into_iter().map(|node| (node, true)).collect();
         self.metrics.set(AVOIDED, [], i64::try_from(lost.len()).unwrap_or(i64::MAX));
@@ -138,13 +139,13 @@ impl Prober {
                     }
                 };
                 checks.insert(node.clone(), rt::task::spawn("reachability-check", check).abort_on_drop());
-                sleep(PACE).await;
+                sleep(CHECK_INTERVAL).await;
             }
-            sleep(ROUND.saturating_sub(began.elapsed())).await;
+            sleep(MIN_ROUND_INTERVAL.saturating_sub(began.elapsed())).await;
         }
     }
 
-    /// Changes what is known, and publishes and reports the decisions that follow.
+    /// Applies a change to the state, and publishes and reports the resulting decisions.
     fn change(&self, proven: &Mutex<Proven>, change: impl FnOnce(&mut Proven)) {
         let mut proven = rt::lock(proven);
         let before = proven.to_avoid();
@@ -179,7 +180,7 @@ impl Prober {
     }
 }
 
-/// Returns the other nodes that have ready endpoints and, if there are any, further ready ones up to [`LEAST_PEERS`].
+/// Returns the other nodes that have ready endpoints and, if there are any, more ready nodes up to [`MIN_PEERS`].
 fn choose_peers(caches: &Caches, own: &str) -> BTreeMap<String, Peer> {
     let mut pods: BTreeMap<&str, Vec<SocketAddr>> = BTreeMap::new();
     for slice in caches.all::<EndpointSlice>() {
@@ -194,7 +195,7 @@ fn choose_peers(caches: &Caches, own: &str) -> BTreeMap<String, Peer> {
     }
     let witnesses = caches.all::<Node>().filter(|node| node.name() != own && is_node_ready(node));
     for node in witnesses {
-        if !(1..LEAST_PEERS).contains(&pods.len()) {
+        if !(1..MIN_PEERS).contains(&pods.len()) {
             break;
         }
         pods.entry(node.name()).or_default();
@@ -212,18 +213,18 @@ fn choose_peers(caches: &Caches, own: &str) -> BTreeMap<String, Peer> {
 /// Checks a node. Its pods are probed only if it `is_proven`, so that those behind a firewall are left alone.
 async fn check(peer: &Peer, is_proven: bool) -> Outcome {
     let (sender, mut outcomes) = mpsc::channel(1);
-    // Counts probes instead of time, so that a pause of this process is not taken for the other's silence.
+    // Count probes instead of time, so that a pause of this process is not mistaken for an unresponsive peer.
     let repeat = async {
         let mut probes = Vec::new();
         for turn in 1..PROBES {
-            sleep(PROBE_EVERY).await;
+            sleep(PROBE_INTERVAL).await;
             let gateway = peer.gateway.map(|ip| SocketAddr::new(ip, GATEWAY_PORTS[turn % GATEWAY_PORTS.len()]));
             let node = [peer.agent].into_iter().chain(gateway).map(|address| (address, Outcome::NodeAnswered));
             let pod = turn.checked_rem(peer.pods.len()).map(|index| (peer.pods[index], Outcome::PodAnswered));
             for (address, answered) in node.chain(pod.filter(|_| is_proven)) {
                 let sender = sender.clone();
                 let probe = async move {
-                    // Only the first probe tells of this machine's troubles: a route to the pods may be missing.
+                    // Only the first probe can indicate a local problem: a route to the pods may be missing.
                     if probe(address, answered).await == Some(answered) {
                         let _ = sender.try_send(answered);
                     }
@@ -231,7 +232,7 @@ async fn check(peer: &Peer, is_proven: bool) -> Outcome {
                 probes.push(rt::task::spawn("reachability-probe", probe).abort_on_drop());
             }
         }
-        sleep(PROBE_EVERY).await;
+        sleep(PROBE_INTERVAL).await;
     };
     tokio::select! {
         biased;
@@ -241,7 +242,7 @@ async fn check(peer: &Peer, is_proven: bool) -> Outcome {
     }
 }
 
-/// Connects once. Returns `answered` if a kernel at `address` does, and `None` if the network says that none will.
+/// Connects once. Returns `answered` if a kernel at `address` responds, and `None` if the address is unreachable.
 async fn probe(address: SocketAddr, answered: Outcome) -> Option<Outcome> {
     match TcpStream::connect(&address.to_string()).await.map_err(|error| error.kind()) {
         Ok(_) | Err(ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) => Some(answered),
@@ -254,8 +255,8 @@ async fn probe(address: SocketAddr, answered: Outcome) -> Option<Outcome> {
 mod tests {
     use super::*;
 
-    /// Returns the nodes to avoid after checks such as `a+ a-`: the node answers (+), only a pod does (p), nothing does (-),
-    /// or no probe can be sent (?).
+    /// Returns the nodes to avoid after checks such as `a+ a-`: the node responds (+), only a pod does (p), nothing
+    /// does (-), or no probe can be sent (?).
     fn avoided(checks: &str) -> Option<String> {
         let mut proven = Proven::default();
         for (node, outcome) in checks.split(' ').map(|check| check.split_at(1)) {
@@ -271,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_that_has_answered_is_avoided() {
+    fn only_a_previously_reachable_node_is_avoided() {
         assert_eq!(avoided("a+ b+ a- c-").unwrap(), "a");
         for checks in ["a-", "a+ a- a+", "a+ a- ap", "a+ ap a-", "a+ a?"] {
             assert_eq!(avoided(checks).unwrap(), "", "{checks}");

@@ -1,9 +1,9 @@
 //! The ports that no Service may take on a real node.
 //!
-//! The controller of load balancers decides only the addresses that it writes itself. External IPs, node ports and the
+//! The load balancer controller checks only the addresses that it writes itself. External IPs, node ports and the
 //! addresses of other providers reach the proxy unchecked, and only a node knows its own programs.
 //!
-//! **Invariant:** no Service cuts off SSH, the servers, the kubelets or a pod (`no_kind_of_service_takes_a_needed_port`).
+//! **Invariant:** no Service blocks SSH, the servers, the kubelets or a pod (`no_kind_of_service_takes_a_needed_port`).
 
 use crate::machine::Observed;
 use crate::service::{Exposure, Port};
@@ -28,8 +28,8 @@ pub(crate) struct Reserved {
     nodes: BTreeSet<IpAddr>,
     /// The ranges of all nodes' pods.
     pods: Vec<Range>,
-    /// The namespaces whose pods serve at ports of external IPs. Pods on the host's network or of another CNI plugin are in no
-    /// range.
+    /// The namespaces whose pods serve at ports of external IPs. Pods on the host network or with another CNI plugin
+    /// are not in any range.
     served: BTreeMap<(Protocol, SocketAddr), BTreeSet<String>>,
     /// The ports that the statuses of built-in load balancers and Ingresses list.
     granted: BTreeMap<(Protocol, u16), BTreeSet<IpAddr>>,
@@ -51,7 +51,7 @@ impl Reserved {
             machine.listeners.retain(|(protocol, at)| !ingress::PORTS.map(key).contains(&Some((*protocol, at.port()))));
             let classes = || caches.all::<IngressClass>().map(|class| &**class);
             for ingress in caches.all::<Ingress>().filter(|it| ingress::is_built_in(it, classes())) {
-                // A load balancer with a name leads to every node.
+                // A load balancer with a host name routes to every node.
                 let behind_name = nodes.iter().copied().take_while(|_| has_host_name(ingress));
                 let served: Vec<IpAddr> = ips(ingress::addresses(ingress)).chain(behind_name).collect();
                 for port in ingress::ports(ingress).iter().copied().filter_map(key) {
@@ -63,7 +63,7 @@ impl Reserved {
         Self { machine, nodes, pods, served: served(caches), granted }
     }
 
-    /// Takes the reserved ports out of a Service's exposure, and notes the conflicts there.
+    /// Removes the reserved ports from a Service's exposure, and records the conflicts in it.
     pub(crate) fn restrict(&self, service: &Service, exposure: &mut Exposure) {
         let Exposure { ports, external_ips, balancer_ips, conflicts, health, .. } = exposure;
         let granted = granted_ports(service);
@@ -236,7 +236,11 @@ mod tests {
             for port in needed.iter().chain(free) {
                 let ports = json!([{"port": port}]);
                 let external = redirects(json!({"ports": ports, "externalIPs": [ip]}), json!({}));
-                let spec = json!({"ports": ports, "loadBalancerSourceRanges": ["192.0.2.0/24"], "externalTrafficPolicy": "Local"});
+                let spec = json!({
+                    "ports": ports,
+                    "loadBalancerSourceRanges": ["192.0.2.0/24"],
+                    "externalTrafficPolicy": "Local",
+                });
                 assert_eq!([external, redirects(spec, status_with(ip))], [free.contains(port); 2], "{ip}:{port}");
             }
         }

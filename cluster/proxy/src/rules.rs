@@ -1,20 +1,20 @@
-//! The rules of nft(8) by which a node's kernel redirects connections to Services, and the changes between two of them.
+//! The nft(8) rules with which a node's kernel redirects connections to Services, and the diff between two rule sets.
 //!
 //! ```text
 //! prerouting (pods, outside) ─┐            ┌─ guarded: is the client in loadBalancerSourceRanges?
-//!                             ├▶ services ─┼─ outside: externalTrafficPolicy Local, for clients that are not this node's
+//!                             ├▶ services ─┼─ outside: externalTrafficPolicy Local, for clients not on this node
 //! output (this node)  ────────┘            ├─ services: address, protocol and port
 //!                                          └─ ports: node ports
 //!                                                │ one lookup each, however many Services there are
 //!                                                ▼
 //!                        one chain for each port of a Service: dnat to an endpoint
 //!
-//! postrouting: masquerade if the answer would not pass this node otherwise
+//! postrouting: masquerade if the reply would not pass through this node otherwise
 //! ```
 //!
-//! An answer has to pass this node, which knows what to translate back. It does if the client or the endpoint is on
-//! this node, so all others are masqueraded. So is a pod that reaches itself, which would ignore an answer from its own
-//! address. Pods of this node keep their address in all other cases.
+//! A reply has to pass through this node, which reverses the translation. It does if the client or the endpoint is on
+//! this node, so all other connections are masqueraded. So is a pod that reaches itself (hairpin), which would ignore a
+//! reply from its own address. Pods of this node keep their address in all other cases.
 //!
 //! Names in the table are those of the API: `cluster/default/web/tcp/80`. The kernel numbers anonymous sets by a search
 //! through all others, which takes seconds with thousands of them: hence lists of rules instead of maps.
@@ -36,13 +36,14 @@ use std::time::Duration;
 /// Chain whose rules a check counts: without them, nothing is redirected.
 pub(crate) const FIRST_CHAIN: &str = "prerouting";
 
-/// Greatest number of clients that an endpoint remembers for session affinity: what the kernel takes by default.
-const CLIENTS_MAX: u32 = 65_535;
+/// Maximum number of session affinity clients per endpoint: the kernel's default set size.
+const MAX_AFFINITY_CLIENTS: u32 = 65_535;
 
 /// The rules that do not depend on Services. `MARK` is a bit of a packet's mark between the redirection of a connection
 /// and its departure. kube-proxy uses 0x4000 and 0x8000, CNI's plugins 0x2000, Calico and Tailscale the upper half.
 ///
-/// The chain `loopback` does what the kernel does by itself until `portmap` sets `route_localnet` for a pod with a host port.
+/// The chain `loopback` restores the kernel's default filtering, which is lost when `portmap` sets `route_localnet` for
+/// a pod with a host port.
 const BASE: &str = "
 set pods4 { type ipv4_addr; flags interval; }
 set pods6 { type ipv6_addr; flags interval; }
@@ -114,11 +115,11 @@ chain postrouting {
 /// An element of a set or map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Element {
-    /// An address of a Service, to the chain for everybody.
+    /// Maps an address of a Service to the chain for all clients.
     Service(IpAddr, Protocol, u16),
-    /// The same, to the chain for clients that are neither this node nor its pods.
+    /// Maps it to the chain for clients that are neither this node nor its pods.
     Outside(IpAddr, Protocol, u16),
-    /// The same, to the chain that drops clients who may not use it.
+    /// Maps it to the chain that drops clients outside the allowed source ranges.
     Guarded(IpAddr, Protocol, u16),
     NodePort(Protocol, u16),
     OutsidePort(Protocol, u16),
@@ -154,7 +155,7 @@ impl Element {
     }
 }
 
-/// Returns the elements of one Service, each with the chain that it leads to. Those of sets lead nowhere.
+/// Returns the elements of one Service, each with its target chain. Elements of sets have none.
 pub(crate) fn elements(key: &ServiceKey, exposure: &Exposure) -> BTreeMap<Element, Arc<str>> {
     let mut elements = BTreeMap::new();
     let nowhere: Arc<str> = "".into();
@@ -212,18 +213,18 @@ pub(crate) struct Changes {
     /// A script of nft for one transaction.
     pub(crate) script: String,
     /// Chains that are empty and no longer used. Kernels before 6.2 refuse to delete a chain right after the element
-    /// that led to it, so they are left for later.
+    /// that referred to it, so they are deleted later.
     pub(crate) retired: Vec<String>,
     /// Chains that are new. They may have been retired before.
     pub(crate) revived: Vec<String>,
 }
 
-/// Clients that endpoints remember for session affinity, by name of their set. They are kept as nft prints them.
+/// The session affinity clients of endpoints, by set name, in the format that nft prints.
 pub(crate) type Remembered = BTreeMap<String, String>;
 
-/// Finds the clients that endpoints remember in a table that nft printed.
+/// Extracts the session affinity clients from a table that nft printed.
 pub(crate) fn remembered(listing: &str) -> Remembered {
-    // No other set has elements with a time.
+    // No other set has elements with a timeout.
     let sets = listing.split("\tset clients/").skip(1);
     let found = sets.filter_map(|set| {
         let (name, set) = set.split_once(" {")?;
@@ -233,8 +234,8 @@ pub(crate) fn remembered(listing: &str) -> Remembered {
     found.collect()
 }
 
-/// Returns the rules for `tables`, as nft has them between the braces of a table. Endpoints that are still there go on
-/// with the clients that they remember.
+/// Returns the rules for `tables`, as the body of an nft table. Endpoints that still exist keep their session affinity
+/// clients.
 pub(crate) fn all(tables: &Tables, remembered: &Remembered) -> String {
     let (_, mut added, _) = difference("", &Tables::new("", ""), tables);
     if !remembered.is_empty() {
@@ -247,7 +248,7 @@ pub(crate) fn all(tables: &Tables, remembered: &Remembered) -> String {
     format!("{BASE}{added}")
 }
 
-/// Returns what leads from the rules for `old` to those for `new`, in the table `name`.
+/// Returns the changes from the rules for `old` to those for `new`, in the table `name`.
 pub(crate) fn changes(name: &str, old: &Tables, new: &Tables) -> Changes {
     let (removed, added, mut changes) = difference(name, old, new);
     // Removals come first: an element may change its value, and a chain its rules.
@@ -345,7 +346,7 @@ fn difference(name: &str, old: &Tables, new: &Tables) -> (String, String, Change
     (removed + &sets_removed, added, changes)
 }
 
-/// Returns a range that begins with its first address, as nft wants it.
+/// Formats a range with its network address, as nft requires.
 fn canonical(range: Range) -> String {
     range.canonical().to_string()
 }
@@ -364,7 +365,7 @@ fn chains(key: &ServiceKey, exposure: &Exposure) -> BTreeMap<String, String> {
             chains.insert(port_chain("internal", key, port), rules(&port.local, &|_| "goto refuse"));
         }
         if exposure.external_local && is_external {
-            // A load balancer that gets no answer tries another node.
+            // A load balancer that gets no response tries another node.
             let otherwise = |ipv4| {
                 if port.cluster.iter().any(|to| to.is_ipv4() == ipv4) { "drop" } else { "goto refuse" }
             };
@@ -372,7 +373,7 @@ fn chains(key: &ServiceKey, exposure: &Exposure) -> BTreeMap<String, String> {
         }
     }
     if let Some(sources) = exposure.sources.as_ref().filter(|_| !exposure.balancer_ips.is_empty()) {
-        // A node that has the load balancer's address uses it as its own when it connects to it.
+        // A node that has the load balancer's address uses it as the source when it connects to it.
         let own = exposure.balancer_ips.iter().map(|ip| Range::of(*ip));
         let mut rules = String::new();
         for range in sources.iter().copied().chain(own) {
@@ -387,8 +388,8 @@ fn chains(key: &ServiceKey, exposure: &Exposure) -> BTreeMap<String, String> {
     chains
 }
 
-/// Returns rules that send a connection to a random endpoint of its family or, with affinity, to that which its client
-/// had last. `otherwise` is the verdict for a family without endpoints.
+/// Returns rules that send a connection to a random endpoint of its family or, with affinity, to its client's last
+/// endpoint. `otherwise` is the verdict for a family without endpoints.
 fn forward(
     key: &ServiceKey,
     exposure: &Exposure,
@@ -418,7 +419,7 @@ fn forward(
             let _ = writeln!(rules, "{rule}{random} {action}");
         }
         match endpoints.last() {
-            // Reached if the last endpoint cannot remember more clients.
+            // Reached if the last endpoint's affinity set is full.
             Some(last) if exposure.affinity.is_some() => drop(writeln!(rules, "{rule} {}", to(last))),
             Some(_) => {}
             None if exposure.cluster_ips.iter().any(|ip| ip.is_ipv4() == ipv4) => {
@@ -444,7 +445,7 @@ fn clients(key: &ServiceKey, exposure: &Exposure) -> BTreeSet<(String, &'static 
 
 /// Returns the beginning of the declaration of a set of clients.
 fn declaration(set: &str, family: &str) -> String {
-    format!("set {set} {{ type {family}; flags dynamic,timeout; size {CLIENTS_MAX}")
+    format!("set {set} {{ type {family}; flags dynamic,timeout; size {MAX_AFFINITY_CLIENTS}")
 }
 
 fn client_set(key: &ServiceKey, port: &Port, endpoint: &SocketAddr) -> String {
@@ -468,7 +469,7 @@ mod tests {
         tables
     }
 
-    /// Checks the script that leads from some Services to others.
+    /// Checks the script that changes the rules from the `old` Services to the `new` ones.
     fn check(old: &[&str], new: &[&str], expected: Expect) {
         let changes = changes("t", &tables(old), &tables(new));
         let retired: String = changes.retired.iter().map(|chain| format!("later: delete {chain}\n")).collect();
@@ -508,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_comes_and_goes_with_its_elements() {
+    fn a_service_is_added_and_removed_with_its_elements() {
         check(
             &[],
             &["web 10.96.0.1 sctp port=30080 to=a"],
@@ -587,16 +588,18 @@ mod tests {
 
     #[test]
     fn remembered_clients_survive_a_replacement_if_their_endpoint_does() {
-        let listing = "table inet t {\n\tset loops4 {\n\t\telements = { 10.1.0.1 . 10.1.0.1 }\n\t}\n\
-            \tset clients/default/web/sctp/80/10.42.0.2/8080 {\n\t\ttype ipv4_addr\n\t\tflags dynamic,timeout\n\
-            \t\telements = { 10.0.0.1 timeout 1m expires 58s, 10.0.0.2 timeout 1m expires 1s,\n\
-            \t\t\t     10.0.0.3 timeout 1m expires 2s }\n\t}\n\
-            \tset clients/default/web/sctp/80/10.42.0.3/8080 {\n\t\ttype ipv4_addr\n\t}\n\
-            \tset clients/default/web/sctp/80/10.42.1.2/8080 {\n\t\telements = { 10.0.0.4 timeout 1m expires 3s }\n\t}\n}\n";
+        let listing = "table inet t {\n\tset loops4 {\n\t\telements = { 10.1.0.1 . 10.1.0.1 }\n\t}\n\tset \
+                       clients/default/web/sctp/80/10.42.0.2/8080 {\n\t\ttype ipv4_addr\n\t\tflags \
+                       dynamic,timeout\n\t\telements = { 10.0.0.1 timeout 1m expires 58s, 10.0.0.2 timeout 1m expires \
+                       1s,\n\t\t\t     10.0.0.3 timeout 1m expires 2s }\n\t}\n\tset \
+                       clients/default/web/sctp/80/10.42.0.3/8080 {\n\t\ttype ipv4_addr\n\t}\n\tset \
+                       clients/default/web/sctp/80/10.42.1.2/8080 {\n\t\telements = { 10.0.0.4 timeout 1m expires 3s \
+                       }\n\t}\n}\n";
         let clients = remembered(listing);
         assert_eq!(clients.len(), 2, "{clients:?}");
         let rules = all(&tables(&["web 10.96.0.1 sctp sticky=60 to=a,b"]), &clients);
-        let kept = "elements = { 10.0.0.1 timeout 1m expires 58s, 10.0.0.2 timeout 1m expires 1s, 10.0.0.3 timeout 1m expires 2s }";
+        let kept = "elements = { 10.0.0.1 timeout 1m expires 58s, 10.0.0.2 timeout 1m expires 1s, 10.0.0.3 timeout 1m \
+                    expires 2s }";
         assert!(rules.contains(kept) && !rules.contains("10.0.0.4"), "{rules}");
     }
 

@@ -1,4 +1,4 @@
-//! What one Service promises, seen from one node: its addresses, and the endpoints to which connections to them go.
+//! One Service as seen from one node: its addresses, and the endpoints that receive their connections.
 
 use api::ObjectExt;
 use api::core::v1::{Service, ServicePort, ServiceSpec};
@@ -10,11 +10,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Labels of Services that another proxy serves, or none: see the API's reference of labels.
-const NOT_OURS: [&str; 2] = ["service.kubernetes.io/service-proxy-name", "service.kubernetes.io/headless"];
+/// Labels of Services that this proxy must ignore: see the API's reference of labels.
+const IGNORED_LABELS: [&str; 2] = ["service.kubernetes.io/service-proxy-name", "service.kubernetes.io/headless"];
 
 /// Upstream's default of `sessionAffinityConfig.clientIP.timeoutSeconds`.
-const AFFINITY_S: i32 = 10_800;
+const DEFAULT_AFFINITY_SECONDS: i32 = 10_800;
 
 /// Returns whether a Service has addresses of its own: a headless or external one is only a name.
 fn has_addresses(service: &Service) -> bool {
@@ -44,7 +44,7 @@ pub struct Exposure {
     pub sources: Option<Vec<Range>>,
     /// Whether connections to cluster IPs go only to endpoints on this node.
     pub internal_local: bool,
-    /// Whether connections from outside to the other addresses do.
+    /// Whether external connections to the other addresses go only to endpoints on this node.
     pub external_local: bool,
     /// Time without connections after which a client may get another endpoint.
     pub affinity: Option<Duration>,
@@ -52,14 +52,14 @@ pub struct Exposure {
     pub ports: Vec<Port>,
     /// Addresses of the endpoints on this node, which may connect to themselves.
     pub here: BTreeSet<IpAddr>,
-    /// The ports that it does not get on this node, each with its user.
+    /// The requested ports that are reserved on this node, each with its user.
     pub conflicts: BTreeSet<String>,
 }
 
-/// What a load balancer learns when it asks a node whether to send connections of one Service.
+/// The data for a load balancer's health check of one Service on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// Port of the node on which it asks.
+    /// The node port of the health check.
     pub port: u16,
     /// Number of ready endpoints on this node.
     pub endpoints: usize,
@@ -77,7 +77,7 @@ pub struct Port {
     pub cluster: Vec<SocketAddr>,
     /// Endpoints on this node. Empty if no policy is `Local`.
     pub local: Vec<SocketAddr>,
-    /// All endpoints that may keep the flows that they have. Only for UDP, which does not notice that an endpoint is gone.
+    /// All endpoints that may keep their existing flows. Only for UDP, which does not notice that an endpoint is gone.
     pub serving: Vec<SocketAddr>,
 }
 
@@ -106,11 +106,11 @@ impl Exposure {
     }
 }
 
-/// Returns what a Service promises, seen from `place`, without the addresses in `served_here`.
+/// Returns a Service's addresses and endpoints as seen from `place`, without the addresses in `served_here`.
 ///
-/// Connections go to ready endpoints or, if there are none, to those that terminate and still serve (KEP-1669). With a
-/// policy `Local` only endpoints on this node count. Otherwise, if every ready endpoint has hints for nodes, or else for
-/// zones, only those meant for this node or zone count, unless there are none.
+/// Connections go to ready endpoints or, if there are none, to terminating ones that still serve (KEP-1669). With the
+/// policy `Local` only endpoints on this node count. Otherwise, if every ready endpoint has hints for nodes, or else
+/// for zones, only those meant for this node or zone count, unless there are none.
 pub fn expose<'a>(
     service: &Service,
     slices: impl Iterator<Item = &'a EndpointSlice> + Clone,
@@ -118,7 +118,9 @@ pub fn expose<'a>(
     served_here: &BTreeSet<IpAddr>,
 ) -> Exposure {
     let spec = match &service.spec {
-        Some(spec) if has_addresses(service) && !NOT_OURS.iter().any(|it| service.labels().contains_key(*it)) => spec,
+        Some(spec) if has_addresses(service) && !IGNORED_LABELS.iter().any(|it| service.labels().contains_key(*it)) => {
+            spec
+        }
         _ => return Exposure::default(),
     };
     let ours = |ips: Vec<IpAddr>| -> Vec<IpAddr> { ips.into_iter().filter(|ip| !served_here.contains(ip)).collect() };
@@ -145,7 +147,7 @@ pub fn expose<'a>(
     }
     for (named, mut port) in ports {
         for ipv4 in [true, false] {
-            let found = Found::new(named, port.protocol, ipv4, slices.clone());
+            let found = PortEndpoints::new(named, port.protocol, ipv4, slices.clone());
             if is_external || !exposure.internal_local {
                 port.cluster.extend(found.backends(place, false));
             }
@@ -174,7 +176,7 @@ fn balancer_ips(service: &Service) -> Vec<IpAddr> {
     direct.filter_map(|ingress| ingress.ip.as_ref()?.parse().ok()).collect()
 }
 
-/// Returns the ranges of allowed clients. What cannot be parsed allows nobody.
+/// Returns the ranges of allowed clients. An invalid range allows no client.
 fn sources(spec: &ServiceSpec) -> Option<Vec<Range>> {
     let texts = spec.load_balancer_source_ranges.as_ref().filter(|texts| !texts.is_empty())?;
     Some(texts.iter().filter_map(|text| text.trim().parse().ok()).collect())
@@ -183,7 +185,7 @@ fn sources(spec: &ServiceSpec) -> Option<Vec<Range>> {
 fn affinity(spec: &ServiceSpec) -> Option<Duration> {
     (spec.session_affinity.as_deref() == Some("ClientIP")).then(|| {
         let config = spec.session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref());
-        let seconds = config.and_then(|config| config.timeout_seconds).unwrap_or(AFFINITY_S);
+        let seconds = config.and_then(|config| config.timeout_seconds).unwrap_or(DEFAULT_AFFINITY_SECONDS);
         Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
     })
 }
@@ -193,20 +195,20 @@ fn is_on(endpoint: &Endpoint, place: &Location) -> bool {
 }
 
 /// The endpoints of one port that have addresses of one family, each with its own port.
-struct Found<'a> {
+struct PortEndpoints<'a> {
     ready: Vec<(&'a Endpoint, u16)>,
-    /// Those that terminate and still serve.
+    /// Endpoints that are terminating but still serving.
     terminating: Vec<(&'a Endpoint, u16)>,
 }
 
-impl<'a> Found<'a> {
+impl<'a> PortEndpoints<'a> {
     fn new(
         port: &ServicePort,
         protocol: Protocol,
         ipv4: bool,
         slices: impl Iterator<Item = &'a EndpointSlice>,
-    ) -> Found<'a> {
-        let mut found = Found { ready: Vec::new(), terminating: Vec::new() };
+    ) -> PortEndpoints<'a> {
+        let mut found = PortEndpoints { ready: Vec::new(), terminating: Vec::new() };
         for slice in slices.filter(|slice| (slice.address_type != "IPv6") == ipv4) {
             let name = port.name.as_deref().unwrap_or_default();
             let at = slice.ports.iter().flatten().find(|at| {
@@ -239,7 +241,7 @@ impl<'a> Found<'a> {
             }
             return terminating;
         }
-        let near = if local { None } else { nearness(&ready, place) };
+        let near = if local { None } else { hint_filter(&ready, place) };
         let chosen = ready.iter().filter(|(endpoint, _)| near.is_none_or(|near| near(endpoint, place) == Some(true)));
         chosen.flat_map(addresses).collect()
     }
@@ -250,7 +252,7 @@ impl<'a> Found<'a> {
         ready.iter().chain(&terminating).flat_map(addresses).collect()
     }
 
-    /// Returns the addresses on this node. An endpoint that somebody wrote by hand may not tell its node.
+    /// Returns the addresses on this node. A manually created endpoint may not specify its node.
     fn here(&self, place: &Location) -> impl Iterator<Item = IpAddr> {
         let all = self.ready.iter().chain(&self.terminating);
         let here = all.filter(|(endpoint, _)| endpoint.node_name.is_none() || is_on(endpoint, place));
@@ -263,17 +265,17 @@ fn addresses<'a>((endpoint, port): &'a (&Endpoint, u16)) -> impl Iterator<Item =
     ips.map(|ip| SocketAddr::new(ip, *port))
 }
 
-/// A function that returns whether an endpoint is meant for a place, or `None` if the endpoint has no such hints.
-type Near = fn(&Endpoint, &Location) -> Option<bool>;
+/// A function that returns whether an endpoint's hints match a location, or `None` if it has no such hints.
+type HintFilter = fn(&Endpoint, &Location) -> Option<bool>;
 
-/// Returns the function that tells near endpoints, by node or else by zone. `None` unless all endpoints have such hints
-/// and at least one is near.
-fn nearness(ready: &[(&Endpoint, u16)], place: &Location) -> Option<Near> {
-    let for_node: Near = |endpoint, place| {
+/// Returns the function that selects nearby endpoints, by node or else by zone. `None` unless all endpoints have such
+/// hints and at least one is nearby.
+fn hint_filter(ready: &[(&Endpoint, u16)], place: &Location) -> Option<HintFilter> {
+    let for_node: HintFilter = |endpoint, place| {
         let nodes = endpoint.hints.as_ref()?.for_nodes.as_ref().filter(|nodes| !nodes.is_empty())?;
         Some(nodes.iter().any(|node| node.name == place.node))
     };
-    let for_zone: Near = |endpoint, place| {
+    let for_zone: HintFilter = |endpoint, place| {
         let zones = endpoint.hints.as_ref()?.for_zones.as_ref().filter(|zones| !zones.is_empty())?;
         Some(zones.iter().any(|zone| zone.name == place.zone))
     };

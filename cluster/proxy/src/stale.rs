@@ -1,8 +1,8 @@
-//! Flows of datagrams that the kernel still sends where a Service no longer wants them.
+//! Stale UDP flows, which the kernel still sends to a destination that is not an endpoint of their Service.
 //!
-//! Rules are asked about the first packet of a flow only. A TCP connection to an endpoint that is gone ends by itself, but
-//! a client of UDP that keeps sending would do so into the void for ever. Such flows are found by comparing the
-//! kernel's whole table with the Services: whoever follows events misses those that began in between.
+//! Rules apply only to the first packet of a flow. A TCP connection to a removed endpoint fails by itself, but a UDP
+//! client that keeps sending would be black-holed forever. Such flows are found by comparing the whole conntrack table
+//! with the Services, because following events would miss those that began in between.
 
 use crate::service::Port;
 use crate::tables::Tables;
@@ -11,11 +11,11 @@ use rt::net::Protocol;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-/// The endpoints that may keep the flows that they have, by requested address and by node port.
+/// The endpoints that may keep their existing flows, by requested address and by node port.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Flows {
     addresses: BTreeMap<SocketAddr, Vec<SocketAddr>>,
-    /// By whether the address is one of IPv4, and port.
+    /// Keyed by whether the address is IPv4, and by port.
     node_ports: BTreeMap<(bool, u16), Vec<SocketAddr>>,
 }
 
@@ -44,8 +44,8 @@ impl Flows {
         self.addresses.is_empty()
     }
 
-    /// Returns whether the kernel has to forget a flow: its server is no endpoint of the Service that it asked for,
-    /// or it went past a Service that did not exist when it began. `node` has the addresses of the node.
+    /// Returns whether a flow has to be deleted: its server is not an endpoint of the requested Service, or it bypassed
+    /// a Service that did not exist when it began. `node` has the addresses of the node.
     pub(crate) fn is_stale(&self, flow: &Connection, node: &[IpAddr]) -> bool {
         let at = flow.requested;
         let by_port = || {
@@ -63,7 +63,7 @@ mod tests {
     use crate::testing;
 
     #[test]
-    fn flows_stay_with_endpoints_that_serve_and_with_nobody_else() {
+    fn only_flows_to_serving_endpoints_are_kept() {
         let mut tables = Tables::new("node", "cluster.local");
         let (key, service, mut slice) = testing::parse("web 10.96.0.1 port=30080 external=203.0.113.1 to=a,b");
         let leaving = slice.endpoints[0].conditions.as_mut().unwrap();

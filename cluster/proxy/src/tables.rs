@@ -1,4 +1,4 @@
-//! The tables of a node: the sum of what each Service contributes.
+//! The tables of a node, merged from the entries of each Service.
 //!
 //! The maps are persistent: versions share what did not change, which matters when a thousand nodes run in one process.
 //! For the same reason, the names of pods' addresses are a rule of the resolver and not entries.
@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// The tables that a node's proxy applies. Cloning is cheap.
 ///
 /// **Invariant:** it depends only on the Services and slices of the last update of each, not on the order of updates
-/// (`the_order_of_updates_does_not_matter`, `one_address_of_two_services_is_the_firsts`).
+/// (`the_order_of_updates_does_not_matter`, `the_first_service_wins_an_address_conflict`).
 #[derive(Clone, Debug)]
 pub struct Tables {
     place: Location,
@@ -30,7 +30,7 @@ pub struct Tables {
     /// Addresses of the node's pods.
     pods: Vec<Range>,
     services: OrdMap<ServiceKey, Arc<Contribution>>,
-    /// Sums of all Services' contributions.
+    /// The merged contributions of all Services.
     redirects: Redirects,
     names: Names,
     elements: OrdMap<Element, Arc<str>>,
@@ -169,7 +169,7 @@ impl Tables {
         affected.map(|(key, _)| key.clone()).collect()
     }
 
-    /// Returns the reserved ports that a Service asks for, each with its user.
+    /// Returns the reserved ports that a Service requests, each with its user.
     pub(crate) fn conflicts(&self, key: &ServiceKey) -> BTreeSet<String> {
         self.services.get(key).map(|service| service.exposure.conflicts.clone()).unwrap_or_default()
     }
@@ -194,14 +194,14 @@ impl Tables {
         self.redirects.clone()
     }
 
-    /// Returns the addresses that DNS names stand for.
+    /// Returns the addresses that DNS names resolve to.
     pub fn names(&self) -> Names {
         self.names.clone()
     }
 }
 
-/// Updates a sum after one of its parts changed from `old` to `new`. Returns whether the sum changed. `first` finds the
-/// current value of a key in the first part that has one, which takes long and is seldom needed.
+/// Updates a merged table after one of its parts changed from `old` to `new`. Returns whether the table changed.
+/// `first` finds the current value of a key in the first part that has one, which is slow and rarely needed.
 fn follow<K: Ord + Clone, T: PartialEq + ?Sized>(
     sum: &mut OrdMap<K, Arc<T>>,
     old: &BTreeMap<K, Arc<T>>,
@@ -230,7 +230,7 @@ fn follow<K: Ord + Clone, T: PartialEq + ?Sized>(
     changed
 }
 
-/// Reuses the unchanged values of `old`, so that a sum and its parts go on sharing them.
+/// Reuses the unchanged values of `old`, so that a merged table and its parts keep sharing them.
 fn share<K: Ord, T: PartialEq + ?Sized>(old: &BTreeMap<K, Arc<T>>, new: &mut BTreeMap<K, Arc<T>>) {
     for (key, value) in new {
         if let Some(same) = old.get(key).filter(|old| *old == value) {
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_local_policy_knows_only_this_node_and_without_endpoints_nobody_answers() {
+    fn a_local_policy_uses_only_this_node_and_refuses_without_endpoints() {
         check(
             "web 10.96.0.1 local",
             "10.1.0.2@n1:rs 10.1.0.3@n2:rs",
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_stay_near_if_every_ready_endpoint_says_for_whom_it_is_meant() {
+    fn connections_stay_near_if_every_ready_endpoint_has_hints() {
         let service = "web 10.96.0.1";
         check_near(service, "10.1.0.2@n1:rs>z1 10.1.0.3@n2:rs>z2 10.1.0.4@n3:rs>z1", "2 4");
         check_near(service, "10.1.0.2@n1:rs>>n1 10.1.0.3@n2:rs>>n2", "2");
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_headless_name_stands_for_its_ready_endpoints() {
+    fn a_headless_name_resolves_to_its_ready_endpoints() {
         check(
             "db None",
             "10.1.0.2@n1:rs=db-0 10.1.0.3@n2:s=db-1",
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn one_address_of_two_services_is_the_firsts() {
+    fn the_first_service_wins_an_address_conflict() {
         let (one, first) = service_of("a 10.96.0.1");
         let (two, second) = service_of("b 10.96.0.1");
         let (a, b) = (slice_of("a", "10.1.0.2@n1:rs"), slice_of("b", "10.1.0.3@n1:rs"));

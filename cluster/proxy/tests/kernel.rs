@@ -7,7 +7,7 @@
 //!    └─ 10.42.1.2: a pod of another node
 //! ```
 //!
-//! Every pod answers each connection and datagram with its name and the client's address.
+//! Every pod responds to each connection and datagram with its name and the client's address.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod common;
@@ -49,15 +49,15 @@ fn cluster_ips_lead_to_endpoints_from_pods_and_from_the_node() {
             assert_eq!(ask("a", "udp 10.96.0.1:80", 40), "a 10.42.0.1, b 10.42.0.2, far 10.42.0.2");
             assert_eq!(ask("a", "tcp [fd00:96::1]:80", 30), "a fd00:42::1, b fd00:42::2");
             assert_eq!(ask("node", "tcp 10.96.0.1:80", 40), "a 10.9.0.1, b 10.9.0.1, far 10.9.0.1");
-            // What nobody serves is refused at once.
+            // Addresses and ports without endpoints are refused immediately.
             for from in ["a", "node"] {
                 for at in ["10.96.0.1:81", "10.96.0.2:80"] {
                     assert_eq!(ask(from, &format!("tcp {at}"), 1), "refused", "{from} {at}");
-                    // The kernel sends each client only so many ICMP messages a second.
+                    // The kernel rate-limits ICMP messages for each client.
                     until("refused", || ask(from, &format!("udp {at}"), 1));
                 }
             }
-            // An endpoint that goes gets no more connections, and the last one leaves a refusal.
+            // A removed endpoint gets no more connections, and without any they are refused.
             node.serve(&["web 10.96.0.1 to=b"]).await;
             assert_eq!(ask("a", "tcp 10.96.0.1:80", 10), "b 10.42.0.2");
             node.serve(&["web 10.96.0.1"]).await;
@@ -76,7 +76,7 @@ fn node_ports_are_open_to_all_but_loopback() {
         block_on(async {
             let node = Node::new();
             node.serve(&["web 10.96.0.1 port=30080 to=a,far"]).await;
-            // The answer of another node's pod would not pass this node, so that pod sees the node instead of the client.
+            // The reply of another node's pod would bypass this node, so that pod sees the node, not the client.
             assert_eq!(ask("client", "tcp 10.9.0.1:30080", 30), "a 10.9.0.2, far 10.9.0.1");
             assert_eq!(ask("client", "udp 10.9.0.1:30080", 30), "a 10.9.0.2, far 10.9.0.1");
             assert_eq!(ask("b", "tcp 10.9.0.1:30080", 30), "a 10.42.0.3, far 10.42.0.3");
@@ -118,7 +118,7 @@ fn a_client_with_affinity_stays_with_its_endpoint() {
             assert!(!first.contains(','), "{first}");
             let kept = first.split(' ').next().unwrap();
             let others: Vec<&str> = ["a", "b", "far"].into_iter().filter(|it| *it != kept).collect();
-            // Another endpoint goes, which changes nothing.
+            // Removing another endpoint changes nothing.
             node.serve(&[&format!("{service} to={kept},{}", others[0])]).await;
             assert_eq!(ask("client", "tcp 10.96.0.1:80", 30), first);
             // Neither does a new agent, which replaces all rules.
@@ -127,7 +127,7 @@ fn a_client_with_affinity_stays_with_its_endpoint() {
                 node.serve(&[&format!("{service} to={kept},{}", others[0])]).await;
                 assert_eq!(ask("client", "tcp 10.96.0.1:80", 1), first);
             }
-            // Its own goes: it gets another, and stays there.
+            // When its own endpoint is removed, the client gets another and stays with it.
             node.serve(&[&format!("{service} to={}", others.join(","))]).await;
             let second = ask("client", "tcp 10.96.0.1:80", 30);
             assert!(!second.contains(',') && second != first, "{second}");
@@ -154,7 +154,7 @@ fn local_policies_and_allowed_sources_hold() {
             for at in addresses {
                 assert_eq!(ask("client", &format!("tcp {at}"), 20), "a 10.9.0.2", "{at}");
             }
-            // Without an endpoint here, a load balancer tries another node; those who are here reach all endpoints.
+            // Without a local endpoint, a load balancer tries another node; local clients reach all endpoints.
             node.serve(&[&format!("web 10.96.0.1 {external} to=far")]).await;
             for at in addresses {
                 assert_eq!(ask("client", &format!("tcp {at}"), 1), "silence", "{at}");
@@ -192,7 +192,7 @@ fn rules_of(table: &str) -> Vec<String> {
 #[ignore = "needs root, iproute2 and nftables"]
 fn changes_lead_to_the_same_rules_as_a_fresh_start() {
     isolated(|| {
-        // Each word is there or not, by a bit of a number that grows by steps that share no factor with its range.
+        // Each word is selected by one bit of a counter whose step is coprime to its range.
         let words = [
             "to=a",
             "to=a,b,far",
@@ -212,7 +212,7 @@ fn changes_lead_to_the_same_rules_as_a_fresh_start() {
         block_on(async {
             let (node, fresh) = (Node::new(), "fresh");
             for step in 0..40 {
-                // The second Service claims some addresses of the first, and is away at times.
+                // The second Service claims some addresses of the first, and is sometimes absent.
                 let mut services =
                     vec![service("web", "10.96.0.1", step * 389), service("six", "fd00:96::1", step * 211)];
                 services.truncate(1 + step % 3);
@@ -230,14 +230,14 @@ fn changes_lead_to_the_same_rules_as_a_fresh_start() {
 
 #[test]
 #[ignore = "needs root, iproute2 and nftables"]
-fn what_the_kernel_loses_or_keeps_too_long_is_put_right() {
+fn lost_rules_and_stale_flows_are_repaired() {
     isolated(|| {
         let _lan = Lan::new();
         block_on(async {
             let node = Node::new();
             let keeper = node.0.clone();
             let keeping = rt::task::spawn("keep", async move { match keeper.keep().await {} }).abort_on_drop();
-            // One flow begins before its Service exists and goes past it; the endpoint of another goes.
+            // One flow starts before its Service exists and bypasses it; the endpoint of another is removed.
             node.serve(&["two 10.96.0.2 to=a"]).await;
             assert_eq!(ask("b", "udp 10.96.0.1:80 from=4000", 1), "silence");
             assert_eq!(ask("b", "udp 10.96.0.2:80 from=4001", 1), "a 10.42.0.3");
@@ -271,7 +271,7 @@ fn what_the_kernel_loses_or_keeps_too_long_is_put_right() {
 
 #[test]
 #[ignore = "needs root, iproute2 and nftables"]
-fn what_the_kernel_lacks_is_named() {
+fn a_missing_kernel_feature_is_reported() {
     isolated(|| {
         // Stands in for nft on a kernel without `fib`.
         sh(r#"

@@ -12,19 +12,19 @@ use std::time::{Duration, Instant};
 
 use proxy::Tables;
 
-/// The name of the test, in the processes that have namespaces of their own.
+/// Environment variable with the test's name, set in processes that have their own namespaces.
 const INSIDE: &str = "PROXY_TEST_INSIDE";
-/// What a process that was started in one of the namespaces does there.
+/// Environment variable with the role of a process that was started in one of the namespaces.
 const ROLE: &str = "PROXY_TEST_ROLE";
 /// Flags that run only the test that is named before them.
-const ALONE: [&str; 3] = ["--exact", "--ignored", "--nocapture"];
-/// Time after which no answer is silence.
+const SINGLE_TEST_FLAGS: [&str; 3] = ["--exact", "--ignored", "--nocapture"];
+/// Timeout for a response.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Time in which a node puts right what went wrong by itself.
-const REPAIR: Duration = Duration::from_secs(15);
+/// Time for a node to repair its rules by itself.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Runs `body` in a process with namespaces of its own, by starting the calling test again. A process that `body` starts
-/// in one of its namespaces runs that test too, and plays its role here.
+/// Runs `body` in a process with its own namespaces, by starting the calling test again. A process that `body` starts
+/// in one of its namespaces runs that test too, and performs its role here.
 pub fn isolated(body: impl FnOnce()) {
     if let Ok(role) = std::env::var(ROLE) {
         return play(&role);
@@ -38,11 +38,11 @@ pub fn isolated(body: impl FnOnce()) {
     let test = thread.name().unwrap();
     let mut command = Command::new("unshare");
     command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    command.arg(std::env::current_exe().unwrap()).arg(test).args(ALONE).env(INSIDE, test);
+    command.arg(std::env::current_exe().unwrap()).arg(test).args(SINGLE_TEST_FLAGS).env(INSIDE, test);
     assert!(command.status().unwrap().success());
 }
 
-/// Runs a script of the shell and returns its output.
+/// Runs a shell script and returns its output.
 pub fn sh(script: &str) -> String {
     let output = Command::new("sh").args(["-exc", script]).output().unwrap();
     // The last lines are the command that failed and its error.
@@ -108,8 +108,8 @@ impl Lan {
         "#);
         let serve = |name: &str, addresses: &str| {
             let mut server = inside(name, &format!("serve {name} {addresses}")).stdout(Stdio::piped()).spawn().unwrap();
-            // It says a word when it listens.
-            until_said(&mut server, "READY");
+            // The server prints this once it listens.
+            wait_for_output(&mut server, "READY");
             server
         };
         Lan(vec![serve("a", "10.42.0.2 fd00:42::2"), serve("b", "10.42.0.3 fd00:42::3"), serve("far", "10.42.1.2")])
@@ -125,12 +125,12 @@ impl Drop for Lan {
     }
 }
 
-fn until_said(process: &mut Child, word: &str) {
-    let (mut said, mut byte) = (Vec::new(), [0]);
+fn wait_for_output(process: &mut Child, word: &str) {
+    let (mut printed, mut byte) = (Vec::new(), [0]);
     let output = process.stdout.as_mut().unwrap();
-    while !said.ends_with(word.as_bytes()) {
-        assert_eq!(output.read(&mut byte).unwrap(), 1, "{}", String::from_utf8_lossy(&said));
-        said.push(byte[0]);
+    while !printed.ends_with(word.as_bytes()) {
+        assert_eq!(output.read(&mut byte).unwrap(), 1, "{}", String::from_utf8_lossy(&printed));
+        printed.push(byte[0]);
     }
 }
 
@@ -144,11 +144,11 @@ fn inside(namespace: &str, role: &str) -> Command {
         command.args(["netns", "exec", namespace]).arg(binary);
         command
     };
-    command.arg(std::env::var(INSIDE).unwrap()).args(ALONE).env(ROLE, role);
+    command.arg(std::env::var(INSIDE).unwrap()).args(SINGLE_TEST_FLAGS).env(ROLE, role);
     command
 }
 
-/// Asks `times` times from a namespace, `protocol address [from=port]`, and returns the different answers.
+/// Sends a request `times` times from a namespace, `protocol address [from=port]`, and returns the distinct responses.
 pub fn ask(from: &str, question: &str, times: usize) -> String {
     tell(from, &format!("ask {times} {question}"))
 }
@@ -162,16 +162,16 @@ pub fn tell(from: &str, role: &str) -> String {
     answer.lines().next().unwrap().to_owned()
 }
 
-/// Waits until `ask` returns the answer.
+/// Waits until `ask` returns the expected response.
 pub fn until(answer: &str, mut ask: impl FnMut() -> String) {
     deadline(answer, || ask() == answer);
 }
 
-/// Waits until something is so.
-fn deadline(what: &str, mut is_so: impl FnMut() -> bool) {
+/// Waits until a condition holds.
+fn deadline(what: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
-    while !is_so() {
-        assert!(started.elapsed() < REPAIR, "waited too long for {what}");
+    while !condition() {
+        assert!(started.elapsed() < REPAIR_TIMEOUT, "waited too long for {what}");
         thread::sleep(Duration::from_millis(50));
     }
 }
@@ -214,14 +214,14 @@ fn play(role: &str) {
 
 fn what(error: &io::Error) -> String {
     match error.kind() {
-        // A sender on the node itself learns at once that its datagram may not leave.
+        // A sender on the node itself gets an immediate error if its datagram is rejected.
         ErrorKind::ConnectionRefused | ErrorKind::PermissionDenied => "refused".to_owned(),
         ErrorKind::TimedOut | ErrorKind::WouldBlock => "silence".to_owned(),
         _ => error.to_string(),
     }
 }
 
-/// Answers every connection and datagram at port 8080.
+/// Responds to every connection and datagram at port 8080.
 fn serve(name: &str, addresses: &[&str]) {
     for address in addresses {
         let at = SocketAddr::new(address.parse().unwrap(), 8080);
@@ -234,7 +234,7 @@ fn serve(name: &str, addresses: &[&str]) {
                 let answer = format!("{first} {}", stream.peer_addr().unwrap().ip());
                 thread::spawn(move || {
                     let _ = stream.write_all(answer.as_bytes());
-                    // Takes whatever the client sends, until it has enough.
+                    // Discard the client's data until it closes the connection.
                     let _ = io::copy(&mut stream, &mut io::sink());
                 });
             }

@@ -20,8 +20,8 @@ pub fn pods_of_node() -> Vec<Range> {
 }
 
 /// Parses a Service and its endpoints in the notation `name cluster-ip [to=pod,..] [port=node-port] [external=ip]
-/// [balancer=ip] [allow=range,..] [health=port] [sticky=seconds] [inside-local] [outside-local]`. It has port 80 for TCP
-/// and UDP, or with `sctp` for that alone.
+/// [balancer=ip] [allow=range,..] [health=port] [sticky=seconds] [inside-local] [outside-local]`. It has port 80 for
+/// TCP and UDP, or with `sctp` for SCTP only.
 pub fn parse(text: &str) -> ((String, String), core::Service, EndpointSlice) {
     let words: Vec<&str> = text.split_whitespace().collect();
     let option = |name: &str| words.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
