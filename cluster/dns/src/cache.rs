@@ -1,6 +1,6 @@
-//! Answers of other servers, kept for as long as their records allow, and a while longer for when no server answers.
+//! A cache of upstream answers. Expired ones are kept a while longer, in case no server responds.
 //!
-//! **Invariant:** it never has more than its limits of answers and memory (`the_answer_used_longest_ago_goes_first`).
+//! **Invariant:** it never exceeds its limits on entries and memory (`the_least_recently_used_answer_is_evicted`).
 
 use crate::message::{Code, Kind, Record, Response};
 use crate::name::Name;
@@ -9,30 +9,29 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Most answers that are kept: some megabytes, and far more names than the pods of a node use.
-const ANSWERS: usize = 10_000;
-/// Most memory that they take, so that many long answers do not take it all.
-const BYTES: usize = 16 << 20;
-/// Memory that a record takes besides its name and its data.
+/// Maximum number of cached answers: a few megabytes, and far more names than the pods of a node use.
+const MAX_ENTRIES: usize = 10_000;
+/// Maximum memory of the cache, in case of many large answers.
+const MAX_BYTES: usize = 16 << 20;
+/// Memory overhead of a record besides its name and its data.
 const RECORD_BYTES: usize = 64;
-/// Longest time for which an answer is kept as valid. Zones allow days, but their owners make mistakes.
-const FRESH_LIMIT: Duration = Duration::from_secs(3600);
-/// Longest time for which it is kept as valid that a name does not exist: who has just made it waits for so long.
-const NEGATIVE_LIMIT: Duration = Duration::from_secs(300);
-/// Time for which an answer that is no longer valid may be used while no server responds.
-const STALE_LIMIT: Duration = Duration::from_secs(3600);
-/// Time to live of an answer that is no longer valid (RFC 8767, section 4).
+/// Maximum TTL of a cached answer. Zones allow days, but their owners make mistakes.
+const MAX_TTL: Duration = Duration::from_secs(3600);
+/// Maximum TTL of a negative answer. A newly created name may be unresolvable for this long.
+const MAX_NEGATIVE_TTL: Duration = Duration::from_secs(300);
+/// Maximum time for which an expired answer is served while no server responds.
+const MAX_STALE_AGE: Duration = Duration::from_secs(3600);
+/// TTL of a stale answer (RFC 8767, section 4).
 const STALE_TTL_S: u32 = 30;
-/// Time after a failure for which answers that are no longer valid are used at once, without asking again (RFC 8767,
-/// section 5).
-const FAILED_FOR: Duration = Duration::from_secs(30);
+/// Time after a failure during which stale answers are served without a new query (RFC 8767, section 5).
+const FAILURE_RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What is asked of other servers.
+/// A query to upstream servers, which is also the cache key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
     pub name: Name,
     pub kind: Kind,
-    /// True if records of DNSSEC are wanted.
+    /// True if DNSSEC records are requested.
     pub dnssec: bool,
     pub checking_disabled: bool,
 }
@@ -41,7 +40,7 @@ pub(crate) struct Key {
 #[derive(Default)]
 pub(crate) struct Cache {
     entries: BTreeMap<Key, Entry>,
-    /// Questions by the number of their last use.
+    /// Keys by the sequence number of their last use.
     uses: BTreeMap<u64, Key>,
     last_use: u64,
     bytes: usize,
@@ -51,16 +50,16 @@ struct Entry {
     response: Arc<Response>,
     stored: Instant,
     valid_for: Duration,
-    /// Time until which no server needs to be asked again, because none responded.
+    /// Time until which upstream servers are not queried again, because none responded.
     failed_until: Option<Instant>,
     used: u64,
 }
 
-/// What the cache has for a question.
+/// The result of a cache lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cached {
     Fresh(Response),
-    /// An answer to use if no server responds; `at_once` if that was so a moment ago.
+    /// An answer to use if no server responds. `at_once` is true if none did recently.
     Stale {
         response: Response,
         at_once: bool,
@@ -73,7 +72,7 @@ impl Cache {
     pub fn get(&mut self, key: &Key, now: Instant) -> Cached {
         let Some(entry) = self.entries.get_mut(key) else { return Cached::Missing };
         let age = now - entry.stored;
-        if age > entry.valid_for + STALE_LIMIT {
+        if age > entry.valid_for + MAX_STALE_AGE {
             self.remove(&key.clone());
             return Cached::Missing;
         }
@@ -90,7 +89,7 @@ impl Cache {
         Cached::Stale { response, at_once: entry.failed_until.is_some_and(|until| now < until) }
     }
 
-    /// Keeps an answer, if it may be kept at all.
+    /// Caches an answer, if it is cacheable.
     pub fn insert(&mut self, key: &Key, response: &Arc<Response>, now: Instant) {
         let Some(valid_for) = valid_for(response).filter(|time| !time.is_zero()) else { return };
         self.remove(key);
@@ -100,16 +99,16 @@ impl Cache {
         let entry =
             Entry { response: response.clone(), stored: now, valid_for, failed_until: None, used: self.last_use };
         self.entries.insert(key.clone(), entry);
-        while self.entries.len() > ANSWERS || self.bytes > BYTES {
+        while self.entries.len() > MAX_ENTRIES || self.bytes > MAX_BYTES {
             let Some(oldest) = self.uses.first_key_value().map(|(_, key)| key.clone()) else { break };
             self.remove(&oldest);
         }
     }
 
-    /// Notes that no server responded to a question.
+    /// Records that no server responded to a question.
     pub fn failed(&mut self, key: &Key, now: Instant) {
         if let Some(entry) = self.entries.get_mut(key) {
-            entry.failed_until = Some(now + FAILED_FOR);
+            entry.failed_until = Some(now + FAILURE_RECHECK_INTERVAL);
         }
     }
 
@@ -121,7 +120,7 @@ impl Cache {
     }
 }
 
-/// Returns about how much memory a response takes.
+/// Estimates the memory that a response takes.
 fn bytes(response: &Response) -> usize {
     let records = [&response.answers, &response.authorities, &response.additionals].into_iter().flatten();
     records.map(|record| record.name.wire().len() + record.data.len() + RECORD_BYTES).sum()
@@ -139,13 +138,13 @@ fn with_ttl(response: &Response, ttl_s: impl Fn(u32) -> u32) -> Response {
     }
 }
 
-/// Returns how long an answer is valid, or `None` if it does not tell. A negative one is valid for as long as the SOA
-/// record that comes with it says (RFC 2308, section 5).
+/// Returns the TTL of an answer, or `None` if it has none. That of a negative answer comes from its SOA record (RFC
+/// 2308, section 5).
 fn valid_for(response: &Response) -> Option<Duration> {
     let negative = response.authorities.iter().find_map(|record| Some(record.minimum_s()?.min(record.ttl_s)));
     let positive = response.answers.iter().map(|record| record.ttl_s).min();
     let is_negative = response.code == Code::NXDOMAIN || response.answers.is_empty();
-    let limit = if is_negative { negative.map(|_| NEGATIVE_LIMIT)? } else { FRESH_LIMIT };
+    let limit = if is_negative { negative.map(|_| MAX_NEGATIVE_TTL)? } else { MAX_TTL };
     let ttl_s = positive.into_iter().chain(negative).min()?;
     Some(Duration::from_secs(ttl_s.into()).min(limit))
 }
@@ -174,7 +173,7 @@ mod tests {
     }
 
     /// Returns `fresh`, `stale`, `failed` or `missing`, with the first time to live.
-    fn look(cache: &mut Cache, name: &str, now: Instant) -> String {
+    fn lookup(cache: &mut Cache, name: &str, now: Instant) -> String {
         let ttl_s = |response: &Response| response.answers.iter().chain(&response.authorities).next().unwrap().ttl_s;
         match cache.get(&key(name), now) {
             Cached::Fresh(response) => format!("fresh {}", ttl_s(&response)),
@@ -185,20 +184,20 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_ages_and_is_kept_for_bad_times() {
+    fn an_answer_expires_and_is_kept_as_stale() {
         let (mut cache, start) = (Cache::default(), Instant::now());
         cache.insert(&key("a.b"), &address(60), start);
-        assert_eq!(look(&mut cache, "A.b", after(start, 20)), "fresh 40");
-        assert_eq!(look(&mut cache, "a.b", after(start, 60)), "stale 30");
+        assert_eq!(lookup(&mut cache, "A.b", after(start, 20)), "fresh 40");
+        assert_eq!(lookup(&mut cache, "a.b", after(start, 60)), "stale 30");
         cache.failed(&key("a.b"), after(start, 60));
-        assert_eq!(look(&mut cache, "a.b", after(start, 89)), "failed 30");
-        assert_eq!(look(&mut cache, "a.b", after(start, 90)), "stale 30");
-        assert_eq!(look(&mut cache, "a.b", after(start, 3661)), "missing");
+        assert_eq!(lookup(&mut cache, "a.b", after(start, 89)), "failed 30");
+        assert_eq!(lookup(&mut cache, "a.b", after(start, 90)), "stale 30");
+        assert_eq!(lookup(&mut cache, "a.b", after(start, 3661)), "missing");
         assert!(cache.entries.is_empty() && cache.uses.is_empty() && cache.bytes == 0);
     }
 
     #[test]
-    fn a_missing_name_is_kept_as_its_zone_says() {
+    fn a_negative_answer_uses_the_ttl_of_its_soa() {
         let times = [missing(60, 20), missing(20, 60), missing(9999, 9999), address(9999), address(0)];
         let times = times.map(|response| valid_for(&response).unwrap().as_secs());
         assert_eq!(times, [20, 20, 300, 3600, 0]);
@@ -208,17 +207,17 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_used_longest_ago_goes_first() {
+    fn the_least_recently_used_answer_is_evicted() {
         let (mut cache, now) = (Cache::default(), Instant::now());
-        for number in 0..ANSWERS {
+        for number in 0..MAX_ENTRIES {
             cache.insert(&key(&format!("n{number}")), &address(60), now);
         }
-        assert_eq!(look(&mut cache, "n0", now), "fresh 60");
+        assert_eq!(lookup(&mut cache, "n0", now), "fresh 60");
         cache.insert(&key("more"), &address(60), now);
-        assert_eq!([look(&mut cache, "n0", now), look(&mut cache, "n1", now)], ["fresh 60", "missing"]);
+        assert_eq!([lookup(&mut cache, "n0", now), lookup(&mut cache, "n1", now)], ["fresh 60", "missing"]);
         // Leaves room for one more.
         let mut long = (*address(60)).clone();
-        long.answers[0].data = vec![0; BYTES - 200].into();
+        long.answers[0].data = vec![0; MAX_BYTES - 200].into();
         cache.insert(&key("long"), &Arc::new(long), now);
         assert_eq!((cache.entries.len(), cache.uses.len()), (2, 2));
     }

@@ -1,7 +1,7 @@
-//! Questions to other name servers: UDP, then TCP if the answer is too long, one server after the other.
+//! Queries to upstream name servers, one server after another: over UDP, then over TCP if the answer is truncated.
 //!
-//! Each question has a socket of its own, whose port the system draws at random, and a random id. An answer counts only
-//! if it comes from the address that was asked and repeats id and question, so that nobody can guess one.
+//! Each query has its own socket with a random port, and a random ID. To prevent spoofing, an answer is accepted only
+//! if it comes from the queried address and repeats the ID and the question.
 
 use crate::cache::Key;
 use crate::message::{Code, Message, Question, Response, TCP_BYTES, UDP_BYTES};
@@ -15,17 +15,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Time that all servers together have. Resolvers of clients wait for 5 s.
-const LIMIT: Duration = Duration::from_millis(4500);
-/// Time that one server has before the next one is asked: as long as most recursive lookups take. Its answer still
-/// counts afterwards.
-const SERVER_LIMIT: Duration = Duration::from_millis(1500);
-/// Number of times that each server is asked. Datagrams may be lost.
+/// Timeout for all servers together. Client resolvers wait for 5 s.
+const TOTAL_TIMEOUT: Duration = Duration::from_millis(4500);
+/// Time to wait for one server before the next is queried: enough for most recursive lookups. A later answer is still
+/// accepted.
+const SERVER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Number of times that each server is queried. Datagrams may be lost.
 const ROUNDS: usize = 3;
-/// Pause between rounds, for servers that cannot be reached and fail at once.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay between rounds, for unreachable servers that fail immediately.
+const ROUND_DELAY: Duration = Duration::from_millis(100);
 
-/// Result of asking servers.
+/// The result of querying upstream servers.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     /// The answer, or `None` if no server gave any.
@@ -34,14 +34,14 @@ pub(crate) struct Outcome {
     pub silent: BTreeSet<SocketAddr>,
 }
 
-/// Returns whether a response tells something about the name, and not only about the server.
+/// Returns whether a response is about the name, rather than a server error.
 pub(crate) fn is_conclusive(response: &Response) -> bool {
     matches!(response.code, Code::NOERROR | Code::NXDOMAIN)
 }
 
-/// Asks servers, in order, until one gives an answer about the name. If all respond with errors, returns the last one.
+/// Queries servers in order until one gives a conclusive answer. If all respond with errors, returns the last one.
 pub(crate) async fn ask(servers: &[SocketAddr], key: &Key) -> Outcome {
-    let end = Instant::now() + LIMIT;
+    let end = Instant::now() + TOTAL_TIMEOUT;
     let mut outcome = Outcome::default();
     let mut pending = FuturesUnordered::new();
     let (mut asked, mut next_at) = (0, Instant::now());
@@ -55,8 +55,8 @@ pub(crate) async fn ask(servers: &[SocketAddr], key: &Key) -> Outcome {
         if has_next && now >= next_at {
             let server = servers[asked % servers.len()];
             outcome.silent.insert(server);
-            pending.push(async move { (server, ask_server(server, key).await) });
-            (asked, next_at) = (asked + 1, now + SERVER_LIMIT);
+            pending.push(async move { (server, query_server(server, key).await) });
+            (asked, next_at) = (asked + 1, now + SERVER_TIMEOUT);
             continue;
         }
         let wait = if has_next { next_at.min(end) } else { end } - now;
@@ -68,7 +68,7 @@ pub(crate) async fn ask(servers: &[SocketAddr], key: &Key) -> Outcome {
                         return outcome;
                     }
                 }
-                next_at = Instant::now() + if asked % servers.len() == 0 { PAUSE } else { Duration::ZERO };
+                next_at = Instant::now() + if asked % servers.len() == 0 { ROUND_DELAY } else { Duration::ZERO };
             }
             Ok(None) => sleep(wait).await,
             Err(_) => {}
@@ -76,25 +76,25 @@ pub(crate) async fn ask(servers: &[SocketAddr], key: &Key) -> Outcome {
     }
 }
 
-async fn ask_server(server: SocketAddr, key: &Key) -> io::Result<Response> {
+async fn query_server(server: SocketAddr, key: &Key) -> io::Result<Response> {
     let id = u16::from_be_bytes(rt::random::secret("dns id"));
     let mut query = Message::query(id, Question::new(key.name.clone(), key.kind));
     query.checking_disabled = key.checking_disabled;
-    // Asks to be told whether the data is authentic (RFC 6840, section 5.7).
+    // Request the AD bit (RFC 6840, section 5.7).
     query.response.authenticated = true;
     if let Some(edns) = &mut query.edns {
         edns.dnssec = key.dnssec;
     }
-    let answer = ask_udp(server, &query).await?;
-    let answer = if answer.truncated { ask_tcp(server, &query).await? } else { answer };
-    // Codes of EDNS are between this server and that one.
+    let answer = query_udp(server, &query).await?;
+    let answer = if answer.truncated { query_tcp(server, &query).await? } else { answer };
+    // Extended EDNS codes are hop-by-hop.
     let code = if answer.response.code.0 > 0xf { Code::SERVFAIL } else { answer.response.code };
     Ok(Response { code, authoritative: false, ..answer.response })
 }
 
-async fn ask_udp(server: SocketAddr, query: &Message) -> io::Result<Message> {
+async fn query_udp(server: SocketAddr, query: &Message) -> io::Result<Message> {
     let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
-    // From now on, the system drops what others send.
+    // Once connected, the kernel drops datagrams from other senders.
     socket.connect(&server.to_string()).await?;
     socket.send(&query.encode(UDP_BYTES)).await?;
     let mut buffer = vec![0; TCP_BYTES];
@@ -107,7 +107,7 @@ async fn ask_udp(server: SocketAddr, query: &Message) -> io::Result<Message> {
     }
 }
 
-async fn ask_tcp(server: SocketAddr, query: &Message) -> io::Result<Message> {
+async fn query_tcp(server: SocketAddr, query: &Message) -> io::Result<Message> {
     let (mut reader, mut writer) = TcpStream::connect(&server.to_string()).await?.into_split();
     write_message(&mut writer, &query.encode(TCP_BYTES)).await?;
     let answer = Message::decode(&read_message(&mut reader).await?).filter(|answer| is_answer(answer, query));
@@ -118,14 +118,14 @@ fn is_answer(answer: &Message, query: &Message) -> bool {
     answer.is_response && answer.id == query.id && answer.question == query.question
 }
 
-/// Reads a message from a stream, on which each has its length before it.
+/// Reads a length-prefixed message from a stream.
 pub(crate) async fn read_message(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut message = vec![0; usize::from(reader.read_u16().await?)];
     reader.read_exact(&mut message).await?;
     Ok(message)
 }
 
-/// Writes a message to a stream, in one piece.
+/// Writes a length-prefixed message to a stream, in a single write.
 pub(crate) async fn write_message(writer: &mut (impl AsyncWrite + Unpin), message: &[u8]) -> io::Result<()> {
     let length = u16::try_from(message.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
     writer.write_all(&[&length.to_be_bytes(), message].concat()).await

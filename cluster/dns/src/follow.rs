@@ -1,4 +1,4 @@
-//! What the server follows: the cluster's Services, and the node's own name servers.
+//! Watches the cluster's Services and the node's own name servers.
 
 use crate::Upstream;
 use crate::name::Name;
@@ -14,12 +14,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Shortest time between two updates of the zone. A rollout changes slices many times a second.
-const SYNC_EVERY: Duration = Duration::from_millis(100);
-/// Time between two looks at resolv.conf. It changes when a machine moves to another network.
-const READ_EVERY: Duration = Duration::from_secs(5);
+/// Minimum interval between updates of the zone. A rollout changes slices many times a second.
+const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between reads of resolv.conf. It changes when a machine moves to another network.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps the zone up to date for ever.
+/// Keeps the zone up to date forever.
 pub(crate) async fn cluster(server: Arc<Server>, client: Client) -> Infallible {
     let mut informers = Informers::new(client);
     informers.follow::<Service>();
@@ -47,11 +47,11 @@ pub(crate) async fn cluster(server: Arc<Server>, client: Client) -> Infallible {
         let period = if is_complete { slices.batch_period(&touched) } else { Duration::ZERO };
         for key in touched {
             let service = caches.get::<Service>(&key.0, &key.1);
-            // Locked for one Service at a time, so that questions do not wait for all.
+            // Lock for one Service at a time, so that queries do not wait for the whole batch.
             lock(&server.zone).update(&key, service.map(|service| &**service), slices.of(&key));
         }
         is_complete = true;
-        sleep(period.max(SYNC_EVERY)).await;
+        sleep(period.max(MIN_SYNC_INTERVAL)).await;
     }
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Upstreams {
     /// Addresses that lead to this server.
     own: Vec<SocketAddr>,
     servers: Vec<SocketAddr>,
-    /// True if no server was found at the last look.
+    /// True if the last refresh found no server.
     is_missing: bool,
 }
 
@@ -74,10 +74,10 @@ impl Upstreams {
         new
     }
 
-    /// Keeps the servers up to date for ever.
+    /// Keeps the servers up to date forever.
     pub async fn follow(mut self) -> Infallible {
         loop {
-            sleep(READ_EVERY).await;
+            sleep(RELOAD_INTERVAL).await;
             self.refresh().await;
         }
     }
@@ -88,7 +88,7 @@ impl Upstreams {
             Upstream::Servers(servers) => servers.iter().filter(|it| !self.own.contains(it)).copied().collect(),
         };
         if servers.is_empty() {
-            // The file may be about to be written, so the earlier servers are better than none.
+            // The file may be in the middle of a rewrite, so keep the previous servers.
             if !std::mem::replace(&mut self.is_missing, true) {
                 let (upstream, earlier) = (&self.upstream, &self.servers);
                 tracing::warn!(?upstream, ?earlier, "no name server is left for names outside of the cluster");

@@ -1,12 +1,12 @@
-//! Questions about names that are not the cluster's: cached answers, and servers to ask.
+//! Forwards queries for names outside the cluster to upstream servers, with a cache.
 //!
 //! ```text
-//! ask ──▶ cache ──▶ a question under way? ──no──▶ task: exchange::ask ──▶ cache
+//! ask ──▶ cache ──▶ same query in flight? ──no──▶ task: exchange::ask ──▶ cache
 //!                        └─────────yes──────────▶ wait for it ◀──────────────┘
 //! ```
 //!
-//! Askers of the same share one question. If the servers lead back here, the question waits for itself until its time
-//! is over instead of going round.
+//! Identical queries share one upstream query. In a forwarding loop, a query therefore waits for itself until it times
+//! out, instead of circulating.
 
 use crate::cache::{Cache, Cached, Key};
 use crate::exchange::{self, Outcome, is_conclusive};
@@ -21,39 +21,39 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Most clients that wait for other servers, as in CoreDNS' default configuration. Each question has up to three sockets.
-const WAITING: usize = 1000;
-/// Most of them with one address, so that a pod that asks a silent server all the time leaves room for the others.
-const WAITING_PER_CLIENT: usize = 200;
-/// Time after which a client gets an answer that is no longer valid, if there is one (RFC 8767, section 5).
+/// Maximum number of waiting clients, as in CoreDNS' default configuration. Each query has up to three sockets.
+const MAX_WAITING: usize = 1000;
+/// Maximum number of waiting queries per address, so that a pod that floods a dead server leaves room for others.
+const MAX_WAITING_PER_CLIENT: usize = 200;
+/// Time after which a client gets a stale answer, if there is one (RFC 8767, section 5).
 const SERVE_STALE_AFTER: Duration = Duration::from_millis(1800);
-/// Time for which a server that did not respond is asked after the others.
-const LAST_FOR: Duration = Duration::from_secs(10);
+/// Time for which an unresponsive server is queried last.
+const DEMOTION_PERIOD: Duration = Duration::from_secs(10);
 
-/// Asks other name servers, and remembers what they said.
+/// Queries upstream name servers, and caches their answers.
 pub(crate) struct Forwarder {
     state: Mutex<State>,
     view: Arc<DnsView>,
 }
 
 struct State {
-    /// Servers by the zone that they are asked about. Those of the root are for all other names.
+    /// Servers by zone. Those of the root zone handle all other names.
     zones: BTreeMap<Name, Vec<SocketAddr>>,
     cache: Cache,
-    under_way: BTreeMap<Key, watch::Receiver<Option<Response>>>,
-    /// Number of questions that wait, by client.
+    in_flight: BTreeMap<Key, watch::Receiver<Option<Response>>>,
+    /// Number of waiting queries, by client.
     waiting: BTreeMap<IpAddr, usize>,
-    /// Servers that did not respond, with the time from which they are trusted again.
+    /// Unresponsive servers, with the time at which they regain their priority.
     silent: BTreeMap<SocketAddr, Instant>,
 }
 
-/// What becomes of a question.
-enum Begun {
+/// The state of a query after the cache lookup.
+enum Lookup {
     Answered(Response),
     UnderWay {
         /// The answer, once there is one.
         answer: watch::Receiver<Option<Response>>,
-        /// An answer that is no longer valid, for the case that no server responds.
+        /// A stale answer, in case no server responds.
         stale: Option<Response>,
     },
 }
@@ -64,7 +64,7 @@ impl Forwarder {
         let state = State {
             zones,
             cache: Cache::default(),
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             waiting: BTreeMap::new(),
             silent: BTreeMap::new(),
         };
@@ -76,14 +76,14 @@ impl Forwarder {
         lock(&self.state).zones.insert(zone, servers);
     }
 
-    /// Returns the answer of other servers. It is SERVFAIL if none responds in time, or if too many clients wait.
+    /// Returns the upstream answer. It is SERVFAIL if no server responds in time, or if too many clients are waiting.
     pub async fn ask(self: &Arc<Self>, client: IpAddr, key: Key) -> Response {
         let (mut answer, stale) = match self.begin(client, &key) {
-            Begun::Answered(response) => return response,
-            Begun::UnderWay { answer, stale } => (answer, stale),
+            Lookup::Answered(response) => return response,
+            Lookup::UnderWay { answer, stale } => (answer, stale),
         };
         let _waiting = Waiting(self, client);
-        // If its task has failed, nobody answers.
+        // There is no answer if the task has failed.
         let found = async { answer.wait_for(Option::is_some).await.ok().and_then(|found| found.clone()) };
         let found = match &stale {
             Some(_) => timeout(SERVE_STALE_AFTER, found).await.unwrap_or_default(),
@@ -99,53 +99,53 @@ impl Forwarder {
         }
     }
 
-    /// Answers from the cache, or joins those who wait for the answer of others.
-    fn begin(self: &Arc<Self>, client: IpAddr, key: &Key) -> Begun {
+    /// Answers from the cache, or joins or starts an upstream query.
+    fn begin(self: &Arc<Self>, client: IpAddr, key: &Key) -> Lookup {
         let now = Instant::now();
         let mut state = lock(&self.state);
         let stale = match state.cache.get(key, now) {
             Cached::Fresh(response) => {
                 self.view.count(|status| &mut status.cache_hits);
-                return Begun::Answered(response);
+                return Lookup::Answered(response);
             }
             Cached::Stale { response, at_once: true } => {
                 self.view.count(|status| &mut status.stale);
-                return Begun::Answered(response);
+                return Lookup::Answered(response);
             }
             Cached::Stale { response, at_once: false } => Some(response),
             Cached::Missing => None,
         };
         self.view.count(|status| &mut status.cache_misses);
-        // Questions outlive clients that have taken an answer which is no longer valid.
-        let all = state.waiting.values().sum::<usize>().max(state.under_way.len());
-        if all >= WAITING || state.waiting.get(&client).is_some_and(|own| *own >= WAITING_PER_CLIENT) {
+        // Upstream queries outlive clients that were served a stale answer.
+        let all = state.waiting.values().sum::<usize>().max(state.in_flight.len());
+        if all >= MAX_WAITING || state.waiting.get(&client).is_some_and(|own| *own >= MAX_WAITING_PER_CLIENT) {
             mark::sometimes!("too many clients wait for other name servers");
             self.view.count(|status| &mut status.overload);
-            return Begun::Answered(stale.unwrap_or(Response::of(Code::SERVFAIL)));
+            return Lookup::Answered(stale.unwrap_or(Response::of(Code::SERVFAIL)));
         }
         *state.waiting.entry(client).or_default() += 1;
-        if let Some(answer) = state.under_way.get(key) {
-            return Begun::UnderWay { answer: answer.clone(), stale };
+        if let Some(answer) = state.in_flight.get(key) {
+            return Lookup::UnderWay { answer: answer.clone(), stale };
         }
         let (sender, answer) = watch::channel(None);
-        state.under_way.insert(key.clone(), answer.clone());
+        state.in_flight.insert(key.clone(), answer.clone());
         let servers = state.servers(&key.name, now);
         // A runtime that shuts down drops the task at once, which locks the state.
         drop(state);
         let entry = Entry { forwarder: self.clone(), key: key.clone() };
         drop(rt::task::spawn("dns-forward", async move {
             let outcome = exchange::ask(&servers, &entry.key).await;
-            sender.send_replace(Some(entry.forwarder.learn(&entry.key, outcome)));
+            sender.send_replace(Some(entry.forwarder.record_outcome(&entry.key, outcome)));
         }));
-        Begun::UnderWay { answer, stale }
+        Lookup::UnderWay { answer, stale }
     }
 
-    /// Remembers what servers said, or that they did not respond.
-    fn learn(&self, key: &Key, outcome: Outcome) -> Response {
+    /// Caches the answer, and records which servers did not respond.
+    fn record_outcome(&self, key: &Key, outcome: Outcome) -> Response {
         let now = Instant::now();
         let mut state = lock(&self.state);
         state.silent.retain(|_, until| now < *until);
-        state.silent.extend(outcome.silent.into_iter().map(|server| (server, now + LAST_FOR)));
+        state.silent.extend(outcome.silent.into_iter().map(|server| (server, now + DEMOTION_PERIOD)));
         let response = outcome.response.unwrap_or(Response::of(Code::SERVFAIL));
         if is_conclusive(&response) {
             state.cache.insert(key, &Arc::new(response.clone()), now);
@@ -157,7 +157,7 @@ impl Forwarder {
 }
 
 impl State {
-    /// Returns the servers of the longest zone that has the name, those that responded lately first.
+    /// Returns the servers of the longest matching zone, with unresponsive ones last.
     fn servers(&self, name: &Name, now: Instant) -> Vec<SocketAddr> {
         let zones = self.zones.iter().filter(|(zone, _)| name.below(zone).is_some());
         let zone = zones.max_by_key(|(zone, _)| zone.labels().count());
@@ -167,7 +167,7 @@ impl State {
     }
 }
 
-/// Counts a client that waits.
+/// A guard that counts a waiting client.
 struct Waiting<'a>(&'a Forwarder, IpAddr);
 
 impl Drop for Waiting<'_> {
@@ -179,7 +179,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// The entry of a question under way. Dropping it removes it, also if its task panics.
+/// The entry of a query in flight. It is removed on drop, even if its task panics.
 struct Entry {
     forwarder: Arc<Forwarder>,
     key: Key,
@@ -187,6 +187,6 @@ struct Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        lock(&self.forwarder.state).under_way.remove(&self.key);
+        lock(&self.forwarder.state).in_flight.remove(&self.key);
     }
 }

@@ -2,17 +2,16 @@
 //!
 //! ```text
 //! Services, EndpointSlices ──informers──▶ Zone (pure, per Service) ◀──questions── UDP, TCP
-//! resolv.conf, stub zones ──────────────▶ Forwarder ◀──names of others───────────────┘
+//! resolv.conf, stub zones ──────────────▶ Forwarder ◀──external names────────────────┘
 //! ```
 //!
-//! [`run`] is the name server of a node. It follows the Kubernetes DNS specification 1.1.0, and asks the servers of the
-//! node for all other names. It goes on answering from what it knows while no API server responds, but does not keep
-//! that over a restart: until Services were listed, names of the cluster are answered with SERVFAIL, so that clients ask
-//! again.
+//! [`run`] is the name server of a node. It follows the Kubernetes DNS specification 1.1.0, and forwards all other
+//! names to the node's servers. It keeps answering from memory while no API server responds, but not across a restart:
+//! until Services are listed, cluster names get SERVFAIL, so that clients retry.
 //!
-//! Limits: no transfers of the zone, no signatures for names of the cluster, no options of EDNS; names of pods for any
-//! address, whether or not a pod has it; SRV records of headless Services have the endpoints' ports. Servers that need
-//! TCP for an answer have to offer it. Link-local IPv6 servers in resolv.conf are not asked.
+//! Limits: no zone transfers, no signatures for cluster names, no EDNS options; pod names resolve for any address,
+//! whether or not a pod has it; SRV records of headless Services have the endpoints' ports. Servers that need TCP for
+//! an answer have to offer it. Link-local IPv6 servers in resolv.conf are not used.
 
 mod cache;
 mod clients;
@@ -48,7 +47,7 @@ use zone::Zone;
 /// Configuration of a name server.
 #[derive(Clone, Debug)]
 pub struct DnsConfig {
-    /// Addresses on which it answers. Each is a specific one, because answers have to come from the address asked.
+    /// Addresses to listen on. Wildcards are not allowed, because answers have to come from the queried address.
     pub listen: Vec<SocketAddr>,
     /// Other addresses that lead to this server, such as the cluster IP of its Service. It never forwards to them, nor
     /// to those on which it listens.
@@ -61,12 +60,12 @@ pub struct DnsConfig {
     pub stub_zones: BTreeMap<String, Vec<SocketAddr>>,
     /// Processes that this one replaces. It shares their sockets as soon as it knows the cluster's names.
     pub predecessors: Vec<u32>,
-    /// The view in which the server shows its state.
+    /// The view in which the server publishes its state.
     pub view: Arc<DnsView>,
 }
 
 impl DnsConfig {
-    /// Returns the configuration of a server that forwards as its node resolves names.
+    /// Returns the configuration of a server that forwards to the node's own name servers.
     pub fn new(listen: Vec<SocketAddr>, domain: &str) -> DnsConfig {
         DnsConfig {
             listen,
@@ -83,8 +82,7 @@ impl DnsConfig {
 /// The servers for names outside of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Upstream {
-    /// Those of these files, which are read again as they change. The first file that names other servers than local
-    /// ones is used.
+    /// The servers in these files, which are reloaded when they change. The first file with a non-local server is used.
     ResolvConf(Vec<String>),
     Servers(Vec<SocketAddr>),
 }
@@ -101,27 +99,27 @@ impl Default for Upstream {
 /// Error of a name server.
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
-    /// The configuration has to be changed.
+    /// The cluster domain is invalid.
     #[error("'{0}' cannot be the domain of a cluster")]
     Domain(String),
-    /// The configuration has to be changed.
+    /// The name of a stub zone is invalid.
     #[error("'{0}' cannot be a stub zone: it needs a name outside of the cluster's domain, and servers")]
     StubZone(String),
-    /// The configuration has to be changed.
+    /// No listen address is configured.
     #[error("DNS has no address to answer on")]
     NoAddress,
-    /// The configuration has to be changed.
+    /// A listen address is a wildcard.
     #[error("DNS cannot answer on {0}: it needs specific addresses")]
     Unspecific(SocketAddr),
-    /// Somebody else may have the port, or the address may come up later.
+    /// Binding failed. Another process may have the port, or the address may come up later.
     #[error("DNS cannot answer on {address}: {source}")]
     Listen { address: SocketAddr, source: io::Error },
-    /// A part of the server has failed, and the log tells why. Run it again.
+    /// A task of the server has failed; the log has the reason. Restart the server.
     #[error("the name server has failed")]
     Failed,
 }
 
-/// Answers questions on all configured addresses for ever. Dropping the future closes the sockets.
+/// Answers queries on all configured addresses forever. Dropping the future closes the sockets.
 ///
 /// # Errors
 /// [`DnsError`], at once if the server cannot start.
@@ -155,7 +153,7 @@ pub fn run(config: DnsConfig, client: Client) -> BoxFuture<'static, Result<Infal
         }
         let listening: Vec<SocketAddr> = sockets.iter().map(|(_, _, address)| *address).collect();
         let own = [listening.clone(), reached_at].concat();
-        // Servers are known before the first question.
+        // Load the upstream servers before the first query.
         let upstream = follow::Upstreams::new(server.clone(), upstream, own).await;
         let mut parts = FuturesUnordered::new();
         parts.push(spawn("dns-upstream", upstream.follow()).abort_on_drop());

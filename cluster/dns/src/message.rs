@@ -1,10 +1,9 @@
 //! Messages of the DNS protocol (RFC 1035), with the size and the DNSSEC flag of EDNS0 (RFC 6891).
 //!
-//! Data of records is kept as bytes without compressed names, so that records of types that this crate does not know are
-//! passed on as they are.
+//! Record data is kept as bytes without compressed names, so that records of unknown types are passed on unchanged.
 //!
-//! **Invariant:** no bytes make [`Message::decode`] panic (`any_bytes_are_read_or_refused`), and [`Message::encode`] never
-//! exceeds its limit (`what_does_not_fit_is_left_out_and_told`).
+//! **Invariant:** no input makes [`Message::decode`] panic (`any_bytes_are_read_or_refused`), and [`Message::encode`]
+//! never exceeds its limit (`oversized_messages_are_truncated_and_flagged`).
 
 use crate::name::Name;
 use std::collections::BTreeMap;
@@ -14,18 +13,18 @@ use std::sync::Arc;
 
 /// Length of the header.
 pub(crate) const HEADER_BYTES: usize = 12;
-/// Longest message over UDP without EDNS (RFC 1035, section 2.3.4).
+/// Maximum message size over UDP without EDNS (RFC 1035, section 2.3.4).
 pub const PLAIN_UDP_BYTES: usize = 512;
-/// Longest message over UDP with EDNS: what passes every network without fragments (DNS Flag Day 2020).
+/// Maximum message size over UDP with EDNS, chosen to avoid fragmentation (DNS Flag Day 2020).
 pub const UDP_BYTES: usize = 1232;
-/// Longest message over TCP, whose length has two bytes.
+/// Maximum message size over TCP, where the length prefix has two bytes.
 pub const TCP_BYTES: usize = 65_535;
 /// Length of the record that carries EDNS, without options.
 const EDNS_BYTES: usize = 11;
-/// Names at higher positions cannot be pointed to.
+/// Compression pointers can only refer to offsets below this.
 const POINTER_LIMIT: usize = 0x4000;
 
-/// The class of the internet.
+/// The Internet class.
 pub const IN: u16 = 1;
 /// Priority and weight of all SRV records: endpoints are equal.
 const PRIORITY: u16 = 0;
@@ -38,14 +37,14 @@ const RECURSION_DESIRED: u16 = 1 << 8;
 const RECURSION_AVAILABLE: u16 = 1 << 7;
 const AUTHENTICATED: u16 = 1 << 5;
 const CHECKING_DISABLED: u16 = 1 << 4;
-/// Flag of DNSSEC in the record that carries EDNS.
+/// The DNSSEC OK flag in the EDNS record.
 const DNSSEC: u32 = 1 << 15;
 
 /// Type of a record or a question.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kind(pub u16);
 
-/// Defines constants of a number that has names, and its format.
+/// Defines named constants for a numeric type, and its formatting.
 macro_rules! named {
     ($type:ident: $($name:ident = $number:literal,)*) => {
         impl $type {
@@ -101,7 +100,7 @@ pub struct Record {
     pub data: Arc<[u8]>,
 }
 
-/// What a message has besides its question.
+/// The contents of a message besides its question.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Response {
     pub code: Code,
@@ -121,13 +120,13 @@ impl Response {
     }
 }
 
-/// What the sender of a message says about itself by EDNS.
+/// The EDNS parameters of a message's sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Edns {
-    /// Longest message that it takes over UDP.
+    /// Maximum message size that it accepts over UDP.
     pub udp_bytes: u16,
     pub version: u8,
-    /// True if it wants records of DNSSEC.
+    /// True if it requests DNSSEC records.
     pub dnssec: bool,
 }
 
@@ -148,7 +147,7 @@ pub struct Message {
 }
 
 impl Question {
-    /// Returns the question for the records of a name, in the class of the internet.
+    /// Returns the question for the records of a name, in the Internet class.
     pub fn new(name: Name, kind: Kind) -> Question {
         Question { name, kind, class: IN }
     }
@@ -171,7 +170,7 @@ impl Message {
         }
     }
 
-    /// Parses a message. Returns `None` if it is malformed, or if it has not exactly one question.
+    /// Parses a message. Returns `None` if it is malformed, or does not have exactly one question.
     pub fn decode(bytes: &[u8]) -> Option<Message> {
         let mut reader = Reader { bytes, at: 0 };
         let (id, flags) = (reader.u16()?, reader.u16()?);
@@ -213,8 +212,8 @@ impl Message {
         })
     }
 
-    /// Returns the message in at most `limit` bytes, but no fewer than [`PLAIN_UDP_BYTES`]. Leaves out the records that
-    /// do not fit, and marks the message as truncated if more than additional ones are missing.
+    /// Encodes the message in at most `limit` bytes; a limit below [`PLAIN_UDP_BYTES`] is raised to it. Omits the
+    /// records that do not fit, and marks the message as truncated unless only additional records are missing.
     pub fn encode(&self, limit: usize) -> Vec<u8> {
         let limit = limit.clamp(PLAIN_UDP_BYTES, TCP_BYTES) - if self.edns.is_some() { EDNS_BYTES } else { 0 };
         let mut writer = Writer { bytes: vec![0; HEADER_BYTES], names: BTreeMap::new() };
@@ -265,7 +264,7 @@ impl Message {
     }
 }
 
-/// What the header alone tells of a query.
+/// The header of a query.
 pub(crate) struct Header {
     pub id: u16,
     pub is_response: bool,
@@ -282,7 +281,7 @@ impl Header {
         Some(Header { id, is_response: flags & RESPONSE != 0, opcode: opcode(flags), flags })
     }
 
-    /// Returns the answer to a query whose question cannot be repeated: a header alone.
+    /// Returns a header-only answer, for a query whose question cannot be echoed.
     pub fn refuse(&self, code: Code) -> Vec<u8> {
         let flags = RESPONSE | self.flags & (0xf << 11 | RECURSION_DESIRED) | code.0 & 0xf;
         let mut bytes = vec![0; HEADER_BYTES];
@@ -352,7 +351,7 @@ impl Reader<'_> {
 
 struct Writer {
     bytes: Vec<u8>,
-    /// Positions of the names that were written, and of all their ends, in lower case.
+    /// Offsets of the written names and all their suffixes, in lower case.
     names: BTreeMap<Vec<u8>, u16>,
 }
 
@@ -365,8 +364,8 @@ impl Writer {
         self.bytes.extend_from_slice(&value.to_be_bytes());
     }
 
-    /// Writes a name, or as much of it as was not written before. The name of the question therefore has the asker's
-    /// case wherever it is repeated.
+    /// Writes a name with compression. The name of the question therefore has the client's case wherever it is
+    /// repeated.
     fn name(&mut self, name: &Name) {
         let (wire, lower) = (name.wire(), name.wire().to_ascii_lowercase());
         let mut at = 0;
@@ -429,7 +428,7 @@ impl Record {
         Record::new(name, Kind::SOA, ttl_s, &[server.wire(), mailbox.wire(), &numbers])
     }
 
-    /// Returns the name that a CNAME or SRV record leads to.
+    /// Returns the target name of a CNAME or SRV record.
     pub(crate) fn target(&self) -> Option<Name> {
         let mut at = match self.kind {
             Kind::CNAME => 0,
@@ -439,7 +438,7 @@ impl Record {
         Name::read(&self.data, &mut at)
     }
 
-    /// Returns the last number of an SOA record: for how long a negative answer is valid, in seconds.
+    /// Returns the MINIMUM field of an SOA record: the TTL of negative answers, in seconds.
     pub(crate) fn minimum_s(&self) -> Option<u32> {
         let last = self.data.last_chunk().filter(|_| self.kind == Kind::SOA)?;
         Some(u32::from_be_bytes(*last))
@@ -460,7 +459,7 @@ impl Record {
     }
 }
 
-/// Formats a record as zone files have it: `web.example.com 5 A 10.1.2.3`.
+/// Formats a record as in a zone file: `web.example.com 5 A 10.1.2.3`.
 impl fmt::Debug for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let data = self.data_text().unwrap_or_else(|| format!("{:02x?}", self.data));
@@ -522,12 +521,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_again(message in messages()) {
+        fn dns_messages_round_trip(message in messages()) {
             prop_assert_eq!(Message::decode(&message.encode(TCP_BYTES)), Some(message));
         }
 
         #[test]
-        fn what_does_not_fit_is_left_out_and_told(message in messages(), limit in 0..3000_usize) {
+        fn oversized_messages_are_truncated_and_flagged(message in messages(), limit in 0..3000_usize) {
             let bytes = message.encode(limit);
             prop_assert!(bytes.len() <= limit.max(PLAIN_UDP_BYTES));
             let read = Message::decode(&bytes).unwrap();

@@ -1,31 +1,31 @@
-//! Domain names, which are compared without regard to case and keep the case that they were written in.
+//! Domain names, which are case-insensitive and case-preserving.
 
 use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Longest name, with the length of each label and the final zero (RFC 1035, section 2.3.4).
-const NAME_BYTES: usize = 255;
-/// Longest label (RFC 1035, section 2.3.4).
-const LABEL_BYTES: usize = 63;
+/// Maximum length of a name, including each label's length and the final zero (RFC 1035, section 2.3.4).
+const MAX_NAME_BYTES: usize = 255;
+/// Maximum length of a label (RFC 1035, section 2.3.4).
+const MAX_LABEL_BYTES: usize = 63;
 /// Bits of a length that mark a pointer to an earlier name in the message.
 const POINTER: u8 = 0xc0;
 
 /// A domain name. Cloning is cheap.
 #[derive(Clone)]
 pub struct Name(
-    /// The labels, each after its length, and a final zero.
+    /// The length-prefixed labels, and a final zero.
     Arc<[u8]>,
 );
 
-/// Error of a text that is not a domain name.
+/// An error for an invalid domain name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a domain name has labels of 1 to 63 bytes and at most 255 bytes")]
 pub struct BadName;
 
 impl Name {
-    /// Returns the name without labels, which has all others below it.
+    /// Returns the root name, which has no labels.
     pub fn root() -> Name {
         Name(Arc::from([0]))
     }
@@ -37,14 +37,14 @@ impl Name {
     pub fn from_labels<'a>(labels: impl IntoIterator<Item = &'a [u8]>) -> Result<Name, BadName> {
         let mut wire = Vec::new();
         for label in labels {
-            if label.is_empty() || label.len() > LABEL_BYTES {
+            if label.is_empty() || label.len() > MAX_LABEL_BYTES {
                 return Err(BadName);
             }
             wire.push(label.len() as u8);
             wire.extend_from_slice(label);
         }
         wire.push(0);
-        if wire.len() > NAME_BYTES { Err(BadName) } else { Ok(Name(wire.into())) }
+        if wire.len() > MAX_NAME_BYTES { Err(BadName) } else { Ok(Name(wire.into())) }
     }
 
     /// Returns the name below this one: `web.example.com` for `web` below `example.com`.
@@ -73,12 +73,12 @@ impl Name {
         end.into_iter().zip(zone.labels()).all(|(ours, theirs)| ours.eq_ignore_ascii_case(theirs)).then_some(labels)
     }
 
-    /// Returns the name as messages have it, without compression.
+    /// Returns the name in wire format, without compression.
     pub(crate) fn wire(&self) -> &[u8] {
         &self.0
     }
 
-    /// Reads the name at position `at` of a message, and moves `at` behind it. Returns `None` if it is malformed.
+    /// Reads the name at offset `at` of a message, and advances `at` past it. Returns `None` if it is malformed.
     pub(crate) fn read(message: &[u8], at: &mut usize) -> Option<Name> {
         let mut wire = Vec::new();
         let (mut position, mut lowest, mut behind) = (*at, *at, None);
@@ -87,7 +87,7 @@ impl Name {
             if length & POINTER == POINTER {
                 let target = usize::from(u16::from_be_bytes([length & !POINTER, *message.get(position + 1)?]));
                 behind.get_or_insert(position + 2);
-                // Each pointer leads further back, so that reading ends.
+                // Each pointer must point further back, which rules out loops.
                 if target >= lowest {
                     return None;
                 }
@@ -96,7 +96,7 @@ impl Name {
             }
             let next = position + 1 + usize::from(length);
             wire.extend_from_slice(message.get(position..next)?);
-            if usize::from(length) > LABEL_BYTES || wire.len() > NAME_BYTES {
+            if usize::from(length) > MAX_LABEL_BYTES || wire.len() > MAX_NAME_BYTES {
                 return None;
             }
             position = next;
@@ -128,7 +128,7 @@ impl Eq for Name {}
 
 impl Ord for Name {
     fn cmp(&self, other: &Name) -> Ordering {
-        // Lengths are below 64, and so no letters.
+        // Length bytes are below 64, so lowercasing does not change them.
         self.0.iter().map(u8::to_ascii_lowercase).cmp(other.0.iter().map(u8::to_ascii_lowercase))
     }
 }
@@ -139,7 +139,7 @@ impl PartialOrd for Name {
     }
 }
 
-/// Formats the name without its final dot, and other bytes than printable ASCII as `\ddd`.
+/// Formats the name without its final dot, and bytes other than printable ASCII as `\ddd`.
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, label) in self.labels().enumerate() {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn case_is_kept_and_does_not_matter() {
+    fn case_is_preserved_but_ignored() {
         assert_eq!(name("Web.Example.com."), name("web.example.COM"));
         assert_eq!(name("Web.Example.com").to_string(), "Web.Example.com");
         assert_eq!(name("Web.a").cmp(&name("weB.A")), Ordering::Equal);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn pointers_lead_back() {
+    fn pointers_must_point_backwards() {
         let read = |message: &[u8], mut at: usize| {
             Name::read(message, &mut at).map(|name| (name.to_string(), at)).unwrap_or_default()
         };

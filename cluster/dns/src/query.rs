@@ -1,6 +1,7 @@
-//! Messages of clients: which of them are questions, and how their answers look.
+//! Parses client messages into queries, and encodes their answers.
 //!
-//! **Invariant:** any bytes get an answer that the client can take, or none (`any_bytes_get_an_answer_that_fits`).
+//! **Invariant:** any input gets an answer within the client's size limit, or none
+//! (`any_bytes_get_an_answer_that_fits`).
 
 use crate::message::{
     Code, Edns, Header, IN, Kind, Message, PLAIN_UDP_BYTES, Question, Response, TCP_BYTES, UDP_BYTES,
@@ -13,17 +14,17 @@ pub enum Transport {
     Tcp,
 }
 
-/// What to do with a message of a client.
+/// The result of parsing a client's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Received {
-    /// Gets no answer: too short, or itself an answer, to which another would make two servers talk for ever.
+    /// Gets no answer: it is too short, or is itself an answer, and replying could make two servers loop forever.
     Ignored,
-    /// Gets this answer, whatever the server knows.
+    /// Gets this error answer, without a lookup.
     Refused(Code, Vec<u8>),
     Query(Query),
 }
 
-/// A question of a client that this server may answer.
+/// A valid query from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     message: Message,
@@ -31,7 +32,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// Parses a message of a client.
+    /// Parses a client's message.
     pub fn receive(bytes: &[u8], transport: Transport) -> Received {
         let Some(header) = Header::read(bytes).filter(|header| !header.is_response) else { return Received::Ignored };
         if header.opcode != 0 {
@@ -62,7 +63,7 @@ impl Query {
         &self.message.question
     }
 
-    /// Returns whether the client wants records of DNSSEC.
+    /// Returns whether the client requests DNSSEC records.
     pub fn wants_dnssec(&self) -> bool {
         self.message.edns.is_some_and(|edns| edns.dnssec)
     }
@@ -72,7 +73,7 @@ impl Query {
         self.message.checking_disabled
     }
 
-    /// Returns the message that answers the question, not longer than the client takes.
+    /// Encodes the answer to the query, within the client's size limit.
     pub fn answer(&self, mut response: Response) -> Vec<u8> {
         // Only for clients that know the flag (RFC 6840, section 5.8).
         response.authenticated &= self.message.response.authenticated || self.wants_dnssec();
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_question_is_refused_or_ignored() {
+    fn invalid_queries_are_refused_or_ignored() {
         check(&query(|_| ()), expect!["NOERROR [wEb.example.com 5 A 10.1.2.3] ad=false"]);
         check(&query(|it| it.response.authenticated = true), expect!["NOERROR [wEb.example.com 5 A 10.1.2.3] ad=true"]);
         check(&query(|it| it.is_response = true), expect!["none"]);
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_as_long_as_the_client_takes() {
+    fn an_answer_respects_the_clients_size_limit() {
         let read = |transport, edns: Option<u16>| {
             let edns = edns.map(|udp_bytes| Edns { udp_bytes, version: 0, dnssec: false });
             let bytes = answer(&query(|it| it.edns = edns), transport, 1000).unwrap();
@@ -165,7 +166,7 @@ mod tests {
             bytes in prop::collection::vec(any::<u8>(), 0..600),
             count in 0..200_usize,
         ) {
-            // Most random bytes are no query: some begin as one does.
+            // Most random bytes are not a query, so give some the start of one.
             let bytes = match start {
                 None => bytes,
                 Some(false) => [&query(|_| ())[..12], &bytes].concat(),

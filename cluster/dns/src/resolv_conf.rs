@@ -2,30 +2,30 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Most servers that are used, as in glibc (`MAXNS`).
-const SERVERS: usize = 3;
-/// Longest file that is read. Real ones have a few lines.
-const FILE_BYTES: usize = 64 << 10;
+/// Maximum number of servers, as in glibc (`MAXNS`).
+const MAX_SERVERS: usize = 3;
+/// Maximum file size. Real files have a few lines.
+const MAX_FILE_BYTES: usize = 64 << 10;
 const PORT: u16 = 53;
 
-/// Reads the files `paths` and returns the servers to ask; see [`choose`].
+/// Reads the files `paths` and returns the upstream servers; see [`choose`].
 pub(crate) async fn read(paths: &[String], own: &[SocketAddr]) -> Vec<SocketAddr> {
     let mut files = Vec::new();
     for path in paths {
-        match rt::fs::read(path, FILE_BYTES).await {
+        match rt::fs::read(path, MAX_FILE_BYTES).await {
             Ok(bytes) => files.push(parse(&String::from_utf8_lossy(&bytes))),
-            // Without any file, the caller says so once.
+            // If all files are missing, the caller logs that once.
             Err(error) => tracing::debug!(path, %error, "cannot read the node's name servers"),
         }
     }
     choose(&files, own)
 }
 
-/// Returns the servers of the first file that names more than local ones, or else of the first that names any. Leaves
-/// out `own`, the addresses that lead to this server.
+/// Returns the servers of the first file with a non-local server, or else of the first with any server. Omits `own`,
+/// the addresses of this server.
 ///
-/// A local server, such as that of systemd-resolved, may be set up to ask the cluster's DNS, and another file tells
-/// which servers it asks.
+/// A local server, such as that of systemd-resolved, may be configured to query the cluster's DNS, and another file
+/// lists its upstream servers.
 fn choose(files: &[Vec<SocketAddr>], own: &[SocketAddr]) -> Vec<SocketAddr> {
     let is_local = |server: &SocketAddr| server.ip().is_loopback() || server.ip().is_unspecified();
     let others = |servers: &Vec<SocketAddr>| -> Vec<SocketAddr> {
@@ -34,11 +34,11 @@ fn choose(files: &[Vec<SocketAddr>], own: &[SocketAddr]) -> Vec<SocketAddr> {
     let files: Vec<Vec<SocketAddr>> = files.iter().map(others).filter(|servers| !servers.is_empty()).collect();
     let remote = files.iter().find(|servers| !servers.iter().all(is_local));
     let mut servers = remote.or(files.first()).cloned().unwrap_or_default();
-    servers.truncate(SERVERS);
+    servers.truncate(MAX_SERVERS);
     servers
 }
 
-/// Returns the servers of a resolv.conf. Besides plain addresses it knows `[address]:port`, as OpenBSD does.
+/// Returns the servers of a resolv.conf. Besides plain addresses it accepts `[address]:port`, as OpenBSD does.
 fn parse(text: &str) -> Vec<SocketAddr> {
     let server = |line: &str| {
         let address = line.trim_start().strip_prefix("nameserver")?.strip_prefix([' ', '\t'])?;
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn asks_neither_itself_nor_a_stub_if_another_file_tells_more() {
+    fn skips_itself_and_a_stub_if_another_file_has_servers() {
         check("nameserver 127.0.0.53|nameserver 10.0.0.2", "10.0.0.2:53");
         check("nameserver 127.0.0.53|", "127.0.0.53:53");
         check("nameserver 10.0.0.3;nameserver 127.0.0.1|nameserver 10.0.0.2", "10.0.0.3:53 127.0.0.1:53");

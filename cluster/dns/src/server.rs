@@ -1,12 +1,12 @@
-//! The sockets of the name server, and the way of a question from its bytes to those of the answer.
+//! The sockets of the name server, and the handling of a query from request to response.
 //!
 //! ```text
 //! datagram, stream ──▶ Query::receive ──▶ Zone::answer ──▶ Query::answer
 //!                                              └─ Elsewhere ──▶ Forwarder::ask ──┘
 //! ```
 //!
-//! Questions about the cluster are answered in order, in the loop that reads them. Those that wait for other servers
-//! are futures beside that loop.
+//! Queries for cluster names are answered in order, in the loop that reads them. Forwarded queries run as concurrent
+//! futures alongside that loop.
 
 use crate::cache::Key;
 use crate::clients::Clients;
@@ -29,20 +29,21 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Longest query over UDP. Real ones have a name and a few options.
-const QUERY_BYTES: usize = 4096;
-/// Most TCP connections to one address at a time. The 110 pods of a full node cannot use them up, since each has a limit.
-const CONNECTIONS: usize = 8192;
-/// Time between two looks whether the zone is complete, while another process answers.
-const TAKE_OVER_EVERY: Duration = Duration::from_millis(20);
-/// Time that a TCP client has for its next query, and to take an answer.
-const IDLE: Duration = Duration::from_secs(10);
-/// Pause after a failure of a socket, such as a lack of open files.
-const PAUSE: Duration = Duration::from_millis(100);
-/// Attempts to find a port that is free for both UDP and TCP, if any port will do.
-const PORTS_TRIED: usize = 10;
+/// Maximum size of a query over UDP. Real ones have a name and a few options.
+const MAX_QUERY_BYTES: usize = 4096;
+/// Maximum number of TCP connections per listen address. The 110 pods of a full node cannot exhaust them, since each
+/// has its own limit.
+const MAX_CONNECTIONS: usize = 8192;
+/// Interval between checks whether the zone is complete, while another process is serving.
+const TAKEOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Timeout for a TCP client to send its next query, and to read an answer.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay after a socket error, such as too many open files.
+const ERROR_DELAY: Duration = Duration::from_millis(100);
+/// Maximum number of attempts to find a port that is free for both UDP and TCP, for port 0.
+const MAX_BIND_ATTEMPTS: usize = 10;
 
-/// What all sockets share.
+/// The state that all sockets share.
 pub(crate) struct Server {
     pub zone: Mutex<Zone>,
     pub forwarder: Arc<Forwarder>,
@@ -50,11 +51,11 @@ pub(crate) struct Server {
     pub view: Arc<DnsView>,
 }
 
-/// What becomes of a message.
-enum Begun {
+/// The result of handling a message locally.
+enum LocalResult {
     Ignored,
     Answered(Vec<u8>),
-    /// Others have to be asked for `name`, to which `aliases` lead.
+    /// The query has to be forwarded for `name`, to which `aliases` lead.
     Elsewhere {
         query: Query,
         aliases: Vec<Record>,
@@ -63,25 +64,25 @@ enum Begun {
 }
 
 impl Server {
-    /// Answers a message, as far as that takes no time.
-    fn begin(&self, message: &[u8], transport: Transport) -> Begun {
+    /// Answers a message if that needs no upstream query.
+    fn begin(&self, message: &[u8], transport: Transport) -> LocalResult {
         let query = match Query::receive(message, transport) {
-            Received::Ignored => return Begun::Ignored,
+            Received::Ignored => return LocalResult::Ignored,
             Received::Refused(code, answer) => {
                 self.count(code);
-                return Begun::Answered(answer);
+                return LocalResult::Answered(answer);
             }
             Received::Query(query) => query,
         };
         let turn = lock(&self.random).next_u64();
         let answer = lock(&self.zone).answer(query.question(), turn);
         match answer {
-            Answer::Here(response) => Begun::Answered(self.finish(&query, response)),
-            Answer::Elsewhere { aliases, name } => Begun::Elsewhere { query, aliases, name },
+            Answer::Here(response) => LocalResult::Answered(self.finish(&query, response)),
+            Answer::Elsewhere { aliases, name } => LocalResult::Elsewhere { query, aliases, name },
         }
     }
 
-    /// Answers a query for which others have to be asked.
+    /// Answers a query by forwarding it.
     async fn forward(&self, client: IpAddr, query: Query, aliases: Vec<Record>, name: Name) -> Vec<u8> {
         let key = Key {
             name,
@@ -107,10 +108,10 @@ impl Server {
         self.view.count(|status| status.answers.entry(code).or_default());
     }
 
-    /// Answers datagrams for ever.
+    /// Answers datagrams forever.
     pub async fn serve_udp(self: Arc<Self>, socket: UdpSocket) -> Infallible {
-        let (server, mut buffer) = (&*self, vec![0; QUERY_BYTES]);
-        // Bounded by the forwarder: beyond its limit it answers at once.
+        let (server, mut buffer) = (&*self, vec![0; MAX_QUERY_BYTES]);
+        // Bounded by the forwarder, which answers immediately above its limit.
         let mut waiting = FuturesUnordered::new();
         loop {
             let (answer, to) = tokio::select! {
@@ -118,18 +119,18 @@ impl Server {
                 Some(answered) = waiting.next() => answered,
                 received = socket.recv_from(&mut buffer) => match received {
                     Ok((length, from)) => match server.begin(&buffer[..length], Transport::Udp) {
-                        Begun::Ignored => continue,
-                        Begun::Answered(answer) => (answer, from),
-                        Begun::Elsewhere { query, aliases, name } => {
+                        LocalResult::Ignored => continue,
+                        LocalResult::Answered(answer) => (answer, from),
+                        LocalResult::Elsewhere { query, aliases, name } => {
                             waiting.push(async move { (server.forward(from.ip(), query, aliases, name).await, from) });
                             continue;
                         }
                     },
-                    // That a client is gone is told here, too.
+                    // This error reports that an earlier client is gone.
                     Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => continue,
                     Err(error) => {
                         tracing::warn!(%error, "cannot receive DNS queries");
-                        sleep(PAUSE).await;
+                        sleep(ERROR_DELAY).await;
                         continue;
                     }
                 },
@@ -140,52 +141,53 @@ impl Server {
         }
     }
 
-    /// Answers TCP connections for ever.
+    /// Answers TCP connections forever.
     pub async fn serve_tcp(self: Arc<Self>, listener: TcpListener) -> Infallible {
         let (mut connections, mut clients) = (FuturesUnordered::new(), Clients::new());
         loop {
             tokio::select! {
                 biased;
                 Some((client, number)) = connections.next() => clients.remove(client, number),
-                accepted = listener.accept(), if connections.len() < CONNECTIONS => match accepted {
+                accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                     Ok((stream, from)) => {
-                        let (conversation, handle) = abortable(self.converse(stream, from.ip()));
+                        let (conversation, handle) = abortable(self.serve_connection(stream, from.ip()));
                         let (number, displaced) = clients.add(from.ip(), handle);
                         if let Some(oldest) = displaced {
                             oldest.abort();
                         }
                         connections.push(async move {
-                            // How it ends is the client's business.
+                            // Errors on a client's connection are ignored.
                             let _ = conversation.await;
                             (from.ip(), number)
                         });
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept DNS connections");
-                        sleep(PAUSE).await;
+                        sleep(ERROR_DELAY).await;
                     }
                 },
             }
         }
     }
 
-    /// Answers the queries of a connection one after the other, until the client is idle, gone or talks nonsense.
-    async fn converse(&self, stream: TcpStream, client: IpAddr) -> io::Result<()> {
+    /// Answers the queries of a connection in order, until the client is idle, disconnects or sends an invalid message.
+    async fn serve_connection(&self, stream: TcpStream, client: IpAddr) -> io::Result<()> {
         let (mut reader, mut writer) = stream.into_split();
         loop {
-            let message = timeout(IDLE, read_message(&mut reader)).await.map_err(|_| io::ErrorKind::TimedOut)??;
+            let message =
+                timeout(IDLE_TIMEOUT, read_message(&mut reader)).await.map_err(|_| io::ErrorKind::TimedOut)??;
             let answer = match self.begin(&message, Transport::Tcp) {
-                Begun::Ignored => return Err(io::ErrorKind::InvalidData.into()),
-                Begun::Answered(answer) => answer,
-                Begun::Elsewhere { query, aliases, name } => self.forward(client, query, aliases, name).await,
+                LocalResult::Ignored => return Err(io::ErrorKind::InvalidData.into()),
+                LocalResult::Answered(answer) => answer,
+                LocalResult::Elsewhere { query, aliases, name } => self.forward(client, query, aliases, name).await,
             };
-            timeout(IDLE, write_message(&mut writer, &answer)).await.map_err(|_| io::ErrorKind::TimedOut)??;
+            timeout(IDLE_TIMEOUT, write_message(&mut writer, &answer)).await.map_err(|_| io::ErrorKind::TimedOut)??;
         }
     }
 }
 
-/// Listens on an address by UDP and TCP. Port 0 selects a port that is free for both. If one of `predecessors` has the
-/// address, it answers alone until this server knows the cluster's names too.
+/// Listens on an address over UDP and TCP. Port 0 selects a port that is free for both. If one of `predecessors` has
+/// the address, it serves alone until this server has loaded the cluster's names.
 pub(crate) async fn listen(
     address: SocketAddr,
     predecessors: &[u32],
@@ -193,11 +195,11 @@ pub(crate) async fn listen(
 ) -> io::Result<(UdpSocket, TcpListener, SocketAddr)> {
     while !predecessors.is_empty() && !view.status().synced {
         match listen_once(address, &[]).await {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => sleep(TAKE_OVER_EVERY).await,
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => sleep(TAKEOVER_POLL_INTERVAL).await,
             other => return other,
         }
     }
-    for _ in 1..PORTS_TRIED {
+    for _ in 1..MAX_BIND_ATTEMPTS {
         match listen_once(address, predecessors).await {
             Err(error) if address.port() == 0 && error.kind() == io::ErrorKind::AddrInUse => {}
             other => return other,

@@ -1,4 +1,4 @@
-//! The names of one Service, after the Kubernetes DNS specification 1.1.0.
+//! The names of one Service, according to the Kubernetes DNS specification 1.1.0.
 //!
 //! As in CoreDNS, every name with an address also has SRV records, and the endpoints of any Service have names.
 
@@ -9,7 +9,7 @@ use api::service::{cluster_ips, endpoint_ips, is_headless, ready_endpoints};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// What a name of a Service stands for.
+/// The data that a Service's name resolves to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Data {
     Address(IpAddr),
@@ -26,7 +26,7 @@ pub(crate) enum Data {
 pub(crate) struct ServiceRecords {
     /// The data of each name. Names that exist only because others are below them have none.
     pub names: BTreeMap<String, BTreeSet<Data>>,
-    /// The names of addresses.
+    /// Names by address, for reverse lookups.
     pub pointers: BTreeMap<IpAddr, BTreeSet<String>>,
 }
 
@@ -59,7 +59,7 @@ impl ServiceRecords {
     fn add_endpoints(&mut self, slice: &EndpointSlice, is_headless: bool) {
         for endpoint in ready_endpoints(slice) {
             for ip in endpoint_ips(endpoint) {
-                // An endpoint without a hostname needs a name all the same, for SRV records to lead to.
+                // An endpoint without a hostname still needs a name, as the target of SRV records.
                 let host = endpoint.hostname.clone().unwrap_or_else(|| dashed(ip)).to_ascii_lowercase();
                 self.add(&host, Data::Address(ip));
                 for number in slice.ports.iter().flatten().filter_map(|port| port.port?.try_into().ok()) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-/// The present state of a name server, for others to read.
+/// A shared view of a name server's current state.
 #[derive(Debug, Default)]
 pub struct DnsView(Mutex<DnsStatus>);
 
@@ -18,17 +18,17 @@ pub struct DnsStatus {
     pub synced: bool,
     /// Number of Services.
     pub services: usize,
-    /// Servers that are asked for names outside of the cluster. Without any, such names are answered with SERVFAIL.
+    /// Upstream servers for names outside the cluster. Without any, such names are answered with SERVFAIL.
     pub servers: Vec<SocketAddr>,
     /// Number of answers by response code.
     pub answers: BTreeMap<Code, u64>,
-    /// Number of questions about names outside of the cluster that the cache answered.
+    /// Number of queries for external names that were answered from the cache.
     pub cache_hits: u64,
-    /// Number of those that it did not.
+    /// Number of queries for external names that missed the cache.
     pub cache_misses: u64,
-    /// Number of answers that were no longer valid, because no server responded.
+    /// Number of stale answers that were served because no server responded.
     pub stale: u64,
-    /// Number of questions that were not forwarded, because too many were under way.
+    /// Number of queries that were not forwarded, because too many were in flight.
     pub overload: u64,
 }
 

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! Service, its slices ──▶ Zone::update ──▶ Zone::answer ──▶ Response
-//!                                               └─ names of others ──▶ the forwarder
+//!                                               └─ external names ──▶ the forwarder
 //! ```
 //!
-//! **Invariant:** it depends only on the Services and slices of the last update of each (`a_service_may_change_and_go`).
+//! **Invariant:** it depends only on the latest update of each Service (`a_service_can_be_updated_and_removed`).
 
 use crate::message::{Code, Kind, Question, Record, Response};
 use crate::name::{BadName, Name};
@@ -16,18 +16,18 @@ use client::ServiceKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Time for which others may keep an answer, also that a name does not exist: as short as CoreDNS' default, because
-/// clients go on using the addresses of pods that are gone for so long.
+/// TTL of positive and negative answers. As short as CoreDNS' default, because clients keep using the addresses of
+/// deleted pods for this long.
 const TTL_S: u32 = 5;
 /// Version of the DNS specification that the records follow.
-const SPECIFICATION: &str = "1.1.0";
+const SPEC_VERSION: &str = "1.1.0";
 /// Serial, refresh, retry, expire and minimum of the zone. Transfers are refused, so that only the last one matters.
-const AUTHORITY: [u32; 5] = [1, 7200, 1800, 86400, TTL_S];
-/// Longest chain of aliases within the cluster. Without a limit, two Services that name each other would never end.
-const ALIASES: usize = 8;
-/// Most SRV records whose addresses are added to an answer. UDP has room for fewer; with more, clients ask for the one
-/// that they choose.
-const WITH_ADDRESSES: usize = 32;
+const SOA_VALUES: [u32; 5] = [1, 7200, 1800, 86400, TTL_S];
+/// Maximum length of a CNAME chain within the cluster. Two Services that name each other would otherwise loop forever.
+const MAX_ALIASES: usize = 8;
+/// Maximum number of SRV records whose addresses are added to an answer. UDP has room for fewer; with more, clients
+/// look up the one that they choose.
+const MAX_SRV_ADDRESSES: usize = 32;
 
 /// The names of a cluster.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ pub struct Zone {
     services: BTreeMap<String, BTreeMap<String, ServiceRecords>>,
     /// The Services that have a name for an address.
     pointers: BTreeMap<IpAddr, BTreeSet<ServiceKey>>,
-    /// False until all Services were listed. What is missing may exist until then.
+    /// False until all Services are listed. Until then, a missing name may still exist.
     complete: bool,
 }
 
@@ -51,7 +51,7 @@ pub struct Zone {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Here(Response),
-    /// The name belongs to others, who have to be asked for `name` instead.
+    /// The name is external, and the query has to be forwarded for `name`.
     Elsewhere {
         /// Records that lead from the name in the question to `name`; empty if they are the same.
         aliases: Vec<Record>,
@@ -59,7 +59,7 @@ pub enum Answer {
     },
 }
 
-/// What the zone knows about a name.
+/// The result of looking up a name in the zone.
 enum Found {
     /// The name exists. It may have no records of its own.
     Records(Vec<Record>),
@@ -73,7 +73,7 @@ impl Zone {
     /// Creates the zone of a cluster whose Services are not known yet. `addresses` are those of its name server.
     ///
     /// # Errors
-    /// [`BadName`] if `domain` is no domain name, is the root, or is too long for names below it.
+    /// [`BadName`] if `domain` is not a valid name, is the root, or is too long for names below it.
     pub fn new(domain: &str, addresses: Vec<IpAddr>) -> Result<Zone, BadName> {
         let domain: Name = domain.parse()?;
         domain.labels().next().ok_or(BadName)?;
@@ -104,7 +104,7 @@ impl Zone {
         self.services.values().map(BTreeMap::len).sum()
     }
 
-    /// Updates a Service, which is `None` if it is gone, from all of its slices. Costs as much as the Service has records.
+    /// Updates a Service, which is `None` if it is gone, from all of its slices. The cost is linear in its records.
     pub fn update<'a>(
         &mut self,
         key: &ServiceKey,
@@ -137,7 +137,7 @@ impl Zone {
     /// Answers a question. `turn`, a random number, selects the address that comes first if a name has several.
     pub fn answer(&self, question: &Question, turn: u64) -> Answer {
         let (mut aliases, mut name) = (Vec::new(), question.name.clone());
-        while aliases.len() <= ALIASES {
+        while aliases.len() <= MAX_ALIASES {
             let mut records = match self.find(&name) {
                 Found::Records(records) => records,
                 Found::Missing => return Answer::Here(self.negative(Code::NXDOMAIN, aliases)),
@@ -170,12 +170,12 @@ impl Zone {
     }
 
     fn authority(&self) -> Record {
-        Record::authority(&self.domain, TTL_S, &self.server, &self.mailbox, AUTHORITY)
+        Record::authority(&self.domain, TTL_S, &self.server, &self.mailbox, SOA_VALUES)
     }
 
-    /// Returns the addresses of the hosts that SRV records lead to, so that clients need not ask for them.
+    /// Returns the addresses of the targets of SRV records, which saves clients a query.
     fn addresses_of(&self, records: &[Record]) -> Vec<Record> {
-        let services = records.iter().filter(|record| record.kind == Kind::SRV).take(WITH_ADDRESSES);
+        let services = records.iter().filter(|record| record.kind == Kind::SRV).take(MAX_SRV_ADDRESSES);
         let mut seen = BTreeSet::new();
         let targets = services.filter_map(Record::target).filter(|target| seen.insert(target.clone()));
         let found = targets.filter_map(|target| match self.find(&target) {
@@ -191,7 +191,7 @@ impl Zone {
         if !self.complete {
             return Found::Unknown;
         }
-        // No name of the cluster has other characters, least of all a dot within a label.
+        // Cluster names are valid UTF-8, and never have a dot within a label.
         let text = |label: &&[u8]| String::from_utf8(label.to_ascii_lowercase()).ok().filter(|it| !it.contains('.'));
         let Some(labels) = labels.iter().map(text).collect::<Option<Vec<String>>>() else { return Found::Missing };
         match self.records(name, &labels.iter().map(String::as_str).collect::<Vec<_>>()) {
@@ -208,7 +208,7 @@ impl Zone {
                 let server = Record::pointing(name, Kind::NS, TTL_S, &self.server);
                 Some(vec![self.authority(), server])
             }
-            ["dns-version"] => Some(vec![Record::text(name, TTL_S, SPECIFICATION)]),
+            ["dns-version"] => Some(vec![Record::text(name, TTL_S, SPEC_VERSION)]),
             ["ns", "dns"] => Some(self.addresses.iter().map(|ip| Record::address(name, TTL_S, *ip)).collect()),
             ["dns" | "svc" | "pod"] | [_, "pod"] => Some(Vec::new()),
             [namespace, "svc"] => self.services.contains_key(*namespace).then(Vec::new),
@@ -243,7 +243,7 @@ impl Zone {
         self.domain.child(&format!("{host}{dot}{service}.{namespace}.svc")).ok()
     }
 
-    /// Looks up the names of an address of the cluster. Addresses that are not the cluster's belong to others.
+    /// Looks up the names of a cluster address. Queries for other addresses are forwarded.
     fn find_pointers(&self, name: &Name) -> Found {
         let Some(ip) = self.address(name) else { return Found::Elsewhere };
         let Some(services) = self.pointers.get(&ip) else {
@@ -275,7 +275,7 @@ impl Zone {
     }
 }
 
-/// Returns whether a cluster may have this address for itself.
+/// Returns whether an address is private, so that it may belong to the cluster.
 fn is_private(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_shared(ip),

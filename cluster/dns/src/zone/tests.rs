@@ -51,7 +51,7 @@ fn ask(zone: &Zone, text: &str, turn: u64) -> String {
     show(&zone.answer(&Question::new(name.parse().unwrap(), kind), turn))
 }
 
-/// Asks questions in the notation `type name`, one a line.
+/// Checks the answers to questions in the notation `type name`, one per line.
 fn check(questions: &str, expected: Expect) {
     let zone = zone();
     expected.assert_eq(&questions.lines().map(|line| ask(&zone, line.trim(), 0)).collect::<Vec<_>>().join("\n"));
@@ -262,7 +262,7 @@ fn pods_and_the_zone_have_names() {
 }
 
 #[test]
-fn other_names_belong_to_others() {
+fn external_names_are_left_to_the_forwarder() {
     check(
         "A www.example.com
          A xcluster.local
@@ -284,7 +284,7 @@ fn other_names_belong_to_others() {
 }
 
 #[test]
-fn endpoints_take_turns() {
+fn endpoint_order_rotates() {
     let zone = zone();
     let first = |turn| {
         let answer = ask(&zone, "A db.default.svc.cluster.local", turn);
@@ -294,7 +294,7 @@ fn endpoints_take_turns() {
 }
 
 #[test]
-fn a_service_may_change_and_go() {
+fn a_service_can_be_updated_and_removed() {
     let mut changed = zone();
     update(&mut changed, "db 10.96.0.9 pg:5432 <- 10.1.0.9");
     assert!(ask(&changed, "PTR 3.0.1.10.in-addr.arpa", 0).starts_with("ask others"));
@@ -309,7 +309,7 @@ fn a_service_may_change_and_go() {
 }
 
 #[test]
-fn nothing_is_denied_before_all_is_known() {
+fn no_name_is_denied_before_the_zone_is_complete() {
     let zone = Zone::new("cluster.local", Vec::new()).unwrap();
     let answers = [
         "A web.default.svc.cluster.local",

@@ -1,4 +1,4 @@
-//! A name server under test, another one that it forwards to, and a client of both. All are on loopback addresses.
+//! A name server under test, an upstream server, and a client of both. All are on loopback addresses.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use client::{Client, ClientConfig};
@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Time to live of the other server's answers.
+/// TTL of the upstream server's answers.
 pub const TTL_S: u32 = 60;
 
 /// The name server under test.
@@ -21,7 +21,7 @@ pub struct Server {
     pub address: SocketAddr,
     view: Arc<DnsView>,
     _task: AbortOnDrop<()>,
-    /// The address of an API server that never answers, if there is no other.
+    /// The listener of an API server that never responds, if the test has no real one.
     _silent: Option<TcpListener>,
 }
 
@@ -90,7 +90,7 @@ pub fn config(others: &[&Other]) -> DnsConfig {
     DnsConfig { upstream: Upstream::Servers(servers), ..config }
 }
 
-/// Returns the client of an API server that never answers, and the listener that stands for it.
+/// Returns a client of an API server that never responds, and that server's listener.
 pub async fn silent_api() -> (TcpListener, Client) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -128,9 +128,9 @@ async fn read(stream: &mut TcpStream) -> Vec<u8> {
     message
 }
 
-/// How the other server answers.
+/// The behavior of the upstream server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Manner {
+pub enum Behavior {
     Plain,
     Silent,
     /// Takes 1.7 s for each answer.
@@ -139,64 +139,64 @@ pub enum Manner {
     Refusing,
     /// Answers with 100 addresses, too many for a datagram.
     Long,
-    /// Before the answer come others: of another id, to another question, from another port, and no message at all.
+    /// Sends bogus answers first: with another ID, to another question, from another port, and malformed.
     Confused,
 }
 
-/// A name server that others run. Every name has the address 192.0.2.1, but those that begin with `no` do not exist.
+/// An upstream name server. Every name has the address 192.0.2.1, but those that begin with `no` do not exist.
 pub struct Other {
     pub address: SocketAddr,
-    state: Arc<Mutex<(Manner, Vec<String>)>>,
+    state: Arc<Mutex<(Behavior, Vec<String>)>>,
     _tasks: [AbortOnDrop<()>; 2],
 }
 
 impl Other {
-    pub async fn start(manner: Manner) -> Other {
+    pub async fn start(behavior: Behavior) -> Other {
         let (socket, listener) = loop {
             let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-            // Another test may have the same port of TCP.
+            // Another test may have the same TCP port.
             if let Ok(listener) = TcpListener::bind(&socket.local_addr().unwrap().to_string()).await {
                 break (socket, listener);
             }
         };
         let address = socket.local_addr().unwrap();
-        let state = Arc::new(Mutex::new((manner, Vec::new())));
+        let state = Arc::new(Mutex::new((behavior, Vec::new())));
         let by_udp = spawn("test-other", serve_udp(socket, state.clone())).abort_on_drop();
         let by_tcp = spawn("test-other", serve_tcp(listener, state.clone())).abort_on_drop();
         Other { address, state, _tasks: [by_udp, by_tcp] }
     }
 
-    pub fn set(&self, manner: Manner) {
-        self.state.lock().unwrap().0 = manner;
+    pub fn set(&self, behavior: Behavior) {
+        self.state.lock().unwrap().0 = behavior;
     }
 
-    /// Returns the names that it was asked for since the last call.
+    /// Returns the names that were queried since the last call.
     pub fn asked(&self) -> Vec<String> {
         std::mem::take(&mut self.state.lock().unwrap().1)
     }
 }
 
-type State = Arc<Mutex<(Manner, Vec<String>)>>;
+type State = Arc<Mutex<(Behavior, Vec<String>)>>;
 
 async fn serve_udp(socket: UdpSocket, state: State) {
     let mut buffer = vec![0; TCP_BYTES];
     loop {
         let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
         let query = Message::decode(&buffer[..length]).expect("it asks well");
-        let manner = {
+        let behavior = {
             let mut state = state.lock().unwrap();
             state.1.push(query.question.name.to_string());
             state.0
         };
-        if manner == Manner::Silent {
+        if behavior == Behavior::Silent {
             continue;
         }
-        if manner == Manner::Slow {
+        if behavior == Behavior::Slow {
             sleep(Duration::from_millis(1700)).await;
         }
-        let answer = answer(&query, manner, 1);
-        if manner == Manner::Confused {
-            let wrong = self::answer(&query, manner, 66);
+        let answer = answer(&query, behavior, 1);
+        if behavior == Behavior::Confused {
+            let wrong = self::answer(&query, behavior, 66);
             let other_id = Message { id: query.id.wrapping_add(1), ..wrong.clone() };
             let name: Name = "other.example".parse().unwrap();
             let other_question = Message { question: Question { name, ..query.question.clone() }, ..wrong.clone() };
@@ -214,26 +214,26 @@ async fn serve_tcp(listener: TcpListener, state: State) {
     loop {
         let (mut stream, _) = listener.accept().await.unwrap();
         let query = Message::decode(&read(&mut stream).await).expect("it asks well");
-        let manner = state.lock().unwrap().0;
-        let answer = answer(&query, manner, 1).encode(TCP_BYTES);
+        let behavior = state.lock().unwrap().0;
+        let answer = answer(&query, behavior, 1).encode(TCP_BYTES);
         stream.write_all(&(answer.len() as u16).to_be_bytes()).await.unwrap();
         stream.write_all(&answer).await.unwrap();
     }
 }
 
 /// Answers with the address 192.0.2.`last`.
-fn answer(query: &Message, manner: Manner, last: u8) -> Message {
+fn answer(query: &Message, behavior: Behavior, last: u8) -> Message {
     let name = &query.question.name;
     let address = |last: u8| Record::address(name, TTL_S, [192, 0, 2, last].into());
-    let response = match manner {
-        Manner::Refusing => Response::of(Code::REFUSED),
-        Manner::Long => Response { answers: (1..=100).map(address).collect(), ..Response::default() },
+    let response = match behavior {
+        Behavior::Refusing => Response::of(Code::REFUSED),
+        Behavior::Long => Response { answers: (1..=100).map(address).collect(), ..Response::default() },
         _ if name.to_string().starts_with("no") => {
             let zone: Name = "example".parse().unwrap();
             let authorities = vec![Record::authority(&zone, TTL_S, &zone, &zone, [1, 2, 3, 4, TTL_S])];
             Response { authorities, ..Response::of(Code::NXDOMAIN) }
         }
-        Manner::Plain | Manner::Silent | Manner::Slow | Manner::Confused => {
+        Behavior::Plain | Behavior::Silent | Behavior::Slow | Behavior::Confused => {
             Response { answers: vec![address(last)], ..Response::default() }
         }
     };

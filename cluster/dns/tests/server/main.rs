@@ -1,10 +1,10 @@
-//! Tests of the name server over real sockets, and in the simulator of what takes long.
+//! Tests of the name server over real sockets, and of slow scenarios in the simulator.
 
 // The same small API server as in the client's own tests.
 mod fixtures;
 
 use dns::{DnsConfig, DnsError};
-use fixtures::{Manner, Other, Server, config, silent_api};
+use fixtures::{Behavior, Other, Server, config, silent_api};
 use futures::future::join_all;
 use mockapi::Api;
 use rt::task::block_on;
@@ -36,7 +36,7 @@ async fn until(server: &Server, question: &str, expected: &str) {
     panic!("{question} is still answered with {}", server.ask(question).await);
 }
 
-/// Checks that a server knows the names of a cluster, follows its changes, and remembers them when it is gone.
+/// Checks that a server resolves a cluster's names, follows their changes, and keeps them when the API is down.
 async fn follow_a_cluster() {
     let api = Api::start().await;
     let port = json!({"name": "http", "port": 80, "protocol": "TCP"});
@@ -70,7 +70,7 @@ fn answers_names_of_the_cluster_and_follows_them() {
 fn an_empty_cluster_is_known_and_an_absent_one_is_not() {
     block_on(async {
         let api = Api::start().await;
-        let other = Other::start(Manner::Plain).await;
+        let other = Other::start(Behavior::Plain).await;
         let server = Server::of(&api, &[]).await;
         assert_eq!(server.ask("A web.default.svc.cluster.local").await, "NXDOMAIN");
         let server = Server::alone(config(&[&other])).await;
@@ -81,9 +81,9 @@ fn an_empty_cluster_is_known_and_an_absent_one_is_not() {
 }
 
 #[test]
-fn asks_others_once_for_many() {
+fn concurrent_queries_share_one_upstream_query() {
     block_on(async {
-        let other = Other::start(Manner::Plain).await;
+        let other = Other::start(Behavior::Plain).await;
         let server = Server::alone(config(&[&other])).await;
         let answers = join_all((0..50).map(|_| server.ask("A www.example"))).await;
         assert!(answers.iter().all(|answer| answer == "NOERROR 60 A 192.0.2.1"), "{answers:?}");
@@ -96,9 +96,9 @@ fn asks_others_once_for_many() {
 }
 
 #[test]
-fn an_external_name_is_looked_up_at_others() {
+fn an_external_name_is_resolved_upstream() {
     block_on(async {
-        let (api, other) = (Api::start().await, Other::start(Manner::Plain).await);
+        let (api, other) = (Api::start().await, Other::start(Behavior::Plain).await);
         create_service(&api, "out", &json!({"type": "ExternalName", "externalName": "www.example"}));
         let server = Server::of(&api, &[&other]).await;
         assert_eq!(server.ask("A out.default.svc.cluster.local").await, "NOERROR 5 CNAME www.example 60 A 192.0.2.1");
@@ -106,18 +106,18 @@ fn an_external_name_is_looked_up_at_others() {
 }
 
 #[test]
-fn another_server_helps_if_one_is_silent_or_refuses() {
+fn the_next_server_is_tried_if_one_is_silent_or_refuses() {
     block_on(async {
-        for manner in [Manner::Silent, Manner::Refusing] {
-            let (first, second) = (Other::start(manner).await, Other::start(Manner::Plain).await);
+        for behavior in [Behavior::Silent, Behavior::Refusing] {
+            let (first, second) = (Other::start(behavior).await, Other::start(Behavior::Plain).await);
             let server = Server::alone(config(&[&first, &second])).await;
             assert_eq!(server.ask("A a.example").await, "NOERROR 60 A 192.0.2.1");
             assert_eq!(first.asked(), ["a.example"]);
             assert_eq!(server.ask("A b.example").await, "NOERROR 60 A 192.0.2.1");
             // A silent server comes last from then on.
-            assert_eq!(first.asked().is_empty(), manner == Manner::Silent);
+            assert_eq!(first.asked().is_empty(), behavior == Behavior::Silent);
         }
-        let refusing = Other::start(Manner::Refusing).await;
+        let refusing = Other::start(Behavior::Refusing).await;
         let server = Server::alone(config(&[&refusing])).await;
         assert_eq!(server.ask("A a.example").await, "REFUSED");
     });
@@ -126,7 +126,7 @@ fn another_server_helps_if_one_is_silent_or_refuses() {
 #[test]
 fn a_late_answer_counts() {
     block_on(async {
-        let slow = Other::start(Manner::Slow).await;
+        let slow = Other::start(Behavior::Slow).await;
         assert_eq!(Server::alone(config(&[&slow])).await.ask("A a.example").await, "NOERROR 60 A 192.0.2.1");
     });
 }
@@ -134,16 +134,16 @@ fn a_late_answer_counts() {
 #[test]
 fn only_the_answer_to_the_question_counts() {
     block_on(async {
-        let other = Other::start(Manner::Confused).await;
+        let other = Other::start(Behavior::Confused).await;
         let server = Server::alone(config(&[&other])).await;
         assert_eq!(server.ask("A www.example").await, "NOERROR 60 A 192.0.2.1");
     });
 }
 
 #[test]
-fn long_answers_take_tcp() {
+fn large_answers_use_tcp() {
     block_on(async {
-        let other = Other::start(Manner::Long).await;
+        let other = Other::start(Behavior::Long).await;
         let server = Server::alone(config(&[&other])).await;
         assert_eq!(server.ask("A www.example").await, "NOERROR truncated 74 answers");
         assert_eq!(server.ask_by_tcp("A www.example").await, "NOERROR 100 answers");
@@ -152,15 +152,15 @@ fn long_answers_take_tcp() {
 }
 
 #[test]
-fn idle_connections_keep_no_answer_waiting() {
+fn idle_connections_do_not_delay_answers() {
     block_on(async {
-        let other = Other::start(Manner::Plain).await;
+        let other = Other::start(Behavior::Plain).await;
         let server = Server::alone(config(&[&other])).await;
         let mut idle = Vec::new();
         for _ in 0..250 {
             idle.push(rt::net::TcpStream::connect(&server.address.to_string()).await.unwrap());
         }
-        // Idle connections end by themselves after 10 s.
+        // Idle connections time out after 10 s.
         let soon = Duration::from_secs(5);
         let answer = rt::time::timeout(soon, server.ask_by_tcp("A www.example")).await;
         assert_eq!(answer.expect("it need not wait"), "NOERROR 60 A 192.0.2.1");
@@ -183,7 +183,7 @@ fn a_successor_answers_only_once_it_knows_the_cluster() {
         let new = Server::start(successor(), api.client()).await;
         drop(old);
         let question = "A web.default.svc.cluster.local";
-        // The old server's tasks end a moment later.
+        // The old server's tasks stop a moment later.
         rt::time::sleep(Duration::from_millis(100)).await;
         assert_eq!([new.ask(question).await, new.ask_by_tcp(question).await], ["NOERROR 5 A 10.96.0.7"; 2]);
     });
@@ -192,7 +192,7 @@ fn a_successor_answers_only_once_it_knows_the_cluster() {
 #[test]
 fn a_stub_zone_has_servers_of_its_own() {
     block_on(async {
-        let (all, corp) = (Other::start(Manner::Plain).await, Other::start(Manner::Plain).await);
+        let (all, corp) = (Other::start(Behavior::Plain).await, Other::start(Behavior::Plain).await);
         let mut config = config(&[&all]);
         config.stub_zones.insert("corp.example".to_owned(), vec![corp.address]);
         let server = Server::alone(config).await;
@@ -207,9 +207,9 @@ fn a_stub_zone_has_servers_of_its_own() {
 }
 
 #[test]
-fn says_why_it_cannot_start() {
+fn dns_startup_errors_name_their_cause() {
     block_on(async {
-        let other = Other::start(Manner::Plain).await;
+        let other = Other::start(Behavior::Plain).await;
         let with = |listen: &str, domain: &str| DnsConfig::new(vec![listen.parse().unwrap()], domain);
         let stub = |zone: &str| {
             let mut config = config(&[]);
@@ -235,15 +235,15 @@ mod simulated {
     use rt::time::Instant;
     use std::future::pending;
 
-    /// What takes long on a real machine: time limits, answers that are no longer valid, a resolv.conf that changes, and
-    /// servers that lead back. Returns what was asked, how long it took, and what was answered.
-    async fn slow_scenes() -> String {
+    /// Runs the scenarios that are slow on a real machine: timeouts, stale answers, a changing resolv.conf, and
+    /// forwarding loops. Returns each query with its duration and answer.
+    async fn slow_scenarios() -> String {
         let mut told = String::new();
         let begun = Instant::now();
         let mut tell = |what: &str, answer: &str| {
             told += &format!("{:>3} s {what}: {answer}\n", begun.elapsed().as_secs());
         };
-        let other = Other::start(Manner::Plain).await;
+        let other = Other::start(Behavior::Plain).await;
         let file = "/test/resolv.conf".to_owned();
         rt::fs::create_dir_all("/test", 0o755).await.unwrap();
         rt::fs::write(&file, "", 0o644).await.unwrap();
@@ -256,7 +256,7 @@ mod simulated {
         tell("a server", &server.ask("A a.example").await);
         rt::time::sleep(Duration::from_secs(20)).await;
         tell("cached", &server.ask("A a.example").await);
-        other.set(Manner::Silent);
+        other.set(Behavior::Silent);
         tell("silent, unknown", &server.ask("A b.example").await);
         rt::time::sleep(Duration::from_secs(60)).await;
         tell("silent, known", &server.ask("A a.example").await);
@@ -272,10 +272,10 @@ mod simulated {
         let answers = many.await;
         assert!(answers.iter().all(|answer| answer == "SERVFAIL"), "{answers:?}");
         tell("one too many", &server.status().overload.to_string());
-        other.set(Manner::Plain);
+        other.set(Behavior::Plain);
         rt::time::sleep(Duration::from_secs(30)).await;
         tell("it is back", &server.ask("A a.example").await);
-        // This server's own port, which nobody told it.
+        // This server's own port, which is not in its configuration.
         let line = format!("nameserver [{}]:{}\n", "127.0.0.1", server.address.port());
         rt::fs::write(&file, line, 0o644).await.unwrap();
         rt::time::sleep(Duration::from_secs(6)).await;
@@ -297,8 +297,8 @@ mod simulated {
     }
 
     #[test]
-    fn time_passes() {
-        let told = run(1, slow_scenes());
+    fn timeouts_and_expiry_work_in_simulated_time() {
+        let told = run(1, slow_scenarios());
         expect![[r#"
               0 s no server: SERVFAIL
               6 s a server: NOERROR 60 A 192.0.2.1
@@ -311,7 +311,7 @@ mod simulated {
             142 s itself: SERVFAIL
             142 s questions: 1 cached, 210 not"#]]
         .assert_eq(told.rsplit_once('\n').unwrap().0);
-        assert_eq!(told, run(1, slow_scenes()), "the same seed gives the same run");
+        assert_eq!(told, run(1, slow_scenarios()), "the same seed gives the same run");
     }
 
     #[test]
