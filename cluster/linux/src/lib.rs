@@ -8,11 +8,12 @@
 //! Each part is a trait with a real and a simulated implementation. Errors are those of the kernel: match them by kind
 //! or number. Access to files, sockets and everything else that is the same on other systems is in [`rt`].
 //!
-//! Nothing here decides what a pod needs. Whatever does not need the kernel is a pure function with its tests: parsing
-//! `/proc`, naming the files of a limit in either version of cgroups, choosing the firewall rules to change.
+//! This crate does not decide what a pod needs. All logic that does not need the kernel is in pure, tested functions:
+//! parsing `/proc`, naming the files of a limit in either version of cgroups, choosing the firewall rules to change.
 //!
-//! **Invariant:** the simulated kernel refuses what the real one refuses (harness/simulation/simulator/tests/integration/kernel.rs,
-//! the tests beside each parser, and `tests/integration/kernel.rs`, which needs root).
+//! **Invariant:** the simulated kernel refuses what the real one refuses
+//! (harness/simulation/simulator/tests/integration/kernel.rs, the tests beside each parser, and
+//! `tests/integration/kernel.rs`, which needs root).
 
 pub mod cgroups;
 pub mod machine;

@@ -1,4 +1,4 @@
-//! Files and values that stand for limits and usage in either version of cgroups.
+//! The files and values for limits and usage in both versions of cgroups.
 
 use super::layout::ACCOUNTING;
 use super::{Bound, Layout, Limits, Usage};
@@ -16,7 +16,7 @@ pub(super) struct Write {
     pub(super) value: String,
 }
 
-/// Returns the writes that set `limits`, in the order in which to make them.
+/// Returns the writes that set `limits`, in the required order.
 pub(super) fn writes(limits: &Limits, layout: &Layout) -> Vec<Write> {
     let is_unified = |controller| layout.place(controller).0;
     let mut writes = Vec::new();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_called_differently_in_each_version() {
+    fn limits_use_different_files_in_each_version() {
         let quota = Some(Quota { time_us: Bound::Max(50_000), period_us: 100_000 });
         let some = Limits {
             cpu_shares: Some(1024),

@@ -1,14 +1,13 @@
 //! Detection of the version of cgroups that a machine uses.
 //!
-//! A controller is in one hierarchy only, whatever else is mounted: many systems have an empty version 2 beside version
-//! 1.
+//! A controller is in only one hierarchy, whatever else is mounted: many systems have an empty v2 hierarchy next to v1.
 
 use crate::mounts::Mount;
 use std::collections::BTreeMap;
 
 /// Controllers that limit and measure pods.
 pub(super) const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
-/// Controller that measures processor time in version 1.
+/// Controller that measures CPU time in version 1.
 pub(super) const ACCOUNTING: &str = "cpuacct";
 
 /// Controller that measures disks in version 1. The runtime creates its groups.
@@ -24,20 +23,20 @@ pub enum Version {
     V2,
 }
 
-/// The folders where controllers are mounted.
+/// The directories where controllers are mounted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
-    /// Folder of the hierarchy of version 2, if it is mounted.
+    /// Mount point of the version 2 hierarchy, if it is mounted.
     pub unified: Option<String>,
-    /// Folder of each controller of version 1.
+    /// Mount point of each version 1 controller.
     pub separate: BTreeMap<String, String>,
     /// Controllers in version 2.
     pub controllers: Vec<String>,
 }
 
 impl Layout {
-    /// Finds the hierarchies among all mounts. `controllers` gets the root folder of version 2 and returns the content
-    /// of its `cgroup.controllers`, or an empty string if it cannot be read.
+    /// Finds the hierarchies among all mounts. `controllers` gets the root directory of version 2 and returns the
+    /// content of its `cgroup.controllers`, or an empty string if it cannot be read.
     pub fn find(mounts: &[Mount], controllers: impl FnOnce(&str) -> String) -> Layout {
         let mut layout = Layout::default();
         for mount in mounts {
@@ -76,7 +75,7 @@ impl Layout {
         CONTROLLERS.into_iter().find(|it| !known(it))
     }
 
-    /// Returns whether `controller` is in version 2, and the folder of its hierarchy.
+    /// Returns whether `controller` is in version 2, and the directory of its hierarchy.
     pub(super) fn place(&self, controller: &str) -> (bool, &str) {
         match (self.separate.get(controller), &self.unified) {
             (Some(folder), _) => (false, folder),
@@ -85,7 +84,7 @@ impl Layout {
         }
     }
 
-    /// Returns the folders of all hierarchies in which pods have groups, each once.
+    /// Returns the distinct directories of all hierarchies in which pods have groups.
     pub(super) fn folders(&self) -> Vec<&str> {
         let mut folders: Vec<&str> = CONTROLLERS.iter().map(|it| self.place(it).1).collect();
         folders.extend(self.separate.get(ACCOUNTING).map(String::as_str));
@@ -105,10 +104,9 @@ mod tests {
         assert_eq!((layout.version(), layout.missing(), layout.folders()), (version, missing, folders.to_vec()));
     }
 
-    const SEPARATE: &str = "33 32 0:30 / /cg/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n\
-                            36 32 0:33 / /cg/memory rw - cgroup cgroup rw,memory\n\
-                            40 32 0:37 / /cg/pids rw - cgroup cgroup rw,pids\n\
-                            41 32 0:38 / /cg/systemd rw - cgroup cgroup rw,name=systemd\n";
+    const SEPARATE: &str = "33 32 0:30 / /cg/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n36 32 0:33 / /cg/memory \
+                            rw - cgroup cgroup rw,memory\n40 32 0:37 / /cg/pids rw - cgroup cgroup rw,pids\n41 32 \
+                            0:38 / /cg/systemd rw - cgroup cgroup rw,name=systemd\n";
     const UNIFIED: &str = "42 32 0:39 / /cg/unified rw - cgroup2 cgroup2 rw\n";
 
     #[test]
@@ -119,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn version_2_alone_and_in_part_is_found() {
+    fn unified_and_hybrid_layouts_are_detected() {
         check(UNIFIED, "cpuset cpu io memory pids", Version::V2, None, &["/cg/unified"]);
         let part = "40 32 0:37 / /cg/pids rw - cgroup cgroup rw,pids\n";
         check(&format!("{UNIFIED}{part}"), "cpu memory", Version::Hybrid, None, &["/cg/pids", "/cg/unified"]);

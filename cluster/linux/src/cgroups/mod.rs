@@ -26,13 +26,13 @@ pub trait Cgroups: Send + Sync {
     /// `Unsupported` if a controller that pods need is missing; the message names it.
     fn layout(&self) -> BoxFuture<'_, io::Result<Layout>>;
 
-    /// Creates a group and the groups above it. Succeeds if it already exists.
+    /// Creates a group and its ancestors. Succeeds if it already exists.
     ///
     /// # Errors
     /// `PermissionDenied`, and those of [`layout`](Self::layout).
     fn create<'a>(&'a self, path: &'a str) -> BoxFuture<'a, io::Result<()>>;
 
-    /// Removes a group and those below it. Succeeds if it is already gone.
+    /// Removes a group and its descendants. Succeeds if it is already gone.
     ///
     /// # Errors
     /// `ResourceBusy` while processes are in it. Groups below it may have been removed by then.
@@ -46,7 +46,7 @@ pub trait Cgroups: Send + Sync {
     /// version 1 returns `ResourceBusy`, while version 2 kills its processes.
     fn limit<'a>(&'a self, path: &'a str, limits: Limits) -> BoxFuture<'a, io::Result<()>>;
 
-    /// Reads the usage of a group and those below it.
+    /// Reads the usage of a group and its descendants.
     ///
     /// # Errors
     /// `NotFound` if there is no such group.
@@ -60,7 +60,7 @@ pub trait Cgroups: Send + Sync {
         Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
 
-    /// Lists the processes in a group and those below it, in order.
+    /// Lists the processes in a group and its descendants, in order.
     ///
     /// # Errors
     /// `NotFound` if there is no such group.
@@ -70,9 +70,9 @@ pub trait Cgroups: Send + Sync {
 /// Limits to set. `None` leaves a limit as it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// Share of the processors when they are busy: 2 to 262144, 1024 for each processor requested.
+    /// CPU weight under contention: 2 to 262144, 1024 for each requested CPU.
     pub cpu_shares: Option<u64>,
-    /// Processor time in each period.
+    /// CPU time in each period.
     pub cpu_quota: Option<Quota>,
     /// Bytes of memory.
     pub memory_bytes: Option<Bound>,
@@ -80,10 +80,10 @@ pub struct Limits {
     pub pids: Option<Bound>,
 }
 
-/// Processor time that a group may use in each period.
+/// CPU time that a group may use in each period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota {
-    /// Microseconds; as long as the period for each processor.
+    /// Quota in microseconds. One period's length corresponds to one CPU.
     pub time_us: Bound,
     /// Length of a period in microseconds: 1000 to 1000000.
     pub period_us: u64,
@@ -101,7 +101,7 @@ pub enum Bound {
 /// Resources that the processes of a group use and have used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Processor time in nanoseconds, since the group was created.
+    /// CPU time in nanoseconds, since the group was created.
     pub cpu_ns: u64,
     /// Bytes of memory, caches included.
     pub memory_bytes: u64,
@@ -111,6 +111,6 @@ pub struct Usage {
     pub rss_bytes: u64,
     /// Processes and threads.
     pub pids: u64,
-    /// Processes killed for lack of memory since the group was created; version 1 does not count groups below.
+    /// Number of OOM kills since the group was created; version 1 does not count descendants.
     pub oom_kills: u64,
 }

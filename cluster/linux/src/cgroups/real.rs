@@ -1,4 +1,4 @@
-//! Groups as folders of the kernel's own file systems.
+//! Groups as directories in the kernel's cgroup file systems.
 //!
 //! A container may create groups below its own, and name them and its interfaces with any bytes.
 
@@ -27,7 +27,7 @@ impl Cgroups for Real {
         blocking("create cgroup", move || {
             let layout = layout()?;
             for folder in layout.folders() {
-                create(folder, plain(&path)?, layout.unified.as_deref() == Some(folder), &layout)?;
+                create(folder, normalize(&path)?, layout.unified.as_deref() == Some(folder), &layout)?;
             }
             Ok(())
         })
@@ -37,7 +37,7 @@ impl Cgroups for Real {
         let path = path.to_owned();
         blocking("remove cgroup", move || {
             let layout = layout()?;
-            let path = plain(&path)?;
+            let path = normalize(&path)?;
             if path.is_empty() {
                 return Err(io::Error::new(ErrorKind::InvalidInput, "cannot remove the root cgroup"));
             }
@@ -50,10 +50,10 @@ impl Cgroups for Real {
         blocking("limit cgroup", move || {
             let layout = layout()?;
             for write in writes(&limits, &layout) {
-                let file = format!("{}{}/{}", layout.place(write.controller).1, plain(&path)?, write.file);
+                let file = format!("{}{}/{}", layout.place(write.controller).1, normalize(&path)?, write.file);
                 let mut options = fs::OpenOptions::new();
-                let mut opened = options.write(true).open(&file).map_err(|error| named(&error, &file))?;
-                io::Write::write_all(&mut opened, write.value.as_bytes()).map_err(|error| named(&error, &file))?;
+                let mut opened = options.write(true).open(&file).map_err(|error| with_path(&error, &file))?;
+                io::Write::write_all(&mut opened, write.value.as_bytes()).map_err(|error| with_path(&error, &file))?;
             }
             Ok(())
         })
@@ -63,7 +63,8 @@ impl Cgroups for Real {
         let path = path.to_owned();
         blocking("cgroup usage", move || {
             let layout = layout()?;
-            let at = |controller: &str| Ok::<_, io::Error>(format!("{}{}", layout.place(controller).1, plain(&path)?));
+            let at =
+                |controller: &str| Ok::<_, io::Error>(format!("{}{}", layout.place(controller).1, normalize(&path)?));
             fs::metadata(at("memory")?)?;
             Ok(usage(&layout, |controller, file| {
                 let folder = at(controller).unwrap_or_default();
@@ -77,8 +78,8 @@ impl Cgroups for Real {
         blocking("cgroup statistics", move || {
             let layout = layout()?;
             let (root, mut groups) = (layout.place("memory").1, BTreeMap::new());
-            for folder in below(format!("{root}{}", plain(&path)?).as_ref())? {
-                // The runtime did not create a group whose name is not text.
+            for folder in child_groups(format!("{root}{}", normalize(&path)?).as_ref())? {
+                // A group whose name is not UTF-8 was not created by the runtime.
                 let Some(group) = folder.to_str().map(|folder| &folder[root.len()..]) else { continue };
                 let own = |controller: &str, file: &str| read(format!("{}{group}/{file}", layout.place(controller).1));
                 groups
@@ -93,19 +94,19 @@ impl Cgroups for Real {
         blocking("cgroup processes", move || {
             let layout = layout()?;
             let mut found = Vec::new();
-            let top = PathBuf::from(format!("{}{}", layout.place("memory").1, plain(&path)?));
+            let top = PathBuf::from(format!("{}{}", layout.place("memory").1, normalize(&path)?));
             fs::metadata(&top)?;
             let mut left = vec![top];
             while let Some(folder) = left.pop() {
-                // A threaded group cannot list processes, but the one above it does. A group may also be gone by now.
+                // A threaded group cannot list processes, but its parent does. A group may also be gone by now.
                 match fs::read_to_string(folder.join("cgroup.procs")) {
                     Ok(text) => found.extend(text.lines().filter_map(|line| line.parse::<u32>().ok())),
                     Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::NotFound) => {}
                     Err(error) => return Err(error),
                 }
-                match below(&folder) {
+                match child_groups(&folder) {
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
-                    below => left.extend(below?),
+                    child_groups => left.extend(child_groups?),
                 }
             }
             found.sort_unstable();
@@ -118,12 +119,12 @@ impl Cgroups for Real {
 /// Finds the layout once: it stays the same as long as the machine runs, and a node with a hundred pods has a thousand
 /// mounts to read.
 fn layout() -> io::Result<Layout> {
-    static FOUND: OnceLock<Layout> = OnceLock::new();
-    if let Some(layout) = FOUND.get() {
+    static LAYOUT: OnceLock<Layout> = OnceLock::new();
+    if let Some(layout) = LAYOUT.get() {
         return Ok(layout.clone());
     }
     let layout = find_layout()?;
-    Ok(FOUND.get_or_init(|| layout).clone())
+    Ok(LAYOUT.get_or_init(|| layout).clone())
 }
 
 fn find_layout() -> io::Result<Layout> {
@@ -137,8 +138,8 @@ fn find_layout() -> io::Result<Layout> {
     }
 }
 
-/// Returns `path` without a slash at its end. Refuses paths that could leave the root. The root itself is `/`.
-fn plain(path: &str) -> io::Result<&str> {
+/// Returns `path` without a trailing slash. Rejects paths that could escape the root. The root itself is `/`.
+fn normalize(path: &str) -> io::Result<&str> {
     if !path.starts_with('/') || path.split('/').any(|part| matches!(part, "." | "..")) {
         return Err(io::Error::new(ErrorKind::InvalidInput, format!("{path:?} does not name a cgroup")));
     }
@@ -149,34 +150,35 @@ fn create(root: &str, path: &str, unified: bool, layout: &Layout) -> io::Result<
     let mut at = root.to_owned();
     for part in path.split('/').filter(|part| !part.is_empty()) {
         if unified {
-            // In version 2 a group has only the controllers that the group above it enables.
+            // In version 2 a group has only the controllers that its parent enables.
             let ours = CONTROLLERS.iter().filter(|it| layout.place(it).0);
             let wanted: Vec<String> = ours.map(|controller| format!("+{controller}")).collect();
-            fs::write(format!("{at}/cgroup.subtree_control"), wanted.join(" ")).map_err(|error| named(&error, &at))?;
+            fs::write(format!("{at}/cgroup.subtree_control"), wanted.join(" "))
+                .map_err(|error| with_path(&error, &at))?;
         }
         at = format!("{at}/{part}");
         match fs::create_dir(&at) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(named(&error, &at)),
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(with_path(&error, &at)),
             _ => {}
         }
     }
     Ok(())
 }
 
-/// Removes a group, and the groups below it first. The kernel removes a group's files with it.
+/// Removes a group, descendants first. The kernel removes a group's files with it.
 fn remove(folder: &Path) -> io::Result<()> {
-    let below = match below(folder) {
+    let child_groups = match child_groups(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        below => below?,
+        child_groups => child_groups?,
     };
-    below.iter().try_for_each(|folder| remove(folder))?;
+    child_groups.iter().try_for_each(|folder| remove(folder))?;
     match fs::remove_dir(folder) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(named(&error, folder)),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(with_path(&error, folder)),
         _ => Ok(()),
     }
 }
 
-fn below(folder: &Path) -> io::Result<Vec<PathBuf>> {
+fn child_groups(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut folders = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -188,12 +190,12 @@ fn below(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(folders)
 }
 
-/// Returns the text of a file of the kernel; empty if it cannot be read.
+/// Returns the content of a kernel file, or an empty string if it cannot be read.
 fn read(file: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
 }
 
 /// Adds the path to an error's message and keeps its kind.
-fn named(error: &io::Error, path: impl AsRef<Path>) -> io::Error {
+fn with_path(error: &io::Error, path: impl AsRef<Path>) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.as_ref().display()))
 }

@@ -1,4 +1,4 @@
-//! The detailed counters of a group, for monitoring. Pure.
+//! Parses the detailed counters of a group, for monitoring. Does no I/O.
 
 use super::files::{entry, usage};
 use super::layout::BLOCK_IO;

@@ -7,25 +7,25 @@ pub use real::Real;
 use crate::BoxFuture;
 use std::io;
 
-/// The machine under the kernel.
+/// A source of information about the machine.
 pub trait Machine: Send + Sync {
     /// Reads the facts that stay the same until the next boot.
     ///
     /// # Errors
-    /// Those of reading `/proc`.
+    /// Fails if `/proc` cannot be read.
     fn facts(&self) -> BoxFuture<'_, io::Result<Facts>>;
 
-    /// Reads how busy the machine is.
+    /// Reads the machine's current load.
     ///
     /// # Errors
-    /// Those of reading `/proc`.
+    /// Fails if `/proc` cannot be read.
     fn load(&self) -> BoxFuture<'_, io::Result<Load>>;
 }
 
 /// Facts that stay the same until the next boot. Strings are empty if the machine does not provide them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// Processors that are switched on.
+    /// Number of online CPUs.
     pub cores: u32,
     /// Bytes of memory.
     pub memory_bytes: u64,

@@ -18,7 +18,7 @@ impl Machine for Real {
                 memory_bytes: meminfo(&memory, "MemTotal"),
                 swap_bytes: meminfo(&memory, "SwapTotal"),
                 page_bytes: rustix::param::page_size() as u64,
-                // Each thread takes a number, and the limit on threads may be lower than that on numbers.
+                // Each thread takes a PID, and the limit on threads may be lower than that on PIDs.
                 pids_max: number("/proc/sys/kernel/pid_max").min(number("/proc/sys/kernel/threads-max")),
                 kernel: system.release().to_string_lossy().into_owned(),
                 os_image: os_image(&text("/etc/os-release")),
@@ -64,13 +64,13 @@ fn meminfo(text: &str, name: &str) -> u64 {
     kibibytes.unwrap_or(0) * 1024
 }
 
-/// Returns the number of tasks: the one behind the slash in `0.20 0.18 0.12 1/80 11206`.
+/// Returns the number of tasks, which follows the slash in `0.20 0.18 0.12 1/80 11206`.
 fn tasks(loadavg: &str) -> u64 {
     let counts = loadavg.split(' ').nth(3).and_then(|counts| counts.split_once('/'));
     counts.and_then(|(_, all)| all.parse().ok()).unwrap_or(0)
 }
 
-/// Returns the distribution's name for people, see os-release(5).
+/// Returns the distribution's human-readable name; see os-release(5).
 fn os_image(release: &str) -> String {
     let value = release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="));
     value.unwrap_or("Linux").trim_matches(['"', '\'']).to_owned()
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_that_the_api_has() {
+    fn names_match_those_in_the_api() {
         assert_eq!(
             os_image("NAME=Debian\nPRETTY_NAME=\"Debian GNU/Linux 12 (bookworm)\"\n"),
             "Debian GNU/Linux 12 (bookworm)"

@@ -1,19 +1,19 @@
 //! Parser of `/proc/self/mountinfo`: see proc_pid_mountinfo(5).
 //!
-//! The table is bytes: a container decides the name and the depth of the directory that its subPath shows.
+//! The table is parsed as bytes, because a container controls the name and depth of the directory behind its subPath.
 
 use super::Mount;
 use std::ffi::OsString;
 use std::io::{self, BufRead};
 use std::os::unix::ffi::OsStringExt;
 
-/// Bytes that are kept of a field: enough for the longest usable path with every byte escaped.
-const FIELD_BYTES: usize = 4 * 4096;
+/// Maximum length of a field: enough for the longest usable path with every byte escaped.
+const MAX_FIELD_BYTES: usize = 4 * 4096;
 
 /// Parses all lines, and skips those that it does not understand.
 ///
 /// # Errors
-/// Those of reading `table`.
+/// Fails if `table` cannot be read.
 pub fn parse(table: impl BufRead) -> io::Result<Vec<Mount>> {
     let (mut mounts, mut kept, mut field_bytes) = (Vec::new(), Vec::new(), 0);
     for byte in table.bytes().chain([Ok(b'\n')]) {
@@ -22,7 +22,7 @@ pub fn parse(table: impl BufRead) -> io::Result<Vec<Mount>> {
         if byte == b'\n' {
             mounts.extend(line(&kept));
             kept.clear();
-        } else if field_bytes <= FIELD_BYTES {
+        } else if field_bytes <= MAX_FIELD_BYTES {
             kept.push(byte);
         }
     }
@@ -56,7 +56,7 @@ fn text(field: &[u8]) -> String {
     String::from_utf8_lossy(&unescaped(field)).into_owned()
 }
 
-/// Undoes the escapes of space, tab, newline and backslash: a backslash and three octal digits.
+/// Decodes the escapes of space, tab, newline and backslash: a backslash and three octal digits.
 fn unescaped(field: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(field.len());
     let mut rest = field;
@@ -78,10 +78,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_found_whatever_optional_ones_there_are() {
-        let text = "36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 shared:7 - ext3 /dev/root rw,errors=continue\n\
-                    37 36 0:21 / /proc rw - proc proc rw\n\
-                    nonsense";
+    fn fields_are_found_with_any_optional_fields() {
+        let text = "36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 shared:7 - ext3 /dev/root rw,errors=continue\n37 36 \
+                    0:21 / /proc rw - proc proc rw\nnonsense";
         let found = parse(text.as_bytes()).unwrap();
         assert_eq!(found.len(), 2);
         assert_eq!((found[0].id, found[0].parent, found[0].root.to_str().unwrap()), (36, 35, "/mnt1"));
@@ -94,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_are_undone_and_nothing_else_is() {
+    fn only_valid_escapes_are_decoded() {
         let found = parse(r"1 0 0:1 / /a\040b\134c\011d\0é\9 rw - tmpfs my\040source rw".as_bytes()).unwrap();
         assert_eq!(found[0].target.as_os_str(), "/a b\\c\td\\0é\\9");
         assert_eq!(found[0].source, "my source");
@@ -108,6 +107,6 @@ mod tests {
         let found = parse(table.concat().as_slice()).unwrap();
         let targets: Vec<&[u8]> = found.iter().map(|it| it.target.as_os_str().as_encoded_bytes()).collect();
         assert_eq!(targets, [&b"/a\xff"[..], b"/b"]);
-        assert_eq!(found[1].root.as_os_str().len(), FIELD_BYTES);
+        assert_eq!(found[1].root.as_os_str().len(), MAX_FIELD_BYTES);
     }
 }

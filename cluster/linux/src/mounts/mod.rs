@@ -13,24 +13,23 @@ use std::path::{Path, PathBuf};
 
 /// Mounts in this process's namespace.
 pub trait Mounts: Send + Sync {
-    /// Mounts an empty file system in memory at the folder `target`.
+    /// Mounts an empty tmpfs at the directory `target`.
     ///
     /// # Errors
     /// `NotFound` if `target` does not exist, `PermissionDenied` without the right to mount.
     fn mount_tmpfs<'a>(&'a self, target: &'a str, tmpfs: Tmpfs) -> BoxFuture<'a, io::Result<()>>;
 
-    /// Makes the file or folder `source` appear at `target` too. `target` must exist and be of the same kind.
+    /// Bind-mounts the file or directory `source` at `target`, which must exist and be of the same kind.
     ///
     /// # Errors
-    /// `NotFound`; `NotADirectory` for a folder on a file or the other way round; `CrossesDevices` for a subpath that
-    /// leads out of `source`. Nothing is mounted then.
+    /// `NotFound`; `NotADirectory` for a directory on a file or vice versa; `CrossesDevices` for a subpath that escapes
+    /// `source`. Nothing is mounted then.
     fn bind<'a>(&'a self, source: &'a str, target: &'a str, bind: &'a Bind) -> BoxFuture<'a, io::Result<()>>;
 
-    /// Unmounts what was last mounted at `target`. If `lazily`, hides it at once and releases it when nobody uses it
-    /// any more.
+    /// Unmounts the topmost mount at `target`. If `lazily`, detaches it immediately and releases it once it is unused.
     ///
     /// # Errors
-    /// `ResourceBusy` while somebody uses it or something is mounted below; `InvalidInput` if nothing is mounted there.
+    /// `ResourceBusy` while it is in use or has submounts; `InvalidInput` if nothing is mounted there.
     fn unmount<'a>(&'a self, target: &'a Path, lazily: bool) -> BoxFuture<'a, io::Result<()>>;
 
     /// Returns whether something is mounted at `target`, which must exist. From Linux 5.8 on, the cost does not depend
@@ -43,7 +42,7 @@ pub trait Mounts: Send + Sync {
     /// Lists all mounts, in the order in which they were made.
     ///
     /// # Errors
-    /// Those of reading `/proc`.
+    /// Fails if `/proc` cannot be read.
     fn list(&self) -> BoxFuture<'_, io::Result<Vec<Mount>>>;
 }
 
@@ -61,10 +60,10 @@ pub struct Tmpfs {
 /// Options of a bind mount.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bind {
-    /// Relative path of the part of the source to show; all of it if empty. Links in it are followed, but never out of
-    /// the source, whatever a container does to them meanwhile.
+    /// Relative path of the part of the source to mount; all of it if empty. Symlinks are followed, but never out of
+    /// the source, even if a container changes them concurrently.
     pub subpath: String,
-    /// Permission bits of the missing folders of `subpath`, which are created; if `None`, missing folders are an error.
+    /// Permission bits with which missing directories of `subpath` are created; if `None`, they are an error.
     pub create: Option<u32>,
     /// Forbids changes through this mount.
     pub read_only: bool,
@@ -73,7 +72,7 @@ pub struct Bind {
     pub propagation: Propagation,
 }
 
-/// Propagation between a mount and its source: which mounts that are made later below one appear in the other.
+/// Mount propagation between a mount and its source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Propagation {
     /// No mounts. `None` in the API.
@@ -89,9 +88,9 @@ pub enum Propagation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     pub id: u32,
-    /// `id` of the mount that this one is in.
+    /// `id` of the parent mount.
     pub parent: u32,
-    /// Path within the file system of the part that is shown. It is cut if it is longer than any path that can be used.
+    /// Root of the mount within its file system. Truncated if it is longer than any usable path.
     pub root: PathBuf,
     /// Path where it is mounted.
     pub target: PathBuf,

@@ -13,7 +13,7 @@ pub struct Address {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub interface: String,
-    /// Address of the next hop; unspecified if the interface itself leads there.
+    /// Address of the next hop; unspecified for an on-link route.
     pub gateway: IpAddr,
     /// Priority of the route: the kernel takes the one with the lowest metric.
     pub metric: u32,
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nodes_address_is_where_the_default_route_leaves() {
+    fn the_node_address_is_on_the_interface_of_the_default_route() {
         check(
             "lo=127.0.0.1 cni0=10.42.0.1 eth1=192.0.2.9 eth0=192.0.2.7 eth0=192.0.2.8",
             "eth0=192.0.2.1",
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_default_route_any_address_that_others_can_reach_will_do() {
+    fn without_a_default_route_any_global_address_is_used() {
         check("lo=127.0.0.1 eth0=169.254.0.1 eth1=2001:db8::7 eth2=192.0.2.7", "", Some("192.0.2.7"));
         check("lo=127.0.0.1 lo=::1 eth0=fe80::1", "", None);
     }

@@ -1,4 +1,4 @@
-//! The kernel's table of connections, and a look at packet filters, both over netlink.
+//! Access to the conntrack table and to nftables chains, both over netlink.
 //!
 //! The format is that of `linux/netfilter/nfnetlink_conntrack.h` and `nf_tables.h`.
 
@@ -8,16 +8,16 @@ use rt::net::Protocol;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 
-/// A connection, or a flow of datagrams, that the kernel knows.
+/// A connection or datagram flow that the kernel tracks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Connection {
     pub protocol: Protocol,
     pub client: SocketAddr,
     /// The address that the client sends to.
     pub requested: SocketAddr,
-    /// The address that answers. It differs from `requested` if the connection is redirected.
+    /// The address that replies. It differs from `requested` if the connection is redirected.
     pub server: SocketAddr,
-    /// Tells this connection from a later one between the same addresses.
+    /// Distinguishes this connection from a later one between the same addresses.
     pub id: u32,
 }
 
@@ -63,8 +63,8 @@ pub(super) fn list(protocol: Protocol) -> io::Result<Vec<Connection>> {
     Ok(found)
 }
 
-/// Removes connections from the table, so that the next packet of each counts as the first of a new one. Returns the
-/// number of those that were still there.
+/// Removes connections from the table, so that the next packet of each starts a new one. Returns how many still
+/// existed.
 pub(super) fn forget(connections: &[Connection]) -> io::Result<usize> {
     let mut netlink = open()?;
     let mut count = 0;
@@ -129,7 +129,7 @@ fn direction(tuple: &[u8]) -> Option<(Protocol, SocketAddr, SocketAddr)> {
     Some((protocol, end(0, SOURCE_PORT)?, end(1, DESTINATION_PORT)?))
 }
 
-/// Builds the payload that names one connection.
+/// Builds the payload that identifies one connection.
 fn identity(connection: &Connection) -> Vec<u8> {
     let number = match connection.protocol {
         Protocol::Tcp => 6,
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_is_named_by_what_a_listing_says() {
+    fn a_connection_identity_matches_its_listing() {
         for (client, requested) in [("10.1.0.2:4000", "10.96.0.1:53"), ("[fd00::2]:4000", "[fd00::1]:53")] {
             let (client, requested) = (client.parse().unwrap(), requested.parse().unwrap());
             let connection = Connection { protocol: Protocol::Udp, client, requested, server: requested, id: 7 };

@@ -1,7 +1,7 @@
-//! Interfaces, routes and VXLAN devices, as the programs `ip` and `bridge` of iproute2 show and change them.
+//! Reads and changes interfaces, routes and VXLAN devices with the programs `ip` and `bridge` of iproute2.
 //!
-//! Whatever can be changed is an [`Entry`], a value that stands for one line of the kernel's tables. So a caller
-//! computes the entries that should exist, compares them with those that do, and passes the differences to
+//! Each changeable item is an [`Entry`], which represents one line of the kernel's tables. A caller computes the
+//! desired entries, compares them with the existing ones, and passes the differences to
 //! [`Network::change_links`](super::Network::change_links).
 
 use super::Range;
@@ -14,8 +14,8 @@ use std::net::IpAddr;
 use std::str::{FromStr, SplitWhitespace};
 use std::time::Duration;
 
-/// Time limit of a command. Thousands of entries take less than a second.
-const LIMIT: Duration = Duration::from_secs(30);
+/// Timeout of a command. Thousands of entries take less than a second.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Name of the main routing table. Only its routes are read.
 const MAIN: &str = "main";
 /// Value of `rp_filter` that accepts a packet if any interface leads back to its source.
@@ -36,27 +36,27 @@ pub struct Interface {
     pub is_up: bool,
     /// Size of the largest packet in bytes.
     pub mtu: u32,
-    /// Addresses, each with the range that it shares with its neighbours.
+    /// Addresses, each with its subnet.
     pub addresses: Vec<(IpAddr, Range)>,
 }
 
-/// An entry in one of the kernel's tables. Entries sort in the order in which they must be made.
+/// An entry in one of the kernel's tables. Entries sort in the order in which they must be created.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Entry {
-    /// A VXLAN device. Everything about it disappears with it.
+    /// A VXLAN device. Removing it removes all its entries.
     Tunnel(Tunnel),
-    /// An address of an interface, without neighbours.
+    /// An address of an interface, without a subnet.
     Address { interface: String, ip: IpAddr },
     /// A route.
     Route(Route),
-    /// The hardware address of a neighbour, which the kernel then need not ask for.
+    /// A static neighbour entry, which saves the kernel from resolving the hardware address.
     Neighbour { interface: String, ip: IpAddr, mac: Mac },
     /// The machine to which a VXLAN device sends packets for a hardware address.
     Machine { tunnel: String, mac: Mac, ip: IpAddr },
 }
 
 impl Entry {
-    /// Returns the interface with which the entry disappears, if any.
+    /// Returns the interface whose removal also removes the entry, if any.
     pub fn interface(&self) -> Option<&str> {
         match self {
             Entry::Tunnel(tunnel) => Some(&tunnel.name),
@@ -93,7 +93,7 @@ impl Entry {
 pub struct Tunnel {
     pub name: String,
     pub is_up: bool,
-    /// Number of the virtual network.
+    /// The VXLAN network identifier.
     pub vni: u32,
     /// UDP port on all machines.
     pub port: u16,
@@ -108,9 +108,9 @@ pub struct Tunnel {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Route {
     pub to: Range,
-    /// Number of the program that the route belongs to; 0 if the system has a name for it, such as `kernel`.
+    /// Routing protocol number of the route's owner; 0 if the system has a name for it, such as `kernel`.
     pub protocol: u8,
-    /// Interface that leads there. Empty if packets are refused as unreachable, or if there are several.
+    /// Outgoing interface. Empty for an unreachable or multipath route.
     pub interface: String,
     /// Address of the next hop, which need not be in a range of the interface.
     pub gateway: Option<IpAddr>,
@@ -152,22 +152,22 @@ impl FromStr for Mac {
 pub(super) async fn read(tunnel: &str) -> io::Result<Links> {
     let input = "link show\naddress show\nroute show table all\nneighbour show nud permanent\n";
     let options = ["-details", "-oneline", "-batch", "-"];
-    let mut links = parse(&tell("ip", &options, input).await?, tunnel);
+    let mut links = parse(&run_tool("ip", &options, input).await?, tunnel);
     if links.entries.iter().any(|entry| matches!(entry, Entry::Tunnel(_))) {
-        let machines = tell("bridge", &["fdb", "show", "dev", tunnel], "").await?;
+        let machines = run_tool("bridge", &["fdb", "show", "dev", tunnel], "").await?;
         links.entries.extend(machines.lines().filter_map(|line| machine(line, tunnel)));
     }
     Ok(links)
 }
 
-/// Makes changes. Goes on after one that fails.
+/// Applies changes. Continues after one fails.
 pub(super) async fn change(changes: &[Change]) -> io::Result<()> {
     let mut failed = None;
     for batch in [Batch::OldNeighbours, Batch::Links, Batch::NewNeighbours, Batch::Machines] {
         let commands: String = changes.iter().filter(|it| Batch::of(it) == batch).map(Change::to_string).collect();
         let program = if batch == Batch::Machines { "bridge" } else { "ip" };
         if !commands.is_empty() {
-            failed = failed.or(tell(program, &["-force", "-batch", "-"], &commands).await.err());
+            failed = failed.or(run_tool(program, &["-force", "-batch", "-"], &commands).await.err());
         }
     }
     for change in changes {
@@ -180,7 +180,7 @@ pub(super) async fn change(changes: &[Change]) -> io::Result<()> {
     failed.map_or(Ok(()), |error| Err(first_cause(error)))
 }
 
-/// Shortens the output of a batch to its first error, of which the others are mostly consequences.
+/// Shortens the output of a batch to its first error, which usually causes the others.
 fn first_cause(error: io::Error) -> io::Error {
     let text = error.to_string();
     if text.contains("Unknown device type") {
@@ -194,8 +194,8 @@ fn first_cause(error: io::Error) -> io::Error {
 /// A group of changes that one run of a program makes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Batch {
-    /// `ip` ends at the first change of a neighbour that fails, whatever its options. So these are kept apart. Old ones
-    /// come first, because they disappear with an interface's last address.
+    /// `ip` exits at the first failed neighbour change, regardless of its options, so these have separate batches. Old
+    /// ones come first, because they disappear with an interface's last address.
     OldNeighbours,
     Links,
     NewNeighbours,
@@ -221,7 +221,7 @@ pub(super) fn keep_advertised_routes() -> io::Result<()> {
     let Ok(folders) = fs::read_dir("/proc/sys/net/ipv6/conf") else { return Ok(()) };
     for folder in folders {
         let file = folder?.path().join("accept_ra");
-        // An interface may have gone since.
+        // The interface may have been removed in the meantime.
         if fs::read_to_string(&file).is_ok_and(|value| value.trim() == "1") {
             fs::write(&file, "2")?;
         }
@@ -229,13 +229,13 @@ pub(super) fn keep_advertised_routes() -> io::Result<()> {
     Ok(())
 }
 
-/// What `ip` says about an address that an interface does not have.
+/// The errors that `ip` prints for an address that an interface does not have.
 const NO_ADDRESS: [&str; 2] = ["Cannot assign requested address", "Address not found"];
 
 /// Adds an address to the loopback interface, or removes it.
 pub(super) async fn answer_for(address: IpAddr, wanted: bool) -> io::Result<()> {
     let range = Range::of(address).to_string();
-    let told = tell("ip", &["address", if wanted { "replace" } else { "delete" }, &range, "dev", "lo"], "").await;
+    let told = run_tool("ip", &["address", if wanted { "replace" } else { "delete" }, &range, "dev", "lo"], "").await;
     match told {
         // The interface does not have it. The second text is that of newer kernels.
         Err(error) if !wanted && NO_ADDRESS.iter().any(|text| error.to_string().contains(text)) => Ok(()),
@@ -243,13 +243,13 @@ pub(super) async fn answer_for(address: IpAddr, wanted: bool) -> io::Result<()> 
     }
 }
 
-async fn tell(program: &str, arguments: &[&str], input: &str) -> io::Result<String> {
+async fn run_tool(program: &str, arguments: &[&str], input: &str) -> io::Result<String> {
     find(program).map_err(|_| {
         io::Error::new(ErrorKind::NotFound, format!("the program {program} is missing: install the package iproute2"))
     })?;
     let arguments = arguments.iter().map(|&it| it.to_owned()).collect();
     let asked = Program { name: program.to_owned(), arguments, ..Program::default() };
-    let output = run(&asked, input.as_bytes(), LIMIT).await?.success(program)?;
+    let output = run(&asked, input.as_bytes(), COMMAND_TIMEOUT).await?.success(program)?;
     Ok(String::from_utf8_lossy(&output).into_owned())
 }
 
@@ -276,7 +276,7 @@ impl fmt::Display for Change {
                 writeln!(f, "link set {name} {}", if *is_up { "up" } else { "down" })
             }
             Entry::Address { interface, ip } => {
-                // Nobody else can have the address, and until the kernel has made sure of that, it cannot be a source.
+                // The address is known to be unique, and could not be a source during duplicate address detection.
                 let nodad = if is_set && ip.is_ipv6() { " nodad" } else { "" };
                 writeln!(f, "address {verb} {} dev {interface}{nodad}", Range::of(*ip))
             }
@@ -320,7 +320,7 @@ fn value<T: FromStr>(line: &str, key: &str) -> Option<T> {
     words.next()?.parse().ok()
 }
 
-/// Parses what `ip -details -oneline` shows about links, addresses, routes and neighbours, each on a line.
+/// Parses the output of `ip -details -oneline` for links, addresses, routes and neighbours.
 fn parse(output: &str, tunnel: &str) -> Links {
     let mut links = Links::default();
     for line in output.lines() {
@@ -349,7 +349,7 @@ fn interface(line: &str, mut words: SplitWhitespace<'_>, tunnel: &str, links: &m
         if name == tunnel {
             let mac = value(line, "link/ether").unwrap_or_default();
             let numbers = value(line, "id").zip(value(line, "dstport")).zip(value(line, "local"));
-            // Any other device of this name has to make room, too.
+            // A device of another kind with this name has to be replaced, too.
             let ((vni, port), local) = numbers.unwrap_or(((0, 0), IpAddr::from([0; 4])));
             links.entries.insert(Entry::Tunnel(Tunnel { name: name.clone(), is_up, vni, port, local, mac, mtu }));
         }
@@ -396,7 +396,7 @@ fn machine(line: &str, tunnel: &str) -> Option<Entry> {
 mod tests {
     use super::*;
 
-    const SHOWN: &str = r"1: lo: <LOOPBACK,UP,LOWER_UP> mtu 65536 state UP\    link/loopback 00:00:00:00:00:00 brd 00:00:00:00:00:00
+    const IP_OUTPUT: &str = r"1: lo: <LOOPBACK,UP,LOWER_UP> mtu 65536 state UP\    link/loopback 00:00:00:00:00:00 brd 00:00:00:00:00:00
 3: eth0@d1: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1500 state UP\    link/ether a6:45:d7:ce:f4:94 brd ff:ff:ff:ff:ff:ff
 4: pods: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1450 state UP\    link/ether 02:00:c0:00:02:02 brd ff:ff:ff:ff:ff:ff\    vxlan id 7 local 192.0.2.2 srcport 0 0 dstport 8472 nolearning ttl auto ageing 300 noudpcsum noudp6zerocsumtx noudp6zerocsumrx addrgenmode none numtxqueues 1 numrxqueues 1
 1: lo    inet 127.0.0.1/8 scope host lo\
@@ -419,50 +419,41 @@ fd42:0:0:2:: dev pods lladdr 02:00:c0:00:02:03 PERMANENT
 192.0.2.9 dev eth0 lladdr 02:00:00:00:00:09 PERMANENT
 ";
 
-    /// Returns the commands that would make what was read.
+    /// Returns the commands that set or remove the entries.
     fn commands(entries: &BTreeSet<Entry>, is_set: bool) -> String {
         let change = |entry: &Entry| if is_set { Change::Set(entry.clone()) } else { Change::Remove(entry.clone()) };
         entries.iter().map(|entry| change(entry).to_string()).collect()
     }
 
     #[test]
-    fn what_is_read_can_be_made_again() {
-        let mut links = parse(SHOWN, "pods");
+    fn parsed_entries_can_be_recreated() {
+        let mut links = parse(IP_OUTPUT, "pods");
         links.entries.extend(machine("02:00:c0:00:02:03 dst 192.0.2.3 self permanent", "pods"));
         assert_eq!(
             commands(&links.entries, true),
-            "link add pods address 02:00:c0:00:02:02 mtu 1450 type vxlan id 7 dstport 8472 local 192.0.2.2 nolearning noudpcsum\n\
-             link set pods addrgenmode none\n\
-             link set pods up\n\
-             address replace 10.42.1.0/32 dev pods\n\
-             route replace unreachable 10.42.1.0/24 proto 119\n\
-             route replace 10.42.2.0/24 via 10.42.2.0 dev pods src 10.42.1.0 proto 119 onlink\n\
-             route replace unreachable 10.99.0.0/24 proto 0\n\
-             route replace 192.0.2.0/24 dev eth0 src 192.0.2.2 proto 0\n\
-             route replace 198.51.100.2/32 dev eth0 src 198.51.100.1 proto 0\n\
-             route replace fd11::/64 dev eth0 proto 0\n\
-             route replace unreachable fd42:0:0:1::/64 proto 119\n\
-             neighbour replace 10.42.2.0 lladdr 02:00:c0:00:02:03 dev pods nud permanent\n\
-             neighbour replace fd42:0:0:2:: lladdr 02:00:c0:00:02:03 dev pods nud permanent\n\
-             fdb replace 02:00:c0:00:02:03 dev pods dst 192.0.2.3\n"
+            "link add pods address 02:00:c0:00:02:02 mtu 1450 type vxlan id 7 dstport 8472 local 192.0.2.2 nolearning \
+             noudpcsum\nlink set pods addrgenmode none\nlink set pods up\naddress replace 10.42.1.0/32 dev \
+             pods\nroute replace unreachable 10.42.1.0/24 proto 119\nroute replace 10.42.2.0/24 via 10.42.2.0 dev \
+             pods src 10.42.1.0 proto 119 onlink\nroute replace unreachable 10.99.0.0/24 proto 0\nroute replace \
+             192.0.2.0/24 dev eth0 src 192.0.2.2 proto 0\nroute replace 198.51.100.2/32 dev eth0 src 198.51.100.1 \
+             proto 0\nroute replace fd11::/64 dev eth0 proto 0\nroute replace unreachable fd42:0:0:1::/64 proto \
+             119\nneighbour replace 10.42.2.0 lladdr 02:00:c0:00:02:03 dev pods nud permanent\nneighbour replace \
+             fd42:0:0:2:: lladdr 02:00:c0:00:02:03 dev pods nud permanent\nfdb replace 02:00:c0:00:02:03 dev pods dst \
+             192.0.2.3\n"
         );
         links.entries.retain(|entry| !matches!(entry, Entry::Route(route) if route.protocol != 119));
         assert_eq!(
             commands(&links.entries, false),
-            "link delete pods\n\
-             address delete 10.42.1.0/32 dev pods\n\
-             route delete unreachable 10.42.1.0/24 proto 119\n\
-             route delete 10.42.2.0/24 via 10.42.2.0 dev pods src 10.42.1.0 proto 119\n\
-             route delete unreachable fd42:0:0:1::/64 proto 119\n\
-             neighbour delete 10.42.2.0 dev pods\n\
-             neighbour delete fd42:0:0:2:: dev pods\n\
-             fdb delete 02:00:c0:00:02:03 dev pods dst 192.0.2.3\n"
+            "link delete pods\naddress delete 10.42.1.0/32 dev pods\nroute delete unreachable 10.42.1.0/24 proto \
+             119\nroute delete 10.42.2.0/24 via 10.42.2.0 dev pods src 10.42.1.0 proto 119\nroute delete unreachable \
+             fd42:0:0:1::/64 proto 119\nneighbour delete 10.42.2.0 dev pods\nneighbour delete fd42:0:0:2:: dev \
+             pods\nfdb delete 02:00:c0:00:02:03 dev pods dst 192.0.2.3\n"
         );
     }
 
     #[test]
     fn interfaces_have_their_addresses_and_neighbours() {
-        let links = parse(SHOWN, "pods");
+        let links = parse(IP_OUTPUT, "pods");
         let of = |it: &Interface| {
             let addresses = it.addresses.iter().map(|(ip, range)| format!(" {ip} in {range}")).collect::<String>();
             format!("{} {} {}{addresses}", it.name, it.is_up, it.mtu)

@@ -23,17 +23,17 @@ pub trait Network: Send + Sync {
     /// Reads the addresses of all interfaces and the default routes.
     ///
     /// # Errors
-    /// Those of the kernel.
+    /// Returns kernel errors.
     fn addresses(&self) -> BoxFuture<'_, io::Result<Addresses>>;
 
-    /// Sets a parameter of the kernel.
+    /// Sets a kernel parameter.
     ///
     /// # Errors
     /// `NotFound` if the kernel lacks it, naming the module to load; `PermissionDenied`.
     fn set(&self, setting: Setting, value: u32) -> BoxFuture<'_, io::Result<()>>;
 
-    /// Lets packets from and to `range` pass even if the machine's firewall drops forwarded packets by default. Safe to
-    /// repeat: do so from time to time, since a firewall that restarts forgets it.
+    /// Allows packets from and to `range` even if the machine's firewall drops forwarded packets by default.
+    /// Idempotent: call it periodically, since a firewall that restarts loses the rules.
     ///
     /// # Errors
     /// The error output of the program that controls the firewall; `NotFound`, naming the package to install, if there
@@ -43,36 +43,36 @@ pub trait Network: Send + Sync {
     /// Undoes [`allow_forwarding`](Self::allow_forwarding). Safe to repeat.
     ///
     /// # Errors
-    /// Those of [`allow_forwarding`](Self::allow_forwarding).
+    /// Same as [`allow_forwarding`](Self::allow_forwarding).
     fn disallow_forwarding(&self, range: Range) -> BoxFuture<'_, io::Result<()>>;
 
-    /// Reads all interfaces and routes, and what belongs to the VXLAN device `tunnel`, if there is one.
+    /// Reads all interfaces and routes, and the entries of the VXLAN device `tunnel` if it exists.
     ///
     /// # Errors
     /// The error output of the program that shows them; `NotFound`, naming the package to install, if there is none.
     fn links<'a>(&'a self, tunnel: &'a str) -> BoxFuture<'a, io::Result<Links>>;
 
-    /// Changes routes, and what belongs to VXLAN devices. Goes on after a change that fails.
+    /// Changes routes and VXLAN entries. Continues after a change fails.
     ///
     /// # Errors
-    /// Those of [`links`](Self::links). [`links`](Self::links) then shows what has changed.
+    /// Same as [`links`](Self::links), which then shows the changes that were applied.
     fn change_links<'a>(&'a self, changes: &'a [Change]) -> BoxFuture<'a, io::Result<()>>;
 
-    /// Makes this machine answer for `address`, or no longer, on its loopback interface. Safe to repeat.
+    /// Adds `address` to the loopback interface, or removes it. Safe to repeat.
     ///
     /// # Errors
-    /// Those of [`links`](Self::links).
+    /// Same as [`links`](Self::links).
     fn answer_for(&self, address: IpAddr, wanted: bool) -> BoxFuture<'_, io::Result<()>>;
 
     /// Lets interfaces keep the IPv6 routes that routers advertise to them. Call it before setting
     /// [`Setting::ForwardIpv6`], which otherwise removes them.
     ///
     /// # Errors
-    /// Those of the kernel.
+    /// Returns kernel errors.
     fn keep_advertised_routes(&self) -> BoxFuture<'_, io::Result<()>>;
 
-    /// Replaces the whole content of the table `name` of family inet in one transaction. `rules` is the text that
-    /// nft(8) has between a table's braces.
+    /// Replaces the whole content of the table `name` of family inet in one transaction. `rules` is the table's body in
+    /// the syntax of nft(8).
     ///
     /// # Errors
     /// The error output of nft, after which nothing has changed; `NotFound`, naming the package to install, without
@@ -82,39 +82,39 @@ pub trait Network: Send + Sync {
     /// Applies a script of nft(8) in one transaction. It changes only the table `name` of family inet, which exists.
     ///
     /// # Errors
-    /// Those of [`set_table`](Self::set_table).
+    /// Same as [`set_table`](Self::set_table).
     fn change_table<'a>(&'a self, name: &'a str, script: &'a str) -> BoxFuture<'a, io::Result<()>>;
 
     /// Returns the number of rules in a chain of the table `name`, or `None` if there is no such chain. This takes
-    /// microseconds, so it is the way to notice that somebody flushed the table.
+    /// microseconds, so use it to detect that the table was flushed.
     ///
     /// # Errors
-    /// Those of the kernel, such as `PermissionDenied`.
+    /// Returns kernel errors, such as `PermissionDenied`.
     fn count_rules<'a>(&'a self, name: &'a str, chain: &'a str) -> BoxFuture<'a, io::Result<Option<u32>>>;
 
     /// Returns the table `name` of family inet as nft(8) prints it, or `None` if there is none.
     ///
     /// # Errors
-    /// Those of [`set_table`](Self::set_table).
+    /// Same as [`set_table`](Self::set_table).
     fn table<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<Option<String>>>;
 
     /// Removes the table `name` of family inet. Succeeds if it is already gone.
     ///
     /// # Errors
-    /// Those of [`set_table`](Self::set_table).
+    /// Same as [`set_table`](Self::set_table).
     fn remove_table<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<()>>;
 
     /// Returns all connections of a protocol that the kernel tracks.
     ///
     /// # Errors
-    /// Those of the kernel, such as `PermissionDenied`.
+    /// Returns kernel errors, such as `PermissionDenied`.
     fn connections(&self, protocol: Protocol) -> BoxFuture<'_, io::Result<Vec<Connection>>>;
 
-    /// Makes the kernel forget connections: the next packet of each counts as the first of a new one, and is redirected
-    /// as the rules now say. Returns the number of those that it still knew.
+    /// Deletes conntrack entries. The next packet of each starts a new connection, and is redirected by the current
+    /// rules. Returns how many entries still existed.
     ///
     /// # Errors
-    /// Those of the kernel, such as `PermissionDenied`.
+    /// Returns kernel errors, such as `PermissionDenied`.
     fn forget_connections(&self, connections: Vec<Connection>) -> BoxFuture<'_, io::Result<usize>>;
 }
 

@@ -11,7 +11,7 @@ use std::io::{self, ErrorKind, Read, Write};
 
 const REQUEST: u16 = 1;
 const ACKNOWLEDGE: u16 = 4;
-/// Asks for all objects instead of one.
+/// Requests all objects instead of one.
 pub(super) const DUMP: u16 = 0x300;
 
 const ERROR: u16 = 2;
@@ -23,8 +23,8 @@ const NESTED: u16 = 0x8000;
 /// Bits of an attribute's type that are flags.
 const FLAGS: u16 = 0xc000;
 
-/// Size of the buffer for answers: the kernel sends at most this much at once.
-const BUFFER: usize = 1 << 16;
+/// Size of the receive buffer: the kernel sends at most this much at once.
+const BUFFER_BYTES: usize = 1 << 16;
 
 /// A connection to one subsystem of the kernel.
 pub(super) struct Netlink {
@@ -36,13 +36,13 @@ pub(super) struct Netlink {
 impl Netlink {
     pub(super) fn open(protocol: SockProtocol) -> io::Result<Netlink> {
         let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;
-        Ok(Netlink { socket: socket.into(), buffer: vec![0; BUFFER], sequence: 0 })
+        Ok(Netlink { socket: socket.into(), buffer: vec![0; BUFFER_BYTES], sequence: 0 })
     }
 
-    /// Sends a request and calls `each` with the payload of every message of the answer.
+    /// Sends a request and calls `each` with the payload of every response message.
     ///
     /// # Errors
-    /// The kernel's answer, such as `NotFound`.
+    /// Returns the kernel's error, such as `NotFound`.
     pub(super) fn request(
         &mut self,
         kind: u16,
@@ -93,7 +93,7 @@ fn split(messages: &[u8]) -> Option<(u16, u32, &[u8], &[u8])> {
 
 /// Appends an attribute.
 pub(super) fn put(payload: &mut Vec<u8>, kind: u16, value: &[u8]) {
-    // No value of ours is longer than a name.
+    // All values that this crate sends are short.
     let length = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
     payload.extend(length.to_ne_bytes());
     payload.extend(kind.to_ne_bytes());
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attributes_are_found_among_others_and_cut_ones_are_not() {
+    fn attributes_are_found_unless_truncated() {
         let mut payload = Vec::new();
         put(&mut payload, 1, b"abc");
         put_nested(&mut payload, 2, |inner| put(inner, 3, &[7]));

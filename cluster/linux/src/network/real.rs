@@ -12,8 +12,8 @@ use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Time limit of nft: a table of many thousand rules takes seconds.
-const LIMIT: Duration = Duration::from_secs(60);
+/// Timeout of nft. A table of many thousand rules takes seconds.
+const NFT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The kernel's network.
 pub struct Real;
@@ -86,7 +86,9 @@ impl Network for Real {
     }
 
     fn set_table<'a>(&'a self, name: &'a str, rules: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        Box::pin(async move { transact(&format!("{}table inet {name} {{\n{rules}\n}}\n", without(name)?)).await })
+        Box::pin(
+            async move { transact(&format!("{}table inet {name} {{\n{rules}\n}}\n", removal_script(name)?)).await },
+        )
     }
 
     fn change_table<'a>(&'a self, _name: &'a str, script: &'a str) -> BoxFuture<'a, io::Result<()>> {
@@ -109,7 +111,7 @@ impl Network for Real {
     }
 
     fn remove_table<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        Box::pin(async move { transact(&without(name)?).await })
+        Box::pin(async move { transact(&removal_script(name)?).await })
     }
 
     fn connections(&self, protocol: Protocol) -> BoxFuture<'_, io::Result<Vec<Connection>>> {
@@ -122,14 +124,14 @@ impl Network for Real {
 }
 
 /// Returns a script that removes a table. It creates the table first, so that it also succeeds if there is none.
-fn without(name: &str) -> io::Result<String> {
+fn removal_script(name: &str) -> io::Result<String> {
     if name.is_empty() || !name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_' || it == '-') {
         return Err(io::Error::new(ErrorKind::InvalidInput, format!("{name:?} is not a valid table name")));
     }
     Ok(format!("table inet {name}\ndelete table inet {name}\n"))
 }
 
-/// Runs a script of nft, which applies all of it or nothing.
+/// Runs an nft script atomically.
 async fn transact(script: &str) -> io::Result<()> {
     let output = nft(&["-f", "-"], script).await?;
     let is_denied = String::from_utf8_lossy(&output.errors).contains("Operation not permitted");
@@ -143,5 +145,5 @@ async fn nft(arguments: &[&str], input: &str) -> io::Result<Output> {
     find("nft").map_err(|_| missing_nft())?;
     let arguments = arguments.iter().map(|&it| it.to_owned()).collect();
     let nft = Program { name: "nft".to_owned(), arguments, ..Program::default() };
-    run(&nft, input.as_bytes(), LIMIT).await
+    run(&nft, input.as_bytes(), NFT_TIMEOUT).await
 }

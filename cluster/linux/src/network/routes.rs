@@ -10,8 +10,8 @@ const REJECT: u32 = 0x200;
 
 /// Returns the default routes: first those of IPv4, then those of IPv6, each by ascending metric.
 pub(super) fn defaults(ipv4: &str, ipv6: &str) -> Vec<Route> {
-    let mut ipv4: Vec<Route> = ipv4.lines().skip(1).filter_map(of_ipv4).collect();
-    let mut ipv6: Vec<Route> = ipv6.lines().filter_map(of_ipv6).collect();
+    let mut ipv4: Vec<Route> = ipv4.lines().skip(1).filter_map(parse_ipv4).collect();
+    let mut ipv6: Vec<Route> = ipv6.lines().filter_map(parse_ipv6).collect();
     ipv4.sort_by_key(|route| route.metric);
     ipv6.sort_by_key(|route| route.metric);
     ipv4.append(&mut ipv6);
@@ -23,7 +23,7 @@ fn hex(text: &str) -> Option<u32> {
 }
 
 /// Parses `Iface Destination Gateway Flags RefCnt Use Metric Mask ...`. Addresses are in the processor's byte order.
-fn of_ipv4(line: &str) -> Option<Route> {
+fn parse_ipv4(line: &str) -> Option<Route> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let [interface, destination, gateway, flags, _, _, metric, mask, ..] = fields.as_slice() else {
         return None;
@@ -34,7 +34,7 @@ fn of_ipv4(line: &str) -> Option<Route> {
 }
 
 /// Parses `destination prefix source prefix gateway metric references uses flags interface`.
-fn of_ipv6(line: &str) -> Option<Route> {
+fn parse_ipv6(line: &str) -> Option<Route> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let [_, prefix, _, _, gateway, metric, _, _, flags, interface] = fields.as_slice() else {
         return None;
@@ -51,15 +51,14 @@ mod tests {
 
     #[test]
     fn default_routes_are_found_and_the_best_comes_first() {
-        let ipv4 = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
-                    eth1 00000000 010200C0 0003 0 0 600 00000000 0 0 0\n\
-                    eth0 00000000 020200C0 0003 0 0 100 00000000 0 0 0\n\
-                    eth0 000200C0 00000000 0001 0 0 0 00FFFFFF 0 0 0\n";
+        let ipv4 = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\neth1 00000000 010200C0 \
+                    0003 0 0 600 00000000 0 0 0\neth0 00000000 020200C0 0003 0 0 100 00000000 0 0 0\neth0 000200C0 \
+                    00000000 0001 0 0 0 00FFFFFF 0 0 0\n";
         let (any, gateway) = ("00000000000000000000000000000000", "fe800000000000000000000000000001");
         let ipv6 = format!(
-            "{any} 00 {any} 00 {gateway} 00000400 00000002 00000000 00000003 eth0\n\
-             {any} 00 {any} 00 {any} ffffffff 00000001 00000000 00200200 lo\n\
-             fd000000000000000000000000000000 40 {any} 00 {any} 00000100 00000001 00000000 00000001 eth0\n"
+            "{any} 00 {any} 00 {gateway} 00000400 00000002 00000000 00000003 eth0\n{any} 00 {any} 00 {any} ffffffff \
+             00000001 00000000 00200200 lo\nfd000000000000000000000000000000 40 {any} 00 {any} 00000100 00000001 \
+             00000000 00000001 eth0\n"
         );
         let found: Vec<String> =
             defaults(ipv4, &ipv6).iter().map(|it| format!("{} {} {}", it.interface, it.gateway, it.metric)).collect();

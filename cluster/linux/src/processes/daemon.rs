@@ -1,6 +1,6 @@
-//! A program that outlives the agent that started it, and that a later agent finds again.
+//! A program that outlives the agent that started it, and that a later agent adopts.
 //!
-//! The process is noted in a file, which belongs in a folder that a reboot clears.
+//! The process is recorded in a PID file, which belongs in a directory that is cleared on reboot.
 
 use super::{Exit, Process, Processes, Program, Signal};
 use rt::fs;
@@ -10,13 +10,13 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Interval of checks whether a process that was told to stop has ended.
-const LOOK_SOON: Duration = Duration::from_millis(20);
+/// Interval between checks whether a signalled process has exited.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum size of the PID file: a PID and a start time.
-const NOTE_BYTES: usize = 100;
-/// What follows the name of the note in those of retired processes, before their PIDs.
+const MAX_PID_FILE_BYTES: usize = 100;
+/// Separator between the PID file's name and the PID, in the file names of retired processes.
 const RETIRED: &str = ".retired-";
-const NOTE_MODE: u32 = 0o644;
+const PID_FILE_MODE: u32 = 0o644;
 const LOG_MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o755;
 
@@ -24,14 +24,14 @@ const DIR_MODE: u32 = 0o755;
 pub struct Daemon {
     processes: Arc<dyn Processes>,
     program: Program,
-    /// Path of the file that names the process that was started last.
+    /// Path of the PID file of the last started process.
     note: String,
     process: Mutex<Option<Process>>,
 }
 
 impl Daemon {
-    /// Creates the daemon of `program`, which is started in a session of its own. It is neither looked up nor started
-    /// yet. `note` is the path of a file, whose folder is created if necessary.
+    /// Creates the daemon of `program`, which runs in its own session. It is neither looked up nor started yet. `note`
+    /// is the path of the PID file, whose directory is created if necessary.
     pub fn new(processes: Arc<dyn Processes>, program: Program, note: &str) -> Daemon {
         let program = Program { detached: true, ..program };
         Daemon { processes, program, note: note.to_owned(), process: Mutex::default() }
@@ -42,10 +42,10 @@ impl Daemon {
         *rt::lock(&self.process)
     }
 
-    /// Looks up the process that was noted last, by this agent or an earlier one.
+    /// Looks up the process in the PID file, which this agent or an earlier one wrote.
     pub fn find(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let note = fs::read(&self.note, NOTE_BYTES).await.unwrap_or_default();
+            let note = fs::read(&self.note, MAX_PID_FILE_BYTES).await.unwrap_or_default();
             let found = match parse(&String::from_utf8_lossy(&note)) {
                 Some(process) if self.processes.is_running(process).await => Some(process),
                 _ => None,
@@ -54,23 +54,23 @@ impl Daemon {
         })
     }
 
-    /// Returns whether the process runs.
+    /// Returns whether the process is running.
     pub async fn is_running(&self) -> bool {
         let Some(process) = self.process() else { return false };
-        // A child of this agent that has ended remains as a zombie until its exit status is read.
+        // An exited child of this agent remains a zombie until its exit status is read.
         let has_ended = self.processes.exit(process).await.is_ok_and(|exit| exit.is_some());
         !has_ended && self.processes.is_running(process).await
     }
 
-    /// Returns how the process has ended, if it has and this agent started it.
+    /// Returns the exit status, if the process has exited and this agent started it.
     pub async fn exit(&self) -> Option<Exit> {
         self.processes.exit(self.process()?).await.ok().flatten()
     }
 
-    /// Starts the program, whether or not it runs already, and notes its process.
+    /// Starts the program, even if it is already running, and writes the PID file.
     ///
     /// # Errors
-    /// Those of [`Processes::start`], and those of writing the note.
+    /// Fails if [`Processes::start`] does, or if the PID file cannot be written.
     pub fn start(&self) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
             let process = self.processes.start(&self.program).await?;
@@ -81,17 +81,17 @@ impl Daemon {
                 if let Some((folder, _)) = self.note.rsplit_once('/') {
                     fs::create_dir_all(folder, DIR_MODE).await?;
                 }
-                fs::write(&unfinished, text, NOTE_MODE).await?;
+                fs::write(&unfinished, text, PID_FILE_MODE).await?;
                 fs::rename(&unfinished, &self.note).await
             };
             noted.await.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.note)))
         })
     }
 
-    /// Lets the process run on beside the next one, as one of the [`predecessors`](Self::predecessors).
+    /// Lets the process keep running alongside the next one, as one of the [`predecessors`](Self::predecessors).
     ///
     /// # Errors
-    /// Those of renaming the note.
+    /// Fails if the PID file cannot be renamed.
     pub async fn retire(&self) -> io::Result<()> {
         if let Some(process) = self.process() {
             fs::rename(&self.note, &format!("{}{RETIRED}{}", self.note, process.pid)).await?;
@@ -100,7 +100,7 @@ impl Daemon {
         Ok(())
     }
 
-    /// Returns the processes that were retired and still run, and forgets the others.
+    /// Returns the retired processes that are still running, and removes the PID files of the others.
     pub fn predecessors(&self) -> BoxFuture<'_, Vec<Daemon>> {
         Box::pin(async move {
             let Some((folder, name)) = self.note.rsplit_once('/') else { return Vec::new() };
@@ -121,26 +121,26 @@ impl Daemon {
         })
     }
 
-    /// Empties the program's log if it has grown beyond `limit` bytes.
+    /// Truncates the program's log if it has grown beyond `limit` bytes.
     pub fn trim_log(&self, limit: u64) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let log = &self.program.log;
             if fs::metadata(log).await.is_ok_and(|log| log.length > limit) {
-                // If it fails, the next look tries again.
+                // If it fails, the next call tries again.
                 let _ = fs::write(log, "", LOG_MODE).await;
             }
         })
     }
 
-    /// Asks the process to end, and kills it after `limit`. Returns when it has ended.
+    /// Sends SIGTERM, and kills the process after `limit`. Returns when it has exited.
     pub fn stop(&self, limit: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let Some(process) = self.process() else { return };
             let began = Instant::now();
-            // It may have ended just now.
+            // It may have just exited.
             let _ = self.processes.signal(process, Signal::Terminate).await;
             while self.is_running().await {
-                sleep(LOOK_SOON).await;
+                sleep(EXIT_POLL_INTERVAL).await;
                 if began.elapsed() >= limit {
                     let _ = self.processes.signal(process, Signal::Kill).await;
                 }
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs setsid"]
-    fn a_later_agent_finds_the_process_and_ends_it() {
+    fn a_later_agent_finds_the_process_and_stops_it() {
         needs::programs(&["setsid"]);
         rt::task::block_on(async {
             let note = std::env::temp_dir().join(format!("daemon-{}", std::process::id()));
@@ -180,7 +180,7 @@ mod tests {
             // The process is a child of this test, which has to read its exit status.
             let ended = async {
                 while first.is_running().await {
-                    sleep(LOOK_SOON).await
+                    sleep(EXIT_POLL_INTERVAL).await
                 }
             };
             tokio::join!(later.stop(Duration::from_secs(60)), ended);

@@ -1,4 +1,4 @@
-//! Programs that the node agent starts: a container runtime, and small ones whose output it reads.
+//! Programs that the node agent starts: a container runtime, and helper commands whose output it reads.
 
 mod daemon;
 mod real;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-/// Processes that run beside this one.
+/// An interface for starting and controlling other processes.
 pub trait Processes: Send + Sync {
     /// Starts a program and returns at once.
     ///
@@ -22,39 +22,39 @@ pub trait Processes: Send + Sync {
     /// `NotFound`, naming the program; `PermissionDenied`.
     fn start<'a>(&'a self, program: &'a Program) -> BoxFuture<'a, io::Result<Process>>;
 
-    /// Runs a program to its end with `input` as its standard input, for at most `limit`.
+    /// Runs a program to completion with `input` as its standard input, for at most `limit`.
     ///
     /// # Errors
     /// Those of [`start`](Self::start); `TimedOut` after `limit`, when the program is killed. A program that fails is
     /// not an error here.
     fn run<'a>(&'a self, program: &'a Program, input: &'a [u8], limit: Duration) -> BoxFuture<'a, io::Result<Output>>;
 
-    /// Returns whether `process` still runs. Another process that has its PID by now does not count.
+    /// Returns whether `process` is still running. Another process that has reused its PID does not count.
     fn is_running(&self, process: Process) -> BoxFuture<'_, bool>;
 
     /// Sends a signal.
     ///
     /// # Errors
-    /// `NotFound` if `process` has ended, even if another process has its PID by now.
+    /// `NotFound` if `process` has exited, even if another process has reused its PID.
     fn signal(&self, process: Process, signal: Signal) -> BoxFuture<'_, io::Result<()>>;
 
-    /// Returns how a process has ended, or `None` while it runs.
+    /// Returns the exit status of a process, or `None` while it is running.
     ///
     /// # Errors
     /// `NotFound` for a process that was started by an earlier agent and not by this one.
     fn exit(&self, process: Process) -> BoxFuture<'_, io::Result<Option<Exit>>>;
 }
 
-/// A program to start, and its surroundings.
+/// A program to start, with its arguments and environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Program {
-    /// Path of the program, or a name that is looked up in `PATH` and the folders of system programs.
+    /// Path of the program, or a name that is looked up in `PATH` and the system directories.
     pub name: String,
     /// Arguments, without the program's name.
     pub arguments: Vec<String>,
     /// Environment variables, in addition to those of this process.
     pub environment: BTreeMap<String, String>,
-    /// Working folder; that of this process if empty.
+    /// Working directory; that of this process if empty.
     pub folder: String,
     /// File to which output and errors are appended. If empty, both are discarded.
     pub log: String,
@@ -75,22 +75,22 @@ pub struct Process {
 pub enum Signal {
     /// SIGHUP: asks a process to reload its configuration.
     Hangup,
-    /// SIGTERM: asks a process to end.
+    /// SIGTERM: asks a process to exit.
     Terminate,
-    /// SIGKILL: ends a process, whatever it does.
+    /// SIGKILL: terminates a process unconditionally.
     Kill,
 }
 
 /// Exit status of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// The process ended by itself, with this code.
+    /// The process exited with this code.
     Code(i32),
-    /// The signal of this number ended the process.
+    /// The process was terminated by this signal.
     Signal(i32),
 }
 
-/// Exit status and output of a program that has ended.
+/// Exit status and output of a finished program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Output {
     pub exit: Exit,

@@ -12,8 +12,8 @@ use std::process::{Child, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// Number of children to remember. Beyond that, those that have ended are forgotten.
-const CHILDREN_MAX: usize = 100;
+/// Maximum number of children to track. Beyond that, those that have exited are dropped.
+const MAX_CHILDREN: usize = 100;
 
 /// The kernel's processes.
 #[derive(Clone, Default)]
@@ -40,7 +40,7 @@ impl Processes for Real {
             let pid = child.id();
             let process = Process { pid, started: start_of(pid).unwrap_or(0) };
             let mut children = this.children();
-            if children.len() >= CHILDREN_MAX {
+            if children.len() >= MAX_CHILDREN {
                 children.retain(|_, started| matches!(started.child.try_wait(), Ok(None)));
             }
             children.insert(pid, Started { process, child });
@@ -53,7 +53,7 @@ impl Processes for Real {
     }
 
     fn is_running(&self, process: Process) -> BoxFuture<'_, bool> {
-        Box::pin(async move { runs(process) })
+        Box::pin(async move { is_alive(process) })
     }
 
     fn signal(&self, process: Process, signal: Signal) -> BoxFuture<'_, io::Result<()>> {
@@ -63,7 +63,7 @@ impl Processes for Real {
             // The descriptor stays with this process even if its PID is reused, so check its identity after opening
             // it.
             let held = pidfd_open(pid, PidfdFlags::empty()).map_err(|_| gone())?;
-            if !runs(process) {
+            if !is_alive(process) {
                 return Err(gone());
             }
             let signal = match signal {
@@ -91,7 +91,7 @@ fn start_of(pid: u32) -> Option<u64> {
     started(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
 }
 
-fn runs(process: Process) -> bool {
+fn is_alive(process: Process) -> bool {
     start_of(process.pid) == Some(process.started)
 }
 
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs setsid"]
-    fn a_process_is_known_until_it_has_ended_and_no_other_is_taken_for_it() {
+    fn a_process_is_tracked_until_it_exits_despite_pid_reuse() {
         needs::programs(&["setsid"]);
         rt::task::block_on(async {
             let processes = Real::default();
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_run_with_more_input_than_pipes_hold_and_not_for_ever() {
+    fn programs_accept_large_input_and_time_out() {
         rt::task::block_on(async {
             let processes = Real::default();
             let input = vec![b'x'; 1 << 20];

@@ -1,4 +1,4 @@
-//! Lookup of programs, and running them to their end.
+//! Finds programs, and runs them to completion.
 
 use super::{Exit, Output, Program};
 use crate::blocking;
@@ -10,9 +10,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-/// Folders of system programs, which some users' `PATH` leaves out.
-const SYSTEM_FOLDERS: &str = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
-/// Permission bits of a log, which may contain what only its owner should know.
+/// Directories of system programs, which some users' `PATH` omits.
+const SYSTEM_DIRS: &str = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
+/// Permission bits of a log, which may contain sensitive data.
 const LOG_MODE: u32 = 0o600;
 
 /// Finds a program's path.
@@ -24,7 +24,7 @@ pub(crate) fn find(name: &str) -> io::Result<String> {
     let found = if name.contains('/') {
         Some(name.to_owned()).filter(is_program)
     } else {
-        let folders = path.split(':').chain(SYSTEM_FOLDERS.split(':')).filter(|folder| folder.starts_with('/'));
+        let folders = path.split(':').chain(SYSTEM_DIRS.split(':')).filter(|folder| folder.starts_with('/'));
         folders.map(|folder| format!("{folder}/{name}")).find(is_program)
     };
     found.ok_or_else(|| io::Error::new(ErrorKind::NotFound, format!("the program {name:?} is not installed")))
@@ -34,7 +34,7 @@ pub(crate) fn find(name: &str) -> io::Result<String> {
 pub(super) fn command(program: &Program) -> io::Result<Command> {
     let path = find(&program.name)?;
     let mut command = if program.detached {
-        // The standard library has no safe way to start a session. `setsid` does it, and then becomes the program.
+        // The standard library has no safe way to start a session. `setsid` does it, and then execs the program.
         let mut command = Command::new(find("setsid")?);
         command.arg(path);
         command
@@ -64,7 +64,7 @@ pub(super) fn exit(status: ExitStatus) -> Exit {
     }
 }
 
-/// Runs a program to its end, for at most `limit`.
+/// Runs a program to completion, for at most `limit`.
 pub(crate) async fn run(program: &Program, input: &[u8], limit: Duration) -> io::Result<Output> {
     let (program, input) = (program.clone(), input.to_vec());
     let name = program.name.clone();
@@ -76,7 +76,7 @@ pub(crate) async fn run(program: &Program, input: &[u8], limit: Duration) -> io:
     let pid = Pid::from_child(&child);
     // Write the input while reading the output: a program may write before it has read everything.
     if let Some(mut stdin) = child.stdin.take() {
-        // A program that does not want its input closes it. Its exit status tells whether that is an error.
+        // A program may close its input early. Its exit status shows whether that is an error.
         drop(rt::task::spawn("input", blocking("input", move || stdin.write_all(&input))));
     }
     let ended = rt::task::spawn("output", blocking("output", move || child.wait_with_output()));
@@ -87,7 +87,7 @@ pub(crate) async fn run(program: &Program, input: &[u8], limit: Duration) -> io:
         }
         Ok(Err(error)) => Err(io::Error::other(format!("{name}: {error}"))),
         Err(_) => {
-            // Nobody has waited for the process yet, so its PID still belongs to it.
+            // The process has not been reaped yet, so its PID still belongs to it.
             let _ = kill_process(pid, Signal::KILL);
             Err(io::Error::new(ErrorKind::TimedOut, format!("{name} was killed after {limit:?}")))
         }

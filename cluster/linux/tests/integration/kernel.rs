@@ -1,5 +1,4 @@
-//! Tests against the real kernel, as root. Each runs in namespaces of its own, which disappear with whatever it leaves
-//! behind.
+//! Tests against the real kernel, as root. Each runs in its own namespaces, so it leaves nothing behind.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use std::io::{self, ErrorKind};
@@ -28,7 +27,7 @@ fn sh(script: &str) -> String {
 
 #[test]
 #[ignore = "needs root"]
-fn mounts_do_what_was_asked_and_trees_with_mounts_are_not_removed() {
+fn mount_options_apply_and_trees_with_mounts_are_not_removed() {
     isolated(|| {
         let mounts = Linux::real().mounts;
         sh("mount -t tmpfs test /mnt; mkdir -p '/mnt/a b' /mnt/data/sub /mnt/pod/volume; echo 1 >/mnt/data/f");
@@ -74,9 +73,8 @@ fn mounts_do_what_was_asked_and_trees_with_mounts_are_not_removed() {
 fn a_subpath_never_leaves_its_volume() {
     isolated(|| {
         let mounts = Linux::real().mounts;
-        sh(
-            "mount -t tmpfs test /mnt; mkdir -p /mnt/volume/in /mnt/target /mnt/secret; cd /mnt/volume; ln -s ../secret out; ln -s in link",
-        );
+        sh("mount -t tmpfs test /mnt; mkdir -p /mnt/volume/in /mnt/target /mnt/secret; cd /mnt/volume; ln -s \
+            ../secret out; ln -s in link");
         block_on(async {
             let bind = |subpath: &str| Bind { subpath: subpath.into(), create: Some(0o2750), ..Bind::default() };
             for outside in ["out", "out/new", "../secret", "/mnt/secret"] {
@@ -195,7 +193,7 @@ fn packets_of_pods_pass_firewalls_that_drop_what_they_forward() {
         ip route add default via 10.42.2.2
         iptables -P FORWARD DROP
         nft 'add table inet own; add chain inet own forward { type filter hook forward priority 5; policy drop; }'");
-        // Nobody listens there: a connection that gets through is refused at once, others time out.
+        // Nothing listens there: a connection that gets through is refused immediately, others time out.
         let reaches = || {
             let connect = ["netns", "exec", "pod1", "timeout", "1", "bash", "-c", "exec 3<>/dev/tcp/10.42.2.2/9"];
             Command::new("ip").args(connect).output().unwrap().status.code() == Some(1)
@@ -242,7 +240,7 @@ fn a_table_is_replaced_as_a_whole_or_not_at_all() {
 
 #[test]
 #[ignore = "needs root and iproute2"]
-fn an_address_can_be_given_and_taken_away_twice() {
+fn adding_and_removing_an_address_is_idempotent() {
     needs::programs(&["ip"]);
     isolated(|| {
         sh("ip link set lo up");

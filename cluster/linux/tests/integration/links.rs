@@ -35,7 +35,7 @@ fn entries() -> BTreeSet<Entry> {
 
 #[test]
 #[ignore = "needs root and iproute2"]
-fn what_is_set_is_read_and_removed() {
+fn link_entries_are_set_read_and_removed() {
     needs::programs(&["ip", "bridge"]);
     isolated(|| {
         let setup = "ip link set lo up; ip link add eth0 type veth peer name eth1; ip address add 192.0.2.2/24 dev eth0
@@ -53,13 +53,13 @@ fn what_is_set_is_read_and_removed() {
             network.change_links(&set).await.unwrap();
             assert_eq!(ours().await, wanted);
 
-            // All but the tunnel, with which most would go by themselves.
+            // Remove everything but the tunnel, whose removal would implicitly remove most entries.
             let (tunnel, others): (Vec<Entry>, Vec<Entry>) =
                 wanted.iter().cloned().partition(|it| matches!(it, Entry::Tunnel(_)));
             let remove: Vec<Change> = others.into_iter().rev().map(Change::Remove).collect();
             network.change_links(&remove).await.unwrap();
             assert_eq!(Vec::from_iter(ours().await), tunnel);
-            // A change that fails does not keep the others from being made.
+            // A failed change does not prevent the others.
             let error =
                 network.change_links(&[remove[0].clone(), Change::Remove(tunnel[0].clone())]).await.unwrap_err();
             assert!(!error.to_string().contains('\n'), "{error}");
