@@ -1,9 +1,9 @@
-//! Keeps the kernel's routes as planned.
+//! Applies the planned routes to the kernel, and keeps them in place.
 
 use crate::forwarding::{Forwarding, INGRESS_TABLE, TABLE};
 use crate::member::Member;
 use crate::plan::{Plan, changes, interface_of, plan, tunnel_mtu};
-use crate::reach::{self, Ways};
+use crate::reach::{self, PodPaths};
 use crate::view::Trouble;
 use crate::{PodNetwork, PodNetworkConfig, TUNNEL};
 use api::core::v1::Node;
@@ -18,16 +18,16 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 /// Interval at which lost routes and settings are restored.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// Time in which Nodes that change together are collected.
-const COLLECT: Duration = Duration::from_millis(100);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
+/// Delay for batching Node changes.
+const BATCH_DELAY: Duration = Duration::from_millis(100);
 
-/// Keeps the routes to the pods of all nodes up to date, for ever. They stay as they are when the future is dropped;
-/// [`remove`] removes them. With [`PodNetwork::None`], it removes what an earlier agent has left, and returns.
+/// Keeps the routes to the pods of all nodes up to date, forever. They stay as they are when the future is dropped;
+/// [`remove`] removes them. With [`PodNetwork::None`], it removes an earlier agent's routes and rules, and returns.
 pub fn run(config: PodNetworkConfig, client: Client, linux: Linux) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         if config.network == PodNetwork::None {
-            // Without the programs that make routes and rules, there are none.
+            // If the programs that create routes and rules are missing, there is nothing to remove.
             if let Err(error) = remove(&config.pods, &linux).await
                 && error.kind() != io::ErrorKind::NotFound
             {
@@ -39,13 +39,13 @@ pub fn run(config: PodNetworkConfig, client: Client, linux: Linux) -> BoxFuture<
         informers.follow::<Node>();
         let following = informers.start();
         let mut subscription = following.subscribe();
-        let ways = Ways::default();
+        let ways = PodPaths::default();
         let _asking = rt::task::spawn("podnet-reach", reach::run(ways.clone(), config.port, config.view.clone()));
         let _asking = _asking.abort_on_drop();
         let mut forwarding = Forwarding::default();
         let mut members = BTreeMap::new();
         config.view.set_up(forwarding.keep(&config, &linux).await);
-        // Until all Nodes were listed, the routes to any of them may still be needed.
+        // Until all Nodes are listed, the routes to any of them may still be needed.
         following.synced().await;
         loop {
             next(&mut subscription, &mut members).await;
@@ -70,19 +70,19 @@ pub fn run(config: PodNetworkConfig, client: Client, linux: Linux) -> BoxFuture<
     })
 }
 
-/// Waits until a node has changed in a way that matters, or until it is time to look for what was lost.
+/// Waits for a relevant change of a node, or until the next resync.
 async fn next(subscription: &mut Subscription, members: &mut BTreeMap<String, Member>) {
-    let until = Instant::now() + LOOK_EVERY;
+    let until = Instant::now() + RESYNC_INTERVAL;
     while let Ok(changes) = timeout(until - Instant::now(), subscription.next()).await {
-        // Nodes report their status all the time.
+        // Most changes are status reports, which are irrelevant here.
         if update(members, &changes) {
-            sleep(COLLECT).await;
+            sleep(BATCH_DELAY).await;
             return;
         }
     }
 }
 
-/// Returns whether anything is different.
+/// Applies changes to `members`. Returns whether anything changed.
 fn update(members: &mut BTreeMap<String, Member>, changes: &[Change]) -> bool {
     let mut is_changed = false;
     for change in changes {
@@ -97,7 +97,7 @@ fn update(members: &mut BTreeMap<String, Member>, changes: &[Change]) -> bool {
     is_changed
 }
 
-/// Makes the kernel's entries as planned, and returns the plan.
+/// Plans the kernel's entries, applies them, and returns the plan.
 async fn apply(config: &PodNetworkConfig, members: &[Member], linux: &Linux) -> Result<Plan, Trouble> {
     let explain = |error: io::Error| {
         let text = format!("cannot set up the routes to the pods of other nodes: {error}");
@@ -117,7 +117,7 @@ async fn apply(config: &PodNetworkConfig, members: &[Member], linux: &Linux) -> 
 /// repeat. Forwarding stays enabled, because others may need it.
 ///
 /// # Errors
-/// The error output of the program that failed, or the name of the package that has it.
+/// Returns the error output of the failed program, or the package to install if it is missing.
 pub fn remove<'a>(pods: &'a [Range], linux: &'a Linux) -> BoxFuture<'a, io::Result<()>> {
     Box::pin(async move {
         let links = linux.network.links(TUNNEL).await?;
@@ -131,12 +131,11 @@ pub fn remove<'a>(pods: &'a [Range], linux: &'a Linux) -> BoxFuture<'a, io::Resu
     })
 }
 
-/// Returns the size of the largest packet that a pod may send on a machine with the address `ip`, or `None` if that is
-/// up to the user's plug-in. Such a packet fits into the tunnel, so that none depends on the kernel's error message
-/// about its size.
+/// Returns the MTU of pods on a machine with the address `ip`, or `None` if the user's plugin decides it. Packets of
+/// this size fit into the tunnel, so none depends on path MTU discovery.
 ///
 /// # Errors
-/// Those of [`links`](linux::network::Network::links).
+/// Same as [`links`](linux::network::Network::links).
 pub fn pod_mtu(network: PodNetwork, ip: IpAddr, linux: &Linux) -> BoxFuture<'_, io::Result<Option<u32>>> {
     Box::pin(async move {
         if network == PodNetwork::None {

@@ -1,4 +1,4 @@
-//! Finds out which nodes have which ranges, and names those that something else uses.
+//! Assigns pod ranges to nodes, and reports the ranges that conflict with something else.
 //!
 //! **Invariant:** all nodes agree which of two nodes has a range that both claim: the one that registered first.
 
@@ -13,7 +13,7 @@ use std::net::IpAddr;
 
 const OTHER_RANGE: &str = "start the servers with another range for pods, such as --pod-cidr 10.244.0.0/16";
 
-/// Returns the ranges that nodes have for their pods, without those that something else uses, which become troubles.
+/// Returns the pod ranges of nodes. Conflicting ranges are omitted and reported as troubles.
 pub(crate) fn claims<'a>(
     config: &PodNetworkConfig,
     members: &'a [Member],
@@ -23,18 +23,18 @@ pub(crate) fn claims<'a>(
     let mut members: Vec<&Member> = members.iter().collect();
     members.sort_by_key(|member| (member.created, &member.name));
     let machine = Machine::new(&members, links);
-    // By their first addresses. They do not overlap.
+    // Keyed by first address. The ranges do not overlap.
     let mut claims: BTreeMap<IpAddr, (&Member, Range)> = BTreeMap::new();
     let mut troubles = Vec::new();
     for member in members {
         for range in &member.ranges {
             let (first, last) = (range.first(), range.last());
-            // Of all that begin before its end, the last one would be the first to overlap it.
+            // Of the ranges that start before this one ends, only the last needs to be checked for overlap.
             let before = claims.range(..=last).next_back().map(|(_, claim)| claim);
             let conflict = if let Some((other, taken)) = before.filter(|(_, taken)| taken.overlaps(*range)) {
                 Some(format!(
-                    "the range {taken} of node {}: delete the Node {}, so that it gets another range when it registers \
-                     again",
+                    "the range {taken} of node {}: delete the Node {}, so that it gets another range when it \
+                     registers again",
                     other.name, member.name
                 ))
             } else if config.services.overlaps(*range) {
@@ -54,13 +54,13 @@ pub(crate) fn claims<'a>(
     (claims.into_values().collect(), troubles)
 }
 
-/// Addresses that are taken, and networks that this machine knows.
+/// The addresses and networks that are already in use on this machine.
 struct Machine<'a> {
     /// Addresses of all nodes.
     nodes: BTreeSet<IpAddr>,
-    /// Addresses of interfaces that have neighbours, each with its network.
+    /// Addresses of interfaces that have a subnet, each with that subnet.
     near: Vec<(&'a str, IpAddr, Range)>,
-    /// Routes that other programs have made.
+    /// Routes that other programs have created.
     routes: Vec<&'a Route>,
 }
 
@@ -72,12 +72,12 @@ impl<'a> Machine<'a> {
             Entry::Route(route) => Some(route).filter(|it| it.protocol != PROTOCOL && it.interface != TUNNEL),
             Entry::Tunnel(_) | Entry::Address { .. } | Entry::Neighbour { .. } | Entry::Machine { .. } => None,
         });
-        // The plug-in gives each pod's interface an address of the range that has no neighbours.
+        // The plugin gives each pod's interface a single address from the range, without a subnet.
         Machine { nodes, near: near.filter(|(_, _, near)| !is_single(*near)).collect(), routes: routes.collect() }
     }
 
-    /// Returns what uses addresses of a range already, and the remedy. Larger networks around the range do not count:
-    /// they only lose these addresses.
+    /// Describes an existing use of a range's addresses, with the remedy. Larger networks that contain the range do not
+    /// count: they only lose these addresses.
     fn conflict(&self, range: Range, first: IpAddr, last: IpAddr, is_here: bool) -> Option<String> {
         if let Some(ip) = self.nodes.range(first..=last).next() {
             return Some(format!("the address {ip} of a node: {OTHER_RANGE}"));
@@ -86,7 +86,7 @@ impl<'a> Machine<'a> {
             return Some(format!("the network {near} of this machine's interface {interface}: {OTHER_RANGE}"));
         }
         let mut inside = self.routes.iter().filter(|it| range.prefix() <= it.to.prefix() && range.overlaps(it.to));
-        // Each pod of this node has a route to its address alone.
+        // Each pod of this node has a host route.
         let Route { to, interface, .. } = inside.find(|it| !(is_here && is_single(it.to)))?;
         let through = if interface.is_empty() { String::new() } else { format!(" through {interface}") };
         Some(format!(

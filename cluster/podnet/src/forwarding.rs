@@ -1,4 +1,4 @@
-//! Settings and rules without which no packet passes from a pod to another interface, or comes back.
+//! The kernel settings and rules needed to forward packets between pods and other interfaces.
 //!
 //! Each pod has its own interface and route, so that its packets are always routed. The kernel's settings for bridges
 //! do not matter.
@@ -18,22 +18,22 @@ pub(crate) const TABLE: &str = "seaworthy-pods";
 /// Name of the table for the Ingress controller's packets. It stays as it is until the node's range is known.
 pub(crate) const INGRESS_TABLE: &str = "seaworthy-ingress";
 const CHAIN: &str = "postrouting";
-/// Interval at which the machine's firewall is asked for our rules. That runs several programs.
-const FIREWALL_EVERY: Duration = Duration::from_secs(60);
+/// Interval between checks of our rules in the machine's firewall. Each check runs several programs.
+const FIREWALL_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The settings and rules as they were last made.
+/// The last applied settings and rules.
 #[derive(Default)]
 pub(crate) struct Forwarding {
-    /// Time at which the machine's firewall was last asked, and what it refused.
+    /// Time of the last firewall check, and its errors.
     firewall: Option<(Instant, Vec<Trouble>)>,
-    /// Number of rules in the table, once it is made.
+    /// Number of rules in the table, once it is created.
     rules: Option<u32>,
     /// The content of [`INGRESS_TABLE`].
     ingress: String,
 }
 
 impl Forwarding {
-    /// Makes what is missing. Returns what does not work.
+    /// Restores missing settings and rules. Returns the problems.
     pub(crate) async fn keep(&mut self, config: &PodNetworkConfig, linux: &Linux) -> Vec<Trouble> {
         let mut troubles = Vec::new();
         let mut note = |result: io::Result<()>, what: &str| {
@@ -50,15 +50,16 @@ impl Forwarding {
         }
         let masqueraded = self.masquerade(config, linux).await;
         note(masqueraded, "pods cannot reach addresses outside of the cluster");
-        if self.firewall.as_ref().is_none_or(|(asked, _)| asked.elapsed() >= FIREWALL_EVERY) {
+        if self.firewall.as_ref().is_none_or(|(asked, _)| asked.elapsed() >= FIREWALL_CHECK_INTERVAL) {
             self.firewall = Some((Instant::now(), open_firewall(&config.pods, linux).await));
         }
         troubles.extend(self.firewall.iter().flat_map(|(_, refused)| refused.iter().cloned()));
         troubles
     }
 
-    /// Makes the Ingress controller's packets to pods come from the gateway address of the node's `own` ranges. Nothing
-    /// else sends from it to other nodes, so their NetworkPolicies can tell the controller from masqueraded clients.
+    /// Sets the source of the Ingress controller's packets to pods to the gateway address of the node's `own` ranges.
+    /// Nothing else sends from it to other nodes, so their NetworkPolicies can distinguish the controller from
+    /// masqueraded clients.
     pub(crate) async fn identify_ingress(&mut self, pods: &[Range], own: &[Range], linux: &Linux) -> io::Result<()> {
         let rule = |own: &Range| {
             let (all, family) = (pods.iter().find(|all| all.overlaps(*own))?, if own.is_ipv4() { "ip" } else { "ip6" });
@@ -96,16 +97,16 @@ async fn open_firewall(pods: &[Range], linux: &Linux) -> Vec<Trouble> {
     troubles
 }
 
-/// Returns the rules that give packets from pods to the outside the node's address as their source. The plug-in `ptp`
-/// could do it too, but its rules for each pod triple the time that it takes.
+/// Returns the rules that masquerade packets from pods to the outside. The plugin `ptp` could do it too, but its
+/// per-pod rules triple its run time.
 fn masquerading(pods: &[Range], services: Range) -> String {
     let family = |range: &Range| if range.is_ipv4() { "ip" } else { "ip6" };
     let kept = pods.iter().chain([&services]).map(|range| format!("    {} daddr {range} return\n", family(range)));
     let changed = pods.iter().map(|range| format!("    {} saddr {range} masquerade fully-random\n", family(range)));
     let rules: String = kept.chain(changed).collect();
     format!(
-        "chain {CHAIN} {{\n    type nat hook postrouting priority srcnat;\n    ip daddr 224.0.0.0/4 return\n    \
-         ip6 daddr ff00::/8 return\n{rules}}}\n"
+        "chain {CHAIN} {{\n    type nat hook postrouting priority srcnat;\n    ip daddr 224.0.0.0/4 return\n    ip6 \
+         daddr ff00::/8 return\n{rules}}}\n"
     )
 }
 
@@ -115,7 +116,7 @@ mod tests {
     use expect_test::expect;
 
     #[test]
-    fn only_what_leaves_the_cluster_is_masqueraded() {
+    fn only_traffic_leaving_the_cluster_is_masqueraded() {
         let pods = ["10.42.0.0/16", "fd42::/48"].map(|range| range.parse().unwrap());
         expect![[r#"
             chain postrouting {

@@ -7,20 +7,20 @@
 //! ```
 //!
 //! Each node has a range of addresses for its pods, `spec.podCIDRs`. A node on the same network segment is the next hop
-//! to its pods. Packets to the pods of other nodes go through a VXLAN device, whose entries follow from the Nodes: the
-//! nodes exchange nothing. Packets keep the pod's address as their source.
+//! to its pods. Packets to the pods of other nodes go through a VXLAN device, whose entries are derived from the Nodes:
+//! the nodes exchange nothing. Packets keep the pod's address as their source.
 //!
-//! Packets that leave the cluster get the node's address as their source, also those to other nodes' own addresses: a
-//! machine outside has no route back to a pod, and a node may have a firewall that knows the nodes alone.
+//! Packets that leave the cluster get the node's address as their source, including those to other nodes' own
+//! addresses: an outside machine has no route back to a pod, and a node's firewall may allow only node addresses.
 //!
-//! An address of the node's own range that no pod has is refused as unreachable. So connections to a pod that is gone
-//! fail at once, and any node can find out whether packets get through to this one; see `reach`.
+//! An unused address in the node's own range is rejected as unreachable. So connections to a deleted pod fail
+//! immediately, and any node can check whether packets reach this one; see `reach`.
 //!
 //! Limits: nodes must reach each other at their first `InternalIP` of a family, without address translation. Packets in
 //! the tunnel are not encrypted. A machine can have nodes of one cluster only.
 //!
 //! **Invariant:** of the kernel's routes and links, only routes with the protocol number [`PROTOCOL`] and what belongs
-//! to the device [`TUNNEL`] are ever changed (`changes_only_what_is_ours`).
+//! to the device [`TUNNEL`] are ever changed (`changes_only_its_own_entries`).
 
 mod apply;
 pub mod check;
@@ -44,11 +44,11 @@ use std::sync::Arc;
 pub const TUNNEL: &str = "seaworthy-pods";
 /// Number that marks our routes as `proto` in the output of `ip route`. No other program is known to use it.
 pub const PROTOCOL: u8 = 119;
-/// Default number of the virtual network. It differs from that of other pod networks, such as flannel's 1, because two
-/// devices of a machine cannot share a number.
-const VNI: u32 = 7377;
-/// Default UDP port of the tunnel: that of Linux, which firewalls of clusters often let pass already.
-const PORT: u16 = 8472;
+/// Default VXLAN network identifier. It differs from that of other pod networks, such as flannel's 1, because two
+/// devices of a machine cannot share one.
+const DEFAULT_VNI: u32 = 7377;
+/// Default UDP port of the tunnel. It is the Linux default, which cluster firewalls often allow already.
+const DEFAULT_PORT: u16 = 8472;
 
 /// Configuration of a node's pod network.
 #[derive(Clone, Debug)]
@@ -62,11 +62,11 @@ pub struct PodNetworkConfig {
     pub pods: Vec<Range>,
     /// Range of Services.
     pub services: Range,
-    /// Number of the virtual network, the same on all nodes.
+    /// The VXLAN network identifier, the same on all nodes.
     pub vni: u32,
     /// UDP port of the tunnel, the same on all nodes.
     pub port: u16,
-    /// The view that shows what is wrong.
+    /// The view in which problems are published.
     pub view: Arc<PodNetworkView>,
 }
 
@@ -74,11 +74,11 @@ impl PodNetworkConfig {
     /// Returns a configuration with default settings.
     pub fn new(node: &str, ip: IpAddr, pods: Vec<Range>, services: Range) -> Self {
         let (network, view) = (PodNetwork::default(), Arc::default());
-        Self { network, node: node.to_owned(), ip, pods, services, vni: VNI, port: PORT, view }
+        Self { network, node: node.to_owned(), ip, pods, services, vni: DEFAULT_VNI, port: DEFAULT_PORT, view }
     }
 }
 
-/// The way in which packets reach the pods of other nodes.
+/// How packets reach the pods of other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PodNetwork {
     /// By routes to nodes on the same network segment, and by VXLAN to others.
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pod_networks_are_read_as_they_are_written() {
+    fn pod_network_names_round_trip() {
         for (network, name) in PodNetwork::ALL {
             assert_eq!((network.to_string().as_str(), name.parse()), (name, Ok(network)));
         }

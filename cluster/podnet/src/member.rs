@@ -1,4 +1,4 @@
-//! What the network needs to know of a Node.
+//! The fields of a Node that the pod network uses.
 
 use api::core::v1::Node;
 use api::{ObjectExt, Timestamp, is_node_ready};
@@ -19,12 +19,12 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Returns what a Node says. Leaves out what is not an address or a range.
+    /// Extracts the fields from a Node. Skips invalid addresses and ranges.
     pub(crate) fn of(node: &Node) -> Member {
         let addresses = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
         let addresses = addresses.filter(|it| it.type_ == "InternalIP").filter_map(|it| it.address.parse().ok());
         let ranges = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten());
-        // Hollow pods have addresses of the loopback interface, to which no other machine has a way.
+        // Hollow pods have loopback addresses, which no other machine can reach.
         let ranges =
             ranges.filter_map(|range| range.parse().ok()).map(Range::canonical).filter(|it| !it.first().is_loopback());
         Member {
@@ -48,7 +48,7 @@ mod tests {
     use api::core::v1::{NodeAddress, NodeSpec, NodeStatus};
 
     #[test]
-    fn a_node_says_where_its_pods_are() {
+    fn a_member_has_the_pod_ranges_of_its_node() {
         let address = |type_: &str, address: &str| NodeAddress { type_: type_.to_owned(), address: address.to_owned() };
         let mut node = Node::default();
         node.metadata.name = Some("a".to_owned());

@@ -1,4 +1,4 @@
-//! Computes the entries that the kernel should have, and the changes that lead to them. Pure.
+//! Computes the desired kernel entries, and the changes that produce them. Does no I/O.
 
 use crate::claims::claims;
 use crate::member::Member;
@@ -13,19 +13,19 @@ use std::net::IpAddr;
 const OVERHEAD_IPV4: u32 = 50;
 const OVERHEAD_IPV6: u32 = 70;
 
-/// What the kernel should have.
+/// The desired state of the kernel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) entries: BTreeSet<Entry>,
     pub(crate) troubles: Vec<Trouble>,
-    /// A way to each ready node, by its name.
-    pub(crate) ways: BTreeMap<String, Way>,
+    /// The path to each ready node, by node name.
+    pub(crate) ways: BTreeMap<String, PodPath>,
 }
 
-/// The way to a node's pods.
+/// The network path to a node's pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Way {
-    /// Address in the range of the node's pods that no pod has.
+pub(crate) struct PodPath {
+    /// An unused address in the node's pod range.
     pub(crate) probe: IpAddr,
     /// Interface through which packets leave.
     pub(crate) interface: String,
@@ -34,13 +34,13 @@ pub(crate) struct Way {
     pub(crate) by_tunnel: bool,
 }
 
-/// Returns the size of the largest packet in a tunnel whose machines have addresses like `ip`, on interfaces with
-/// `mtu`.
+/// Returns the MTU of a tunnel between addresses of the same family as `ip`, over interfaces with `mtu`.
 pub(crate) fn tunnel_mtu(ip: IpAddr, mtu: u32) -> u32 {
     mtu.saturating_sub(if ip.is_ipv4() { OVERHEAD_IPV4 } else { OVERHEAD_IPV6 })
 }
 
-/// Returns the interface with the address `ip`. The loopback interface has every address of 127.0.0.0/8, though it lists one.
+/// Returns the interface with the address `ip`. The loopback interface has all of 127.0.0.0/8, though it lists only one
+/// address.
 pub(crate) fn interface_of(links: &Links, ip: IpAddr) -> Option<&Interface> {
     let covers = |(own, range): &(IpAddr, Range)| *own == ip || (own.is_loopback() && range.contains(ip));
     others(links).find(|interface| interface.addresses.iter().any(covers))
@@ -67,7 +67,7 @@ pub(crate) fn plan(config: &PodNetworkConfig, members: &[Member], links: &Links)
         return Err(Trouble { text, is_fault: true });
     };
     let is_own = |ip: &IpAddr| interface_of(links, *ip).is_some();
-    // Several nodes can run on one machine. They all plan the same.
+    // Several nodes can run on one machine. They all compute the same plan.
     let is_here = |member: &Member| member.name == config.node || member.addresses.iter().any(is_own);
     let mut far: Vec<(&Member, Range)> = Vec::new();
     let mut sources: Vec<IpAddr> = Vec::new();
@@ -78,10 +78,10 @@ pub(crate) fn plan(config: &PodNetworkConfig, members: &[Member], links: &Links)
             sources.push(range.first());
             plan.entries.insert(route(range, "", None, None));
         } else if let Some((interface, gateway)) = neighbour(config, member, range, links) {
-            // Its first address may be another one, which the node is not known by.
+            // The interface's first address may differ from the node's.
             let source = Some(config.ip).filter(|ip| interface == home && ip.is_ipv4() == range.is_ipv4());
             plan.entries.insert(route(range, &interface.name, Some(gateway), source));
-            plan.add_way(member, range, &interface.name, gateway, false);
+            plan.add_path(member, range, &interface.name, gateway, false);
         } else {
             far.push((member, range));
         }
@@ -90,15 +90,15 @@ pub(crate) fn plan(config: &PodNetworkConfig, members: &[Member], links: &Links)
         plan.add_tunnel(config, home, &sources);
     }
     for (member, range) in far {
-        plan.add_far(config, member, range, home, &sources);
+        plan.add_tunneled(config, member, range, home, &sources);
     }
     Ok(plan)
 }
 
 impl Plan {
-    fn add_way(&mut self, member: &Member, range: Range, interface: &str, node: IpAddr, by_tunnel: bool) {
+    fn add_path(&mut self, member: &Member, range: Range, interface: &str, node: IpAddr, by_tunnel: bool) {
         if member.is_ready {
-            let way = Way { probe: range.last(), interface: interface.to_owned(), node, by_tunnel };
+            let way = PodPath { probe: range.last(), interface: interface.to_owned(), node, by_tunnel };
             self.ways.entry(member.name.clone()).or_insert(way);
         }
     }
@@ -117,40 +117,47 @@ impl Plan {
         self.entries.extend(sources.iter().map(address));
     }
 
-    /// Adds the way to a node behind the tunnel.
-    fn add_far(&mut self, config: &PodNetworkConfig, member: &Member, range: Range, home: &Interface, own: &[IpAddr]) {
+    /// Adds the entries for a node behind the tunnel.
+    fn add_tunneled(
+        &mut self,
+        config: &PodNetworkConfig,
+        member: &Member,
+        range: Range,
+        home: &Interface,
+        own: &[IpAddr],
+    ) {
         let is_ipv4 = config.ip.is_ipv4();
         let gateway = range.first();
         let Some(node) = member.address(is_ipv4) else {
             let family = if is_ipv4 { "IPv4" } else { "IPv6" };
             let text = format!(
-                "the pods of node {} are out of reach, because it has no {family} address as this node does: start its \
-                 agent with one",
+                "the pods of node {} are out of reach, because it has no {family} address as this node does: start \
+                 its agent with one",
                 member.name
             );
             self.troubles.push(Trouble { text, is_fault: false });
             return;
         };
         let interface = TUNNEL.to_owned();
-        // Answers to this machine's own packets have to come back through the tunnel: a machine that checks sources
-        // would drop them if they took another way. So the source is an address in the range of this node's pods.
+        // Replies to this machine's own packets have to return through the tunnel, or reverse path filtering would drop
+        // them. So the source is an address in this node's pod range.
         let source = own.iter().copied().find(|ip| ip.is_ipv4() == range.is_ipv4());
         self.entries.insert(route(range, TUNNEL, Some(gateway), source));
         self.entries.insert(Entry::Neighbour { interface: interface.clone(), ip: gateway, mac: mac(node) });
         self.entries.insert(Entry::Machine { tunnel: interface, mac: mac(node), ip: node });
-        self.add_way(member, range, &home.name, node, true);
+        self.add_path(member, range, &home.name, node, true);
     }
 }
 
 /// Returns the hardware address of the VXLAN device of the node with this address. Other nodes compute the same.
 fn mac(ip: IpAddr) -> Mac {
-    // The second bit of the first byte marks addresses that no manufacturer has assigned.
+    // The second bit of the first byte marks a locally administered address.
     let [a, b, c, d, e] = match ip {
         IpAddr::V4(ip) => {
             let [a, b, c, d] = ip.octets();
             [0, a, b, c, d]
         }
-        // Two of a thousand nodes get the same with a probability of one in two million.
+        // Among a thousand nodes, the probability of a collision is one in two million.
         IpAddr::V6(ip) => {
             let [.., a, b, c, d, e] = rt::hash::fnv64(ip.octets()).to_be_bytes();
             [a, b, c, d, e]
@@ -159,7 +166,7 @@ fn mac(ip: IpAddr) -> Mac {
     Mac([2, a, b, c, d, e])
 }
 
-/// Returns a route of ours. Without an interface, it refuses packets as unreachable.
+/// Returns a route with our protocol number. Without an interface, it rejects packets as unreachable.
 fn route(to: Range, interface: &str, gateway: Option<IpAddr>, source: Option<IpAddr>) -> Entry {
     Entry::Route(Route { to, protocol: PROTOCOL, interface: interface.to_owned(), gateway, source })
 }
@@ -179,7 +186,7 @@ fn neighbour<'a>(
     up.find(|interface| interface.addresses.iter().any(|(_, near)| near.contains(ip))).map(|interface| (interface, ip))
 }
 
-/// Returns the changes that make the kernel have exactly the `wanted` entries of ours.
+/// Returns the changes that turn our entries in the kernel into exactly the `wanted` ones.
 pub(crate) fn changes(wanted: &BTreeSet<Entry>, found: &Links) -> Vec<Change> {
     let is_ours = |entry: &&Entry| match entry {
         Entry::Route(route) => route.protocol == PROTOCOL,
@@ -191,13 +198,13 @@ pub(crate) fn changes(wanted: &BTreeSet<Entry>, found: &Links) -> Vec<Change> {
     let mut changes = Vec::new();
     let tunnel = found.iter().copied().find(|entry| matches!(entry, Entry::Tunnel(_)));
     if let Some(tunnel) = tunnel.filter(|tunnel| !wanted.contains(tunnel)) {
-        // Everything about it goes with it.
+        // Removing the tunnel removes all its entries.
         changes.push(Change::Remove(tunnel.clone()));
         found.retain(|entry| entry.interface() != Some(TUNNEL));
     }
     let missing: Vec<&Entry> = wanted.iter().filter(|entry| !found.contains(entry)).collect();
     let surplus = found.into_iter().filter(|entry| !wanted.contains(entry));
-    // What takes the place of another entry leaves no gap.
+    // An entry that is replaced is not removed first, so there is no gap.
     let surplus = surplus.filter(|entry| !missing.iter().any(|it| it.replaces(entry)));
     let surplus: Vec<Change> = surplus.cloned().map(Change::Remove).collect();
     changes.extend(missing.into_iter().cloned().map(Change::Set));
@@ -217,7 +224,7 @@ mod tests {
         for line in text.lines() {
             let words: Vec<&str> = line.split_whitespace().collect();
             if let ["route", to, _, interface] = words[..] {
-                let route = Route { protocol: 4, ..a_route(to, interface) };
+                let route = Route { protocol: 4, ..test_route(to, interface) };
                 links.entries.insert(Entry::Route(route));
                 continue;
             }
@@ -228,7 +235,7 @@ mod tests {
         links
     }
 
-    fn a_route(to: &str, interface: &str) -> Route {
+    fn test_route(to: &str, interface: &str) -> Route {
         let (to, interface) = (to.parse().unwrap(), interface.to_owned());
         Route { to, protocol: PROTOCOL, interface, gateway: None, source: None }
     }
@@ -255,7 +262,7 @@ mod tests {
         PodNetworkConfig::new("a", ip.parse().unwrap(), pods, "10.43.0.0/16".parse().unwrap())
     }
 
-    /// Shows the changes on a machine with these links, and the troubles. Makes sure that no change is left after them.
+    /// Checks the changes and troubles on a machine with these links, and that a second plan has no changes.
     fn check(config: &PodNetworkConfig, shown: &str, nodes: &str, expected: Expect) -> Kernel {
         let kernel = Kernel::new(Config { links: links(shown), ..Config::default() });
         check_again(&kernel, config, nodes, expected);
@@ -360,8 +367,8 @@ mod tests {
             fdb replace 02:00:c0:00:02:03 dev seaworthy-pods dst 192.0.2.3
         "#]],
         );
-        let nodes = "a fd11::2 fd42:0:0:1::/64\nb fd11::3 fd42:0:0:2::/64\nc fd12::4 fd42:0:0:3::/64\n\
-                     d 192.0.2.5 fd42:0:0:4::/64";
+        let nodes = "a fd11::2 fd42:0:0:1::/64\nb fd11::3 fd42:0:0:2::/64\nc fd12::4 fd42:0:0:3::/64\nd 192.0.2.5 \
+                     fd42:0:0:4::/64";
         check(
             &config("fd11::2"),
             "eth0 fd11::2/64",
@@ -406,12 +413,11 @@ mod tests {
     }
 
     #[test]
-    fn ranges_that_are_taken_are_named_and_the_rest_works() {
-        let host = "eth0 192.0.2.2/24\ndocker0 10.42.5.1/24\nveth1 10.42.1.1/32\nroute 10.0.0.0/8 dev tun0\n\
-                    route 10.42.6.0/24 dev flannel.1\nroute 10.42.1.7/32 dev veth1";
-        let nodes = "a 192.0.2.2 10.42.1.0/24\nb 192.0.2.3 10.42.1.128/25\nc 192.0.2.4 10.43.1.0/24\n\
-                     d 192.0.2.5 10.42.5.0/24\ne 192.0.2.6 10.42.6.0/24\nf 192.0.2.7 192.0.2.0/24\n\
-                     g 192.0.2.8 10.42.7.0/24";
+    fn conflicting_ranges_are_reported_and_the_rest_works() {
+        let host = "eth0 192.0.2.2/24\ndocker0 10.42.5.1/24\nveth1 10.42.1.1/32\nroute 10.0.0.0/8 dev tun0\nroute \
+                    10.42.6.0/24 dev flannel.1\nroute 10.42.1.7/32 dev veth1";
+        let nodes = "a 192.0.2.2 10.42.1.0/24\nb 192.0.2.3 10.42.1.128/25\nc 192.0.2.4 10.43.1.0/24\nd 192.0.2.5 \
+                     10.42.5.0/24\ne 192.0.2.6 10.42.6.0/24\nf 192.0.2.7 192.0.2.0/24\ng 192.0.2.8 10.42.7.0/24";
         check(
             &config("192.0.2.2"),
             host,
@@ -442,16 +448,22 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_address_is_named_and_changes_nothing() {
+    fn a_lost_address_is_reported_and_changes_nothing() {
         let trouble = plan(&config("192.0.2.9"), &members(NODES), &links(ETH0)).unwrap_err();
-        expect!["no interface of this machine has the node's address 192.0.2.9: start the agent again with one that `ip address` shows"].assert_eq(&trouble.text);
+        expect![
+            "no interface of this machine has the node's address 192.0.2.9: start the agent again with one that `ip address` shows"
+        ]
+        .assert_eq(&trouble.text);
     }
 
     #[test]
-    fn changes_only_what_is_ours() {
+    fn changes_only_its_own_entries() {
         let mut found = links("route 10.42.6.0/24 dev flannel.1");
         assert_eq!(changes(&BTreeSet::new(), &found), []);
-        found.entries.insert(Entry::Route(a_route("10.42.7.0/24", "eth0")));
-        assert_eq!(changes(&BTreeSet::new(), &found), [Change::Remove(Entry::Route(a_route("10.42.7.0/24", "eth0")))]);
+        found.entries.insert(Entry::Route(test_route("10.42.7.0/24", "eth0")));
+        assert_eq!(
+            changes(&BTreeSet::new(), &found),
+            [Change::Remove(Entry::Route(test_route("10.42.7.0/24", "eth0")))]
+        );
     }
 }

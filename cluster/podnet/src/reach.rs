@@ -1,11 +1,11 @@
-//! Finds out whether packets get through to other nodes.
+//! Checks whether packets reach the pods of other nodes.
 //!
-//! A firewall between the nodes, or a network that drops packets with pods' addresses, shows in nothing but silence. So
-//! each node connects to an address in the range of every other node that no pod has. The other node refuses it as
-//! unreachable, and that answer shows that packets get through both ways. No firewall on that node sees the packet as
-//! its own, and nothing has to listen there.
+//! A firewall between the nodes, or a network that drops packets with pod addresses, causes no error, only timeouts. So
+//! each node connects to an unused address in the range of every other node. The other node rejects it as unreachable,
+//! which shows that packets get through in both directions. No firewall on that node treats the packet as local, and
+//! nothing has to listen there.
 
-use crate::plan::Way;
+use crate::plan::PodPath;
 use crate::view::{PodNetworkView, Trouble};
 use rt::net::TcpStream;
 use rt::time::{sleep, timeout};
@@ -15,27 +15,27 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Time between two rounds.
-const EVERY: Duration = Duration::from_secs(30);
-/// Time to wait for an answer. The kernel repeats a lost packet after one second.
-const LIMIT: Duration = Duration::from_secs(3);
-/// Rounds without an answer before a node counts as out of reach: it may just be starting.
-const ROUNDS: u32 = 2;
-/// Any port does. This one is for packets that are thrown away.
-const DISCARD: u16 = 9;
+/// Interval between rounds of probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+/// Timeout of a probe. The kernel retransmits a lost packet after one second.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Number of failed rounds before a node counts as unreachable. It may just be starting.
+const FAILURE_THRESHOLD: u32 = 2;
+/// Any port works. This is the port of the discard protocol.
+const DISCARD_PORT: u16 = 9;
 
-/// Ways to other nodes, by their names.
-pub(crate) type Ways = Arc<Mutex<BTreeMap<String, Way>>>;
+/// Paths to other nodes, by node name.
+pub(crate) type PodPaths = Arc<Mutex<BTreeMap<String, PodPath>>>;
 
-/// Asks all nodes in turn, for ever.
-pub(crate) async fn run(ways: Ways, port: u16, view: Arc<PodNetworkView>) {
-    let mut silent = Silent::default();
+/// Probes all nodes in turn, forever.
+pub(crate) async fn run(ways: PodPaths, port: u16, view: Arc<PodNetworkView>) {
+    let mut silent = FailureCounts::default();
     loop {
-        sleep(EVERY).await;
+        sleep(PROBE_INTERVAL).await;
         let ways = rt::lock(&ways).clone();
         let mut answered = BTreeSet::new();
         for (node, way) in &ways {
-            if answers(way).await {
+            if is_reachable(way).await {
                 answered.insert(node.clone());
             }
         }
@@ -43,36 +43,36 @@ pub(crate) async fn run(ways: Ways, port: u16, view: Arc<PodNetworkView>) {
     }
 }
 
-/// Number of rounds that nodes have not answered, by their names.
+/// Number of consecutive failed rounds, by node name.
 #[derive(Default)]
-struct Silent(BTreeMap<String, u32>);
+struct FailureCounts(BTreeMap<String, u32>);
 
-impl Silent {
-    /// Counts a round, and returns the nodes that have been silent for too long.
-    fn round(&mut self, ways: &BTreeMap<String, Way>, answered: &BTreeSet<String>, port: u16) -> Vec<Trouble> {
+impl FailureCounts {
+    /// Records a round, and returns the nodes that have been unreachable for too long.
+    fn round(&mut self, ways: &BTreeMap<String, PodPath>, answered: &BTreeSet<String>, port: u16) -> Vec<Trouble> {
         let silent = ways.keys().filter(|node| !answered.contains(*node));
         self.0 = silent.map(|node| (node.clone(), self.0.get(node).map_or(1, |rounds| rounds + 1))).collect();
-        let lost = ways.iter().filter(|(node, _)| self.0.get(*node).is_some_and(|rounds| *rounds >= ROUNDS));
+        let lost = ways.iter().filter(|(node, _)| self.0.get(*node).is_some_and(|rounds| *rounds >= FAILURE_THRESHOLD));
         lost.map(|(node, way)| trouble(node, way, port)).collect()
     }
 }
 
-async fn answers(way: &Way) -> bool {
-    let address = SocketAddr::new(way.probe, DISCARD).to_string();
-    match timeout(LIMIT, TcpStream::connect(&address)).await {
+async fn is_reachable(way: &PodPath) -> bool {
+    let address = SocketAddr::new(way.probe, DISCARD_PORT).to_string();
+    match timeout(PROBE_TIMEOUT, TcpStream::connect(&address)).await {
         Ok(Err(error)) => error.kind() != ErrorKind::TimedOut,
         Ok(Ok(_)) => true,
         Err(_) => false,
     }
 }
 
-/// Says that a node does not answer.
-fn trouble(node: &str, way: &Way, port: u16) -> Trouble {
-    let Way { interface, node: ip, .. } = way;
+/// Describes a node that does not respond.
+fn trouble(node: &str, way: &PodPath, port: u16) -> Trouble {
+    let PodPath { interface, node: ip, .. } = way;
     let remedy = if way.by_tunnel {
         format!(
-            "let UDP port {port} pass between this node and {ip}, and if it does, turn off the faulty checksums of the \
-             network card with `ethtool -K {interface} tx-checksum-ip-generic off`"
+            "let UDP port {port} pass between this node and {ip}, and if it does, turn off the faulty checksums of \
+             the network card with `ethtool -K {interface} tx-checksum-ip-generic off`"
         )
     } else {
         format!(
@@ -89,22 +89,22 @@ mod tests {
     use expect_test::expect;
 
     #[test]
-    fn a_node_is_named_when_it_stays_silent() {
-        let way = |by_tunnel| Way {
+    fn a_node_is_reported_when_it_stays_unreachable() {
+        let way = |by_tunnel| PodPath {
             probe: [10, 42, 2, 255].into(),
             interface: "eth0".to_owned(),
             node: [192, 0, 2, 3].into(),
             by_tunnel,
         };
         let ways = BTreeMap::from([("b".to_owned(), way(false)), ("c".to_owned(), way(true))]);
-        let mut silent = Silent::default();
-        // Each word has the nodes that answer in a round.
-        let mut said = String::new();
+        let mut silent = FailureCounts::default();
+        // Each word lists the nodes that respond in a round.
+        let mut output = String::new();
         for answered in ["", "b", "", "bc", ""] {
             let answered = answered.chars().map(String::from).collect();
             let lost = silent.round(&ways, &answered, 8472);
-            said += &format!("{} silent\n", lost.len());
-            lost.iter().for_each(|it| said += &format!("  {}\n", it.text));
+            output += &format!("{} silent\n", lost.len());
+            lost.iter().for_each(|it| output += &format!("  {}\n", it.text));
         }
         silent.round(&BTreeMap::new(), &BTreeSet::new(), 8472);
         assert!(silent.0.is_empty());
@@ -116,6 +116,6 @@ mod tests {
               the pods of node c do not answer: let UDP port 8472 pass between this node and 192.0.2.3, and if it does, turn off the faulty checksums of the network card with `ethtool -K eth0 tx-checksum-ip-generic off`
             0 silent
             0 silent
-        "#]].assert_eq(&said);
+        "#]].assert_eq(&output);
     }
 }

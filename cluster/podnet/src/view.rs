@@ -1,36 +1,36 @@
-//! What is wrong with the pod network, for the node's Ready condition.
+//! Problems of the pod network, for the node's Ready condition.
 
 use std::sync::Mutex;
 
-/// Something that is wrong, with its remedy, in one sentence.
+/// A problem with its remedy, in one sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Trouble {
     pub(crate) text: String,
-    /// True if no pod of this node reaches those of other nodes. Other troubles are with a single node.
+    /// True if no pod of this node reaches those of other nodes. Other problems concern a single remote node.
     pub(crate) is_fault: bool,
 }
 
-/// The troubles of a node's pod network, for others to read.
+/// A shared view of the problems of a node's pod network.
 #[derive(Debug, Default)]
 pub struct PodNetworkView(Mutex<Troubles>);
 
 #[derive(Debug, Default)]
 struct Troubles {
-    /// Found when the network was last set up.
+    /// Problems from the last setup of the network.
     of_setup: Vec<Trouble>,
-    /// Nodes that do not answer.
+    /// Nodes that do not respond.
     of_nodes: Vec<Trouble>,
 }
 
 impl PodNetworkView {
-    /// Returns the sentence that says why this node's pods do not reach those of other nodes, and what to do. The node
-    /// is not ready as long as there is one.
+    /// Returns why this node's pods cannot reach those of other nodes, with the remedy. The node is not ready while
+    /// there is such a fault.
     pub fn fault(&self) -> Option<String> {
         self.first(true)
     }
 
-    /// Returns a sentence about another node whose pods are out of reach, and what to do. This node is ready all the
-    /// same: otherwise, one broken node would make the whole cluster unready.
+    /// Returns a message about another node whose pods are unreachable, with the remedy. This node stays ready, or one
+    /// broken node would make the whole cluster unready.
     pub fn remark(&self) -> Option<String> {
         self.first(false)
     }
@@ -57,7 +57,7 @@ impl PodNetworkView {
     }
 }
 
-/// Logs the troubles that are new.
+/// Logs new problems.
 fn log(before: &[Trouble], now: &[Trouble]) {
     for trouble in now.iter().filter(|it| !before.contains(it)) {
         tracing::warn!("{}", trouble.text);
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_sentence_stands_for_all() {
+    fn several_problems_give_one_message() {
         let view = PodNetworkView::default();
         assert_eq!((view.fault(), view.remark()), (None, None));
         let trouble = |text: &str, is_fault| Trouble { text: text.to_owned(), is_fault };

@@ -1,4 +1,4 @@
-//! Three nodes with real routes, as root. Everything is in namespaces, which disappear with whatever is left in them.
+//! Three nodes with real routes, as root. Everything runs in namespaces, so nothing is left behind.
 //!
 //! ```text
 //! a 192.0.2.2 ──┬── 192.0.2.1 router 198.51.100.1 ──── c 198.51.100.4
@@ -16,14 +16,14 @@ use std::net::{IpAddr, TcpListener};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-/// Variable that tells a process of this test what it is: the machine around the nodes, a node's agent, or a pod.
+/// Environment variable with the role of a test process: the machine around the nodes, a node's agent, or a pod.
 const ROLE: &str = "PODNET_TEST_ROLE";
 const NODES: [(&str, &str, &str); 3] =
     [("a", "192.0.2.2", "10.42.1.0/24"), ("b", "192.0.2.3", "10.42.2.0/24"), ("c", "198.51.100.4", "10.42.3.0/24")];
-/// Blanks that a pod sends after its answer: many packets of full size.
-const ANSWER: usize = 200_000;
-/// Time for something to happen. The agent looks for lost routes every ten seconds.
-const LIMIT: Duration = Duration::from_secs(15);
+/// Number of spaces that a pod appends to its response, enough for many full-size packets.
+const PADDING_BYTES: usize = 200_000;
+/// Timeout of every wait. The agent restores lost routes every ten seconds.
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 #[test]
 #[ignore = "needs root, iproute2, iptables and nftables"]
@@ -43,7 +43,7 @@ fn pods_of_different_nodes_reach_each_other() {
     }
 }
 
-/// Runs this test again in another role, behind the command `by`.
+/// Runs this test again in another role, prefixed with the command `by`.
 fn start(by: &[&str], role: &str) -> Child {
     let test = "pods_of_different_nodes_reach_each_other";
     let binary = std::env::current_exe().unwrap();
@@ -61,25 +61,25 @@ fn sh(script: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A process in the namespace of a node or pod, which ends with this value.
-struct Inside {
+/// A process in the namespace of a node or pod. Dropping it kills it.
+struct NamespacedProcess {
     child: Child,
     output: BufReader<ChildStdout>,
 }
 
-impl Inside {
+impl NamespacedProcess {
     /// Starts a process in a namespace; in that of the machine if its name is empty.
-    fn start(namespace: &str, role: &str) -> Inside {
+    fn start(namespace: &str, role: &str) -> NamespacedProcess {
         let namespace =
             if namespace.is_empty() { "/proc/self/ns/net".into() } else { format!("/run/netns/{namespace}") };
         let mut child = start(&["nsenter", &format!("--net={namespace}")], role);
         let output = BufReader::new(child.stdout.take().unwrap());
-        let mut inside = Inside { child, output };
+        let mut inside = NamespacedProcess { child, output };
         inside.wait_for("started");
         inside
     }
 
-    fn tell(&mut self, line: &str) {
+    fn send_line(&mut self, line: &str) {
         writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
@@ -92,14 +92,14 @@ impl Inside {
     }
 }
 
-impl Drop for Inside {
+impl Drop for NamespacedProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Answers each connection with the address that it came from, and many more bytes.
+/// Responds to each connection with its source address, followed by padding.
 fn pod() {
     let listener = TcpListener::bind("[::]:80").unwrap();
     println!("started");
@@ -107,7 +107,7 @@ fn pod() {
         let mut stream = stream.unwrap();
         let peer = stream.peer_addr().unwrap().ip().to_canonical();
         // The client may have gone.
-        let _ = stream.write_all(&[peer.to_string().as_bytes(), &[b' '; ANSWER]].concat());
+        let _ = stream.write_all(&[peer.to_string().as_bytes(), &[b' '; PADDING_BYTES]].concat());
     }
 }
 
@@ -147,27 +147,27 @@ fn agent(node: &str) {
     });
 }
 
-/// Connects from a namespace to a pod, and reads all that it says.
+/// Connects from a namespace to a pod, and reads its whole response.
 fn connect(from: &str, to: &str) -> Output {
     let script = format!("exec 3<>/dev/tcp/{to}/80 && cat <&3");
     Command::new("ip").args(["netns", "exec", from, "timeout", "2", "bash", "-c", &script]).output().unwrap()
 }
 
-/// Returns the source address that a pod sees, if everything that it says arrives.
+/// Returns the source address that a pod sees, if its whole response arrives.
 fn source(from: &str, to: &str) -> Option<String> {
     let output = connect(from, to).stdout;
-    (output.len() > ANSWER).then(|| String::from_utf8(output).unwrap().trim_end().to_owned())
+    (output.len() > PADDING_BYTES).then(|| String::from_utf8(output).unwrap().trim_end().to_owned())
 }
 
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < LIMIT, "{what}");
+        assert!(began.elapsed() < TIMEOUT, "{what}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// A machine on which these tests run has what a node needs, except for what is wrong here.
+/// Checks this machine, which meets a node's requirements except for the faults that the test sets up.
 fn check_machine() {
     sh("ip link set lo up; ip address add 192.0.2.2/24 dev lo");
     let listener = TcpListener::bind("192.0.2.2:0").unwrap();
@@ -201,7 +201,7 @@ fn machine() {
         } else {
             format!("ip link set {node}0 master segment")
         };
-        // The pod has what the plug-in `ptp` makes, but larger packets than the tunnel.
+        // Set the pod up as the plugin `ptp` does, but with a larger MTU than the tunnel.
         sh(&format!(
             "ip netns add {node}; ip netns add pod-{node}; ip -n {node} link set lo up
              ip link add {node}0 type veth peer name eth0 netns {node}; {router}; ip link set {node}0 up
@@ -221,10 +221,10 @@ fn machine() {
         sh(&format!("for node in a b c; do {of_node}; done | grep -ve valid_lft -e inet6"))
     };
     let before = state();
-    let _pods = NODES.map(|(node, ..)| Inside::start(&format!("pod-{node}"), "pod"));
-    let mut agents = NODES.map(|(node, ..)| Inside::start(node, node));
+    let _pods = NODES.map(|(node, ..)| NamespacedProcess::start(&format!("pod-{node}"), "pod"));
+    let mut agents = NODES.map(|(node, ..)| NamespacedProcess::start(node, node));
     for agent in &mut agents {
-        NODES.iter().for_each(|(node, ip, range)| agent.tell(&format!("add {node} {ip} {range}")));
+        NODES.iter().for_each(|(node, ip, range)| agent.send_line(&format!("add {node} {ip} {range}")));
     }
 
     let own = |node: &str| NODES.iter().find(|(it, ..)| *it == node).unwrap().2.replace("0/24", "2");
@@ -233,13 +233,13 @@ fn machine() {
             source(&format!("pod-{from}"), &own(to)).is_some_and(|source| source == own(from))
         });
     }
-    // Outside of the cluster, pods are not known.
-    let _outside = Inside::start("", "pod");
+    // Pod addresses are not routable outside the cluster.
+    let _outside = NamespacedProcess::start("", "pod");
     wait_until("a pod reaches the router", || source("pod-c", "192.0.2.1").as_deref() == Some("198.51.100.4"));
-    // Machines reach pods as well: at the answer, other machines check where it comes from.
+    // Machines reach pods as well, although other machines check the source of the reply.
     assert_eq!(source("a", &own("b")).as_deref(), Some("192.0.2.2"));
     assert_eq!(source("a", &own("c")).as_deref(), Some("10.42.1.0"));
-    // Addresses that no pod has are refused and not just silent, which shows that packets get through.
+    // Unused addresses are rejected instead of timing out, which shows that packets get through.
     for unused in ["10.42.2.255", "10.42.3.255"] {
         let errors = String::from_utf8(connect("a", unused).stderr).unwrap();
         assert!(errors.contains("No route to host"), "{errors}");
@@ -251,12 +251,12 @@ fn machine() {
     wait_until("what was removed comes back", || routes() == complete);
     assert_eq!(source("pod-a", &own("c")), Some(own("a")));
 
-    agents[0].tell("delete b");
+    agents[0].send_line("delete b");
     wait_until("the route goes with its node", || !routes().contains("10.42.2.0/24"));
     assert_eq!(source("pod-a", &own("c")), Some(own("a")));
 
     for agent in &mut agents {
-        agent.tell("remove");
+        agent.send_line("remove");
         agent.wait_for("removed");
     }
     assert_eq!(state(), before);

@@ -1,4 +1,4 @@
-//! Reads the facts that the checks need, and tries what the kernel can do.
+//! Collects the facts that the checks need, and probes kernel features.
 
 use super::{CheckConfig, Port};
 use crate::TUNNEL;
@@ -13,20 +13,20 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Time limit of a program. It is long because a machine that has just started is busy.
-const LIMIT: Duration = Duration::from_secs(30);
-/// Longest file that is read.
-const FILE_BYTES: usize = 64 << 10;
+/// Timeout of a command. It is long because a machine that has just started is busy.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of bytes to read from a file.
+const MAX_FILE_BYTES: usize = 64 << 10;
 
-/// What the checks know about a machine.
+/// The collected facts about a machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Facts {
     pub(super) is_root: bool,
     pub(super) links: Links,
     /// The reason why interfaces and routes cannot be read.
     pub(super) links_error: Option<String>,
-    /// Abilities that the kernel lacks.
-    pub(super) lacks: Vec<Ability>,
+    /// Features that the kernel lacks.
+    pub(super) lacks: Vec<KernelFeature>,
     /// Output of `nft list chains`, and of `iptables -S`.
     pub(super) chains: String,
     pub(super) iptables: String,
@@ -37,9 +37,9 @@ pub(super) struct Facts {
     pub(super) has_unified_cgroups: bool,
     /// The files that name DNS servers: the usual one, and that of systemd-resolved.
     pub(super) resolvers: [String; 2],
-    /// Seconds since 1970.
+    /// The current time in Unix seconds.
     pub(super) time: i64,
-    /// False if the machine says that nothing corrects its clock.
+    /// False if the machine reports that its clock is not synchronized.
     pub(super) is_synchronized: bool,
     pub(super) swap_bytes: u64,
     pub(super) is_selinux_enforcing: bool,
@@ -47,72 +47,73 @@ pub(super) struct Facts {
     pub(super) taken: Vec<Port>,
 }
 
-/// Something that the kernel can do, or not.
+/// An optional kernel feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Ability {
+pub(super) struct KernelFeature {
     pub(super) name: &'static str,
-    /// Kernel module that has it.
+    /// Kernel module that provides it.
     pub(super) module: &'static str,
-    trial: Tried,
+    trial: Probe,
 }
 
-/// The way to find out about an ability.
+/// How a kernel feature is probed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Tried {
-    /// A chain with a rule, which nft asks the kernel about without adding it.
+enum Probe {
+    /// A chain with a rule, which nft checks against the kernel without adding it.
     Nft(&'static str),
-    /// A command in a network namespace of its own.
+    /// A command that runs in its own network namespace.
     Command(&'static str),
 }
 
-/// All abilities. The first one is needed to try others.
-pub(super) const ABILITIES: [Ability; 9] = [
-    Ability { name: "network namespaces", module: "", trial: Tried::Command("true") },
-    Ability {
+/// All features. The first one is needed to probe others.
+pub(super) const KERNEL_FEATURES: [KernelFeature; 9] = [
+    KernelFeature { name: "network namespaces", module: "", trial: Probe::Command("true") },
+    KernelFeature {
         name: "forwarding of packets",
         module: "",
-        trial: Tried::Command("echo 1 >/proc/sys/net/ipv4/ip_forward"),
+        trial: Probe::Command("echo 1 >/proc/sys/net/ipv4/ip_forward"),
     },
-    Ability {
+    KernelFeature {
         name: "veth devices",
         module: "veth",
-        trial: Tried::Command("ip link add name check0 type veth peer name check1"),
+        trial: Probe::Command("ip link add name check0 type veth peer name check1"),
     },
-    Ability {
+    KernelFeature {
         name: "VXLAN devices",
         module: "vxlan",
-        trial: Tried::Command("ip link add name check0 type vxlan id 1 dstport 4789"),
+        trial: Probe::Command("ip link add name check0 type vxlan id 1 dstport 4789"),
     },
-    Ability {
+    KernelFeature {
         name: "redirection by nftables",
         module: "nft_nat",
-        trial: Tried::Nft("type nat hook prerouting priority -100; meta l4proto tcp dnat ip to 192.0.2.1"),
+        trial: Probe::Nft("type nat hook prerouting priority -100; meta l4proto tcp dnat ip to 192.0.2.1"),
     },
-    Ability {
+    KernelFeature {
         name: "`masquerade` in nftables",
         module: "nft_masq",
-        trial: Tried::Nft("type nat hook postrouting priority 100; masquerade"),
+        trial: Probe::Nft("type nat hook postrouting priority 100; masquerade"),
     },
-    Ability {
+    KernelFeature {
         name: "`fib` in nftables",
         module: "nft_fib_inet",
-        trial: Tried::Nft("type filter hook prerouting priority 0; fib daddr type local accept"),
+        trial: Probe::Nft("type filter hook prerouting priority 0; fib daddr type local accept"),
     },
-    Ability {
+    KernelFeature {
         name: "`numgen` in nftables",
         module: "nft_numgen",
-        trial: Tried::Nft("type filter hook prerouting priority 0; numgen random mod 2 0 accept"),
+        trial: Probe::Nft("type filter hook prerouting priority 0; numgen random mod 2 0 accept"),
     },
-    Ability {
+    KernelFeature {
         name: "`reject` in nftables",
         module: "nft_reject_inet",
-        trial: Tried::Nft("type filter hook forward priority 0; reject"),
+        trial: Probe::Nft("type filter hook forward priority 0; reject"),
     },
 ];
 
 /// Reads all facts.
 pub(super) async fn examine(config: &CheckConfig, linux: &Linux) -> Facts {
-    let shown = async |program: &str, arguments: &[&str]| tell(linux, program, arguments, "").await.unwrap_or_default();
+    let shown =
+        async |program: &str, arguments: &[&str]| run_tool(linux, program, arguments, "").await.unwrap_or_default();
     let status = read("/proc/self/status").await;
     let is_root = status.lines().any(|line| line.starts_with("Uid:") && line.split_whitespace().nth(2) == Some("0"));
     let mut taken = Vec::new();
@@ -126,7 +127,7 @@ pub(super) async fn examine(config: &CheckConfig, linux: &Linux) -> Facts {
         is_root,
         links_error: links.as_ref().err().map(io::Error::to_string),
         links: links.unwrap_or_default(),
-        lacks: if is_root { lacking(linux).await } else { Vec::new() },
+        lacks: if is_root { missing_features(linux).await } else { Vec::new() },
         chains: shown("nft", &["list", "chains"]).await,
         iptables: shown("iptables", &["-w", "20", "-S"]).await,
         has_firewalld: shown("firewall-cmd", &["--state"]).await.trim() == "running",
@@ -143,30 +144,30 @@ pub(super) async fn examine(config: &CheckConfig, linux: &Linux) -> Facts {
 }
 
 async fn read(path: &str) -> String {
-    let bytes = fs::read(path, FILE_BYTES).await.unwrap_or_default();
+    let bytes = fs::read(path, MAX_FILE_BYTES).await.unwrap_or_default();
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Returns the output of a program that succeeds.
-async fn tell(linux: &Linux, program: &str, arguments: &[&str], input: &str) -> io::Result<String> {
+async fn run_tool(linux: &Linux, program: &str, arguments: &[&str], input: &str) -> io::Result<String> {
     let arguments = arguments.iter().map(|&it| it.to_owned()).collect();
     let asked = Program { name: program.to_owned(), arguments, ..Program::default() };
-    let output = linux.processes.run(&asked, input.as_bytes(), LIMIT).await?;
+    let output = linux.processes.run(&asked, input.as_bytes(), COMMAND_TIMEOUT).await?;
     if output.exit != Exit::Code(0) {
         return Err(ErrorKind::Other.into());
     }
     Ok(String::from_utf8_lossy(&output.output).into_owned())
 }
 
-async fn lacking(linux: &Linux) -> Vec<Ability> {
+async fn missing_features(linux: &Linux) -> Vec<KernelFeature> {
     let mut lacks = Vec::new();
-    for ability in ABILITIES {
+    for ability in KERNEL_FEATURES {
         let tried = match ability.trial {
-            Tried::Nft(rule) => {
+            Probe::Nft(rule) => {
                 let table = format!("table inet seaworthy-check {{\nchain a {{\n{rule}\n}}\n}}\n");
-                tell(linux, "nft", &["--check", "-f", "-"], &table).await
+                run_tool(linux, "nft", &["--check", "-f", "-"], &table).await
             }
-            Tried::Command(command) => tell(linux, "unshare", &["--net", "sh", "-c", command], "").await,
+            Probe::Command(command) => run_tool(linux, "unshare", &["--net", "sh", "-c", command], "").await,
         };
         if tried.is_err() {
             lacks.push(ability);

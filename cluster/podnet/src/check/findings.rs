@@ -1,4 +1,4 @@
-//! Turns facts about a machine into sentences. Pure.
+//! Turns facts about a machine into findings. Does no I/O.
 
 use super::facts::Facts;
 use super::{CheckConfig, Finding};
@@ -10,13 +10,13 @@ use linux::network::Range;
 use linux::network::links::{Entry, Links};
 use std::net::IpAddr;
 
-/// The clock of a machine that shows an earlier time was never set: 2026-01-01.
-const EARLIEST: i64 = 1_767_225_600;
-/// Seconds by which a machine's clock may differ from that of the servers. Certificates and leases allow for more, but
-/// a clock that is wrong by a minute is not being corrected.
-const CLOCK_DIFFERENCE: i64 = 60;
+/// 2026-01-01. A clock that shows an earlier time was never set.
+const MIN_UNIX_TIME: i64 = 1_767_225_600;
+/// Maximum clock skew from the servers, in seconds. Certificates and leases allow for more, but a clock that is off by
+/// a minute is not being synchronized.
+const MAX_CLOCK_SKEW_SECONDS: i64 = 60;
 
-/// Returns everything that is worth saying.
+/// Returns all findings.
 pub(super) fn findings(config: &CheckConfig, facts: &Facts) -> Vec<Finding> {
     if !facts.is_root {
         return vec![Finding::fault("a node with real containers needs root: run it with sudo")];
@@ -49,7 +49,7 @@ fn kernel(config: &CheckConfig, facts: &Facts) -> Vec<Finding> {
             format!("load the module with `modprobe {}`, or install a kernel that has it", ability.module)
         };
         let text = format!("the kernel has no {}: {remedy}", ability.name);
-        // Nodes on one network segment do without a tunnel.
+        // Nodes on one network segment need no tunnel.
         let is_fault = ability.module != "vxlan" || config.network == PodNetwork::Vxlan;
         let is_needed = ability.module != "vxlan" || config.network != PodNetwork::None;
         findings.extend(is_needed.then_some(Finding { is_fault, text }));
@@ -57,7 +57,7 @@ fn kernel(config: &CheckConfig, facts: &Facts) -> Vec<Finding> {
     findings
 }
 
-/// Our own network has no bridge.
+/// Checks bridge filtering. The built-in network has no bridge, and does not need it.
 fn bridges(config: &CheckConfig, facts: &Facts) -> Option<Finding> {
     (config.network == PodNetwork::None && !facts.filters_bridges).then(|| {
         Finding::remark(
@@ -74,7 +74,7 @@ fn is_virtual(interface: &str) -> bool {
         .any(|it| interface.starts_with(it))
 }
 
-/// Says which of several addresses is taken.
+/// Reports which address is used if the machine has several.
 fn address(ip: IpAddr, links: &Links) -> Option<Finding> {
     let Some(chosen) = interface_of(links, ip) else {
         return Some(Finding::fault(format!(
@@ -109,7 +109,7 @@ fn ranges(config: &CheckConfig, links: &Links) -> Vec<Finding> {
         | Entry::Neighbour { .. }
         | Entry::Machine { .. } => None,
     });
-    // Pods that run here already have addresses of their own.
+    // Skip the single addresses of pods that already run here.
     let networks: Vec<(Range, &str)> = near.chain(routes).filter(|(network, _)| !is_single(*network)).collect();
     let mut findings = Vec::new();
     for (whose, flag, range) in ranges {
@@ -126,7 +126,7 @@ fn ranges(config: &CheckConfig, links: &Links) -> Vec<Finding> {
     findings
 }
 
-/// Finds firewalls that drop what no rule accepts.
+/// Finds firewalls with a default drop policy.
 fn firewall(config: &CheckConfig, facts: &Facts) -> Vec<Finding> {
     let drops = |hook: &str, chain: &str| {
         let hook = format!("hook {hook} ");
@@ -167,7 +167,7 @@ fn ports(facts: &Facts) -> Vec<Finding> {
     taken.collect()
 }
 
-/// Finds two programs that both manage control groups. They undo each other's work, which ends pods at random.
+/// Detects two programs that both manage cgroups. They undo each other's work, which kills pods at random.
 fn cgroups(config: &CheckConfig, facts: &Facts) -> Option<Finding> {
     let conflict = facts.has_systemd && facts.has_unified_cgroups && config.systemd_cgroups == Some(false);
     conflict.then(|| {
@@ -199,11 +199,11 @@ fn resolver(files: &[String; 2]) -> Option<Finding> {
 
 fn clock(config: &CheckConfig, facts: &Facts) -> Option<Finding> {
     const REMEDY: &str = "correct it with `timedatectl set-ntp true`, or install chrony";
-    if facts.time < EARLIEST {
+    if facts.time < MIN_UNIX_TIME {
         return Some(Finding::fault(format!("this machine's clock was never set: {REMEDY}")));
     }
     let difference = config.server_time.map_or(0, |server| facts.time - server);
-    if difference.abs() > CLOCK_DIFFERENCE {
+    if difference.abs() > MAX_CLOCK_SKEW_SECONDS {
         let direction = if difference > 0 { "ahead of" } else { "behind" };
         let seconds = difference.abs();
         return Some(Finding::fault(format!("this machine's clock is {seconds} s {direction} the servers': {REMEDY}")));
@@ -232,7 +232,7 @@ fn selinux(is_enforcing: bool) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::super::Port;
-    use super::super::facts::ABILITIES;
+    use super::super::facts::KERNEL_FEATURES;
     use super::*;
     use expect_test::{Expect, expect};
     use linux::network::links::{Interface, Route};
@@ -246,7 +246,7 @@ mod tests {
             ports: Vec::new(),
             tunnel_port: 8472,
             systemd_cgroups: Some(true),
-            server_time: Some(EARLIEST + 1000),
+            server_time: Some(MIN_UNIX_TIME + 1000),
         }
     }
 
@@ -264,7 +264,7 @@ mod tests {
             has_systemd: true,
             has_unified_cgroups: true,
             resolvers: ["nameserver 127.0.0.53".to_owned(), "nameserver 192.0.2.1".to_owned()],
-            time: EARLIEST + 1000,
+            time: MIN_UNIX_TIME + 1000,
             is_synchronized: true,
             ..Facts::default()
         }
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_good_machine_needs_no_words() {
+    fn a_suitable_machine_has_no_findings() {
         check(|_, _| {}, expect![[""]]);
         check(
             |_, facts| facts.is_root = false,
@@ -288,9 +288,9 @@ mod tests {
     }
 
     #[test]
-    fn kernels_without_an_ability_are_named() {
+    fn missing_kernel_features_are_reported() {
         check(
-            |_, facts| facts.lacks = ABILITIES.to_vec(),
+            |_, facts| facts.lacks = KERNEL_FEATURES.to_vec(),
             expect![[r#"
             fault: the kernel has no network namespaces: run the node on a machine or in a container that is allowed to have them
             fault: the kernel has no forwarding of packets: run the node on a machine or in a container that is allowed to have them
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn firewalls_are_to_let_nodes_pass() {
+    fn restrictive_firewalls_are_reported() {
         let chains =
             "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy drop;\n\t}\n}\n";
         check(
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_is_named_with_its_remedy() {
+    fn other_problems_are_reported_with_their_remedy() {
         check(
             |config, facts| {
                 let port = |number, is_udp, purpose| Port { ip: [10, 43, 0, 10].into(), number, is_udp, purpose };

@@ -1,8 +1,8 @@
-//! Checks whether a machine has what a node with real containers needs, before it becomes one. Changes nothing.
+//! Checks whether a machine meets the requirements of a node with real containers. Changes nothing.
 //!
 //! ```text
 //! machine ──examine──▶ Facts ──findings (pure)──▶ Finding: what is wrong and what to do, in one sentence
-//!                              further trials ──▶
+//!                                extra checks ──▶
 //! ```
 
 mod facts;
@@ -14,7 +14,7 @@ use linux::{BoxFuture, Linux};
 use std::fmt;
 use std::net::IpAddr;
 
-/// What the node is going to be.
+/// The intended configuration of the node.
 #[derive(Clone, Debug)]
 pub struct CheckConfig {
     /// Address at which other nodes are to reach this one.
@@ -30,7 +30,7 @@ pub struct CheckConfig {
     pub tunnel_port: u16,
     /// Whether the runtime leaves control groups to systemd, if that is known.
     pub systemd_cgroups: Option<bool>,
-    /// Time of a server of the cluster in seconds since 1970, if one was asked just now.
+    /// A server's current time in Unix seconds, if one was just queried.
     pub server_time: Option<i64>,
 }
 
@@ -41,19 +41,19 @@ pub struct Port {
     pub number: u16,
     /// True for UDP, false for TCP.
     pub is_udp: bool,
-    /// What listens there: `cluster DNS`.
+    /// The component that listens there, such as `cluster DNS`.
     pub purpose: &'static str,
 }
 
-/// A further check, such as for a container runtime. Its error says what is wrong and what to do.
+/// An extra check, such as for a container runtime. Its error describes the problem and its remedy.
 pub struct Trial<'a>(pub BoxFuture<'a, Result<(), String>>);
 
-/// Something that a check has found.
+/// The result of a check that found a problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// True if the node cannot work like this. Otherwise, it is good to know.
+    /// True if the node cannot work like this. Otherwise the finding is informational.
     pub is_fault: bool,
-    /// What is wrong and what to do, in one sentence.
+    /// The problem and its remedy, in one sentence.
     pub text: String,
 }
 
@@ -73,7 +73,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Checks this machine, and then makes the further `trials` one after another. Returns faults first.
+/// Checks this machine, and then runs the extra `trials` in order. Returns faults first.
 pub fn check<'a>(config: &'a CheckConfig, trials: Vec<Trial<'a>>, linux: &'a Linux) -> BoxFuture<'a, Vec<Finding>> {
     Box::pin(async move {
         let facts = facts::examine(config, linux).await;
