@@ -7,12 +7,12 @@
 //! ```
 //!
 //! A changed pod is compared with the selectors in use on this node, not with other pods. Only the rules of the node's
-//! own pods are put together again.
+//! own pods are rebuilt.
 //!
 //! **Invariant:** a pod that leaves the API keeps its rules until its address is released
 //! (`a_pod_that_is_deleted_by_force_keeps_its_rules_but_not_its_access`).
-//! **Invariant:** apart from that, the filter depends on the present objects alone, and not on the order in which they came
-//! (`changes_give_the_same_filter_as_a_fresh_start`).
+//! **Invariant:** apart from that, the filter depends only on the current objects, not on the order in which they
+//! arrived (`changes_give_the_same_filter_as_a_fresh_start`).
 
 use crate::gateways::Gateways;
 use crate::groups::{ANY_PORT, Endpoints, Groups};
@@ -32,7 +32,7 @@ const DNS_PORT: u16 = 53;
 /// Namespace and name.
 type Key = (String, String);
 
-/// The objects that matter for the filter of a node, and the filter that follows from them.
+/// The objects that are relevant to a node's filter, and the filter compiled from them.
 pub struct Compiler {
     node: String,
     dns: Dns,
@@ -40,15 +40,16 @@ pub struct Compiler {
     policies: BTreeMap<Key, Policy>,
     namespaces: Namespaces,
     pods: BTreeMap<Key, PodEntry>,
-    /// The pods that report an address. There are several while a pod that ended still has the address in its status.
+    /// The pods that report an address. There are several while a terminated pod still has the address in its status.
     claims: BTreeMap<IpAddr, BTreeSet<Key>>,
     endpoints: Endpoints,
     groups: Groups,
     /// Pods of this node whose addresses the API may not know yet.
     started: BTreeMap<Key, Started>,
-    /// The pod that this node last gave an address to. After a reboot, the status of another may still have the address.
+    /// The pod that this node last assigned each address to. After a reboot, another pod's status may still have it.
     assigned: BTreeMap<IpAddr, Key>,
-    /// Pods of this node that have ended or are gone in the API, but may still run. `None` if their labels are unknown.
+    /// Pods of this node that are terminated or deleted in the API, but may still run. `None` if their labels are
+    /// unknown.
     departed: BTreeMap<IpAddr, Option<Arc<Endpoint>>>,
     changed: bool,
 }
@@ -61,7 +62,7 @@ struct Dns {
 
 /// A pod that policies apply to.
 struct PodEntry {
-    /// Its resource version, which tells who reported an address last.
+    /// Its resource version, which shows which pod reported an address last.
     version: i64,
     addresses: BTreeSet<IpAddr>,
     endpoint: Arc<Endpoint>,
@@ -100,7 +101,7 @@ impl Compiler {
         !self.policies.is_empty()
     }
 
-    /// Takes in a new or changed policy. Returns whether it selects a pod of the cluster now.
+    /// Adds or updates a policy. Returns whether it currently selects a pod of the cluster.
     pub fn set_policy(&mut self, policy: &NetworkPolicy) -> bool {
         let parsed = Policy::parse(policy);
         let selects = |pod: &PodEntry| parsed.selects(&pod.endpoint.labels);
@@ -110,22 +111,22 @@ impl Compiler {
         selects_any
     }
 
-    /// Takes in that a policy is gone.
+    /// Removes a policy.
     pub fn remove_policy(&mut self, policy: &NetworkPolicy) {
         self.changed |= self.policies.remove(&key(policy)).is_some();
     }
 
-    /// Takes in a node with an Ingress controller, or `None` if it is gone.
+    /// Adds or updates a node with an Ingress controller, or removes it if `node` is `None`.
     pub fn set_node(&mut self, name: &str, node: Option<&Node>) {
         self.changed |= self.gateways.set(name, node);
     }
 
-    /// Takes in a new or changed namespace.
+    /// Adds or updates a namespace.
     pub fn set_namespace(&mut self, namespace: &Namespace) {
         self.change_namespace(namespace.name(), Some(namespace.labels().clone()));
     }
 
-    /// Takes in that a namespace is gone.
+    /// Removes a namespace.
     pub fn remove_namespace(&mut self, namespace: &Namespace) {
         self.change_namespace(namespace.name(), None);
     }
@@ -138,7 +139,7 @@ impl Compiler {
         self.namespaces.extend(new);
     }
 
-    /// Takes in a new or changed pod.
+    /// Adds or updates a pod.
     pub fn set_pod(&mut self, pod: &Pod) {
         let key = key(pod);
         let mut addresses = reported(pod);
@@ -155,7 +156,7 @@ impl Compiler {
         self.change_pod(key, pod, addresses);
     }
 
-    /// Takes in that a pod is gone.
+    /// Removes a pod.
     pub fn remove_pod(&mut self, pod: &Pod) {
         let key = key(pod);
         if self.started.get(&key).is_none_or(|started| started.uid == pod.uid()) {
@@ -164,10 +165,10 @@ impl Compiler {
         }
     }
 
-    /// Takes in that a pod of this node has its addresses, which the API does not know yet.
+    /// Records the addresses of a pod on this node before the API has them.
     pub fn start_pod(&mut self, pod: &Pod, addresses: &[IpAddr]) {
         let key = key(pod);
-        // Whoever had one of these addresses has lost it.
+        // Any previous holder of these addresses has lost them.
         let lost = self.started.extract_if(.., |_, other| other.addresses.iter().any(|it| addresses.contains(it)));
         let lost: Vec<Key> = lost.map(|(key, _)| key).filter(|other| *other != key).collect();
         for other in lost {
@@ -180,8 +181,8 @@ impl Compiler {
         self.change_pod(key, pod, addresses);
     }
 
-    /// Forgets started pods that were deleted before anybody reported them. `exists` tells whether there is a pod with
-    /// this namespace, name and UID; `revision` is the one at which it looks.
+    /// Drops started pods that were deleted before an informer reported them. `exists` returns whether there is a pod
+    /// with this namespace, name and UID at `revision`.
     pub fn forget_lost(&mut self, revision: i64, exists: impl Fn(&str, &str, &str) -> bool) {
         let is_lost = |key: &Key, pod: &mut Started| pod.version < revision && !exists(&key.0, &key.1, &pod.uid);
         let lost: Vec<Key> = self.started.extract_if(.., is_lost).map(|(key, _)| key).collect();
@@ -190,7 +191,7 @@ impl Compiler {
         }
     }
 
-    /// Forbids all connections of those addresses of a sandbox that no known pod has, until they are released.
+    /// Blocks all connections of the sandbox addresses that no known pod has, until they are released.
     pub fn isolate_unknown(&mut self, addresses: &[IpAddr]) {
         for address in addresses.iter().filter(|address| !self.endpoints.contains_key(address)) {
             self.departed.entry(*address).or_default();
@@ -209,7 +210,7 @@ impl Compiler {
             if self.departed.remove(address).is_some() {
                 self.changed = true;
                 self.assigned.remove(address);
-                self.settle(*address);
+                self.resolve_owner(*address);
             }
         }
     }
@@ -238,12 +239,12 @@ impl Compiler {
             None => drop(self.pods.remove(&key)),
         }
         for address in old.union(&now) {
-            self.settle(*address);
+            self.resolve_owner(*address);
         }
     }
 
-    /// Decides which pod has an address: the one that got it here, or else the one that reported it last.
-    fn settle(&mut self, address: IpAddr) {
+    /// Resolves which pod has an address: the one that this node assigned it to, or else the last to report it.
+    fn resolve_owner(&mut self, address: IpAddr) {
         let claims = self.claims.get(&address);
         if claims.is_some_and(|claims| claims.len() > 1) {
             sometimes!("two pods report the same address");
@@ -270,7 +271,7 @@ impl Compiler {
         self.changed |= self.groups.change(address, (old, new), &self.namespaces);
     }
 
-    /// Returns whether [`Self::filter`] would return one.
+    /// Returns whether [`Self::filter`] would return a filter.
     pub(crate) fn has_changed(&self) -> bool {
         self.changed
     }
@@ -311,7 +312,7 @@ impl Compiler {
     }
 }
 
-/// What rules are compiled with.
+/// The lookup tables for compiling rules.
 struct Tables<'a> {
     groups: &'a mut Groups,
     endpoints: &'a Endpoints,
@@ -321,7 +322,7 @@ struct Tables<'a> {
 }
 
 impl Tables<'_> {
-    /// Returns what a rule allows of `pod`.
+    /// Returns the traffic that a rule allows for `pod`.
     fn allowed(&mut self, rule: &Rule, pod: &Endpoint) -> Vec<Allowed> {
         let Some(ports) = rule.ports.of(pod) else { return Vec::new() };
         match &rule.peer {
@@ -333,7 +334,7 @@ impl Tables<'_> {
         }
     }
 
-    /// Returns what a rule about connections to `pod` allows.
+    /// Returns the traffic that an ingress rule of `pod` allows.
     fn allowed_or_gateways(&mut self, rule: &Rule, pod: &Endpoint) -> Vec<Allowed> {
         let mut allowed = self.allowed(rule, pod);
         if let Some(peers) = self.gateways.selected(&rule.peer, self.namespaces) {
@@ -342,7 +343,7 @@ impl Tables<'_> {
         allowed
     }
 
-    /// Returns what a rule about connections from `pod` allows.
+    /// Returns the traffic that an egress rule of `pod` allows.
     fn allowed_or_dns(&mut self, rule: &Rule, pod: &Endpoint) -> Vec<Allowed> {
         let mut allowed = self.allowed(rule, pod);
         if let Peer::Pods(selection) = &rule.peer {
@@ -374,8 +375,8 @@ impl Dns {
         Dns { addresses: Arc::new(addresses.iter().copied().collect()), pod }
     }
 
-    /// Returns what a rule about connections to pods allows of cluster DNS. Its address belongs to the node, so other
-    /// ports than its own are never allowed by it.
+    /// Returns the traffic to cluster DNS that a rule with a pod selector allows. The address belongs to the node, so
+    /// only the DNS port is ever allowed.
     fn allowed(&self, selection: &Selection, ports: &AllowedPorts, namespaces: &Namespaces) -> Option<Allowed> {
         let is_selected = |address: &IpAddr| selection.matches(*address, &self.pod, namespaces);
         if !self.addresses.iter().any(is_selected) {

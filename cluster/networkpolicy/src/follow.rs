@@ -15,17 +15,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// Time for which changes are collected if no starting pod waits for them. A rollout changes pods many times a second.
-const SYNC_EVERY: Duration = Duration::from_millis(100);
-/// Interval between looks at the kernel, because a firewall that restarts removes all rules. A look takes microseconds.
-/// Also the time after which a refused update is tried again.
-const RESTORE_EVERY: Duration = Duration::from_secs(5);
-/// Time that a starting pod waits for the API server, and then for the kernel. The node agent tries again later.
-const WAIT_LIMIT: Duration = Duration::from_secs(20);
-/// Interval at which the runtime is asked whether pods that have left the API still run.
-const RELEASE_EVERY: Duration = Duration::from_secs(5);
-/// Limit of starting pods that wait for the task.
-const STARTS: usize = 64;
+/// Delay for batching changes if no starting pod waits for them. A rollout changes pods many times a second.
+const BATCH_DELAY: Duration = Duration::from_millis(100);
+/// Interval between checks of the kernel's rules, because a firewall that restarts removes them all. A check takes
+/// microseconds. Also the delay before a failed update is retried.
+const RESTORE_INTERVAL: Duration = Duration::from_secs(5);
+/// Timeout for a starting pod's wait for the API server, and then for the kernel. The node agent retries later.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+/// Interval between checks with the runtime whether pods that have left the API still run.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of starting pods that are queued for the task.
+const MAX_QUEUED_STARTS: usize = 64;
 
 /// Configuration of a node's policies.
 pub struct PolicyConfig {
@@ -36,11 +36,12 @@ pub struct PolicyConfig {
     pub dns: Vec<IpAddr>,
     /// The kernel that applies the rules.
     pub host: Arc<dyn HostFilter>,
-    /// The API lacks pods that were deleted by force, and addresses that an earlier process has not reported.
+    /// Lists the running pods. The API lacks force-deleted pods, and addresses that an earlier process has not
+    /// reported.
     pub running: ListRunning,
 }
 
-/// A function that asks the container runtime for the pods that run.
+/// A function that lists the running pods from the container runtime.
 pub type ListRunning = Arc<dyn Fn() -> BoxFuture<'static, Vec<RunningPod>> + Send + Sync>;
 
 /// A pod whose sandbox is ready, according to the container runtime.
@@ -52,7 +53,7 @@ pub struct RunningPod {
     pub addresses: Vec<IpAddr>,
 }
 
-/// Handle to the policies of a node. The task behind it ends with its last clone; the rules in the kernel stay.
+/// A handle to the policies of a node. Its task stops when the last clone is dropped; the rules in the kernel stay.
 #[derive(Clone)]
 pub struct Policies {
     following: Following,
@@ -67,13 +68,13 @@ struct Start {
     done: oneshot::Sender<Result<(), String>>,
 }
 
-/// Starts to follow the cluster's NetworkPolicies and to set the node's filter accordingly.
+/// Starts watching the cluster's NetworkPolicies and updating the node's filter.
 pub fn start(config: PolicyConfig, client: Client) -> Policies {
     let mut informers = Informers::new(client.with_network_view());
     informers.trim();
     informers.follow::<NetworkPolicy>();
     let following = informers.start();
-    let (starts, waiting) = mpsc::channel(STARTS);
+    let (starts, waiting) = mpsc::channel(MAX_QUEUED_STARTS);
     let follower = Follower {
         following: following.clone(),
         follows_pods: false,
@@ -98,19 +99,19 @@ impl Policies {
     /// Waits until the kernel has the rules for a pod of this node that has its addresses and is about to start.
     /// Returns at once if no policy selects it.
     ///
-    /// Every policy counts that was created before the pod. The pod's resource version tells whether the informer has
-    /// seen all of them. If not, it asks the API server how far its watch is, with one request for all pods that start
+    /// Every policy that was created before the pod applies. The pod's resource version shows whether the informer has
+    /// seen all of them. If not, it requests the watch's progress from the API server, once for all pods that start
     /// together.
     ///
     /// # Errors
-    /// A sentence that says what the pod waits for. It must not start; try again later.
+    /// Returns a message about what the pod is waiting for. The pod must not start; try again later.
     pub fn protect<'a>(&'a self, pod: &'a Pod, addresses: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             if pod.spec.as_ref().and_then(|spec| spec.host_network) == Some(true) {
                 return Ok(());
             }
             let policies = [(NetworkPolicy::resource().clone(), version(pod))];
-            let known = timeout(WAIT_LIMIT, self.following.catch_up(&policies)).await;
+            let known = timeout(WAIT_TIMEOUT, self.following.catch_up(&policies)).await;
             known.map_err(|_| "waiting for the API server to say which network policies select the pod".to_owned())?;
             let (done, protected) = oneshot::channel();
             let start = Start { pod: pod.clone(), addresses: addresses.to_vec(), done };
@@ -119,14 +120,14 @@ impl Policies {
                 protected.await.ok()
             };
             let late = || "waiting for the rules of the pod's network policies".to_owned();
-            timeout(WAIT_LIMIT, protected).await.ok().flatten().ok_or_else(late)?
+            timeout(WAIT_TIMEOUT, protected).await.ok().flatten().ok_or_else(late)?
         })
     }
 }
 
 struct Follower {
     following: Following,
-    /// Pods and namespaces are followed from the first policy on: without any, they do not matter.
+    /// Pods and namespaces are watched only once there is a policy, since they do not matter before.
     follows_pods: bool,
     has_gateways: bool,
     compiler: Compiler,
@@ -140,7 +141,7 @@ struct Follower {
 impl Follower {
     async fn run(mut self, list_running: ListRunning, mut starts: mpsc::Receiver<Start>) {
         let mut running = list_running().await;
-        // Until everything was listed once, connections go on by the rules that are there.
+        // Until the initial listing is complete, the existing rules stay in effect.
         self.following.synced().await;
         let mut subscription = self.following.subscribe();
         let mut due = Instant::now();
@@ -164,7 +165,7 @@ impl Follower {
             while let Ok(start) = starts.try_recv() {
                 self.waiting.push(start);
             }
-            // A pod that waits has seen policies that may be among these changes.
+            // These changes may include policies that a waiting pod has already seen.
             self.take(&pending(&mut subscription).await);
             if self.compiler.has_policies() && !self.follows_pods {
                 if self.has_gateways {
@@ -180,22 +181,22 @@ impl Follower {
             let now = Instant::now();
             self.track_starts();
             if now < due && self.waiting.is_empty() {
-                // Compiling takes time in proportion to the cluster, so changes share that too.
+                // Compile time grows with the cluster, so changes are batched for that too.
                 if self.compiler.has_changed() {
-                    due = due.min(now + SYNC_EVERY);
+                    due = due.min(now + BATCH_DELAY);
                 }
                 continue;
             }
             if let Some(filter) = self.compiler.filter() {
                 self.wanted = filter;
             }
-            self.answer_protected();
+            self.release_protected();
             let is_current = self.applied.as_ref() == Some(&self.wanted);
             if now >= due || !self.waiting.is_empty() {
                 self.apply(is_current).await;
-                due = Instant::now() + RESTORE_EVERY;
+                due = Instant::now() + RESTORE_INTERVAL;
             } else if !is_current {
-                due = due.min(now + SYNC_EVERY);
+                due = due.min(now + BATCH_DELAY);
             }
         }
     }
@@ -226,7 +227,7 @@ impl Follower {
         }
     }
 
-    /// Keeps the rules of pods that run, whether or not the API has their addresses.
+    /// Keeps the rules of running pods, whether or not the API has their addresses.
     fn adopt(&mut self, running: Vec<RunningPod>) {
         if !self.follows_pods {
             return;
@@ -249,20 +250,20 @@ impl Follower {
         }
     }
 
-    /// Lets pods start whose rules, if any, are in the kernel.
-    fn answer_protected(&mut self) {
+    /// Releases the waiting pods whose rules, if any, are in the kernel.
+    fn release_protected(&mut self) {
         let (wanted, applied) = (&self.wanted.0, self.applied.as_ref().map(|filter| &filter.0));
         let is_protected = |address: &IpAddr| match applied {
             Some(applied) => applied.get(address) == wanted.get(address),
             None => false,
         };
         for start in self.waiting.extract_if(.., |start| start.addresses.iter().all(is_protected)) {
-            // It may have stopped waiting.
+            // The caller may have stopped waiting.
             let _ = start.done.send(Ok(()));
         }
     }
 
-    /// Gives the kernel the filter, or looks whether it still has it.
+    /// Applies the filter to the kernel, or checks that it is still there.
     async fn apply(&mut self, is_current: bool) {
         let result = match is_current {
             true => self.host.restore(&self.wanted).await,
@@ -279,15 +280,15 @@ impl Follower {
     }
 }
 
-/// Waits for a while, and returns those of the addresses that no sandbox has then.
+/// Waits for one interval, and returns the addresses that no sandbox has any more.
 async fn stopped(mut addresses: Vec<IpAddr>, list_running: ListRunning) -> Vec<IpAddr> {
-    sleep(RELEASE_EVERY).await;
+    sleep(RELEASE_INTERVAL).await;
     let running = list_running().await;
     addresses.retain(|address| running.iter().all(|pod| !pod.addresses.contains(address)));
     addresses
 }
 
-/// Returns the changes that are already there.
+/// Returns the changes that are already queued.
 async fn pending(subscription: &mut Subscription) -> Vec<Change> {
     tokio::select! {
         biased;

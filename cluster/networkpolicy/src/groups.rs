@@ -8,22 +8,21 @@ use std::sync::Arc;
 /// The pods of the cluster by address.
 pub(crate) type Endpoints = BTreeMap<IpAddr, Arc<Endpoint>>;
 
-/// The number of a group's only members if its selection has no named port.
+/// The key of a group's only member set if its selection has no named port.
 pub(crate) const ANY_PORT: u16 = 0;
 
 /// The pods that a selection matches.
 pub(crate) struct Group {
     selection: Selection,
-    /// Addresses by the number that the pods give to the selection's port.
+    /// Addresses by the number that the selection's named port resolves to in each pod.
     pub(crate) members: BTreeMap<u16, Arc<BTreeSet<IpAddr>>>,
 }
 
-/// The groups of all rules that apply to pods of this node. Those that no rule asked for in the latest round are
-/// dropped.
+/// The groups of all rules that apply to pods of this node. Groups that no rule used in the latest round are dropped.
 #[derive(Default)]
 pub(crate) struct Groups {
     groups: BTreeMap<String, Group>,
-    /// Groups of the round before.
+    /// Groups of the previous round.
     earlier: BTreeMap<String, Group>,
 }
 
@@ -42,7 +41,7 @@ impl Group {
         Group { selection: selection.clone(), members: members.collect() }
     }
 
-    /// Takes in that another pod has an address. Returns whether the group changed.
+    /// Records that an IP moved to another pod. Returns whether the group changed.
     fn change(&mut self, address: IpAddr, old: BTreeSet<u16>, new: BTreeSet<u16>) -> bool {
         for number in old.difference(&new) {
             let Some(addresses) = self.members.get_mut(number) else { continue };
@@ -58,7 +57,7 @@ impl Group {
     }
 }
 
-/// Returns the numbers of the members to which an address belongs.
+/// Returns the keys of the member sets that an address belongs to.
 fn numbers(selection: &Selection, address: IpAddr, pod: &Endpoint, namespaces: &Namespaces) -> BTreeSet<u16> {
     match &selection.port {
         _ if !selection.matches(address, pod, namespaces) => BTreeSet::new(),
@@ -68,7 +67,7 @@ fn numbers(selection: &Selection, address: IpAddr, pod: &Endpoint, namespaces: &
 }
 
 impl Groups {
-    /// Begins a round, in which every rule asks for its group.
+    /// Begins a round, in which every rule requests its group.
     pub(crate) fn begin(&mut self) {
         self.earlier = std::mem::take(&mut self.groups);
     }
@@ -78,7 +77,7 @@ impl Groups {
         self.earlier.clear();
     }
 
-    /// Returns the group of a selection. Only a new one is looked for among all pods.
+    /// Returns the group of a selection. Only a new group requires a scan of all pods.
     pub(crate) fn of(&mut self, selection: &Selection, endpoints: &Endpoints, namespaces: &Namespaces) -> &Group {
         let earlier = &mut self.earlier;
         self.groups.entry(selection.key.clone()).or_insert_with(|| {
@@ -86,7 +85,7 @@ impl Groups {
         })
     }
 
-    /// Takes in that another pod has an address. Returns whether a group changed.
+    /// Records that an IP moved to another pod. Returns whether any group changed.
     pub(crate) fn change(
         &mut self,
         address: IpAddr,
@@ -104,8 +103,8 @@ impl Groups {
         changed
     }
 
-    /// Drops the groups that a change of a namespace's labels concerns, so that they are made anew. Returns whether
-    /// there are any.
+    /// Drops the groups that a change of a namespace's labels affects, so that they are rebuilt. Returns whether there
+    /// were any.
     pub(crate) fn change_namespace(&mut self, name: &str, old: &Namespaces, new: &Namespaces) -> bool {
         let before = self.groups.len();
         self.groups.retain(|_, group| group.selection.covers(name, old) == group.selection.covers(name, new));

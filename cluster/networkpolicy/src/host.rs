@@ -10,22 +10,22 @@ use std::sync::{Arc, Mutex};
 
 /// A kernel that filters the connections of a host's pods. The filter outlives the process that set it.
 pub trait HostFilter: Send + Sync {
-    /// Replaces the filter. Every packet that arrives later is judged by the new one.
+    /// Replaces the filter. The new one applies to every later packet.
     ///
     /// # Errors
-    /// Those of the kernel. The old filter then stays; trying again may help.
+    /// Returns kernel errors. The old filter then stays; a retry may help.
     fn set<'a>(&'a self, filter: &'a Filter) -> BoxFuture<'a, io::Result<()>>;
 
-    /// Sets the filter again if another program removed it, as a firewall does that restarts.
+    /// Sets the filter again if another program, such as a restarting firewall, removed it.
     ///
     /// # Errors
-    /// Those of [`set`](Self::set).
+    /// Same as [`set`](Self::set).
     fn restore<'a>(&'a self, filter: &'a Filter) -> BoxFuture<'a, io::Result<()>>;
 
-    /// Removes the filter and everything else that this made in the kernel. Succeeds if there is nothing.
+    /// Removes the filter and all related kernel state. Succeeds if there is none.
     ///
     /// # Errors
-    /// Those of [`set`](Self::set).
+    /// Same as [`set`](Self::set).
     fn remove(&self) -> BoxFuture<'_, io::Result<()>>;
 }
 
@@ -46,16 +46,16 @@ impl HostFilter for SimulatedHost {
     }
 }
 
-/// A table of nftables.
+/// A filter in an nftables table.
 pub struct Nftables {
     network: Arc<dyn Network>,
     name: String,
-    /// What the table contains; `None` if that is unknown.
+    /// The table's content; `None` if it is unknown.
     loaded: Mutex<Option<Table>>,
 }
 
 impl Nftables {
-    /// Creates a filter in the table `name` of family inet, which must be of no other use.
+    /// Creates a filter in the table `name` of family inet, which nothing else may use.
     pub fn new(network: Arc<dyn Network>, name: &str) -> Nftables {
         Nftables { network, name: name.to_owned(), loaded: Mutex::new(None) }
     }
@@ -71,7 +71,7 @@ impl Nftables {
 impl HostFilter for Nftables {
     fn set<'a>(&'a self, filter: &'a Filter) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
-            // Unknown until the script is done, also if nobody waits for that.
+            // The content is unknown until the script finishes, even if this future is dropped.
             let Some(before) = lock(&self.loaded).take() else { return self.load(Table::default().next(filter)).await };
             let table = before.next(filter);
             let changes = before.change(&table, &self.name);

@@ -2,16 +2,15 @@
 //!
 //! ```text
 //! NetworkPolicies, Pods, Namespaces ──informers──▶ Compiler (pure) ──▶ Filter ──▶ HostFilter: nftables or simulator
-//! node agent: a pod is about to start ──▶ Policies::protect ──────────────────────────┘ answers once the kernel has it
+//! node agent: a pod is about to start ──▶ Policies::protect ──────────────────────────┘ returns once the kernel has it
 //! ```
 //!
-//! Each node filters the connections of its own pods: those that they make and, if they go to another pod, those that
-//! this pod accepts on its node. The node itself always reaches its pods, as probes have to. Its Ingress
-//! controller counts as a pod.
+//! Each node filters the egress and ingress of its own pods. The node itself always reaches its pods, as probes
+//! require. Its Ingress controller counts as a pod.
 //!
-//! Limits: a pod that uses its node's network is not restricted, and other pods' rules allow it by its address alone.
-//! When a policy forbids an open connection, packets from the side that opened it are dropped. Replies still pass: a UDP
-//! server that sends without hearing anything goes on until it stops by itself.
+//! Limits: a pod on the host network is not restricted, and other pods' rules can allow it only by its address. When a
+//! policy forbids an open connection, packets from the side that opened it are dropped. Replies still pass: a UDP
+//! server that sends without receiving anything continues until it stops by itself.
 //!
 //! **Invariant:** a pod does not start before the kernel has the rules of all policies that are older than the pod
 //! (`tests/integration/follow.rs`).

@@ -1,4 +1,4 @@
-//! NetworkPolicies, parsed.
+//! The parsed form of NetworkPolicies.
 
 use api::core::v1::Pod;
 use api::meta::v1::LabelSelector;
@@ -12,7 +12,7 @@ use std::net::IpAddr;
 /// The label that every namespace has with its own name.
 const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 
-/// The labels of the namespaces that are known.
+/// The labels of all known namespaces.
 pub(crate) type Namespaces = BTreeMap<String, BTreeMap<String, String>>;
 
 /// A NetworkPolicy. `None` for a direction that it does not restrict.
@@ -24,14 +24,14 @@ pub(crate) struct Policy {
     pub(crate) egress: Option<Vec<Rule>>,
 }
 
-/// Connections that a policy allows: those with one kind of peer.
+/// The connections with one kind of peer that a policy allows.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
     pub(crate) peer: Peer,
     pub(crate) ports: AllowedPorts,
 }
 
-/// The other ends that a rule is about.
+/// The peers that a rule applies to.
 #[derive(Clone, Debug)]
 pub(crate) enum Peer {
     All,
@@ -45,35 +45,35 @@ pub(crate) enum AllowedPorts {
     All,
     Some {
         numbers: Vec<Ports>,
-        /// Ports to which each selected pod gives a number of its own.
+        /// Named ports, which each selected pod resolves to its own number.
         named: Vec<NamedPort>,
     },
 }
 
-/// A port by its name in the spec of a container.
+/// A reference to a container port by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NamedPort {
     pub(crate) protocol: Protocol,
     pub(crate) name: String,
 }
 
-/// A range of addresses without some others.
+/// An address range with exceptions.
 #[derive(Clone, Debug)]
 pub(crate) struct Block {
     pub(crate) range: Range,
     pub(crate) except: Vec<Range>,
 }
 
-/// Pods by their labels and those of their namespaces.
+/// A selection of pods by their labels and those of their namespaces.
 #[derive(Clone, Debug)]
 pub(crate) struct Selection {
-    /// Text that equal selections share.
+    /// A string that is equal for equal selections.
     pub(crate) key: String,
     namespaces: Scope,
     pods: Labels,
     /// The pods' addresses must be in this block.
     within: Option<Block>,
-    /// The port that the rule is about, if the pods give it a number. Only pods with such a port are selected.
+    /// The rule's named port, if it has one. Only pods with such a port are selected.
     pub(crate) port: Option<NamedPort>,
 }
 
@@ -84,7 +84,7 @@ enum Scope {
     Matching(Labels),
 }
 
-/// What policies need to know of a pod.
+/// The fields of a pod that policies use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub(crate) namespace: String,
@@ -130,8 +130,7 @@ fn ingress(namespace: &str, from: Option<Vec<NetworkPolicyPeer>>, ports: Option<
     peers(namespace, from).into_iter().map(|peer| Rule { peer, ports: ports.clone() }).collect()
 }
 
-/// Parses a rule about connections of the selected pods. The peers give named ports their numbers, so each of these
-/// gets a rule of its own.
+/// Parses an egress rule. Named ports are resolved by the peers, so each gets its own rule.
 fn egress(namespace: &str, to: Option<Vec<NetworkPolicyPeer>>, ports: Option<Vec<NetworkPolicyPort>>) -> Vec<Rule> {
     let (numbers, named) = match AllowedPorts::parse(ports) {
         AllowedPorts::All => (AllowedPorts::All, Vec::new()),
@@ -152,7 +151,7 @@ fn peers(namespace: &str, peers: Option<Vec<NetworkPolicyPeer>>) -> Vec<Peer> {
     if peers.is_empty() {
         return vec![Peer::All];
     }
-    // Validation refuses what cannot be parsed, and a peer that is not understood allows nothing.
+    // Validation rejects peers that cannot be parsed. If one gets here, it allows nothing.
     peers.iter().filter_map(|peer| Peer::parse(namespace, peer)).collect()
 }
 
@@ -168,7 +167,7 @@ impl Peer {
         Some(Peer::Pods(Selection::new(namespaces, labels(peer.pod_selector.as_ref())?, None, None)))
     }
 
-    /// Returns those of these peers that have the port.
+    /// Restricts these peers to those that have the port.
     fn with_port(&self, port: NamedPort) -> Peer {
         let everywhere = || Scope::Matching(Labels::default());
         Peer::Pods(match self.clone() {
@@ -216,8 +215,7 @@ impl AllowedPorts {
         matches!(self, AllowedPorts::Some { numbers, named } if numbers.is_empty() && named.is_empty())
     }
 
-    /// Returns the numbers that the ports have for `pod`, as [`rt::net::Allowed`] has them; `None` if it has none of
-    /// them.
+    /// Resolves the ports for `pod`, in the form of [`rt::net::Allowed`]; `None` if it has none of them.
     pub(crate) fn of(&self, pod: &Endpoint) -> Option<Vec<Ports>> {
         let AllowedPorts::Some { numbers, named } = self else { return Some(Vec::new()) };
         let own = named.iter().flat_map(|port| {
@@ -243,7 +241,7 @@ impl Selection {
         match (&self.namespaces, namespaces.get(namespace)) {
             (Scope::Named(name), _) => name == namespace,
             (Scope::Matching(selector), Some(labels)) => selector.matches(labels),
-            // A pod may be known earlier than its namespace, which certainly has this label.
+            // A pod may arrive before its namespace, which always has this label.
             (Scope::Matching(selector), None) => {
                 selector.matches(&BTreeMap::from([(NAMESPACE_NAME.to_owned(), namespace.to_owned())]))
             }
@@ -259,8 +257,8 @@ impl Selection {
 }
 
 impl Endpoint {
-    /// Returns what policies need to know of a pod; `None` if they do not apply to it: it uses its node's network, or
-    /// is finished. The pod has only the fields of [`client::Client::with_network_view`].
+    /// Extracts the fields that policies use. Returns `None` if they do not apply to the pod: it uses the host network,
+    /// or is finished. The pod has only the fields of [`client::Client::with_network_view`].
     pub(crate) fn of(pod: &Pod, node: &str) -> Option<Endpoint> {
         let spec = pod.spec.as_ref()?;
         if spec.host_network == Some(true) || api::pod::is_terminal(pod) {
@@ -279,7 +277,7 @@ impl Endpoint {
         })
     }
 
-    /// Returns the numbers that the pod gives to a port: one, unless containers disagree.
+    /// Returns the numbers of a named port in this pod: one, unless containers disagree.
     pub(crate) fn numbers<'a>(&'a self, port: &'a NamedPort) -> impl Iterator<Item = u16> + 'a {
         self.ports.iter().filter(move |(own, _)| own == port).map(|(_, number)| *number)
     }

@@ -1,16 +1,16 @@
-//! The filter of a node as a table of nftables, and the scripts of nft(8) that load it.
+//! A node's filter as an nftables table, and the nft(8) scripts that load it.
 //!
 //! ```text
 //! packet ──▶ hook forward, input ──▶ is it a reply? ──▶ map: address ──▶ chain with the rules of its pod ──▶ drop
 //!                                        └ accept                              └ return: the next map decides
 //! ```
 //!
-//! Pods with the same rules share a chain, whose content never changes: other rules are another chain. The addresses of
-//! selected pods are in named sets, so that a script says little when one pod comes or goes.
+//! Pods with the same rules share a chain, whose content never changes: different rules get a new chain. The addresses
+//! of selected pods are in named sets, so that adding or removing a pod needs only a short script.
 //!
-//! Every packet in the direction of a connection's first one is judged, so that an open connection ends when a policy
-//! forbids it. Packets of the node itself pass through neither hook on their way to its pods. The hook output
-//! judges those of its Ingress controller.
+//! Every packet in a connection's original direction is filtered, so that an open connection breaks when a policy
+//! forbids it. Packets from the node itself to its pods pass through neither hook. The output hook filters those of its
+//! Ingress controller.
 
 use api::ingress::PACKET_MARK;
 use rt::net::{Allowed, Filter, Peers, PodFilter, Ports, Protocol, Range};
@@ -21,10 +21,10 @@ use std::sync::Arc;
 
 /// The chains that packets pass through first.
 ///
-/// Replies are known by their connection, which the kernel tracks as long as a rule asks for it: the table is loaded
-/// even if it restricts nobody, because connections from before would be taken for new ones in either direction. Errors
-/// about a connection and the discovery of neighbours, without which no packet finds its way, belong to no port. A pod
-/// always reaches itself, as through its own Service.
+/// Replies are recognized by conntrack, which is active only while a rule uses it. So the table is loaded even if it
+/// restricts nothing, or earlier connections would be treated as new ones in either direction. ICMP errors and
+/// neighbour discovery, which routing depends on, belong to no port. A pod always reaches itself, for example through
+/// its own Service.
 const HOOKS: &str = "\
 chain forward {
 type filter hook forward priority filter; policy accept;
@@ -46,10 +46,10 @@ ip saddr vmap @egress4
 ip6 saddr vmap @egress6
 }
 ";
-/// The first of these chains, and the number of its rules: with fewer, somebody has flushed the table.
+/// The first of these chains, and the number of its rules. Fewer rules mean that the table was flushed.
 pub(crate) const FIRST_CHAIN: (&str, u32) = ("forward", 8);
 
-/// The direction of a connection, seen from the pod whose rules are asked.
+/// The direction of a connection, relative to the pod whose rules apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Direction {
     Ingress,
@@ -61,7 +61,7 @@ type Addresses = Arc<BTreeSet<IpAddr>>;
 /// The content of the table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
-    /// The filter that it was made of.
+    /// The filter that it was built from.
     filter: Filter,
     /// Selected pods, by the number in the name of their sets.
     sets: BTreeMap<u32, Addresses>,
@@ -69,12 +69,12 @@ pub(crate) struct Table {
     chains: BTreeMap<String, u32>,
     /// The chain of each pod.
     pods: BTreeMap<(Direction, IpAddr), u32>,
-    /// The last number of a set or chain.
+    /// The last number that was assigned to a set or chain.
     last: u32,
 }
 
 impl Table {
-    /// Returns the table for `filter`, which keeps the names of what stays.
+    /// Returns the table for `filter`, reusing the names of unchanged sets and chains.
     pub(crate) fn next(&self, filter: &Filter) -> Table {
         let mut next = Table { filter: filter.clone(), last: self.last, ..Table::default() };
         let numbers = next.name_sets(self);
@@ -108,7 +108,7 @@ impl Table {
             numbers.insert(identity(set), number);
             self.sets.insert(number, set.clone());
         }
-        let places: BTreeMap<Place, u32> =
+        let places: BTreeMap<RulePosition, u32> =
             sets(&before.filter).map(|(place, set)| (place, known[&identity(set)])).collect();
         for (place, set) in new {
             if numbers.contains_key(&identity(set)) {
@@ -122,7 +122,7 @@ impl Table {
         numbers
     }
 
-    /// Returns the whole content of the table, as nft(8) has it between a table's braces.
+    /// Returns the whole table body in the syntax of nft(8).
     pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         let mut set = |kind: &str, name: &str, of: &str, elements: Vec<String>| {
@@ -150,8 +150,8 @@ impl Table {
         text += HOOKS;
         let _ = writeln!(
             text,
-            "chain output {{\ntype filter hook output priority filter; policy accept;\n\
-             meta mark != {PACKET_MARK:#x} accept\nip daddr vmap @ingress4\nip6 daddr vmap @ingress6\n}}"
+            "chain output {{\ntype filter hook output priority filter; policy accept;\nmeta mark != {PACKET_MARK:#x} \
+             accept\nip daddr vmap @ingress4\nip6 daddr vmap @ingress6\n}}"
         );
         text
     }
@@ -163,7 +163,7 @@ impl Table {
         for (number, set) in &new.sets {
             let old = self.sets.get(number);
             for (family, address) in FAMILIES.iter().filter(|_| old.is_none()) {
-                script.say(&format!("add set inet {name} pods{number}v{family} {{ type {address}; }}"));
+                script.push_line(&format!("add set inet {name} pods{number}v{family} {{ type {address}; }}"));
             }
             let old = old.unwrap_or(&none);
             if !Arc::ptr_eq(old, set) {
@@ -172,40 +172,43 @@ impl Table {
             }
         }
         for (rules, number) in new.chains.iter().filter(|(rules, _)| !self.chains.contains_key(*rules)) {
-            script.say(&format!("table inet {name} {{ chain rules{number} {{\n{rules}}}\n}}"));
+            script.push_line(&format!("table inet {name} {{ chain rules{number} {{\n{rules}}}\n}}"));
         }
         let are_same = |key, number| self.pods.get(key) == Some(number);
         for ((direction, pod), _) in self.pods.iter().filter(|(key, number)| new.pods.get(key) != Some(number)) {
-            script.say(&format!("delete element inet {name} {} {{ {pod} }}", direction.map(*pod)));
+            script.push_line(&format!("delete element inet {name} {} {{ {pod} }}", direction.map(*pod)));
         }
         for ((direction, pod), number) in new.pods.iter().filter(|(key, number)| !are_same(key, number)) {
-            script.say(&format!("add element inet {name} {} {{ {pod} : jump rules{number} }}", direction.map(*pod)));
+            script.push_line(&format!(
+                "add element inet {name} {} {{ {pod} : jump rules{number} }}",
+                direction.map(*pod)
+            ));
         }
         let own = |action, pods: &Filter, others: &Filter, script: &mut Script<'_>| {
             for pod in pods.0.keys().filter(|pod| !others.0.contains_key(*pod)) {
-                script.say(&format!("{action} element inet {name} self{} {{ {pod} . {pod} }}", family(*pod)));
+                script.push_line(&format!("{action} element inet {name} self{} {{ {pod} . {pod} }}", family(*pod)));
             }
         };
         own("delete", &self.filter, &new.filter, &mut script);
         own("add", &new.filter, &self.filter, &mut script);
         for (_, number) in self.chains.iter().filter(|(rules, _)| !new.chains.contains_key(*rules)) {
-            script.say(&format!("flush chain inet {name} rules{number}\ndelete chain inet {name} rules{number}"));
+            script.push_line(&format!("flush chain inet {name} rules{number}\ndelete chain inet {name} rules{number}"));
         }
         for number in self.sets.keys().filter(|number| !new.sets.contains_key(number)) {
-            script.say(&format!("delete set inet {name} pods{number}v4\ndelete set inet {name} pods{number}v6"));
+            script.push_line(&format!("delete set inet {name} pods{number}v4\ndelete set inet {name} pods{number}v6"));
         }
         script.text
     }
 }
 
-/// A script of nft in the making.
+/// A builder of an nft script.
 struct Script<'a> {
     table: &'a str,
     text: String,
 }
 
 impl Script<'_> {
-    fn say(&mut self, line: &str) {
+    fn push_line(&mut self, line: &str) {
         self.text.push_str(line);
         self.text.push('\n');
     }
@@ -214,7 +217,7 @@ impl Script<'_> {
         let (four, six): (Vec<&IpAddr>, Vec<&IpAddr>) = addresses.partition(|address| address.is_ipv4());
         for (family, addresses) in [(4, four), (6, six)].into_iter().filter(|(_, addresses)| !addresses.is_empty()) {
             let table = self.table;
-            self.say(&format!("{action} element inet {table} pods{set}v{family} {{ {} }}", list(addresses)));
+            self.push_line(&format!("{action} element inet {table} pods{set}v{family} {{ {} }}", list(addresses)));
         }
     }
 }
@@ -249,11 +252,11 @@ fn directions(rules: &PodFilter) -> impl Iterator<Item = (Direction, &[Allowed])
     all.into_iter().filter_map(|(direction, allowed)| Some((direction, allowed.as_deref()?)))
 }
 
-/// A rule of a filter: pod, direction and index.
-type Place = (IpAddr, Direction, usize);
+/// The position of a rule in a filter: pod, direction and index.
+type RulePosition = (IpAddr, Direction, usize);
 
 /// Returns the sets of pods in a filter, with the rules that have them.
-fn sets(filter: &Filter) -> impl Iterator<Item = (Place, &Addresses)> {
+fn sets(filter: &Filter) -> impl Iterator<Item = (RulePosition, &Addresses)> {
     let all = filter.0.iter().flat_map(|(pod, rules)| directions(rules).map(move |of| (*pod, of)));
     all.flat_map(|(pod, (direction, allowed))| {
         allowed.iter().enumerate().filter_map(move |(index, allowed)| match &allowed.peers {
@@ -263,7 +266,7 @@ fn sets(filter: &Filter) -> impl Iterator<Item = (Place, &Addresses)> {
     })
 }
 
-/// Returns a number that shared sets have in common. It is valid as long as the set exists.
+/// Returns an ID that is equal for shared sets. It is valid as long as the set exists.
 fn identity(set: &Addresses) -> usize {
     Arc::as_ptr(set).addr()
 }
@@ -280,7 +283,7 @@ fn chain(direction: Direction, pod: IpAddr, allowed: &[Allowed], sets: &BTreeMap
     text + "drop\n"
 }
 
-/// Returns the part of a rule that matches the other end; `None` if that is never of the pod's family.
+/// Returns the part of a rule that matches the peer; `None` if the peer has no address of the pod's family.
 fn peers(direction: Direction, pod: IpAddr, peers: &Peers, sets: &BTreeMap<usize, u32>) -> Option<String> {
     let protocol = if pod.is_ipv4() { "ip" } else { "ip6" };
     let end = match direction {
@@ -307,7 +310,7 @@ fn peers(direction: Direction, pod: IpAddr, peers: &Peers, sets: &BTreeMap<usize
     }
 }
 
-/// Formats a range by its first address, as nft wants it in sets.
+/// Formats a range with its network address, as nft requires in sets.
 fn aligned(range: Range) -> String {
     range.canonical().to_string()
 }
@@ -346,7 +349,7 @@ fn ports(ports: &[Ports]) -> Vec<String> {
     [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].into_iter().filter_map(of).collect()
 }
 
-/// Returns first and last ports of ranges that neither overlap nor touch.
+/// Merges overlapping and adjacent port ranges, and returns the first and last port of each.
 fn merged<'a>(ports: impl Iterator<Item = &'a Ports>) -> Vec<(u16, u16)> {
     let mut all: Vec<(u16, u16)> = ports.map(|ports| (ports.first, ports.last)).collect();
     all.sort_unstable();
@@ -391,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_has_what_changed() {
+    fn a_script_contains_only_the_changes() {
         let port = |first, last| Ports { protocol: Protocol::Tcp, first, last };
         let peers = pods(&["10.1.0.1", "10.1.0.2", "fd00::1"]);
         let rule =

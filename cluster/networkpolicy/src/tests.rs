@@ -90,7 +90,7 @@ fn show_allowed(allowed: &Allowed) -> String {
     peers + &allowed.ports.iter().map(port).collect::<String>()
 }
 
-/// Checks the filter of node n1 for policies of the namespace `default`, whose specs `---` separates.
+/// Checks the filter of node n1 for policies in the namespace `default`, whose specs are separated by `---`.
 #[expect(clippy::needless_pass_by_value, reason = "expect![] makes a value")]
 fn check(policies: &str, expected: Expect) {
     let mut compiler = compiler();
@@ -280,7 +280,7 @@ policyTypes: [Egress]",
 }
 
 #[test]
-fn policies_add_up() {
+fn policies_are_additive() {
     check(
         "{podSelector: {}}
 ---
@@ -299,7 +299,7 @@ fn policies_add_up() {
 }
 
 #[test]
-fn cluster_dns_counts_as_the_usual_pod() {
+fn cluster_dns_is_treated_as_a_kube_dns_pod() {
     let to =
         |rule: &str| format!("{{podSelector: {{matchLabels: {{app: db}}}}, policyTypes: [Egress], egress: [{rule}]}}");
     let usual = "to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}},
@@ -343,7 +343,7 @@ fn cluster_dns_counts_as_the_usual_pod() {
 }
 
 #[test]
-fn pods_of_the_nodes_network_and_finished_ones_do_not_count() {
+fn host_network_and_finished_pods_are_ignored() {
     let mut compiler = compiler();
     let web = pod("n1 default host 192.0.2.1 app=web http=80/TCP");
     let mut on_host = web.clone();
@@ -432,7 +432,8 @@ const SPECS: [&str; 5] = [
     "{podSelector: {matchLabels: {app: a}}, ingress: [{from: [{podSelector: {matchLabels: {app: b}}}]}]}",
     "{podSelector: {}, ingress: [{from: [{namespaceSelector: {matchLabels: {team: a}}}], ports: [{port: p}]}]}",
     "{podSelector: {matchLabels: {app: b}}, egress: [{to: [{namespaceSelector: {}}], ports: [{port: p}, {port: 7}]}]}",
-    "{podSelector: {}, egress: [{to: [{ipBlock: {cidr: 10.0.0.0/30}}], ports: [{port: p}]}, {to: [{podSelector: {}}]}]}",
+    "{podSelector: {}, egress: [{to: [{ipBlock: {cidr: 10.0.0.0/30}}], ports: [{port: p}]}, {to: [{podSelector: \
+     {}}]}]}",
 ];
 const LABELS: [&str; 3] = ["app=a", "app=b", "app=c"];
 
@@ -460,7 +461,7 @@ fn content(kind: u8, number: u8, (one, other): (u8, u8), version: usize) -> Obje
         }
         _ => {
             let (node, labels) = (1 + one % 2, LABELS[usize::from(other) % LABELS.len()]);
-            // Few addresses, so that pods dispute them.
+            // Use few addresses, so that pods conflict.
             let line = format!("n{node} {namespace} p{number} 10.0.0.{} {labels} p={}/TCP", one % 7, 80 + other % 2);
             let mut pod = pod(&line);
             pod.metadata.resource_version = Some(version.to_string());
@@ -507,7 +508,7 @@ proptest! {
         let mut fresh = Compiler::new("n1", &[]);
         present.values().for_each(|object| apply(&mut fresh, None, Some(object)));
         prop_assert_eq!(show(&filter), show(&fresh.filter().unwrap()));
-        // The names differ, and what they stand for does not.
+        // The names may differ, but their contents must not.
         let resolved = |table: Table| table.next(&filter).resolved();
         prop_assert_eq!(resolved(table), resolved(Table::default()));
     }

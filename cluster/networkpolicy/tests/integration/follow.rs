@@ -46,7 +46,7 @@ impl HostFilter for Kernel {
 }
 
 impl Kernel {
-    /// Returns the pods that the present filter restricts, and the number of filters so far.
+    /// Returns the pods that the current filter restricts, and the number of filters so far.
     fn state(&self) -> (Vec<String>, usize) {
         let filters = rt::lock(&self.filters);
         let pods = filters.last().map(|filter| filter.0.keys().map(IpAddr::to_string).collect());
@@ -136,7 +136,7 @@ fn a_pod_without_policies_costs_the_kernel_nothing() {
         assert_eq!((kernel.state(), api.count("networkpolicies?")), ((Vec::new(), 1), asked));
         assert_eq!(policies.protect(&web, &ip(4)).await, Ok(()));
         assert_eq!(kernel.state(), (vec!["10.1.0.4".to_owned()], 2));
-        // The pods report their addresses, and one of them ends.
+        // The pods report their addresses, and one of them terminates.
         let status = |last: u8| json!({"status": {"podIPs": [{"ip": ip(last)[0]}]}});
         api.write("PATCH", &format!("{PODS}/web"), &status(4));
         api.write("DELETE", &format!("{PODS}/web"), &Value::Null);

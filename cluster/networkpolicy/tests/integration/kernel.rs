@@ -17,13 +17,13 @@ use rt::task::block_on;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Tells a process that the test starts which part it plays.
-const PART: &str = "POLICY_TEST_PART";
+/// Environment variable with the role of a process that the test starts.
+const ROLE_VARIABLE: &str = "POLICY_TEST_PART";
 const TEST: &str = "kernel::policies_hold_for_real_packets";
 const TABLE: &str = "seaworthy-policy";
 
-/// The node as the CNI plug-in `ptp` makes it: a pair of interfaces and a route for each pod. Cluster DNS has an
-/// address of the node, and the Service at 10.96.0.7 is redirected to the pod `web`.
+/// Sets the node up as the CNI plugin `ptp` does: a veth pair and a route for each pod. Cluster DNS has an address of
+/// the node, and the Service at 10.96.0.7 is redirected to the pod `web`.
 const NODE: &str = "
 mount -t tmpfs test /run; mkdir /run/netns
 ip link set lo up; ip addr add 10.96.0.10/32 dev lo
@@ -55,7 +55,7 @@ fn sh(script: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Returns the words of a listing in a fixed order, since the elements of sets have none, and without the numbers in names.
+/// Returns the words of a listing without the numbers in names. They are sorted, since sets are unordered.
 fn sorted(listing: &str) -> Vec<&str> {
     let name = |word| ["pods", "@pods", "rules"].into_iter().find(|name| str::starts_with(word, name)).unwrap_or(word);
     let mut words: Vec<&str> = listing.split([' ', ',', '\n', '\t']).map(name).collect();
@@ -68,7 +68,7 @@ fn object<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
 }
 
-/// Echoes what arrives at two TCP ports and a UDP port, until the process is killed.
+/// Echoes data on two TCP ports and a UDP port, until the process is killed.
 fn serve(address: &str) {
     for port in [80, 8080] {
         let listener = TcpListener::bind((address, port)).unwrap();
@@ -87,7 +87,7 @@ fn serve(address: &str) {
     }
 }
 
-/// A process that ends with the test.
+/// A process that is killed at the end of the test.
 struct Process {
     child: Child,
     input: ChildStdin,
@@ -109,7 +109,7 @@ impl Process {
             command.args(["netns", "exec", pod]).arg(binary);
         }
         let mut servers =
-            Process::start(command.args([TEST, "--exact", "--ignored", "--nocapture"]).env(PART, address));
+            Process::start(command.args([TEST, "--exact", "--ignored", "--nocapture"]).env(ROLE_VARIABLE, address));
         while !servers.line().contains("ready") {}
         servers
     }
@@ -134,8 +134,8 @@ impl Drop for Process {
     }
 }
 
-/// Sends a line from a pod, or from the node if `pod` is empty, to each of these: `tcp/ADDRESS/PORT`,
-/// `udp/ADDRESS/PORT`. Returns those from which it comes back.
+/// Sends a line from a pod, or from the node if `pod` is empty, to each target: `tcp/ADDRESS/PORT` or
+/// `udp/ADDRESS/PORT`. Returns the targets that echo it.
 fn reached<'a>(pod: &str, to: &[&'a str]) -> Vec<&'a str> {
     let start = |to: &&'a str| {
         let script = format!("exec 3<>/dev/{to}; echo hello >&3; test \"$(head -n1 <&3)\" = hello");
@@ -147,7 +147,7 @@ fn reached<'a>(pod: &str, to: &[&'a str]) -> Vec<&'a str> {
     all.into_iter().filter_map(|(to, mut child)| child.wait().unwrap().success().then_some(to)).collect()
 }
 
-/// The node's policies, which replace each other.
+/// The node, with its current policies.
 struct Node {
     compiler: Compiler,
     host: Nftables,
@@ -181,8 +181,8 @@ impl Node {
 #[test]
 #[ignore = "needs root, iproute2, nftables and bash"]
 fn policies_hold_for_real_packets() {
-    match env::var(PART).as_deref() {
-        Ok("node") => scenes(),
+    match env::var(ROLE_VARIABLE).as_deref() {
+        Ok("node") => run_scenarios(),
         Ok(address) => serve(address),
         Err(_) => start_node(),
     }
@@ -200,10 +200,10 @@ fn start_node() {
         "--ignored",
         "--nocapture",
     ]);
-    assert!(node.env(PART, "node").status().unwrap().success());
+    assert!(node.env(ROLE_VARIABLE, "node").status().unwrap().success());
 }
 
-fn scenes() {
+fn run_scenarios() {
     sh(NODE);
     let _servers = [Process::servers("web", "::"), Process::servers("other", "::"), Process::servers("", "10.96.0.10")];
     let mut node = Node::new();
@@ -212,9 +212,9 @@ fn scenes() {
     let (service, dns, dns_80) = ("tcp/10.96.0.7/80", "udp/10.96.0.10/53", "tcp/10.96.0.10/80");
     let all = [web, web_8080, web_udp, web_6, other, other_6, service, dns, dns_80];
 
-    // Without policies, the table restricts nobody.
+    // Without policies, the table restricts nothing.
     block_on(node.host.set(&node.filter)).unwrap();
-    // With its handle, which a table that replaces it does not have.
+    // Include the table's handle, which changes if the table is replaced.
     let table = || sh(&format!("nft -a list tables | grep {TABLE}; nft -a list table inet {TABLE} | head -n1"));
     let first = table();
     assert_eq!(reached("client", &all), all);
@@ -224,14 +224,14 @@ fn scenes() {
     ));
     assert!(open.is_open());
 
-    // Default deny ends open connections too. The node reaches its pods, and a pod reaches itself.
+    // Default deny also breaks open connections. The node reaches its pods, and a pod reaches itself.
     node.set("web", "{podSelector: {matchLabels: {app: web}}}");
     assert!(!open.is_open());
     assert_eq!(reached("client", &all), [other, other_6, dns, dns_80]);
     assert_eq!(reached("", &[web, web_udp, web_6]), [web, web_udp, web_6]);
     assert_eq!(reached("web", &all), all);
 
-    // Only a selected pod and port. That counts behind the Service, whose port 80 is the pod's 8080.
+    // Allow only a selected pod and port. The rule applies after the Service maps its port 80 to the pod's 8080.
     let from = |peer: &str, port: u16| {
         format!(
             "{{podSelector: {{matchLabels: {{app: web}}}}, ingress: [{{from: [{peer}], ports: [{{port: {port}}}]}}]}}"
@@ -244,7 +244,7 @@ fn scenes() {
     node.set("web", &from(client, 8080));
     assert_eq!(reached("client", &all), [web_8080, other, other_6, service, dns, dns_80]);
 
-    // A range of addresses without one of them.
+    // An address range with an exception.
     node.set("web", &from("{ipBlock: {cidr: 10.1.0.9/24, except: [10.1.0.3/32]}}", 80));
     assert_eq!(reached("client", &[web, web_6]), [""; 0]);
     assert_eq!(reached("other", &[web, web_6]), [web]);
@@ -261,7 +261,7 @@ fn scenes() {
     assert_eq!(reached("other", &[web, web_6, dns, dns_80]), [dns]);
     assert_eq!(reached("client", &[other, other_6]), [other, other_6]);
 
-    // All of that changed the table that was loaded first.
+    // All of these updates modified the original table, without replacing it.
     assert_eq!(table(), first);
 
     // The rules come back after a flush, and nothing is left in the end.
@@ -275,7 +275,7 @@ fn scenes() {
         assert_eq!(reached("client", &[web]), [web]);
         block_on(node.host.restore(&node.filter)).unwrap();
         assert_eq!(reached("client", &[web]), [""; 0]);
-        // Changed step by step or loaded at once, the table is the same.
+        // Incremental updates and a full load give the same table.
         assert_eq!(sorted(&rules()), sorted(&before));
     }
     block_on(node.host.remove()).unwrap();
