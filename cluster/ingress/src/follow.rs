@@ -16,17 +16,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Shortest time between two updates of the table. A rollout changes EndpointSlices many times a second, and requests
-/// that meet an endpoint which has just gone are sent to another.
-const SYNC_EVERY: Duration = Duration::from_millis(50);
-/// Time between two checks for mistakes to tell and connections to close; up to as much is added at random.
-const CHECK_EVERY: Duration = Duration::from_secs(2);
-/// Time after which an API server that does not answer is reported.
+/// Minimum interval between updates of the table. A rollout changes EndpointSlices many times a second, and requests to
+/// an endpoint that was just removed are retried on another.
+const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval between checks for problems to report and connections to close. Up to as much is added as jitter.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Time after which an unresponsive API server is reported.
 const SYNC_WARNING_AFTER: Duration = Duration::from_secs(15);
-/// Validity of the self-signed certificate, which is created anew at each start: longer than any process runs.
-const SELF_SIGNED_FOR: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+/// Lifetime of the self-signed certificate, which is regenerated at each start: longer than any process runs.
+const SELF_SIGNED_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// The table, and what changes it.
+/// The table, and the watches that update it.
 pub(crate) struct Follower {
     recorder: Recorder,
     following: Following,
@@ -40,7 +40,7 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Waits until everything was listed once, and computes the first table.
+    /// Waits for the initial listing, and computes the first table.
     pub(crate) async fn start(client: Client, proxy: Arc<Proxy>, avoided: Live<BTreeSet<String>>) -> Self {
         let mut informers = Informers::new(client.clone());
         informers.follow::<Ingress>();
@@ -56,7 +56,7 @@ impl Follower {
         }
         let self_signed = match self_signed() {
             Ok(certificate) => Some(certificate),
-            // As in the simulator, the port for HTTPS is then plain.
+            // Without TLS, as in the simulator, the HTTPS port serves plain HTTP.
             Err(error) => {
                 tracing::debug!(%error, "HTTPS is not available");
                 None
@@ -81,29 +81,29 @@ impl Follower {
         follower
     }
 
-    /// Returns the settings of the port for HTTPS, which change with the table.
+    /// Returns the TLS settings of the HTTPS port, which change with the table.
     pub(crate) fn tls(&self) -> ServerTls {
         self.tls.clone()
     }
 
-    /// Returns whether the cluster has disabled the controller, now and later.
+    /// Returns a receiver that shows whether the cluster has disabled the controller.
     pub(crate) fn disabled(&self) -> watch::Receiver<bool> {
         self.disabled.subscribe()
     }
 
-    /// Follows changes for ever.
+    /// Applies changes forever.
     pub(crate) async fn run(mut self) {
         let mut random = rt::random::stream("ingress-notices");
         let mut notices = Notices::default();
         loop {
-            let check_at = Instant::now() + CHECK_EVERY + random.jitter(CHECK_EVERY);
+            let check_at = Instant::now() + CHECK_INTERVAL + random.jitter(CHECK_INTERVAL);
             while Instant::now() < check_at {
                 if timeout(check_at - Instant::now(), self.update()).await.is_ok() {
-                    sleep(SYNC_EVERY).await;
+                    sleep(MIN_SYNC_INTERVAL).await;
                 }
             }
             self.proxy.set_routes(self.table.routes());
-            self.tell(notices.check(self.table.problems(), Instant::now()));
+            self.report_problems(notices.check(self.table.problems(), Instant::now()));
         }
     }
 
@@ -134,7 +134,7 @@ impl Follower {
         settings.and_then(Result::ok).unwrap_or_default()
     }
 
-    fn tell(&self, due: Vec<(Id, Problem)>) {
+    fn report_problems(&self, due: Vec<(Id, Problem)>) {
         let caches = self.following.caches();
         for ((namespace, name), Problem { reason, message }) in due {
             if let Some(ingress) = caches.get::<Ingress>(&namespace, &name) {
@@ -144,10 +144,10 @@ impl Follower {
     }
 }
 
-/// Creates the certificate that is shown where no Secret has one for the host.
+/// Creates the fallback certificate for hosts that have none in a Secret.
 fn self_signed() -> Result<ServerCertificate, TlsError> {
     let now = Timestamp::now().unix_ns;
-    let life = i64::try_from(SELF_SIGNED_FOR.as_nanos()).unwrap_or(i64::MAX);
+    let life = i64::try_from(SELF_SIGNED_LIFETIME.as_nanos()).unwrap_or(i64::MAX);
     let validity =
         Validity { from: Timestamp { unix_ns: now }, until: Timestamp { unix_ns: now.saturating_add(life) } };
     ServerCertificate::new(&authority("Seaworthy Ingress default certificate", validity)?)

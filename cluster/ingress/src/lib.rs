@@ -6,25 +6,27 @@
 //! client ──HTTP/1.1, HTTP/2, TLS──▶ ports 80 and 443 of a node ──▶ proxy ──HTTP/1.1, HTTP/2──▶ pod
 //! ```
 //!
-//! It serves the Ingresses of the class `seaworthy`; see [`api::ingress`]. While the API server is away, it goes on with
-//! what it knows. Everything that is wrong with an Ingress is told by an Event on it, and the rest of it works.
+//! It serves the Ingresses of the class `seaworthy`; see [`api::ingress`]. While the API server is down, it keeps
+//! serving the last known state. Each problem of an Ingress is reported in an Event on it, and the rest of it keeps
+//! working.
 //!
 //! Annotations with the prefix `nginx.ingress.kubernetes.io/` that it honours:
 //!
 //! | annotation | values |
 //! |---|---|
-//! | `ssl-redirect`, `force-ssl-redirect` | `"false"` serves plain requests to hosts with TLS; `"true"` of the latter redirects them all |
+//! | `ssl-redirect` | `"false"` serves plain requests to hosts with TLS |
+//! | `force-ssl-redirect` | `"true"` redirects all plain requests |
 //! | `backend-protocol` | `HTTP`, `HTTPS`, `GRPC`, `GRPCS`; by default the Service's `appProtocol` decides |
-//! | `proxy-body-size` | largest body of a request, such as `8m`; there is no limit by default |
+//! | `proxy-body-size` | maximum size of a request body, such as `8m`; there is no limit by default |
 //! | `proxy-read-timeout` | seconds within which the pod begins its response; 300 by default |
-//! | `rewrite-target` | path that pods get, in which `$2` or `$1` stands for what `(/\|$)(.*)` or `/(.*)` at the end of the rule's path matches |
-//! | `whitelist-source-range`, `allowlist-source-range` | addresses and ranges of clients, with commas between them |
+//! | `rewrite-target` | path sent to pods; `$2` or `$1` is the match of a trailing `(/\|$)(.*)` or `/(.*)` |
+//! | `whitelist-source-range`, `allowlist-source-range` | comma-separated addresses and ranges of clients |
 //!
-//! Others that ask for what is so anyway, such as `proxy-buffering`, are accepted. An Ingress with an annotation of nginx,
-//! Traefik or HAProxy that may keep clients out and is not supported, such as `auth-url`, refuses everybody.
+//! Others that match the built-in behavior, such as `proxy-buffering`, are accepted. An Ingress with an unsupported
+//! annotation of nginx, Traefik or HAProxy that may restrict access, such as `auth-url`, denies all requests.
 //!
-//! **Limits:** no regular expressions in paths; no Services of type `ExternalName`. A request that must not be repeated,
-//! such as a POST, fails with 502 if its pod ends the connection without an answer.
+//! **Limits:** no regular expressions in paths; no Services of type `ExternalName`. A non-idempotent request, such as a
+//! POST, fails with 502 if its pod closes the connection without a response.
 
 mod follow;
 mod notices;
@@ -44,10 +46,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Time that requests in progress have when the controller ends, as in ingress-nginx.
+/// Grace period for requests in progress when the controller stops, as in ingress-nginx.
 pub const DRAIN_FOR: Duration = Duration::from_secs(240);
-/// Time that they have when it is disabled. It cannot be enabled again meanwhile.
-const DISABLE_WITHIN: Duration = Duration::from_secs(25);
+/// Grace period when the controller is disabled. It cannot be enabled again meanwhile.
+const DISABLE_GRACE_PERIOD: Duration = Duration::from_secs(25);
 
 /// Configuration of a node's Ingress controller.
 pub struct IngressConfig {
@@ -62,14 +64,14 @@ pub struct IngressConfig {
     pub predecessors: Vec<u32>,
     /// Nodes that this one cannot reach. Their pods get requests only if there are no others.
     pub avoided: rt::Live<std::collections::BTreeSet<String>>,
-    /// Completes when the controller is to end. It then finishes the requests in progress.
+    /// Completes when the controller should stop. It then finishes the requests in progress.
     pub until: BoxFuture<'static, ()>,
     /// The view in which the controller publishes the addresses that it serves.
     pub view: Arc<IngressView>,
 }
 
 impl IngressConfig {
-    /// Returns the configuration of a controller that runs for ever.
+    /// Returns the configuration of a controller that runs forever.
     pub fn new(http: SocketAddr, https: SocketAddr) -> Self {
         Self {
             http,
@@ -84,10 +86,10 @@ impl IngressConfig {
     }
 }
 
-/// The proxies and load balancers that may speak for their clients.
+/// The proxies and load balancers that are trusted to report their clients' addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrustedProxies {
-    /// Peers whose `X-Forwarded-*` headers count.
+    /// Peers whose `X-Forwarded-*` headers are trusted.
     pub headers: Vec<Range>,
     /// Peers that may begin a connection with a PROXY header.
     pub proxy_protocol: Vec<Range>,
@@ -101,12 +103,13 @@ pub struct IngressView {
 }
 
 impl IngressView {
-    /// Returns whether the controller knows all Ingresses, and has the ports that it can get from its predecessors.
+    /// Returns whether the controller has listed all Ingresses, and has taken over the ports that its predecessors can
+    /// share.
     pub fn has_started(&self) -> bool {
         self.has_started.load(Ordering::Relaxed)
     }
 
-    /// Waits until both ports are open, and returns their addresses: that of HTTP and that of HTTPS.
+    /// Waits until both ports are open, and returns the HTTP and the HTTPS address.
     pub async fn opened(&self) -> (SocketAddr, SocketAddr) {
         let mut receiver = self.open.subscribe();
         loop {
@@ -119,11 +122,11 @@ impl IngressView {
     }
 }
 
-/// Serves Ingresses until `config.until` completes, and then finishes the requests in progress, for [`DRAIN_FOR`] at most.
-/// If the future is dropped, all connections are cut.
+/// Serves Ingresses until `config.until` completes, and then finishes the requests in progress, for at most
+/// [`DRAIN_FOR`]. If the future is dropped, all connections are closed.
 ///
-/// The ports open as soon as the API server has answered for the first time. A port that is in use is reported and tried
-/// again, while the other one is served. Both are closed while the cluster has disabled the controller.
+/// The ports open as soon as the API server has first responded. A port that is in use is reported and retried, while
+/// the other one is served. Both are closed while the cluster has disabled the controller.
 pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let IngressConfig { http, https, trusted, marks_packets, predecessors, avoided, mut until, view } = config;
@@ -142,7 +145,7 @@ pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
         }
         view.has_started.store(true, Ordering::Relaxed);
         let serve = async {
-            while switched(&mut disabled, false, &mut until).await {
+            while wait_for_switch(&mut disabled, false, &mut until).await {
                 let (stopping, stopped) = watch::channel(None);
                 let [http_listener, https_listener] = std::mem::take(&mut listeners);
                 let plain = Port { proxy: proxy.clone(), tls: None };
@@ -155,9 +158,9 @@ pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
                     view.open.send_modify(|open| open[1] = Some(address));
                 });
                 let stop = async {
-                    let goes_on = switched(&mut disabled, true, &mut until).await;
+                    let goes_on = wait_for_switch(&mut disabled, true, &mut until).await;
                     view.open.send_replace([None; 2]);
-                    stopping.send_replace(Some(if goes_on { DISABLE_WITHIN } else { DRAIN_FOR }));
+                    stopping.send_replace(Some(if goes_on { DISABLE_GRACE_PERIOD } else { DRAIN_FOR }));
                     goes_on
                 };
                 if !tokio::join!(stop, plain, secured).0 {
@@ -174,7 +177,7 @@ pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
 }
 
 /// Waits until `switch` has the value `to`. Returns false if `until` completes first.
-async fn switched(switch: &mut watch::Receiver<bool>, to: bool, until: &mut BoxFuture<'static, ()>) -> bool {
+async fn wait_for_switch(switch: &mut watch::Receiver<bool>, to: bool, until: &mut BoxFuture<'static, ()>) -> bool {
     tokio::select! {
         biased;
         () = until => false,

@@ -1,7 +1,7 @@
-//! Tells users by Events what is wrong with their Ingresses.
+//! Reports the problems of Ingresses as Events.
 //!
-//! Every node serves all Ingresses and finds the same mistakes, so they share one Event for each. A node waits for a moment,
-//! which spares users the news that a Service is missing which the next line of their manifest creates.
+//! Every node serves all Ingresses and finds the same problems, so they share one Event for each. A node waits briefly,
+//! so that it does not report a missing Service that the same manifest creates next.
 
 use crate::table::Problem;
 use client::cache::Id;
@@ -11,22 +11,22 @@ use std::time::Duration;
 
 /// Name of this controller in Events.
 pub(crate) const COMPONENT: &str = "ingress-controller";
-/// Time after which a mistake that is still there is told again. The API server forgets Events after an hour.
-const REPEAT_EVERY: Duration = Duration::from_secs(3700);
+/// Interval at which a persistent problem is reported again. The API server deletes Events after an hour.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(3700);
 
-/// The mistakes that are known, and told.
+/// The problems that were found and reported.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
-    /// Those of the last check.
+    /// The problems of the last check.
     known: BTreeSet<(Id, Problem)>,
     told: BTreeSet<(Id, Problem)>,
     told_since: Option<Instant>,
 }
 
 impl Notices {
-    /// Returns the mistakes to tell: those that were there at the last check too, and are not told yet.
+    /// Returns the problems to report: those that the last check found too, and that are not reported yet.
     pub(crate) fn check(&mut self, problems: BTreeSet<(Id, Problem)>, now: Instant) -> Vec<(Id, Problem)> {
-        if now - *self.told_since.get_or_insert(now) >= REPEAT_EVERY {
+        if now - *self.told_since.get_or_insert(now) >= REPEAT_INTERVAL {
             (self.told, self.told_since) = (BTreeSet::new(), Some(now));
         }
         self.told.retain(|problem| problems.contains(problem));
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistake_is_told_once_if_it_stays() {
+    fn a_persistent_problem_is_reported_once() {
         let mut notices = Notices::default();
         let now = Instant::now();
         let mut check = |problems: &str, after: Duration| {
@@ -57,6 +57,6 @@ mod tests {
         assert_eq!(check("b c", Duration::ZERO), "c");
         assert_eq!(check("b", Duration::ZERO), "");
         assert_eq!(check("b c", Duration::ZERO), "", "it is new again");
-        assert_eq!(check("b c", REPEAT_EVERY), "b c");
+        assert_eq!(check("b c", REPEAT_INTERVAL), "b c");
     }
 }

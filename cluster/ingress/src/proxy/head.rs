@@ -1,4 +1,4 @@
-//! Headers: which requests are refused for theirs, and what of them goes on to pods and clients.
+//! Validates request headers, and selects the headers to forward to pods and clients.
 
 use bytes::Bytes;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -9,7 +9,7 @@ use hyper::body::Body;
 use rt::net::Range;
 use std::net::{IpAddr, SocketAddr};
 
-/// Headers that belong to one connection. `Trailer` is not among them: it announces what follows the body.
+/// Hop-by-hop headers. `Trailer` is not one: it announces the fields that follow the body.
 const HOP_BY_HOP: [HeaderName; 6] = [
     header::CONNECTION,
     header::PROXY_AUTHENTICATE,
@@ -19,10 +19,10 @@ const HOP_BY_HOP: [HeaderName; 6] = [
     header::UPGRADE,
 ];
 /// More such headers, for which the `http` crate has no constants.
-const HOP_BY_HOP_TOO: [&str; 3] = ["http2-settings", "keep-alive", "proxy-connection"];
+const EXTRA_HOP_BY_HOP: [&str; 3] = ["http2-settings", "keep-alive", "proxy-connection"];
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// Headers in which pods read who asks, and how. A client's own are removed, because anybody could claim anything.
+/// Headers that describe the client to pods. A client's own are removed, because they could be forged.
 const FORWARDED: [&str; 8] = [
     "forwarded",
     "x-forwarded-for",
@@ -34,7 +34,7 @@ const FORWARDED: [&str; 8] = [
     "x-scheme",
 ];
 
-/// Where a request comes from.
+/// The origin of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
     pub(crate) client: IpAddr,
@@ -53,7 +53,7 @@ impl Origin {
         if !is_proxy(self.client) {
             return self;
         }
-        // Each proxy appends its peer. Entries before the last untrusted address are that client's own claims.
+        // Each proxy appends its peer. Entries before the last untrusted address could be forged by that client.
         let lines = headers.get_all("x-forwarded-for").iter().rev();
         let mut client = self.client;
         for hop in lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b',')) {
@@ -77,14 +77,14 @@ impl Origin {
 pub(crate) struct Host {
     /// As the client sent it, with its port; empty if it sent none.
     pub(crate) sent: String,
-    /// In lower case, without a port and a dot at the end.
+    /// In lower case, without a port or a trailing dot.
     pub(crate) name: String,
 }
 
 /// Returns the host of a request.
 ///
 /// # Errors
-/// The reason why the request is refused, because another server might read it otherwise.
+/// Returns the reason to reject a request that another server might interpret differently.
 pub(crate) fn host(head: &Parts) -> Result<Host, &'static str> {
     let mut lines = head.headers.get_all(header::HOST).iter();
     let line = lines.next().map(HeaderValue::as_bytes);
@@ -101,7 +101,7 @@ pub(crate) fn host(head: &Parts) -> Result<Host, &'static str> {
         {
             return Err("the request has two different hosts");
         }
-        // That of the request line counts (RFC 9112, section 3.2.2).
+        // The host in the request line takes precedence (RFC 9112, section 3.2.2).
         (Some(authority), _) => authority.as_str(),
         (None, Some(line)) => std::str::from_utf8(line).map_err(|_| "the request has an invalid Host header")?,
         (None, None) if head.version == Version::HTTP_11 => return Err("the request has no Host header"),
@@ -120,8 +120,8 @@ pub(crate) fn host(head: &Parts) -> Result<Host, &'static str> {
     }
 }
 
-/// Returns the protocol to which a client wants to upgrade its connection. HTTP/2 is not one: a pod that speaks it would
-/// get requests past all rules.
+/// Returns the protocol to which a client wants to upgrade its connection. HTTP/2 is excluded: it would let requests
+/// reach a pod without passing the rules.
 pub(crate) fn upgrade(head: &Parts) -> Option<HeaderValue> {
     let wanted = head.headers.get(header::UPGRADE).filter(|_| head.version == Version::HTTP_11)?;
     let is_http = wanted.as_bytes().get(..2).is_some_and(|begin| begin.eq_ignore_ascii_case(b"h2"))
@@ -130,7 +130,7 @@ pub(crate) fn upgrade(head: &Parts) -> Option<HeaderValue> {
         .then(|| wanted.clone())
 }
 
-/// What is sent to a pod, however often.
+/// The head of a request to a pod, which is reused for every attempt.
 pub(crate) struct Outgoing {
     method: Method,
     uri: Uri,
@@ -159,7 +159,7 @@ impl Outgoing {
         let mut headers = end_to_end(&head.headers);
         let names: Vec<HeaderName> = headers.keys().cloned().collect();
         for name in names {
-            // Servers that read headers as variables make no difference between `-` and `_`.
+            // Servers that read headers as variables do not distinguish `-` from `_`.
             if FORWARDED.contains(&name.as_str().replace('_', "-").as_str()) {
                 headers.remove(name);
             }
@@ -178,7 +178,7 @@ impl Outgoing {
             headers.insert(REQUEST_ID, value(id)?);
         }
         join_cookies(&mut headers)?;
-        // The header `Expect` is answered here: the client is asked for the body as soon as a pod takes it.
+        // `Expect` is handled here: the client gets 100 Continue as soon as a pod reads the body.
         headers.remove(header::EXPECT);
         frame(&mut headers, &head.method, body);
         if names_in(&head.headers, &header::TE).any(|name| name.eq_ignore_ascii_case("trailers")) {
@@ -210,14 +210,14 @@ impl Outgoing {
         request
     }
 
-    /// Returns whether the request may be sent again although a pod might have acted on it: by its method (RFC 9110,
-    /// section 9.2.2), or because the client has given it a key by which pods tell repeated requests.
+    /// Returns whether the request may be retried although a pod might have acted on it: by its method (RFC 9110,
+    /// section 9.2.2), or because it has an idempotency key.
     pub(crate) fn is_idempotent(&self) -> bool {
         self.method.is_idempotent() || self.headers.contains_key("idempotency-key")
     }
 }
 
-/// Says how long the body is, in exactly one way.
+/// Sets exactly one framing header for the body's length.
 fn frame(headers: &mut HeaderMap, method: &Method, body: &impl Body<Data = Bytes>) {
     headers.remove(header::CONTENT_LENGTH);
     match body.size_hint().exact() {
@@ -241,14 +241,14 @@ fn join_cookies(headers: &mut HeaderMap) -> Result<(), http::Error> {
     Ok(())
 }
 
-/// Returns the headers that are not for one connection alone.
+/// Returns the headers that are not hop-by-hop.
 pub(crate) fn end_to_end(headers: &HeaderMap) -> HeaderMap {
     let mut passed = headers.clone();
     let named = names_in(headers, &header::CONNECTION);
-    named.chain(HOP_BY_HOP_TOO).for_each(|name| drop(passed.remove(name)));
+    named.chain(EXTRA_HOP_BY_HOP).for_each(|name| drop(passed.remove(name)));
     HOP_BY_HOP.iter().for_each(|name| drop(passed.remove(name)));
     if headers.contains_key(header::TRANSFER_ENCODING) {
-        // It would contradict the chunks (RFC 9112, section 6.3).
+        // It would conflict with chunked encoding (RFC 9112, section 6.3).
         passed.remove(header::CONTENT_LENGTH);
     }
     passed

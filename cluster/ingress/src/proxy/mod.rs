@@ -1,4 +1,4 @@
-//! One request: whether it is served, by which pod, and what client and pod are told of each other.
+//! Proxies one request: admission, the choice of a pod, and the headers that client and pod see.
 //!
 //! ```text
 //! client ──▶ admit (pure): 4xx, 308, 503 or a backend ──▶ send: an endpoint, and others if it fails ──▶ pod
@@ -6,8 +6,8 @@
 //!    └────────── Reply, streamed; the connection to the pod is kept at its end ◀────────────────────────┘
 //! ```
 //!
-//! A request goes to another endpoint if the first does not take it: always if it was not sent, and otherwise only if it
-//! may be repeated. Nothing is repeated once a response has begun.
+//! A request is retried on another endpoint if the first fails: always if it was not sent, and otherwise only if it is
+//! idempotent. Nothing is retried once a response has begun.
 
 mod head;
 mod pool;
@@ -38,22 +38,22 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use upload::{Upload, UploadError, Uploading};
 
-/// Most header fields of an HTTP/1.1 request or response. Go's and nginx's servers take far more than hyper's default of 100.
+/// Maximum number of header fields in an HTTP/1.1 message. Go and nginx accept far more than hyper's default of 100.
 pub(crate) const MAX_HEADERS: usize = 1000;
-/// Time within which a pod has to begin its response, unless an annotation says otherwise. Long enough for a report, and
-/// for long polling.
+/// Default timeout for a pod to begin its response. Long enough for a report, and for long polling.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Time for which a request is offered to endpoints that all refuse it. In a rolling update, those that are known may
-/// have ended before the news of their successors is here.
-const OFFER_FOR: Duration = Duration::from_secs(2);
-/// Time between two rounds of offers.
-const OFFER_EVERY: Duration = Duration::from_millis(50);
-/// Number of pods that may lose a request which they have got. A request that makes pods crash must not reach them all.
+/// Time for which a request is retried while all endpoints refuse it. In a rolling update, the known endpoints may stop
+/// before their successors appear in the table.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval between rounds of retries.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// Maximum number of pods that may lose a request after receiving it. A request that crashes pods must not reach them
+/// all.
 const MAX_LOST: u32 = 2;
-/// Paths that are not redirected to HTTPS: authorities look there before a host has its certificate (RFC 8555).
-const CHALLENGES: &str = "/.well-known/acme-challenge/";
+/// Prefix of ACME challenges, which are not redirected to HTTPS because the host has no certificate yet (RFC 8555).
+const ACME_CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
 
-/// What all requests share.
+/// The state that all requests share.
 pub(crate) struct Proxy {
     pub(crate) trusted: TrustedProxies,
     routes: Mutex<Routes>,
@@ -63,10 +63,10 @@ pub(crate) struct Proxy {
     https_port: AtomicU16,
 }
 
-/// What follows a response that has upgraded the connection.
+/// The future that relays an upgraded connection after its response.
 pub(crate) type Tunnel = BoxFuture<'static, ()>;
 
-type Answer = (Response<Reply>, Option<Tunnel>);
+type ProxyResponse = (Response<Reply>, Option<Tunnel>);
 
 impl Proxy {
     pub(crate) fn new(https_port: u16, trusted: TrustedProxies, marks_packets: bool) -> Self {
@@ -93,8 +93,8 @@ impl Proxy {
         rt::lock(&self.routes).clone()
     }
 
-    /// Answers a request.
-    pub(crate) async fn answer(self: Arc<Self>, origin: Origin, mut request: Request<Incoming>) -> Answer {
+    /// Handles a request.
+    pub(crate) async fn answer(self: Arc<Self>, origin: Origin, mut request: Request<Incoming>) -> ProxyResponse {
         let client = hyper::upgrade::on(&mut request);
         let (head, body) = request.into_parts();
         let origin = origin.behind(&self.trusted.headers, &head.headers);
@@ -102,7 +102,14 @@ impl Proxy {
             Ok(answer) => answer,
             Err(refusal) => {
                 let status = refusal.status.as_u16();
-                tracing::debug!(client = %origin.client, method = %head.method, uri = %head.uri, status, "{}", refusal.text);
+                tracing::debug!(
+                    client = %origin.client,
+                    method = %head.method,
+                    uri = %head.uri,
+                    status,
+                    "{}",
+                    refusal.text
+                );
                 (refusal.into_response(), None)
             }
         }
@@ -114,7 +121,7 @@ impl Proxy {
         head: &Parts,
         body: Incoming,
         client: OnUpgrade,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<ProxyResponse, Refusal> {
         let (host, found) = admit(&self.routes(), origin, head, self.https_port.load(Ordering::Relaxed))?;
         let settings = &found.route.settings;
         let Some(backend) = &found.route.backend else { return Err(unavailable()) };
@@ -149,7 +156,7 @@ impl Proxy {
         format!("{:016x}{:016x}", random.next_u64(), random.next_u64())
     }
 
-    /// Sends a request to one endpoint after the other, until one begins a response.
+    /// Sends a request to one endpoint after another, until one begins a response.
     async fn send(
         &self,
         backend: &Backend,
@@ -160,7 +167,7 @@ impl Proxy {
         let (began, uploading) = (Instant::now(), upload.watch());
         let (mut unsent, mut tried, mut lost) = (Some(upload), Vec::new(), 0);
         loop {
-            // Read anew, because endpoints may have come and gone since the last attempt.
+            // Reload the endpoints, which may have changed since the last attempt.
             let endpoints = self.routes().endpoints(backend);
             if endpoints.is_empty() {
                 return Err(unavailable());
@@ -168,15 +175,15 @@ impl Proxy {
             let untried = endpoints.iter().filter(|address| !tried.contains(*address));
             let Some(lease) = self.pool.choose(backend, untried) else {
                 mark::sometimes!("no known endpoint takes a request");
-                if began.elapsed() >= OFFER_FOR {
+                if began.elapsed() >= RETRY_TIMEOUT {
                     return Err(Refusal::new(StatusCode::BAD_GATEWAY, "no pod accepts the request"));
                 }
                 tried.clear();
-                sleep(OFFER_EVERY).await;
+                sleep(RETRY_INTERVAL).await;
                 continue;
             };
             let connected = match lost {
-                // A pod that closes an HTTP/2 connection says which requests it has not taken.
+                // A pod that closes an HTTP/2 connection reports which requests it has not processed.
                 0 => lease.connection(outgoing.is_idempotent() || backend.http2).await,
                 _ => lease.connect().await.map(|connection| (connection, false)),
             };
@@ -202,7 +209,7 @@ impl Proxy {
             };
             tracing::debug!(address = %lease.address, is_lost, "a pod ended the connection");
             if let Some(fault) = uploading.failed() {
-                return Err(blame(fault));
+                return Err(upload_refusal(fault));
             }
             if is_lost {
                 mark::sometimes!("a pod lost a request");
@@ -218,16 +225,16 @@ impl Proxy {
     }
 }
 
-/// What became of a request that was given to a connection.
+/// The outcome of sending a request on a connection.
 enum Outcome {
     Answered(Response<Incoming>),
-    /// The connection had ended before. The body may be still there.
+    /// The connection was already closed. The body may still be available.
     Unsent(Option<Upload>),
-    /// The pod may have got the request.
+    /// The pod may have received the request.
     Lost,
 }
 
-/// Sends a request over a connection, and waits until the response begins or the connection ends.
+/// Sends a request over a connection, and waits until the response begins or the connection closes.
 async fn exchange(
     connection: &mut Connection,
     request: Request<Upload>,
@@ -244,11 +251,11 @@ async fn exchange(
         tokio::select! {
             biased;
             response = response.as_mut() => break Some(response),
-            // A request that comes at the very moment at which the connection ends is forgotten without an error.
+            // A request that is sent just as the connection closes is dropped without an error.
             _ = &mut connection.task, if ends_with_task => break response.as_mut().now_or_never(),
             () = sleep(limit) => {}
         }
-        // The pod may wait for the end of the body, which takes its time.
+        // The pod may be waiting for the rest of a slow upload.
         if uploading.idle_for() >= limit {
             return Err(Refusal::new(StatusCode::GATEWAY_TIMEOUT, "the pod does not answer in time"));
         }
@@ -297,7 +304,7 @@ fn admit(routes: &Routes, origin: Origin, head: &Parts, https_port: u16) -> Resu
     if !settings.clients.as_ref().is_none_or(is_let_in) {
         return Err(Refusal::new(StatusCode::FORBIDDEN, "this address may not ask here"));
     }
-    let redirects = settings.redirect.unwrap_or(found.tls) && !path.starts_with(CHALLENGES);
+    let redirects = settings.redirect.unwrap_or(found.tls) && !path.starts_with(ACME_CHALLENGE_PREFIX);
     if redirects && !origin.secured {
         if host.name.is_empty() {
             return Err(Refusal::new(StatusCode::FORBIDDEN, "use https"));
@@ -309,12 +316,12 @@ fn admit(routes: &Routes, origin: Origin, head: &Parts, https_port: u16) -> Resu
     }
     let length = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
     if length.zip(settings.max_body).is_some_and(|(length, limit)| length > limit) {
-        return Err(blame(UploadError::TooLarge));
+        return Err(upload_refusal(UploadError::TooLarge));
     }
     Ok((host, found))
 }
 
-/// Passes bytes in both directions until both ends have closed.
+/// Relays bytes in both directions until both ends have closed.
 async fn tunnel(client: OnUpgrade, pod: OnUpgrade, lease: Lease, connection: Connection) {
     let (Ok(client), Ok(pod)) = tokio::join!(client, pod) else { return };
     if let Err(error) = tokio::io::copy_bidirectional(&mut Io::new(client), &mut Io::new(pod)).await {
@@ -331,7 +338,7 @@ fn broken() -> Refusal {
     Refusal::new(StatusCode::BAD_GATEWAY, "the pod ended the connection without an answer")
 }
 
-fn blame(fault: UploadError) -> Refusal {
+fn upload_refusal(fault: UploadError) -> Refusal {
     match fault {
         UploadError::TooLarge => Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "the request's body is too large"),
         UploadError::Silent => Refusal::new(StatusCode::REQUEST_TIMEOUT, "the request's body did not come in time"),

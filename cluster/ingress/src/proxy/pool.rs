@@ -1,6 +1,6 @@
 //! Connections to pods: which endpoint gets a request, and which connections are kept for later ones.
 //!
-//! An HTTP/2 connection also carries one request at a time, so that a slow client stalls nobody else.
+//! An HTTP/2 connection also carries one request at a time, so that a slow client stalls no other.
 //!
 //! **Invariant:** no connection is kept to an endpoint that the table does not have (`Pool::retain` after each change,
 //! `Lease::finish` after each request).
@@ -21,32 +21,32 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// Time limit for making a connection to a pod, which takes a round trip, and a few milliseconds more with TLS.
+/// Timeout for connecting to a pod, which takes a round trip, and a few milliseconds more with TLS.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for which an endpoint that refused a connection comes last.
-const AVOID_FOR: Duration = Duration::from_secs(5);
-/// Unused connections kept to each endpoint; as many as nginx keeps to a whole Service.
+/// Time for which an endpoint that refused a connection is tried last.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
+/// Maximum number of idle connections per endpoint; as many as nginx keeps to a whole Service.
 const MAX_IDLE: usize = 32;
-/// Time for which an unused connection is kept. Most servers close theirs after 60 s or more, or after 5 s.
-const KEEP_FOR: Duration = Duration::from_secs(55);
-/// Requests per second and endpoint that must not be repeated and get a connection of their own. A kept one might be
-/// closed by its pod at the very moment. Each leaves a port in use for a minute, and there are 28,000 by default.
-const FRESH_PER_SECOND: u32 = 200;
-/// Time for which an unused connection serves such requests if there are more of them: few servers close it this early.
-const SURE_FOR: Duration = Duration::from_secs(1);
-/// Time for a connection to become ready again after a response. Usually it is at once, but not if the pod has answered
-/// before the request was sent completely.
+/// Time for which an idle connection is kept. Most servers close theirs after 60 s or more, or after 5 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(55);
+/// Maximum rate per endpoint of new connections for non-idempotent requests. These avoid idle connections, which the
+/// pod might be closing. Each new one occupies a port for a minute, and there are 28,000 by default.
+const MAX_FRESH_PER_SECOND: u32 = 200;
+/// Maximum idle time of a connection that such requests reuse above that rate. Few servers close one this early.
+const SAFE_IDLE_TIME: Duration = Duration::from_secs(1);
+/// Timeout for a connection to become ready again after a response. Usually it is ready immediately, but not if the pod
+/// responded before the request was sent completely.
 const READY_TIMEOUT: Duration = Duration::from_millis(5);
-/// Largest header of a response, and buffer for its body.
+/// Maximum size of a response's header, and size of the buffer for its body.
 const BUFFER_BYTES: usize = 64 << 10;
-/// Bytes of an HTTP/2 response that a pod may send before the client has taken them.
+/// HTTP/2 flow control window for a pod's response.
 const WINDOW_BYTES: u32 = 256 << 10;
 
 /// Endpoints that have or had connections.
 #[derive(Default)]
 pub(crate) struct Pool {
     state: Mutex<State>,
-    /// For pods that are spoken to over TLS. Their certificates are seldom for their addresses.
+    /// TLS settings for HTTPS backends. They do not verify, since pod certificates rarely name the pod's address.
     tls: ClientTls,
     tls_http2: ClientTls,
     marks_packets: bool,
@@ -55,7 +55,7 @@ pub(crate) struct Pool {
 #[derive(Default)]
 struct State {
     backends: BTreeMap<Backend, BTreeMap<SocketAddr, Endpoint>>,
-    /// Number of requests so far, which tells who was least recently used.
+    /// Number of requests so far, which orders endpoints by their last use.
     turn: u64,
 }
 
@@ -64,28 +64,28 @@ struct Endpoint {
     idle: Vec<(Instant, Connection)>,
     /// Requests in progress.
     busy: u32,
-    /// Turn of the last request.
+    /// The value of `turn` at its last request.
     last: u64,
     refused_at: Option<Instant>,
-    /// Connections that were made for requests which must not be repeated, since a time less than a second ago.
+    /// Number of new connections for non-idempotent requests in the current one-second window, and the window's start.
     fresh: (u32, Option<Instant>),
 }
 
 impl Endpoint {
-    /// Returns whether there may be another connection for a request which must not be repeated.
-    fn takes_fresh(&mut self) -> bool {
+    /// Returns whether the rate limit allows another new connection for a non-idempotent request.
+    fn allows_new_connection(&mut self) -> bool {
         if self.fresh.1.is_none_or(|since| since.elapsed() >= Duration::from_secs(1)) {
             self.fresh = (0, Some(Instant::now()));
         }
         self.fresh.0 += 1;
-        self.fresh.0 <= FRESH_PER_SECOND
+        self.fresh.0 <= MAX_FRESH_PER_SECOND
     }
 
-    /// Returns the most recently used connection that is kept, unless a new one is better.
+    /// Returns the most recently used idle connection, unless a new one is better.
     fn reuse(&mut self, repeatable: bool) -> Option<Connection> {
-        let limit = if repeatable { KEEP_FOR } else { SURE_FOR };
+        let limit = if repeatable { IDLE_TIMEOUT } else { SAFE_IDLE_TIME };
         let is_good = self.idle.last().is_some_and(|(since, _)| since.elapsed() < limit);
-        let is_good = is_good && (repeatable || !self.takes_fresh());
+        let is_good = is_good && (repeatable || !self.allows_new_connection());
         if is_good { self.idle.pop().map(|(_, connection)| connection) } else { None }
     }
 }
@@ -93,7 +93,7 @@ impl Endpoint {
 /// A connection to a pod. It is closed when this is dropped.
 pub(crate) struct Connection {
     pub(crate) sender: Sender,
-    /// Ends with the connection.
+    /// The task that drives the connection. It finishes when the connection closes.
     pub(crate) task: AbortOnDrop<()>,
 }
 
@@ -137,7 +137,7 @@ impl Pool {
     }
 
     /// Chooses the endpoint with the fewest requests in progress, and of these the least recently used one. Endpoints
-    /// that refused a connection lately come last.
+    /// that recently refused a connection come last.
     pub(crate) fn choose<'a>(
         self: &Arc<Self>,
         backend: &Backend,
@@ -151,7 +151,7 @@ impl Pool {
         let known = state.backends.get_mut(backend)?;
         let load = |address: &&SocketAddr| {
             known.get(*address).map_or((false, 0, 0), |endpoint| {
-                (endpoint.refused_at.is_some_and(|at| at.elapsed() < AVOID_FOR), endpoint.busy, endpoint.last)
+                (endpoint.refused_at.is_some_and(|at| at.elapsed() < FAILURE_BACKOFF), endpoint.busy, endpoint.last)
             })
         };
         let address = *among.min_by_key(load)?;
@@ -162,7 +162,7 @@ impl Pool {
         Some(Lease { pool: self.clone(), backend: backend.clone(), address })
     }
 
-    /// Closes unused connections to endpoints that are not in `routes`, and forgets those that are closed or too old.
+    /// Closes idle connections to endpoints that are not in `routes`, and drops those that are closed or too old.
     pub(crate) fn retain(&self, routes: &Routes) {
         let mut closed = Vec::new();
         self.state().backends.retain(|backend, endpoints| {
@@ -172,8 +172,9 @@ impl Pool {
                     closed.append(&mut endpoint.idle);
                     return endpoint.busy > 0;
                 }
-                let is_over =
-                    |(since, kept): &mut (Instant, Connection)| kept.sender.is_closed() || since.elapsed() >= KEEP_FOR;
+                let is_over = |(since, kept): &mut (Instant, Connection)| {
+                    kept.sender.is_closed() || since.elapsed() >= IDLE_TIMEOUT
+                };
                 closed.extend(endpoint.idle.extract_if(.., is_over));
                 true
             });
@@ -189,11 +190,11 @@ impl Lease {
         self.pool.state().backends.get_mut(&self.backend)?.get_mut(&self.address).map(act)
     }
 
-    /// Returns a connection, and whether it was kept from an earlier request. `repeatable` tells whether the request can
-    /// be repeated if the pod has just closed such a one.
+    /// Returns a connection, and whether it is reused. `repeatable` is true if the request can be retried in case the
+    /// pod has just closed a reused connection.
     ///
     /// # Errors
-    /// If the pod accepts no connection. Another endpoint may.
+    /// Fails if the pod accepts no connection. Another endpoint may.
     pub(crate) async fn connection(&self, repeatable: bool) -> io::Result<(Connection, bool)> {
         match self.reuse(repeatable).await {
             Some(connection) => Ok((connection, true)),
@@ -210,10 +211,10 @@ impl Lease {
         }
     }
 
-    /// Makes a connection.
+    /// Opens a new connection.
     ///
     /// # Errors
-    /// Those of [`Lease::connection`].
+    /// Same as [`Lease::connection`].
     pub(crate) async fn connect(&self) -> io::Result<Connection> {
         let connected = timeout(DIAL_TIMEOUT, self.dial()).await;
         let connected = connected.unwrap_or_else(|elapsed| Err(io::Error::new(io::ErrorKind::TimedOut, elapsed)));

@@ -1,4 +1,4 @@
-//! Responses to clients: a pod's, as it arrives, or a short text of this proxy.
+//! Responses to clients: streamed from a pod, or a short text from this proxy.
 
 use super::Proxy;
 use super::pool::{Connection, Lease};
@@ -10,12 +10,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// The reason why this proxy answers a request itself.
+/// A response that this proxy generates itself instead of forwarding the request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) status: StatusCode,
     pub(crate) text: &'static str,
-    /// Where the client finds what it wants.
+    /// The target of a redirect.
     pub(crate) location: Option<String>,
 }
 
@@ -37,7 +37,7 @@ impl Refusal {
 
 /// The body of a response.
 pub(crate) enum Reply {
-    /// A text, until it is sent.
+    /// A fixed text; `None` once it is sent.
     Text(Option<Bytes>),
     Pod(Download),
 }
@@ -81,7 +81,7 @@ impl Body for Reply {
         match &frame {
             Some(Ok(_)) => download.finish_at_end(),
             None => download.finish(),
-            // The client must not take what it has for the whole: the error cuts its connection or stream.
+            // The client must not mistake a partial body for a whole one: the error aborts its connection or stream.
             Some(Err(error)) => {
                 mark::sometimes!("a pod's response broke off");
                 tracing::debug!(%error, "a pod's response broke off");

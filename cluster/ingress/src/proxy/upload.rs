@@ -1,4 +1,4 @@
-//! The body of a request on its way to a pod.
+//! Streams the body of a request to a pod, with a buffer for retries.
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-/// Time for which a client may send nothing in the middle of a body, as in nginx.
-const SILENCE_LIMIT: Duration = Duration::from_secs(60);
-/// Size up to which a body is kept until the pod answers, so that the request can be sent again.
-const REPEAT_BYTES: usize = 64 << 10;
+/// Idle timeout for a client in the middle of a body, as in nginx.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum size of a body that is buffered until the pod responds, so that the request can be retried.
+const MAX_REPLAY_BYTES: usize = 64 << 10;
 
 /// The client's body, for one attempt to send the request.
 pub(crate) struct Upload {
@@ -19,27 +19,27 @@ pub(crate) struct Upload {
     attempt: u32,
 }
 
-/// What all attempts share.
+/// The state that all attempts share.
 struct State {
     body: Incoming,
-    /// The present attempt; an earlier one may still ask for more.
+    /// The current attempt. An earlier one may still poll the body.
     attempt: u32,
-    /// Number of kept frames that the present attempt has sent.
+    /// Number of buffered frames that the current attempt has sent.
     sent: usize,
-    /// What was read so far; `None` if that was too much, or is not needed any more.
+    /// The frames read so far; `None` if they were too large, or are no longer needed.
     kept: Option<Vec<Bytes>>,
     kept_bytes: usize,
-    /// Bytes that may still come.
+    /// Number of bytes left until the size limit.
     left: u64,
     failed: Option<UploadError>,
-    /// True for a gRPC stream, in which the client may be silent for any time.
+    /// True for a gRPC stream, which has no idle timeout.
     is_stream: bool,
     silence: Option<Sleep>,
     /// Time of the last frame.
     read_at: Instant,
 }
 
-/// Reason why a body did not arrive.
+/// An error reading a request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UploadError {
     #[error("the request's body is too large")]
@@ -70,17 +70,17 @@ impl Upload {
         Self { shared: Arc::new(Mutex::new(state)), attempt: 0 }
     }
 
-    /// Returns another handle on the body, to watch over the attempts.
+    /// Returns another handle to the body, for monitoring the attempts.
     pub(crate) fn watch(&self) -> Uploading {
         Uploading(self.shared.clone())
     }
 }
 
-/// The client's body, whichever attempt is sending it.
+/// A handle to the client's body that outlives each attempt.
 pub(crate) struct Uploading(Arc<Mutex<State>>);
 
 impl Uploading {
-    /// Ends the present attempt and returns the body of the next one; `None` if the beginning is not kept any more.
+    /// Ends the current attempt and returns the body for the next one; `None` if its start is no longer buffered.
     pub(crate) fn again(&self) -> Option<Upload> {
         let mut state = rt::lock(&self.0);
         state.kept.as_ref()?;
@@ -88,7 +88,7 @@ impl Uploading {
         Some(Upload { shared: self.0.clone(), attempt: state.attempt })
     }
 
-    /// Returns the client's fault for which the body ended early.
+    /// Returns the client error that cut the body short, if any.
     pub(crate) fn failed(&self) -> Option<UploadError> {
         rt::lock(&self.0).failed
     }
@@ -98,18 +98,18 @@ impl Uploading {
         rt::lock(&self.0).read_at.elapsed()
     }
 
-    /// Drops what was kept for another attempt, unless the present one is still sending it.
+    /// Drops the retry buffer, unless the current attempt is still sending it.
     pub(crate) fn forget(&self) {
         let mut state = rt::lock(&self.0);
-        if state.is_repeated() {
+        if state.is_replayed() {
             state.kept = None;
         }
     }
 }
 
 impl State {
-    /// Returns whether the present attempt has sent everything that was kept.
-    fn is_repeated(&self) -> bool {
+    /// Returns whether the current attempt has sent the whole buffer.
+    fn is_replayed(&self) -> bool {
         self.kept.as_ref().is_none_or(|kept| kept.len() <= self.sent)
     }
 
@@ -118,7 +118,7 @@ impl State {
             if self.is_stream {
                 return Poll::Pending;
             }
-            let silence = self.silence.get_or_insert_with(|| sleep(SILENCE_LIMIT));
+            let silence = self.silence.get_or_insert_with(|| sleep(READ_TIMEOUT));
             ready!(Pin::new(silence).poll(cx));
             return Poll::Ready(Some(Err(UploadError::Silent)));
         };
@@ -132,8 +132,8 @@ impl State {
         self.left = left;
         self.kept_bytes = self.kept_bytes.saturating_add(length);
         match (frame.data_ref(), &mut self.kept) {
-            (Some(data), Some(kept)) if self.kept_bytes <= REPEAT_BYTES => kept.push(data.clone()),
-            // Trailers are too rare to be kept.
+            (Some(data), Some(kept)) if self.kept_bytes <= MAX_REPLAY_BYTES => kept.push(data.clone()),
+            // Trailers are too rare to be worth buffering.
             _ => self.kept = None,
         }
         Poll::Ready(Some(Ok(frame)))
@@ -163,12 +163,12 @@ impl Body for Upload {
 
     fn is_end_stream(&self) -> bool {
         let state = rt::lock(&self.shared);
-        state.is_repeated() && state.body.is_end_stream()
+        state.is_replayed() && state.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
         let state = rt::lock(&self.shared);
-        // The length of a body that was begun is in the header already.
+        // Once the body has started, its length is already in the header.
         if state.kept_bytes == 0 { state.body.size_hint() } else { SizeHint::default() }
     }
 }

@@ -13,25 +13,27 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time for which a connection may have no complete request, as in nginx. It also limits clients that send their headers
+/// Timeout for a connection without a complete request, as in nginx. It also limits clients that send their headers
 /// slowly.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
-/// Largest header of an HTTP/1.1 request, and size of the buffers for bodies.
+/// Maximum size of an HTTP/1.1 request header, and size of the buffers for bodies.
 const BUFFER_BYTES: usize = 64 << 10;
-/// Largest header of an HTTP/2 request.
+/// Maximum size of an HTTP/2 request header.
 const MAX_HEADER_BYTES: u32 = 64 << 10;
-/// Requests that a client may have in progress on an HTTP/2 connection, as in nginx.
+/// Maximum number of concurrent requests on an HTTP/2 connection, as in nginx.
 const MAX_STREAMS: u32 = 128;
-/// What a client may send of one body, and of all on a connection, before a pod has taken it.
+/// HTTP/2 flow control windows for one request body, and for a whole connection.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 
-/// Serves a connection to its end. The header `Date` is left to the pods.
+/// Serves a connection until it closes. The header `Date` is left to the pods.
 pub(super) async fn serve(port: Arc<Port>, stream: TcpStream, client: SocketAddr, stop: Stop) {
     let mut lingered = stop.lingered();
     let opened = tokio::select! {
         biased;
-        opened = timeout(IDLE_TIMEOUT, open(&port, stream, client)) => opened.unwrap_or(Err(io::ErrorKind::TimedOut.into())),
+        opened = timeout(IDLE_TIMEOUT, open(&port, stream, client)) => {
+            opened.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
+        }
         () = &mut lingered => return,
     };
     let (stream, origin, prior_knowledge) = match opened {
@@ -62,7 +64,7 @@ pub(super) async fn serve(port: Arc<Port>, stream: TcpStream, client: SocketAddr
     }
 }
 
-/// Reads all that precedes the first request. Also returns whether the client speaks HTTP/2 without TLS.
+/// Reads everything before the first request. Also returns whether the client uses HTTP/2 without TLS.
 async fn open(port: &Port, stream: TcpStream, peer: SocketAddr) -> io::Result<(TcpStream, Origin, bool)> {
     stream.set_nodelay(true)?;
     let mut origin = Origin {
@@ -75,7 +77,7 @@ async fn open(port: &Port, stream: TcpStream, peer: SocketAddr) -> io::Result<(T
     if port.proxy.trusted.proxy_protocol.iter().any(|range| range.contains(origin.client))
         && let Some((client, port)) = preface.proxy_header().await?
     {
-        // A load balancer that ends TLS shows it only by its port.
+        // A load balancer that terminates TLS indicates this only by its port.
         origin = Origin { client: client.to_canonical(), port, secured: origin.secured || port == 443, ..origin };
     }
     if let Some(tls) = &port.tls {

@@ -16,16 +16,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Connections of one port. More wait to be accepted. With the buffers of a busy connection, about 200 KiB, it is what
-/// a node can bear.
+/// Maximum number of connections per port; more wait to be accepted. A busy connection has about 200 KiB of buffers, so
+/// a node cannot afford more.
 const MAX_CONNECTIONS: usize = 16_384;
-/// Time between two attempts to open a port that is in use. Clients are refused for that long if a predecessor
-/// could not share it.
-const RETRY_EVERY: Duration = Duration::from_millis(100);
-/// Wait after a connection could not be accepted, which is mostly for a lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Time for which connections still take requests when the server stops. Closing one that looks unused loses a request that
-/// is on its way, so a client that is active is told to leave by a response instead.
+/// Interval between attempts to open a port that is in use. Clients are refused for that long if a predecessor could
+/// not share it.
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Delay after a failure to accept a connection, usually for lack of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Time for which connections still accept requests after the server stops. Closing an apparently idle one can lose a
+/// request in transit, so an active client is asked to disconnect in a response instead.
 const LINGER: Duration = Duration::from_secs(5);
 
 /// A port that is served.
@@ -35,17 +35,17 @@ pub(crate) struct Port {
     pub(crate) tls: Option<ServerTls>,
 }
 
-/// Tells that the server stops, and how long requests in progress may still take.
+/// A signal that the server is stopping, with the grace period for requests in progress.
 #[derive(Clone)]
 pub(crate) struct Stop(pub(crate) watch::Receiver<Option<Duration>>);
 
 impl Stop {
-    /// Returns the time that requests in progress have, or `None` while the server goes on.
+    /// Returns the grace period, or `None` while the server is running.
     fn grace(&mut self) -> Option<Duration> {
         *self.0.borrow_and_update()
     }
 
-    /// Completes when connections without a request are to be closed.
+    /// Completes when idle connections should be closed.
     fn lingered(&self) -> BoxFuture<'static, ()> {
         let stopped = self.wait();
         Box::pin(async move {
@@ -66,7 +66,7 @@ impl Stop {
 
 impl Port {
     /// Serves the port at `address` until the server stops, and then finishes the requests in progress. `listener` is
-    /// the port if it is open already. `opened` is told the address.
+    /// the port if it is open already. `opened` receives the address.
     pub(crate) async fn run(
         self,
         address: SocketAddr,
@@ -100,7 +100,7 @@ impl Port {
                     }
                     Err(error) => {
                         tracing::debug!(%error, "cannot accept a connection");
-                        sleep(ACCEPT_PAUSE).await;
+                        sleep(ACCEPT_RETRY_DELAY).await;
                     }
                 },
             }
@@ -113,7 +113,7 @@ impl Port {
         }
     }
 
-    /// Listens at `address`, as soon as nobody else does.
+    /// Listens at `address`, as soon as it is free.
     async fn open(&self, address: SocketAddr) -> TcpListener {
         let mut told = None;
         loop {
@@ -130,7 +130,7 @@ impl Port {
                 };
                 tracing::warn!("Ingresses are not served at {address} yet: {why}");
             }
-            sleep(RETRY_EVERY).await;
+            sleep(BIND_RETRY_INTERVAL).await;
         }
     }
 }

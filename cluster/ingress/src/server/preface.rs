@@ -9,7 +9,7 @@ use tokio::io::AsyncReadExt;
 const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n";
 const VERSION_1: &[u8] = b"PROXY ";
 const VERSION_2: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
-/// Longest header of version 1, by its specification.
+/// Maximum length of a version 1 header, according to its specification.
 const MAX_LINE: usize = 107;
 
 /// The client of a proxy, and the port to which it connected.

@@ -33,7 +33,7 @@ impl Certificates {
     /// Returns the certificate in a Secret; `None` on a host without TLS.
     ///
     /// # Errors
-    /// What is wrong with the Secret.
+    /// Returns a description of the problem with the Secret.
     pub(super) fn get(&mut self, caches: &Caches, namespace: &str, name: &str) -> Result<Option<Certificate>, String> {
         let id = (namespace.into(), name.into());
         let Some(secret) = caches.get::<Secret>(namespace, name) else {
@@ -57,7 +57,7 @@ impl Certificates {
         }
     }
 
-    /// Forgets what no Secret has any more.
+    /// Drops the certificates whose Secrets no longer exist.
     pub(super) fn retain(&mut self, caches: &Caches) {
         self.0.retain(|(namespace, name), _| caches.get::<Secret>(namespace, name).is_some());
     }

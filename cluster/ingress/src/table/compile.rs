@@ -1,4 +1,4 @@
-//! One Ingress, read: what it contributes to each host, and what is wrong with it.
+//! Compiles one Ingress into its rules for each host, and its problems.
 
 use super::certificates::{Certificate, Certificates};
 use super::endpoints::find_port;
@@ -13,23 +13,23 @@ use client::Caches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Endings of paths that are regular expressions for "and all below", with what stands for that rest in
-/// `rewrite-target`. The documentation of ingress-nginx uses them, and so do many charts.
-const ALL_BELOW: [(&str, &str); 4] = [("(/|$)(.*)", "$2"), ("/?(.*)", "$1"), ("/(.*)", "$1"), ("(.*)", "$1")];
+/// Regular expression suffixes that match all subpaths, each with the capture group that `rewrite-target` uses for the
+/// rest. The documentation of ingress-nginx uses them, and so do many charts.
+const SUBPATH_PATTERNS: [(&str, &str); 4] = [("(/|$)(.*)", "$2"), ("/?(.*)", "$1"), ("/(.*)", "$1"), ("(.*)", "$1")];
 
 /// Annotation of an Ingress that is a variant of another.
 const CANARY: &str = "nginx.ingress.kubernetes.io/canary";
 
-/// An Ingress, read.
+/// A compiled Ingress.
 #[derive(Debug, PartialEq)]
 pub(super) struct Compiled {
     pub(super) created: Timestamp,
-    /// What it says of each host, in lower case; the empty one stands for every host.
+    /// Its settings for each host, by lower-case name; the empty name matches every host.
     pub(super) hosts: BTreeMap<String, Part>,
     pub(super) problems: Vec<Problem>,
 }
 
-/// What an Ingress says of a host.
+/// The rules and settings of one Ingress for one host.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Part {
     pub(super) rules: Vec<Rule>,
@@ -45,12 +45,12 @@ pub(super) struct Part {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Rule {
     pub(super) condition: PathMatch,
-    /// The path as the Ingress has it.
+    /// The path as written in the Ingress.
     pub(super) path: String,
     pub(super) route: Arc<Route>,
 }
 
-/// What is needed to read an Ingress.
+/// The context for compiling an Ingress.
 struct Reader<'a> {
     ingress: &'a Ingress,
     caches: &'a Caches,
@@ -58,13 +58,13 @@ struct Reader<'a> {
     problems: Vec<Problem>,
 }
 
-/// Reads an Ingress with the Services and Secrets that it names.
+/// Compiles an Ingress with the Services and Secrets that it refers to.
 pub(super) fn compile(ingress: &Ingress, caches: &Caches, certificates: &mut Certificates) -> Compiled {
     let mut problems = Vec::new();
     let settings = Arc::new(Settings::parse(ingress.annotations(), &mut problems));
     let mut reader = Reader { ingress, caches, settings, problems };
     if ingress.annotations().get(CANARY).is_some_and(|canary| canary == "true") {
-        // It repeats the rules of another Ingress for a part of the requests, and would take them all.
+        // A canary repeats the rules of another Ingress for a share of the requests, but here would get them all.
         let why = "is not supported, so that the Ingress is not served; remove it";
         reader.warn("InvalidAnnotation", format!("the annotation {CANARY} {why}"));
         return Compiled { created: ingress.created(), hosts: BTreeMap::new(), problems: reader.problems };
@@ -101,9 +101,9 @@ impl Reader<'_> {
             || self.settings.regex
             || rewrite.as_ref().is_some_and(|target| target.contains('$'));
         if is_pattern && !is_exact {
-            // Other controllers read an asterisk at the end as "and all below", which a prefix is anyway.
+            // Other controllers treat a trailing asterisk as "all subpaths", which a prefix matches anyway.
             condition = condition.strip_suffix("/*").unwrap_or(condition);
-            let found = ALL_BELOW.iter().find_map(|(end, rest)| Some((condition.strip_suffix(end)?, rest)));
+            let found = SUBPATH_PATTERNS.iter().find_map(|(end, rest)| Some((condition.strip_suffix(end)?, rest)));
             if let Some((before, rest)) = found {
                 condition = before;
                 rewrite = rewrite.map(|target| target.replace(rest, REST));
@@ -113,7 +113,7 @@ impl Reader<'_> {
             {
                 let why = "would be a regular expression, which is not supported; use pathType Prefix";
                 self.warn("InvalidPath", format!("the {place} {why}"));
-                // Without a rule, its requests would get through by a shorter path of an Ingress that is open.
+                // Without a rule, its requests would match a shorter path of an unrestricted Ingress.
                 let is_guarded = self.settings.is_closed || self.settings.clients.is_some();
                 let closed = || Rule {
                     condition: PathMatch::covering(written),
@@ -123,7 +123,7 @@ impl Reader<'_> {
                 return is_guarded.then(closed);
             }
         }
-        // An exact path has no parts for it.
+        // An exact path has no capture groups.
         let rewrite = rewrite.filter(|target| !target.contains('$'));
         let condition = if condition.is_empty() { "/" } else { condition };
         let condition = if is_exact { PathMatch::exact(condition) } else { PathMatch::prefix(condition) };
@@ -137,7 +137,8 @@ impl Reader<'_> {
         Some(Rule { condition, path: written.to_owned(), route: self.route(backend, rewrite) })
     }
 
-    /// The default backend is for what no rule matches: first on the hosts of the Ingress, then on all others.
+    /// Adds the default backend, for requests that match no rule: first on the hosts of the Ingress, then on all
+    /// others.
     fn default(&mut self, hosts: &mut BTreeMap<String, Part>) {
         let Some(backend) = self.ingress.spec.as_ref().and_then(|spec| spec.default_backend.as_ref()) else { return };
         let backend = self.backend(backend, "default backend");
@@ -174,7 +175,8 @@ impl Reader<'_> {
         }
         if let Some((annotation, _)) = service.annotations().iter().find(|(name, value)| restricts_service(name, value))
         {
-            let why = "is not supported and may restrict access, so that all clients are refused; protect the backend in another way, then remove it";
+            let why = "is not supported and may restrict access, so that all clients are refused; protect the backend \
+                       in another way, then remove it";
             self.warn("InvalidAnnotation", format!("the annotation {annotation} of the Service {name} {why}"));
             return None;
         }
@@ -202,7 +204,7 @@ impl Reader<'_> {
         if names.is_empty() {
             names = hosts.keys().filter(|host| !host.is_empty()).cloned().collect();
         }
-        // Without a Secret, the host has the certificate that is shown where none matches.
+        // Without a Secret, the host gets the fallback certificate.
         let secret = tls.secret_name.as_deref().filter(|name| !name.is_empty());
         let certificate = secret.and_then(|name| match certificates.get(self.caches, self.ingress.namespace(), name) {
             Ok(certificate) => certificate,
@@ -225,7 +227,8 @@ impl Reader<'_> {
             let secret = secret.unwrap_or_default();
             let why = if certificate.common_name.eq_ignore_ascii_case(&name) && certificate.names.is_empty() {
                 part.certificate = Some(certificate.clone());
-                "names the host {} only as its common name, which clients do not read; create one with an alternative name"
+                "names the host {} only as its common name, which clients do not read; create one with an alternative \
+                 name"
             } else {
                 "is not for the host {}, which has a self-signed one instead; create one that names it"
             };
@@ -239,5 +242,5 @@ impl Reader<'_> {
     }
 }
 
-/// Stands in a [`Route::rewrite`] for the rest of the path. No path has this character.
+/// Placeholder in a [`Route::rewrite`] for the rest of the path. No path has this character.
 pub(super) const REST: &str = "\0";

@@ -21,8 +21,8 @@ pub(crate) fn service_of(slice: &EndpointSlice) -> Option<Id> {
     Some((slice.namespace().into(), name.as_str().into()))
 }
 
-/// Returns the endpoints that get requests: those that are ready or, if there are none, those that terminate and still
-/// serve (KEP-1669). Those on `avoided` nodes get them only if they are the last.
+/// Returns the endpoints that get requests: the ready ones or, if there are none, terminating ones that still serve
+/// (KEP-1669). Those on `avoided` nodes are used only if there are no others.
 pub(super) fn ports<'a>(slices: impl Iterator<Item = &'a EndpointSlice>, avoided: &BTreeSet<String>) -> Ports {
     let (mut ready, mut terminating) = (BTreeMap::<&str, Vec<_>>::new(), BTreeMap::<&str, Vec<_>>::new());
     for slice in slices {

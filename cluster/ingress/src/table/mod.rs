@@ -1,4 +1,4 @@
-//! Which request goes where: a table computed from Ingresses and what they name.
+//! The routing table, computed from Ingresses and the objects that they refer to.
 //!
 //! ```text
 //! Ingress, Service, Secret ──compile──▶ parts by host ──┐ oldest first
@@ -42,7 +42,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Something that is wrong with an Ingress.
+/// A problem of an Ingress.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Problem {
     /// Reason of its Event, in CamelCase.
@@ -67,32 +67,32 @@ impl fmt::Display for Problem {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Backend {
     pub(crate) service: Id,
-    /// Name of the port, by which endpoints know it.
+    /// Name of the port, as in its EndpointSlices.
     pub(crate) port: Arc<str>,
-    /// Whether its pods are spoken to over TLS.
+    /// Whether connections to its pods use TLS.
     pub(crate) secured: bool,
     pub(crate) http2: bool,
 }
 
-/// Where the requests of a rule go.
+/// The destination of a rule's requests.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Route {
     /// `None` if the Ingress names no usable one.
     pub(crate) backend: Option<Backend>,
-    /// Path that the pod gets instead of the client's, in which [`REST`] stands for what followed the rule's path.
+    /// Path that the pod gets instead of the client's, in which [`REST`] is replaced by the part after the rule's path.
     rewrite: Option<String>,
     pub(crate) settings: Arc<Settings>,
 }
 
 impl Route {
-    /// Returns a route that refuses everybody.
+    /// Returns a route that denies all requests.
     fn closed() -> Arc<Self> {
         let settings = Settings { is_closed: true, ..Settings::default() };
         Arc::new(Self { backend: None, rewrite: None, settings: Arc::new(settings) })
     }
 }
 
-/// What is known of a host.
+/// The merged rules and settings of a host.
 #[derive(Debug, Default)]
 struct Host {
     /// In order of precedence.
@@ -100,14 +100,14 @@ struct Host {
     default: Option<Arc<Route>>,
     tls: bool,
     certificate: Option<Certificate>,
-    /// Rules that another Ingress' come before, or that another Ingress closes.
+    /// Problems of rules that another Ingress overrides or closes.
     lost: Vec<(Id, Problem)>,
 }
 
 /// An immutable snapshot of the table, by which requests are routed. Cloning it is cheap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Routes {
-    /// By name in lower case; the first label may be `*`, and the empty name stands for every host.
+    /// By lower-case name; the first label may be `*`, and the empty name matches every host.
     hosts: Arc<BTreeMap<String, Arc<Host>>>,
     endpoints: Arc<BTreeMap<Id, Arc<Ports>>>,
 }
@@ -116,7 +116,7 @@ pub(crate) struct Routes {
 #[derive(Debug)]
 pub(crate) struct Found {
     pub(crate) route: Arc<Route>,
-    /// Path for the pod, without a query, if it is another than the client's.
+    /// Path for the pod, without a query, if it differs from the client's.
     pub(crate) rewritten: Option<String>,
     /// Whether the host has TLS.
     pub(crate) tls: bool,
@@ -154,7 +154,7 @@ impl Routes {
     }
 }
 
-/// Parts of the table that have to be computed anew.
+/// The parts of the table that have to be recomputed.
 #[derive(Debug, Default)]
 pub(crate) struct Touched {
     /// All Ingresses, because the classes have changed.
@@ -166,7 +166,7 @@ pub(crate) struct Touched {
 }
 
 impl Touched {
-    /// Adds what a change affects.
+    /// Marks the parts that a change affects.
     pub(crate) fn add(&mut self, change: &Change) {
         if change.resource.is::<EndpointSlice>() {
             let slices = [change.old::<EndpointSlice>(), change.new::<EndpointSlice>()];
@@ -178,7 +178,7 @@ impl Touched {
         }
     }
 
-    /// Returns everything that there is.
+    /// Marks the whole table.
     #[cfg(test)]
     fn all(caches: &Caches) -> Self {
         let services = caches.all::<EndpointSlice>().filter_map(|slice| endpoints::service_of(slice)).collect();
@@ -186,17 +186,17 @@ impl Touched {
     }
 }
 
-/// Returns whether a change leaves alone what Ingresses read. The status of an Ingress is written often.
+/// Returns whether a change is irrelevant to routing. The status of an Ingress is written often.
 fn is_same(change: &Change) -> bool {
     let (old, new) = (change.old::<Ingress>(), change.new::<Ingress>());
     old.zip(new).is_some_and(|(old, new)| old.spec == new.spec && old.annotations() == new.annotations())
 }
 
-/// The table, which is updated for what changes.
+/// The routing table, which is updated incrementally.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     ingresses: BTreeMap<Id, Compiled>,
-    /// The Ingresses that say something of a host, oldest first.
+    /// The Ingresses that refer to each host, oldest first.
     claims: BTreeMap<String, BTreeSet<(Timestamp, Id)>>,
     certificates: Certificates,
     routes: Routes,
@@ -230,7 +230,7 @@ impl Table {
         self.routes.clone()
     }
 
-    /// Returns everything that is wrong, by Ingress.
+    /// Returns all problems, by Ingress.
     pub(crate) fn problems(&self) -> BTreeSet<(Id, Problem)> {
         let own =
             self.ingresses.iter().flat_map(|(id, it)| it.problems.iter().map(|problem| (id.clone(), problem.clone())));
@@ -239,7 +239,7 @@ impl Table {
         own.chain(lost).chain(shared).collect()
     }
 
-    /// Returns what Ingresses say of a host, the oldest first.
+    /// Returns each Ingress's part for a host, oldest first.
     fn parts(&self, name: &str) -> Vec<(&Id, &Part)> {
         let claims = self.claims.get(name).into_iter().flatten();
         claims.filter_map(|(_, id)| Some((id, self.ingresses.get(id)?.hosts.get(name)?))).collect()
@@ -291,7 +291,7 @@ impl Table {
         changed
     }
 
-    /// Replaces what an Ingress says, and adds the hosts to `hosts` of which it says something else than before.
+    /// Replaces a compiled Ingress, and adds the hosts whose parts changed to `hosts`.
     fn replace(&mut self, id: Id, new: Option<Compiled>, hosts: &mut BTreeSet<String>) {
         let old = self.ingresses.remove(&id);
         if old == new {
@@ -313,7 +313,7 @@ impl Table {
         self.ingresses.extend(new.map(|new| (id, new)));
     }
 
-    /// Combines what Ingresses say of a host. Returns whether its certificate has changed.
+    /// Merges the parts of a host. Returns whether its certificate has changed.
     fn update_host(&mut self, name: String) -> bool {
         let host = combine(&name, &self.parts(&name));
         let hosts = Arc::make_mut(&mut self.routes.hosts);
@@ -329,14 +329,14 @@ impl Table {
     }
 }
 
-/// Combines what Ingresses say of a host, the oldest first. Returns `None` if none says anything.
+/// Merges the parts of a host, oldest first. Returns `None` if there are none.
 fn combine(name: &str, parts: &[(&Id, &Part)]) -> Option<Host> {
     let mut combined: Option<Host> = None;
     let mut owners = BTreeMap::<&PathMatch, &Id>::new();
     let closers: Vec<&Id> = parts.iter().filter(|(_, part)| part.closes_host).map(|(id, _)| *id).collect();
     for &(id, part) in parts {
         let host = combined.get_or_insert_default();
-        // Only within a namespace, or anybody could close everybody's hosts.
+        // Only within a namespace, or any user could block the hosts of others.
         let closer = closers.iter().find(|closer| closer.0 == id.0 && !part.closes_host);
         if let Some((_, closer)) = closer {
             let why =

@@ -1,4 +1,4 @@
-//! Paths of requests and rules, and how the one matches the other.
+//! Matches request paths against the paths of rules.
 //!
 //! Both are compared after decoding, with repeated slashes merged, since a pod's server is likely to treat them so too.
 //! The pod gets the path as the client sent it.
@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 /// A rule's condition on the path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PathMatch {
-    /// The decoded path; without a slash at its end unless it is exact.
+    /// The decoded path; without a trailing slash unless it is exact.
     path: Vec<u8>,
     pub(super) exact: bool,
     /// True if the path may end within an element.
@@ -60,12 +60,12 @@ impl PathMatch {
         self.path.is_empty()
     }
 
-    /// Returns a key by which rules that come first are smaller: the longest path, and of equal ones the exact one.
+    /// Returns a sort key that puts the longest path first, and among equal paths the exact one.
     pub(super) fn precedence(&self) -> (std::cmp::Reverse<usize>, bool) {
         (std::cmp::Reverse(self.path.len()), !self.exact)
     }
 
-    /// Returns what follows this prefix in a path that matches, as the client sent it and without a slash before it.
+    /// Returns the part of a matching path after this prefix, as the client sent it and without a leading slash.
     pub(crate) fn rest<'a>(&self, path: &'a str) -> &'a str {
         let elements = self.path.iter().filter(|byte| **byte == b'/').count();
         let mut rest = skip_slashes(path);
@@ -79,7 +79,7 @@ impl PathMatch {
 }
 
 /// Decodes a path and merges its repeated slashes. Returns `None` if it does not begin with a slash, or has an element
-/// `.` or `..`, encoded or not: the pod might read such a path as one that no rule has opened.
+/// `.` or `..`, encoded or not: the pod might resolve it to a path that no rule allows.
 pub(crate) fn decode(path: &str) -> Option<Vec<u8>> {
     let mut decoded: Vec<u8> = percent_decode_str(path).collect();
     decoded.dedup_by(|a, b| *a == b'/' && *b == b'/');
@@ -128,13 +128,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_or_repeated_matches_too() {
+    fn encoded_paths_and_repeated_slashes_match() {
         check("Prefix", "/a b", "/a%20b/c /%61%20b //a%20b /a%2", "/a%20b/c /%61%20b //a%20b");
         check("Exact", "/a/b", "/a%2Fb /a//b /a%2fb", "/a%2Fb /a//b /a%2fb");
     }
 
     #[test]
-    fn nobody_climbs_out_of_a_path() {
+    fn path_traversal_is_rejected() {
         check("Prefix", "/", "/a/../b /a/%2e%2E/b /a/..%2Fb /. /.. /... a * /..a", "/... /..a");
     }
 

@@ -1,12 +1,12 @@
-//! Annotations of nginx, Traefik and HAProxy that are not implemented: which can be ignored, and which may keep clients out.
+//! Classifies the unimplemented annotations of nginx, Traefik and HAProxy as harmless or possibly restricting access.
 //!
-//! The lists name the harmless ones, so that one that nobody here has heard of closes its Ingress.
+//! The lists name the harmless ones, so that an unknown annotation closes its Ingress.
 
 /// Prefix of ingress-nginx, some of whose annotations are implemented.
 pub(super) const NGINX: &str = "nginx.ingress.kubernetes.io/";
 
-/// Prefixes of HAProxy's controllers, which read the annotations of Services too. Early releases of ingress-nginx and Traefik
-/// share the first.
+/// Prefixes of HAProxy's controllers, which read the annotations of Services too. Early releases of ingress-nginx and
+/// Traefik share the first.
 const HAPROXY: [&str; 6] = [
     "ingress.kubernetes.io/",
     "haproxy.org/",
@@ -17,7 +17,7 @@ const HAPROXY: [&str; 6] = [
 ];
 
 /// Prefixes of the other controllers: Traefik, and F5's nginx with its firewalls.
-const OTHERS: [&str; 8] = [
+const OTHER_PREFIXES: [&str; 8] = [
     NGINX,
     "traefik.ingress.kubernetes.io/",
     "traefik.io/",
@@ -28,62 +28,63 @@ const OTHERS: [&str; 8] = [
     "appprotectdos.f5.com/",
 ];
 
-/// Names that let nobody more or less in, by subject. An asterisk stands for any ending.
+/// Names that do not affect access, by subject. An asterisk matches any suffix.
 const HARMLESS: [&str; 8] = [
     // Balancing and sessions.
-    "affinity* session-cookie-* sticky-cookie-services cookie-persistence* load-balance lb-method balance balance-algorithm \
-     upstream-hash-by* service-weights router.priority priority frontend.priority service.sticky* service.nativelb \
-     service.nodeportlb backend.loadbalancer.* canary-* disable_cookies",
-    // Buffers and time limits.
-    "proxy-buffer* proxy-busy-buffers-size proxy-max-temp-file-size proxy-body-size client-max-body-size client-body-buffer-size \
-     proxy-request-buffering proxy-connect-timeout proxy-read-timeout proxy-send-timeout proxy-next-upstream* timeout* keepalive \
-     max-fails fail-timeout limit-rate limit-rate-after",
-    // The way to pods.
-    "backend-protocol protocol server-proto server-ssl secure-backends ssl-services grpc-services websocket-services proxy-ssl-* \
-     proxy-http-version service-upstream service.serversscheme service.serverstransport service.passhostheader frontend.passhostheader preserve-host \
-     upstream-vhost connection-proxy-header x-forwarded-prefix forwarded-for fastcgi-* mirror-*",
+    "affinity* session-cookie-* sticky-cookie-services cookie-persistence* load-balance lb-method balance \
+     balance-algorithm upstream-hash-by* service-weights router.priority priority frontend.priority service.sticky* \
+     service.nativelb service.nodeportlb backend.loadbalancer.* canary-* disable_cookies",
+    // Buffers and timeouts.
+    "proxy-buffer* proxy-busy-buffers-size proxy-max-temp-file-size proxy-body-size client-max-body-size \
+     client-body-buffer-size proxy-request-buffering proxy-connect-timeout proxy-read-timeout proxy-send-timeout \
+     proxy-next-upstream* timeout* keepalive max-fails fail-timeout limit-rate limit-rate-after",
+    // Connections to backends.
+    "backend-protocol protocol server-proto server-ssl secure-backends ssl-services grpc-services websocket-services \
+     proxy-ssl-* proxy-http-version service-upstream service.serversscheme service.serverstransport \
+     service.passhostheader frontend.passhostheader preserve-host upstream-vhost connection-proxy-header \
+     x-forwarded-prefix forwarded-for fastcgi-* mirror-*",
     // Health checks.
     "check check-http check-interval health-check* backend-check-interval slow-start",
-    // Responses. Without the headers of CORS, browsers allow less.
-    "enable-cors cors-* hsts* custom-headers custom-http-errors enable-custom-http-errors disable-proxy-intercept-errors \
-     default-backend proxy-cookie-* proxy-redirect-* http2-push-preload server-tokens",
+    // Responses. Without CORS headers, browsers allow less.
+    "enable-cors cors-* hsts* custom-headers custom-http-errors enable-custom-http-errors \
+     disable-proxy-intercept-errors default-backend proxy-cookie-* proxy-redirect-* http2-push-preload server-tokens",
     // More names and paths.
     "app-root server-alias from-to-www-redirect preserve-trailing-slash relative-redirects use-port-in-redirects \
      ssl-redirect-code ssl-redirect-port add-base-url base-url-scheme",
     // Logs and traces.
     "enable-access-log enable-rewrite-log enable-opentelemetry opentelemetry-* enable-opentracing opentracing-* \
      router.observability.*",
-    // TLS' ciphers, and notes of Google's controller.
+    // TLS ciphers, and status annotations of Google's controller.
     "ssl-ciphers ssl-prefer-server-ciphers backends url-map forwarding-rule https-forwarding-rule target-proxy \
      https-target-proxy ssl-cert static-ip",
 ];
 
 /// Switches that restrict only if they are on.
-const SWITCHES: &str = "enable-modsecurity enable-owasp-core-rules enable-global-auth ssl-passthrough router.tls ssl-redirect \
-                        force-ssl-redirect redirect-to-https auth-tls-verify-client app-protect-enable";
+const SWITCHES: &str = "enable-modsecurity enable-owasp-core-rules enable-global-auth ssl-passthrough router.tls \
+                        ssl-redirect force-ssl-redirect redirect-to-https auth-tls-verify-client app-protect-enable";
 
-/// Lists and texts that charts leave empty, and that restrict nothing then.
+/// Lists and snippets that charts leave empty, in which case they restrict nothing.
 const LISTS: &str = "router.middlewares configuration-snippet server-snippet* location-snippets";
 
-/// Restrictions that hold for all paths of a host, in whichever Ingress they are.
-const OF_HOST: &str = "server-snippet* auth-tls-* client-ca ssl-passthrough router.tls.options";
+/// Restrictions that apply to all paths of a host, whichever Ingress has them.
+const HOST_WIDE: &str = "server-snippet* auth-tls-* client-ca ssl-passthrough router.tls.options";
 
-/// What ignoring an annotation would mean.
+/// The risk of ignoring an annotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Risk {
     Harmless,
-    /// It may keep clients from the paths of its Ingress.
+    /// It may restrict access to the paths of its Ingress.
     Paths,
-    /// It may keep clients from the hosts of its Ingress.
+    /// It may restrict access to the hosts of its Ingress.
     Hosts,
 }
 
 /// Returns the name of an annotation without its prefix, or `None` if it is for none of these controllers.
 pub(super) fn short_name(name: &str) -> Option<&str> {
-    OTHERS.iter().chain(&HAPROXY).find_map(|prefix| name.strip_prefix(prefix))
+    OTHER_PREFIXES.iter().chain(&HAPROXY).find_map(|prefix| name.strip_prefix(prefix))
 }
 
-/// Judges an annotation by its [short name](short_name).
+/// Classifies an annotation by its [short name](short_name).
 pub(super) fn risk(name: &str, value: &str) -> Risk {
     let (name, value) = (name.to_ascii_lowercase(), value.trim().to_ascii_lowercase());
     let is_in = |list: &str| {
@@ -95,14 +96,14 @@ pub(super) fn risk(name: &str, value: &str) -> Risk {
         && ["web", "websecure"].iter().all(|port| value.split(',').any(|it| it.trim() == *port));
     if is_off || has_both_ports || HARMLESS.into_iter().any(is_in) {
         Risk::Harmless
-    } else if is_in(OF_HOST) {
+    } else if is_in(HOST_WIDE) {
         Risk::Hosts
     } else {
         Risk::Paths
     }
 }
 
-/// Returns whether an annotation of a Service may keep the clients of its Ingresses out.
+/// Returns whether an annotation of a Service may restrict access to its Ingresses.
 pub(super) fn restricts_service(name: &str, value: &str) -> bool {
     let short = HAPROXY.iter().find_map(|prefix| name.strip_prefix(prefix));
     short.is_some_and(|short| risk(short, value) != Risk::Harmless)

@@ -9,9 +9,9 @@ use std::time::Duration;
 /// Annotation of Google's controller, with which many charts turn off plain HTTP.
 const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
 
-/// Annotations that ask for what is so anyway: nothing is buffered, and connections are upgraded and kept as long as
-/// both ends want.
-const NEEDLESS: [&str; 13] = [
+/// Annotations that match the built-in behavior: nothing is buffered, and connections are upgraded and kept open as
+/// long as both ends want.
+const NO_OP_ANNOTATIONS: [&str; 13] = [
     "client-body-buffer-size",
     "proxy-buffer-size",
     "proxy-buffering",
@@ -32,11 +32,11 @@ const NEEDLESS: [&str; 13] = [
 pub(crate) struct Settings {
     /// Whether plain requests are redirected to HTTPS; `None` if only those to hosts with TLS are.
     pub(crate) redirect: Option<bool>,
-    /// Whether pods are spoken to over TLS.
+    /// Whether connections to pods use TLS.
     pub(crate) secured: bool,
     /// Selects HTTP/2 or HTTP/1.1 for pods; `None` leaves that to the Service's `appProtocol`.
     pub(super) http2: Option<bool>,
-    /// Limit of a request's body in bytes.
+    /// Maximum size of a request body in bytes.
     pub(crate) max_body: Option<u64>,
     /// Time within which the pod has to begin its response.
     pub(crate) response_timeout: Option<Duration>,
@@ -46,14 +46,14 @@ pub(crate) struct Settings {
     pub(super) rewrite: Option<String>,
     /// Addresses whose requests are served; `None` if all are.
     pub(crate) clients: Option<Vec<Range>>,
-    /// True if nobody is served, because a restriction cannot be enforced.
+    /// True if all requests are denied, because a restriction cannot be enforced.
     pub(crate) is_closed: bool,
     /// True if that restriction is for whole hosts.
     pub(super) closes_hosts: bool,
 }
 
 impl Settings {
-    /// Reads the annotations of an Ingress. A value that makes no sense is a problem, and otherwise as if it were absent.
+    /// Parses the annotations of an Ingress. An invalid value is reported as a problem, and otherwise ignored.
     pub(super) fn parse(annotations: &BTreeMap<String, String>, problems: &mut Vec<Problem>) -> Self {
         let mut settings = Self::default();
         for (name, value) in annotations {
@@ -84,7 +84,7 @@ impl Settings {
                 }
                 _ => return Err(wrong("HTTP, HTTPS, GRPC or GRPCS")),
             },
-            "proxy-body-size" => match bytes_of(value) {
+            "proxy-body-size" => match parse_size(value) {
                 // As in nginx, 0 is no limit.
                 Some(size) => self.max_body = Some(size).filter(|size| *size > 0),
                 None => return Err(wrong("a size such as 8m")),
@@ -103,18 +103,18 @@ impl Settings {
                     self.is_closed = true;
                     return Err(format!("cannot be read, so that all clients are refused: {error}"));
                 }
-                // The newer name comes first, and counts.
+                // The newer name comes first, and takes precedence.
                 self.clients = self.clients.take().or(ranges.ok());
             }
-            // Judged where the Ingress is read.
+            // Handled where the Ingress is compiled.
             "canary" | "canary-weight" => {}
-            _ if NEEDLESS.contains(&name) => {}
+            _ if NO_OP_ANNOTATIONS.contains(&name) => {}
             _ => return Err(self.refuse(name, value)),
         }
         Ok(())
     }
 
-    /// Applies an annotation of another controller than ingress-nginx.
+    /// Applies an annotation of a controller other than ingress-nginx.
     fn apply_foreign(&mut self, name: &str, value: &str) -> Result<(), String> {
         if matches!(name, "ssl-redirect" | "force-ssl-redirect" | "redirect-to-https") && switch(value) == Some(true) {
             self.redirect = Some(true);
@@ -123,7 +123,7 @@ impl Settings {
         Err(self.refuse(name, value))
     }
 
-    /// Takes in an annotation that is not supported, and returns what follows from it.
+    /// Handles an unsupported annotation, and describes the consequence.
     fn refuse(&mut self, name: &str, value: &str) -> String {
         let risk = risk(name, value);
         if risk == Risk::Harmless {
@@ -141,7 +141,7 @@ impl Settings {
     }
 }
 
-/// Parses a truth value as Go does.
+/// Parses a boolean as Go does.
 fn switch(text: &str) -> Option<bool> {
     match &*text.to_ascii_lowercase() {
         "true" | "t" | "1" => Some(true),
@@ -150,8 +150,8 @@ fn switch(text: &str) -> Option<bool> {
     }
 }
 
-/// Parses a size as nginx does: a number of bytes, or of what `k`, `m` or `g` after it says.
-fn bytes_of(text: &str) -> Option<u64> {
+/// Parses a size as nginx does: a number of bytes, with an optional suffix `k`, `m` or `g`.
+fn parse_size(text: &str) -> Option<u64> {
     let text = text.to_ascii_lowercase();
     let (number, shift) = match text.as_bytes().last()? {
         b'k' => (&text[..text.len() - 1], 10),
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
     use expect_test::{Expect, expect};
 
-    /// Checks annotations in the notation `name=value`, one a line. Shows the settings that are not the default.
+    /// Checks annotations in the notation `name=value`, one per line. Shows the settings that are not the default.
     fn check(annotations: &str, expected: Expect) {
         let pairs = annotations.lines().map(|line| line.trim().split_once('=').unwrap());
         let annotations = pairs.map(|(name, value)| (format!("{NGINX}{name}"), value.to_owned())).collect();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_honoured_is_told() {
+    fn unsupported_annotations_are_reported() {
         check(
             "backend-protocol=FCGI
              proxy-body-size=big
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ingress_is_never_opened_wider_than_it_says() {
+    fn an_unenforceable_restriction_closes_the_ingress() {
         check(
             "whitelist-source-range=10.0.0.0/8, 192.0.2.1",
             expect![[r#"

@@ -1,4 +1,4 @@
-//! Finds the Ingresses of other namespaces that have a say in a host's requests.
+//! Finds the Ingresses of other namespaces that affect a host's requests.
 //!
 //! Hosts belong to no namespace, and teams share them on purpose. So this changes no route, and only warns.
 
@@ -7,8 +7,8 @@ use super::compile::Part;
 use client::cache::Id;
 use std::collections::BTreeSet;
 
-/// Returns the warnings about the host `name`, for the oldest Ingress of each namespace that has it. `parts` returns what
-/// Ingresses say of a host, the oldest first.
+/// Returns the warnings about the host `name`, for the oldest Ingress of each namespace that has it. `parts` returns
+/// each Ingress's part for a host, oldest first.
 pub(super) fn problems<'a>(name: &str, parts: impl Fn(&str) -> Vec<(&'a Id, &'a Part)>) -> Vec<(Id, Problem)> {
     let own = parts(name);
     let wildcard = name.split_once('.').filter(|(first, _)| *first != "*").map(|(_, rest)| format!("*.{rest}"));

@@ -1,4 +1,4 @@
-//! Tables from objects in a small notation, and where requests go by them.
+//! Builds tables from objects in a small notation, and checks how they route requests.
 
 use super::*;
 use api::core::v1::{Secret, Service, ServicePort, ServiceSpec};
@@ -128,7 +128,7 @@ fn secret_of(name: &str, version: &str, hosts: &[&str]) -> Secret {
     }
 }
 
-/// Returns caches with the Services `a` to `e` and `outside`, and with Ingresses, one a line.
+/// Returns caches with the Services `a` to `e` and `outside`, and with Ingresses, one per line.
 fn caches_of(ingresses: &str) -> Caches {
     let services = ["a", "b", "c", "d", "e", "outside"]
         .into_iter()
@@ -155,7 +155,7 @@ fn show(routes: &Routes, request: &str) -> String {
     format!("{request} -> {backend}{rewritten}{}\n", if found.tls { " tls" } else { "" })
 }
 
-/// Checks where requests go, and what is wrong.
+/// Checks the routes of requests, and the reported problems.
 fn check(ingresses: &str, requests: &str, expected: Expect) {
     let table = table_of(&caches_of(ingresses));
     let routes = table.routes();
@@ -254,7 +254,7 @@ fn a_port_has_a_number_or_a_name() {
 }
 
 #[test]
-fn what_is_wrong_is_told_and_the_rest_works() {
+fn problems_are_reported_and_the_rest_works() {
     check(
         "web 1 /a>a /b>missing /c>! ~/d[0-9]>a /e/..>a /f>outside tls:foo.com:none app-root=/x",
         "/a /b /c /d1 /e /f foo.com/a",
@@ -322,8 +322,8 @@ fn paths_are_rewritten() {
     );
 }
 
-/// Returns where requests go, without the requests.
-fn answers(ingresses: &str, requests: &str) -> String {
+/// Returns only the destinations of requests.
+fn destinations(ingresses: &str, requests: &str) -> String {
     let routes = table_of(&caches_of(ingresses)).routes();
     let answer = |request| show(&routes, request).split_whitespace().nth(2).unwrap().to_owned();
     requests.split_whitespace().map(answer).collect::<Vec<_>>().join(" ")
@@ -333,7 +333,7 @@ fn answers(ingresses: &str, requests: &str) -> String {
 fn a_guarded_regular_expression_is_not_served_by_an_open_ingress() {
     for guard in ["auth-type=basic", "whitelist-source-range=10.0.0.0/8"] {
         let with =
-            |path: &str| answers(&format!("open 1 h/>a\nadmin 2 h~{path}>a {guard}"), "h/ h/admin h/admins/1 h/x");
+            |path: &str| destinations(&format!("open 1 h/>a\nadmin 2 h~{path}>a {guard}"), "h/ h/admin h/admins/1 h/x");
         assert_eq!(with("/admin.*"), "a:http 403 403 a:http");
         assert_eq!(with("/admins?/[0-9]+"), "a:http 403 403 a:http");
         assert_eq!(with("/admin$|/x"), "403 403 403 403");
@@ -342,7 +342,7 @@ fn a_guarded_regular_expression_is_not_served_by_an_open_ingress() {
 
 #[test]
 fn a_restriction_of_a_host_closes_it_within_the_namespace() {
-    let with = |other: &str| answers(&format!("open 1 h/>a g/>a\n{other}"), "h/ g/");
+    let with = |other: &str| destinations(&format!("open 1 h/>a g/>a\n{other}"), "h/ g/");
     assert_eq!(with("admin 2 h/admin>a auth-tls-secret=ca"), "403 a:http");
     assert_eq!(with("admin 2 h/admin>a server-snippet=deny"), "403 a:http");
     assert_eq!(with("admin 2 h/admin>a auth-type=basic"), "a:http a:http");
@@ -359,7 +359,7 @@ fn a_restriction_on_a_service_closes_its_paths() {
 }
 
 #[test]
-fn an_owner_is_told_of_other_namespaces_at_its_host() {
+fn an_owner_is_warned_of_other_namespaces_at_its_host() {
     for (own, other, expected) in [
         ("shop.example/>a", "tenant/t 2 shop.example/login>a", Some("has rules")),
         ("shop.example/app>a >b", "tenant/t 2 />a", Some("gets the requests")),

@@ -1,4 +1,4 @@
-//! Flaws that ingress-nginx once had. docs/cluster/advisories.md has their advisories.
+//! Past vulnerabilities of ingress-nginx. docs/cluster/advisories.md lists the advisories.
 
 use crate::world::{LOOPBACK, Pod, Wire, World, create_ingress, create_service};
 use ingress::IngressConfig;
@@ -6,7 +6,8 @@ use mockapi::Api;
 use rt::task::block_on;
 use serde_json::{Value, json};
 
-/// Serves these rules and annotations. Returns the response to a request for `path`, whose body is what the pod received.
+/// Serves these rules and annotations. Returns the response to a request for `path`, which echoes what the pod
+/// received.
 fn get(rules: &str, annotations: Value, path: &str) -> (u16, String) {
     block_on(async {
         let (api, pod) = (Api::start().await, Pod::answering(|head, _| head.to_owned()).await);

@@ -1,4 +1,4 @@
-//! HTTPS: certificates that are chosen by name and change, redirects and HTTP/2.
+//! HTTPS: certificate selection by name, certificate updates, redirects and HTTP/2.
 
 use crate::world::{LOOPBACK, Pod, TIMEOUT, Wire, World, create_ingress, create_service, put_secret};
 use ingress::IngressConfig;
@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
-/// An authority, and a certificate of it for `host`.
+/// Returns an authority, and a certificate that it issued for `host`.
 fn certificate(host: &str) -> (Pair, Pair) {
     let now = Timestamp::now().unix_ns;
     let at = |hours: i64| Timestamp { unix_ns: now + hours * 3_600_000_000_000 };
@@ -72,7 +72,7 @@ fn plain_requests_to_a_host_with_tls_are_redirected() {
     });
 }
 
-/// Returns what curl prints. `PORT` stands for that of HTTPS.
+/// Returns curl's output. `PORT` is replaced by the HTTPS port.
 async fn curl(world: &World, arguments: &str) -> String {
     needs::programs(&["curl"]);
     let arguments = arguments.replace("PORT", &world.https.port().to_string());
@@ -84,7 +84,7 @@ async fn curl(world: &World, arguments: &str) -> String {
 #[ignore = "needs curl"]
 fn clients_may_speak_http2_and_see_a_self_signed_certificate_for_other_hosts() {
     block_on(async {
-        // Answers with what HTTP/2 writes in another way.
+        // Echoes the fields that HTTP/2 encodes differently.
         let pod = Pod::answering(|head, body| {
             let known = head.lines().filter(|line| line.starts_with("host") || line.starts_with("cookie"));
             format!("{}|{body}", known.collect::<Vec<_>>().join("|"))
@@ -105,7 +105,7 @@ fn clients_may_speak_http2_and_see_a_self_signed_certificate_for_other_hosts() {
 
 #[test]
 #[ignore = "needs curl"]
-fn a_response_that_breaks_off_is_an_error_over_http2_too() {
+fn a_truncated_response_is_an_error_over_http2_too() {
     block_on(async {
         let pod = Pod::start(async |mut wire: Wire| {
             wire.message().await;
@@ -113,8 +113,8 @@ fn a_response_that_breaks_off_is_an_error_over_http2_too() {
         })
         .await;
         let world = world_of(&pod, &certificate("localhost").1).await;
-        let heard = curl(&world, "https://localhost:PORT/ --http2 -w |%{http_version}|%{exitcode}").await;
-        // The stream is reset, before or after the client has its beginning.
-        assert!(heard.contains("|2|") && !heard.ends_with("|0"), "{heard}");
+        let output = curl(&world, "https://localhost:PORT/ --http2 -w |%{http_version}|%{exitcode}").await;
+        // The stream is reset, before or after the client has received its start.
+        assert!(output.contains("|2|") && !output.ends_with("|0"), "{output}");
     });
 }

@@ -1,4 +1,4 @@
-//! Endpoints that come, go and fail while clients ask.
+//! Endpoints that are added, removed and fail under load.
 
 use crate::world::{Pod, Wire, World, add_pod, remove_pod};
 use mockapi::until;
@@ -6,24 +6,24 @@ use rt::task::{JoinHandle, block_on, spawn};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// What clients that ask without a pause have heard: pods answer with their numbers.
+/// The responses that clients under continuous load have received. Pods respond with their numbers.
 #[derive(Default)]
-struct Heard {
+struct Responses {
     newest: AtomicU32,
     answers: AtomicU32,
 }
 
-/// Sends requests on one connection until a pod with the number `last` answers. Panics if one fails.
-fn ask_until(last: u32, method: &'static str, world: &World, heard: &Arc<Heard>) -> JoinHandle<()> {
-    let (heard, http) = (heard.clone(), world.http);
+/// Sends requests on one connection until the pod with the number `last` responds. Panics if one fails.
+fn request_until(last: u32, method: &'static str, world: &World, responses: &Arc<Responses>) -> JoinHandle<()> {
+    let (responses, http) = (responses.clone(), world.http);
     spawn("client", async move {
         let mut client = Wire::connect(http).await;
-        while heard.newest.load(Ordering::Relaxed) < last {
+        while responses.newest.load(Ordering::Relaxed) < last {
             client.send(&format!("{method} / HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\n\r\nbody")).await;
             let (head, body) = client.message().await.expect("the connection is kept");
             assert!(head.starts_with("HTTP/1.1 200 "), "{method} {head}{body}");
-            heard.newest.fetch_max(body.parse().unwrap(), Ordering::Relaxed);
-            heard.answers.fetch_add(1, Ordering::Relaxed);
+            responses.newest.fetch_max(body.parse().unwrap(), Ordering::Relaxed);
+            responses.answers.fetch_add(1, Ordering::Relaxed);
         }
     })
 }
@@ -38,20 +38,20 @@ fn pods_that_are_killed_a_hundred_times_lose_no_request_that_can_be_repeated() {
     block_on(async {
         let mut old = pod(0).await;
         let world = World::start(&[&old]).await;
-        let heard = Arc::default();
-        let clients = ["GET", "PUT"].map(|method| ask_until(LAST, method, &world, &heard));
+        let responses = Arc::default();
+        let clients = ["GET", "PUT"].map(|method| request_until(LAST, method, &world, &responses));
         for number in 1..=LAST {
             let new = pod(number).await;
             add_pod(&world.api, "web", &new);
-            until("the new pod is asked", || heard.newest.load(Ordering::Relaxed) >= number).await;
+            until("the new pod is asked", || responses.newest.load(Ordering::Relaxed) >= number).await;
             remove_pod(&world.api, "web", &old);
-            // The old one ends here, with the requests that it has, and before the controller knows.
+            // The old pod stops here, with its requests in progress, before the controller knows.
             old = new;
         }
         for client in clients {
             client.await.unwrap();
         }
-        assert!(heard.answers.load(Ordering::Relaxed) > LAST);
+        assert!(responses.answers.load(Ordering::Relaxed) > LAST);
     });
 }
 
@@ -62,15 +62,15 @@ fn pods_that_are_drained_lose_no_request_at_all() {
         let mut old = pod(0).await;
         let mut drained = None;
         let world = World::start(&[&old]).await;
-        let heard = Arc::default();
-        let clients = ["GET", "POST", "POST"].map(|method| ask_until(LAST, method, &world, &heard));
+        let responses = Arc::default();
+        let clients = ["GET", "POST", "POST"].map(|method| request_until(LAST, method, &world, &responses));
         for number in 1..=LAST {
             let new = pod(number).await;
             add_pod(&world.api, "web", &new);
-            until("the new pod is asked", || heard.newest.load(Ordering::Relaxed) >= number).await;
+            until("the new pod is asked", || responses.newest.load(Ordering::Relaxed) >= number).await;
             remove_pod(&world.api, "web", &old);
             until("kept connections are closed", || old.open.load(Ordering::Relaxed) == 0).await;
-            // It ends a round later: a request may be on its way to it, without a connection that it has accepted.
+            // Stop it a round later: a request may be in transit on a connection that it has not accepted yet.
             drop(drained.replace(old));
             old = new;
         }
@@ -81,7 +81,7 @@ fn pods_that_are_drained_lose_no_request_at_all() {
 }
 
 #[test]
-fn without_endpoints_a_request_is_refused_and_the_connection_goes_on() {
+fn without_endpoints_a_request_is_refused_and_the_connection_stays_open() {
     block_on(async {
         let (first, second) = (pod(1).await, pod(2).await);
         let world = World::start(&[&first]).await;

@@ -9,8 +9,8 @@ use rt::time::{sleep, timeout};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Sends each prefix, byte by byte, and a request with the headers to an Ingress that demands HTTPS. Expects the client,
-/// host, port and scheme that the pod learns, or else the status.
+/// Sends each prefix byte by byte, and then a request with the headers, to an Ingress that requires HTTPS. Expects the
+/// client, host, port and scheme that the pod sees, or else the status.
 fn check(headers: &str, proxy_protocol: &str, cases: &[(&str, &str, &str)]) {
     let ranges = |text: &str| text.split_whitespace().map(|it| it.parse().unwrap()).collect::<Vec<Range>>();
     let trusted = TrustedProxies { headers: ranges(headers), proxy_protocol: ranges(proxy_protocol) };
@@ -41,7 +41,7 @@ fn check(headers: &str, proxy_protocol: &str, cases: &[(&str, &str, &str)]) {
 }
 
 #[test]
-fn only_trusted_proxies_speak_for_their_clients() {
+fn forwarded_headers_are_accepted_only_from_trusted_proxies() {
     let chain = "x-forwarded-for: 10.0.0.9, é, 192.0.2.1:5\nx-forwarded-for: 10.0.0.1\nx-forwarded-proto: https\n";
     let elsewhere = "x-forwarded-proto: https\nx-forwarded-host: b\nx-forwarded-port: 8443\n";
     let cases = [("", chain, "192.0.2.1 a 443 https"), ("", elsewhere, "127.0.0.1 b 8443 https"), ("", "", "308")];

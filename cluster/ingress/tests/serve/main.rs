@@ -1,4 +1,4 @@
-//! The whole controller over real sockets: an API server for tests, pods that are spoken for by hand, and clients.
+//! Tests the whole controller over real sockets, with a mock API server, scripted pods and clients.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 mod advisories;
@@ -14,7 +14,7 @@ use expect_test::{Expect, expect};
 use rt::task::block_on;
 use world::{Pod, Wire, World};
 
-/// Sends `request` to an Ingress whose pod answers with what it got. Checks the response.
+/// Sends `request` to an Ingress whose pod echoes it. Checks the response.
 fn check(request: &str, expected: Expect) {
     let request = request.replace('\n', "\r\n");
     block_on(async {
@@ -35,10 +35,10 @@ fn check(request: &str, expected: Expect) {
 }
 
 #[test]
-fn pods_learn_who_asks_and_nothing_of_the_clients_connection() {
+fn pods_get_forwarded_headers_but_no_hop_by_hop_headers() {
     check(
-        "GET /x?y=1 HTTP/1.1\nhost: A:80\nconnection: x-own, keep-alive\nx-own: 1\nx-other: 2\nkeep-alive: 5\n\
-         x-forwarded-for: 1.2.3.4\nx_forwarded_for: 1.2.3.4\nte: trailers, gzip\nupgrade: h2c\n\n",
+        "GET /x?y=1 HTTP/1.1\nhost: A:80\nconnection: x-own, keep-alive\nx-own: 1\nx-other: 2\nkeep-alive: \
+         5\nx-forwarded-for: 1.2.3.4\nx_forwarded_for: 1.2.3.4\nte: trailers, gzip\nupgrade: h2c\n\n",
         expect![[r#"
             HTTP/1.1 200 OK
             content-length: 275
@@ -81,7 +81,7 @@ fn pods_learn_who_asks_and_nothing_of_the_clients_connection() {
 }
 
 #[test]
-fn requests_that_others_might_read_otherwise_are_refused() {
+fn ambiguous_requests_are_refused() {
     for head in [
         "GET / HTTP/1.1\n",
         "GET / HTTP/1.1\nhost: a\nhost: b\n",

@@ -1,4 +1,4 @@
-//! The controller as a process: how it begins, goes on without the API server, and ends.
+//! The controller's lifecycle: startup, operation without the API server, and shutdown.
 
 use crate::world::{LOOPBACK, Pod, TIMEOUT, Wire, World, create_ingress, create_service};
 use ingress::{IngressConfig, run};
@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::sync::oneshot;
 
 #[test]
-fn requests_in_progress_are_finished_at_the_end() {
+fn requests_in_progress_are_finished_at_shutdown() {
     block_on(async {
         let (arrived, mut arrivals) = tokio::sync::mpsc::channel(1);
         let pod = Pod::start(move |mut wire: Wire| {
@@ -47,7 +47,7 @@ fn requests_in_progress_are_finished_at_the_end() {
 }
 
 #[test]
-fn it_serves_on_while_the_api_server_is_away() {
+fn it_keeps_serving_while_the_api_server_is_down() {
     block_on(async {
         let pod = Pod::answering(|_, _| "here".to_owned()).await;
         let World { api, http, https: _, _run } = World::start(&[&pod]).await;
@@ -57,11 +57,11 @@ fn it_serves_on_while_the_api_server_is_away() {
 }
 
 #[test]
-fn a_port_in_use_holds_up_only_itself() {
+fn a_port_in_use_does_not_block_the_other() {
     block_on(async {
         let other = TcpListener::bind(&LOOPBACK.to_string()).await.unwrap();
         let api = Api::start().await;
-        // A free port, which nobody takes in so short a time.
+        // A free port, which is unlikely to be taken in so short a time.
         let free = TcpListener::bind(&LOOPBACK.to_string()).await.unwrap().local_addr().unwrap();
         let config = IngressConfig::new(free, other.local_addr().unwrap());
         let view = config.view.clone();
@@ -81,7 +81,7 @@ fn a_port_in_use_holds_up_only_itself() {
 }
 
 #[test]
-fn a_mistake_is_told_by_an_event() {
+fn an_ingress_problem_is_reported_as_an_event() {
     block_on(async {
         let api = Api::start().await;
         create_ingress(&api, "a/>missing", json!([]), json!({}));
@@ -111,7 +111,7 @@ fn a_successor_takes_over_without_losing_a_request() {
         let view = config.view.clone();
         let old = spawn("ingress", run(config, api.client()));
         let (http, https) = view.opened().await;
-        // The old one accepts in order, so it has both when it answers.
+        // The old one accepts in order, so it has both connections once it responds.
         let (mut silent, mut kept) = (Wire::connect(http).await, Wire::connect(http).await);
         assert_eq!(kept.get("a", "/").await.unwrap().0, 200);
         let config = IngressConfig { predecessors: vec![std::process::id()], ..IngressConfig::new(http, https) };

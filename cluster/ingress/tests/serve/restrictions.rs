@@ -1,4 +1,4 @@
-//! Annotations of other controllers that keep clients out.
+//! Annotations of other controllers that restrict access.
 
 use crate::world::{LOOPBACK, Pod, Wire, World, create_ingress, create_service};
 use ingress::IngressConfig;
@@ -20,7 +20,7 @@ fn status(annotations: &str) -> u16 {
 }
 
 #[test]
-fn what_may_restrict_access_closes_an_ingress() {
+fn a_possible_restriction_closes_an_ingress() {
     for annotations in [
         "traefik.ingress.kubernetes.io/router.middlewares=shop-basic-auth@kubernetescrd",
         "traefik.ingress.kubernetes.io/router.entrypoints=websecure",
@@ -46,7 +46,7 @@ fn what_may_restrict_access_closes_an_ingress() {
 }
 
 #[test]
-fn what_restricts_nothing_leaves_it_open() {
+fn harmless_annotations_leave_an_ingress_open() {
     let annotations =
         "traefik.ingress.kubernetes.io/router.entrypoints=web,websecure ingress.kubernetes.io/ssl-redirect=false
         nginx.ingress.kubernetes.io/enable-cors=true nginx.ingress.kubernetes.io/affinity=cookie
@@ -57,7 +57,7 @@ fn what_restricts_nothing_leaves_it_open() {
 }
 
 #[test]
-fn a_demand_for_https_is_met() {
+fn annotations_that_require_https_are_enforced() {
     for annotations in [
         "haproxy.org/ssl-redirect=true",
         "nginx.ingress.kubernetes.io/force-ssl-redirect=True",

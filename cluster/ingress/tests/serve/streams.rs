@@ -1,4 +1,4 @@
-//! Bodies that are streamed, connections that are upgraded, and responses that break off.
+//! Streamed bodies, upgraded connections and truncated responses.
 
 use crate::world::{LOOPBACK, Pod, Wire, World, create_ingress, create_service};
 use ingress::IngressConfig;
@@ -6,8 +6,8 @@ use mockapi::Api;
 use rt::task::block_on;
 use serde_json::json;
 
-/// Starts a pod that reads the header of a request and goes on as `serve` says, and connects a client to its Ingress.
-async fn meet<F>(serve: impl Fn(Wire, String) -> F + Clone + Send + Sync + 'static) -> (Wire, Pod, World)
+/// Starts a pod that reads the header of a request and then calls `serve`, and connects a client to its Ingress.
+async fn connect_to_pod<F>(serve: impl Fn(Wire, String) -> F + Clone + Send + Sync + 'static) -> (Wire, Pod, World)
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -27,7 +27,7 @@ where
 #[test]
 fn bodies_are_streamed_both_ways_at_once() {
     block_on(async {
-        let (mut client, _pod, _world) = meet(async |mut wire: Wire, _| {
+        let (mut client, _pod, _world) = connect_to_pod(async |mut wire: Wire, _| {
             wire.send("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n").await;
             while let Some(length) = wire.until("\r\n").await {
                 let data = wire.until("\r\n").await.unwrap();
@@ -50,17 +50,26 @@ fn bodies_are_streamed_both_ways_at_once() {
 #[test]
 fn a_connection_is_upgraded() {
     block_on(async {
-        let (mut client, _pod, world) = meet(async |mut wire: Wire, head: String| {
+        let (mut client, _pod, world) = connect_to_pod(async |mut wire: Wire, head: String| {
             assert!(head.contains("upgrade: websocket\r\n") && head.contains("connection: Upgrade\r\n"), "{head}");
             assert!(head.contains("sec-websocket-key: key\r\n"), "{head}");
-            wire.send("HTTP/1.1 101 Switching Protocols\r\nupgrade: websocket\r\nconnection: upgrade\r\nx-own: 1\r\n\r\nhello ").await;
+            wire.send(
+                "HTTP/1.1 101 Switching Protocols\r\nupgrade: websocket\r\nconnection: upgrade\r\nx-own: \
+                 1\r\n\r\nhello ",
+            )
+            .await;
             while let Some(word) = wire.until(" ").await {
                 wire.send(&word).await;
             }
             wire.send("end").await;
         })
         .await;
-        client.send("GET / HTTP/1.1\r\nhost: a\r\nupgrade: websocket\r\nconnection: Upgrade\r\nsec-websocket-key: key\r\n\r\n").await;
+        client
+            .send(
+                "GET / HTTP/1.1\r\nhost: a\r\nupgrade: websocket\r\nconnection: Upgrade\r\nsec-websocket-key: \
+                 key\r\n\r\n",
+            )
+            .await;
         let head = client.until("\r\n\r\n").await.unwrap().to_lowercase();
         assert!(head.starts_with("http/1.1 101 ") && head.contains("upgrade: websocket\r\n"), "{head}");
         assert!(head.contains("connection: upgrade\r\n") && head.contains("x-own: 1\r\n"), "{head}");
@@ -76,9 +85,9 @@ fn a_connection_is_upgraded() {
 }
 
 #[test]
-fn a_client_may_wait_until_it_is_asked_for_the_body() {
+fn a_client_may_wait_for_100_continue() {
     block_on(async {
-        let (mut client, _pod, _world) = meet(async |mut wire: Wire, head: String| {
+        let (mut client, _pod, _world) = connect_to_pod(async |mut wire: Wire, head: String| {
             assert!(!head.contains("expect"), "{head}");
             assert_eq!(wire.until("body").await.unwrap(), "body");
             wire.send("HTTP/1.1 204 No Content\r\n\r\n").await;
@@ -88,7 +97,7 @@ fn a_client_may_wait_until_it_is_asked_for_the_body() {
         assert!(client.until("\r\n\r\n").await.unwrap().starts_with("HTTP/1.1 100 "));
         client.send("body").await;
         assert!(client.until("\r\n\r\n").await.unwrap().starts_with("HTTP/1.1 204 "));
-        // Nobody is asked for a body that nobody takes.
+        // The client is not asked for a body that no pod will read.
         client.send("POST / HTTP/1.1\r\nhost: b\r\nexpect: 100-continue\r\ncontent-length: 4\r\n\r\n").await;
         assert!(client.until("\r\n\r\n").await.unwrap().starts_with("HTTP/1.1 404 "));
     });
@@ -97,10 +106,14 @@ fn a_client_may_wait_until_it_is_asked_for_the_body() {
 #[test]
 fn trailers_pass_both_ways() {
     block_on(async {
-        let (mut client, _pod, _world) = meet(async |mut wire: Wire, _| {
+        let (mut client, _pod, _world) = connect_to_pod(async |mut wire: Wire, _| {
             let body = wire.until("\r\n\r\n").await.unwrap();
             assert_eq!(body, "1\r\na\r\n0\r\nx-sum: 1\r\n\r\n");
-            wire.send("HTTP/1.1 200 OK\r\ntrailer: x-sum\r\ntransfer-encoding: chunked\r\n\r\n1\r\nb\r\n0\r\nx-sum: 2\r\n\r\n").await;
+            wire.send(
+                "HTTP/1.1 200 OK\r\ntrailer: x-sum\r\ntransfer-encoding: chunked\r\n\r\n1\r\nb\r\n0\r\nx-sum: \
+                 2\r\n\r\n",
+            )
+            .await;
         })
         .await;
         let head = "POST / HTTP/1.1\r\nhost: a\r\nte: trailers\r\ntrailer: x-sum\r\ntransfer-encoding: chunked\r\n\r\n";
@@ -111,14 +124,15 @@ fn trailers_pass_both_ways() {
 }
 
 #[test]
-fn a_response_that_breaks_off_never_looks_whole() {
+fn a_truncated_response_never_looks_complete() {
     for begin in [
         "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nbegin\r\n",
         "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\nbegin",
         "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nbegin",
     ] {
         block_on(async {
-            let (mut client, _pod, _world) = meet(async move |mut wire: Wire, _| wire.send(begin).await).await;
+            let (mut client, _pod, _world) =
+                connect_to_pod(async move |mut wire: Wire, _| wire.send(begin).await).await;
             client.send("GET / HTTP/1.1\r\nhost: a\r\n\r\n").await;
             client.until("begin").await.unwrap();
             assert_eq!(client.until("\r\n0\r\n").await, None, "{begin}");
@@ -127,9 +141,9 @@ fn a_response_that_breaks_off_never_looks_whole() {
 }
 
 #[test]
-fn a_pod_that_dies_before_it_answers_is_a_bad_gateway() {
+fn a_pod_that_dies_before_it_responds_is_a_bad_gateway() {
     block_on(async {
-        let (mut client, pod, _world) = meet(async |_, _| {}).await;
+        let (mut client, pod, _world) = connect_to_pod(async |_, _| {}).await;
         client.send("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 1\r\n\r\nx").await;
         let (head, body) = client.message().await.unwrap();
         assert!(head.starts_with("HTTP/1.1 502 "), "{head}");

@@ -1,4 +1,4 @@
-//! A cluster of an API server for tests, pods on loopback addresses, and the Ingress controller.
+//! A test cluster: a mock API server, pods on loopback addresses, and the Ingress controller.
 
 use api::ByteString;
 use client::Client;
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// More than anything here takes on a busy machine.
+/// Timeout of every wait, long enough for a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(15);
 
 pub const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
@@ -103,7 +103,7 @@ pub fn put_secret(api: &Api, name: &str, pair: &rt::tls::Pair) {
     }
 }
 
-/// A server that treats each connection with `serve`. It ends when this is dropped, with all its connections.
+/// A server that handles each connection with `serve`. Dropping it closes all its connections.
 pub struct Pod {
     pub address: SocketAddr,
     /// Number of open connections.
@@ -135,7 +135,7 @@ impl Pod {
         Self { address, open, _task: spawn("pod", task).abort_on_drop() }
     }
 
-    /// Starts a pod that answers each request with `answer`, which gets the request's header and body.
+    /// Starts a pod that responds to each request with `answer`, which gets the request's header and body.
     pub async fn answering(answer: impl Fn(&str, &str) -> String + Send + Sync + 'static) -> Self {
         let answer = Arc::new(answer);
         Self::start(move |mut wire| {
@@ -151,7 +151,7 @@ impl Pod {
     }
 }
 
-/// An end of a connection on which HTTP/1.1 is spoken by hand.
+/// One end of a connection, for sending and reading raw HTTP/1.1.
 pub struct Wire {
     pub stream: TcpStream,
     read: Vec<u8>,
@@ -166,13 +166,13 @@ impl Wire {
         Self::new(TcpStream::connect(&address.to_string()).await.unwrap())
     }
 
-    /// Sends text, whether or not the other end is still there.
+    /// Sends text, and ignores a closed connection.
     pub async fn send(&mut self, text: &str) {
         let _ = self.stream.write_all(text.as_bytes()).await;
         let _ = self.stream.flush().await;
     }
 
-    /// Reads up to and including `end`. Returns `None` if the connection ends before.
+    /// Reads up to and including `end`. Returns `None` if the connection closes first.
     pub async fn until(&mut self, end: &str) -> Option<String> {
         loop {
             let found = self.read.windows(end.len()).position(|window| window == end.as_bytes());
