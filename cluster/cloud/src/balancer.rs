@@ -33,7 +33,8 @@ pub struct NewBalancer {
     /// At most 32 letters, digits and inner hyphens, unique in the account's region.
     pub name: String,
     pub internal: bool,
-    /// ID of the group that admits its clients. It also gets the cluster's shared group, which nodes admit.
+    /// ID of the group that allows its clients. It also gets the cluster's shared group, from which nodes allow
+    /// traffic.
     pub security_group: String,
     pub tags: Tags,
 }
@@ -118,7 +119,7 @@ pub struct Rule {
     pub source: Range,
 }
 
-/// The packets that a rule admits.
+/// The packets that a rule allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Traffic {
     Tcp(u16),

@@ -1,4 +1,4 @@
-//! Failed calls, classified by AWS's error codes, with a remedy for those that need a person.
+//! Failed calls, classified by AWS's error codes, with a remedy for those that need an operator.
 
 use std::fmt;
 
@@ -29,7 +29,7 @@ pub enum ErrorKind {
     Quota,
     /// The zone lacks the instance or volume type, for now or always.
     Capacity,
-    /// The resource is deleted, or too new to be known everywhere.
+    /// The resource is deleted, or too new to be visible everywhere.
     NotFound,
     /// The name, rule or object exists already.
     Exists,
@@ -71,7 +71,7 @@ impl Error {
         Self::new("ec2:RunInstances", code, message, Some(activity_id))
     }
 
-    /// Returns advice for the administrator, unless the message says it all or waiting is enough.
+    /// Returns advice for the administrator, unless the message is sufficient or the error is transient.
     pub fn remedy(&self) -> Option<String> {
         let remedy = match self.kind {
             ErrorKind::Denied => {

@@ -31,7 +31,7 @@ use rt::time::Timestamp;
 ///
 /// A listing holds the resources that have the cluster's tag, ordered by ID or name. It is complete or an error, but it
 /// may be stale: a new resource may be missing, and a changed one may show an earlier state, even after another listing
-/// has shown the later one. Every call ends within a bounded time.
+/// has shown the later one. Every call returns within a bounded time.
 #[async_trait::async_trait]
 pub trait Cloud: std::fmt::Debug + Send + Sync {
     /// Returns the cluster's name, which is the value of the tag [`tags::CLUSTER`].
@@ -73,7 +73,7 @@ pub trait Cloud: std::fmt::Debug + Send + Sync {
     /// Requests a change. Returns the ID of the resource if it creates one, which gets the cluster's tag.
     ///
     /// # Errors
-    /// After [`ErrorKind::Unavailable`] the change may have happened, or may still happen: look before repeating it.
+    /// After [`ErrorKind::Unavailable`] the change may have happened, or may still happen: check before retrying it.
     async fn apply(&self, change: &Change) -> Result<Option<String>, Error>;
 
     /// Returns the time at which the cloud will reclaim the calling machine, once it has announced that.

@@ -14,7 +14,7 @@ pub struct Instance {
     /// The primary private address. A terminated instance has none.
     pub address: Option<IpAddr>,
     pub launched: Timestamp,
-    /// The device names in use, such as `/dev/xvda`, also by volumes without the cluster's tag.
+    /// The device names in use, such as `/dev/xvda`, including those of volumes without the cluster's tag.
     pub devices: Vec<String>,
     pub tags: Tags,
 }
@@ -30,7 +30,7 @@ pub(crate) fn provider_id(zone: &str, id: &str) -> String {
     format!("aws:///{zone}/{id}")
 }
 
-/// Returns the instance that a Node's `spec.providerID` names, unless it is of another provider.
+/// Returns the instance that a Node's `spec.providerID` names, unless it belongs to another provider.
 pub fn instance_id(provider_id: &str) -> Option<&str> {
     provider_id.strip_prefix("aws://")?.rsplit('/').next().filter(|id| !id.is_empty())
 }
@@ -54,7 +54,7 @@ pub struct InstanceType {
     pub memory_mib: u64,
     /// The value of the label `kubernetes.io/arch`: `amd64` or `arm64`.
     pub architecture: String,
-    /// The number of volumes that fit beside the root disk and one network interface, if the cloud tells it.
+    /// The number of volumes that fit besides the root disk and one network interface, if the cloud reports it.
     pub max_volumes: Option<u32>,
 }
 
@@ -84,7 +84,7 @@ pub struct GroupMember {
     pub id: String,
     pub lifecycle: Lifecycle,
     pub instance_type: Option<String>,
-    /// `None` if it was not launched from the group's present template.
+    /// `None` if it was not launched from the group's current template.
     pub template_version: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! The tags that say which cluster and object a resource belongs to.
+//! The tags that identify the cluster and object that a resource belongs to.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +20,10 @@ pub const SERVICE: &str = "seaworthy.dev/service";
 /// The UID of that claim or Service.
 pub const UID: &str = "seaworthy.dev/uid";
 
-/// Prefix of a group's tags that announce the labels of its nodes, as for the stock autoscaler.
+/// Prefix of a group's tags that declare the labels of its nodes, as for the upstream autoscaler.
 pub const NODE_LABEL: &str = "k8s.io/cluster-autoscaler/node-template/label/";
 
-/// Prefix of a group's tags that announce the taints of its nodes. The value is `VALUE:EFFECT`.
+/// Prefix of a group's tags that declare the taints of its nodes. The value is `VALUE:EFFECT`.
 pub const NODE_TAINT: &str = "k8s.io/cluster-autoscaler/node-template/taint/";
 
 /// Returns true if the tags mark a resource of `cluster`.

@@ -8,7 +8,7 @@ use rt::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-/// The place of the template and the instance types in a group with several types.
+/// XML paths of the template and the instance types in a group with several types.
 const MIXED_TEMPLATE: &str = "MixedInstancesPolicy/LaunchTemplate/LaunchTemplateSpecification";
 const OVERRIDES: &str = "MixedInstancesPolicy/LaunchTemplate/Overrides";
 
@@ -52,8 +52,8 @@ pub(super) async fn groups(aws: &Aws) -> Result<Vec<Group>, Error> {
     Ok(ordered(groups, |group| &group.name))
 }
 
-/// Returns a group's types, unless one has no name, a weight or a template of its own. With weights, sizes would not count
-/// instances, and the instances of another template would be replaced for ever.
+/// Returns a group's types, unless one has no name, has a weight, or has its own template. With weights, sizes would
+/// not count instances, and the instances of another template would be replaced forever.
 fn instance_types(group: &Element, of_template: Option<String>) -> Option<Vec<String>> {
     let name = |it: &Element| {
         let is_plain = it.text("WeightedCapacity").is_none() && it.find("LaunchTemplateSpecification").is_none();
@@ -96,8 +96,8 @@ fn member(item: &Element, template: &str, current: u64) -> Result<GroupMember, E
 pub(super) async fn launch_failure(aws: &Aws, group: &str) -> Result<Option<LaunchFailure>, Error> {
     let query = Query::new("autoscaling:DescribeScalingActivities");
     let output = aws.query(&query.with("AutoScalingGroupName", group).with("MaxRecords", 1)).await?;
-    // An instance that dies while it launches, for example for lack of a KMS key, leaves a cancelled activity. So does a
-    // refusal to scale in, which is no launch.
+    // An instance that dies during launch, for example for lack of a KMS key, leaves a cancelled activity. So does a
+    // refused scale-in, which is not a launch.
     let has_failed = |activity: &&Element| match activity.text("StatusCode") {
         Some("Cancelled") => activity.text("Description").is_some_and(|text| text.starts_with("Launching")),
         status => status == Some("Failed"),

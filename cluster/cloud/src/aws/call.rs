@@ -1,4 +1,4 @@
-//! Signs requests, repeats them where that is safe, and reads the errors of all of AWS's protocols.
+//! Signs requests, retries them where that is safe, and parses the errors of all of AWS's protocols.
 
 use super::Aws;
 use super::transport::{Request, Response};
@@ -16,16 +16,16 @@ use std::time::Duration;
 
 /// Retries within one call, with at most 1.4 s of backoff in all. Longer backoff is left to the caller, whose decision
 /// may be outdated by then.
-const RETRIES: u32 = 3;
+const MAX_RETRIES: u32 = 3;
 
-/// Limits for one attempt. Requests to S3 carry up to 16 MiB.
+/// Timeouts for one attempt. Requests to S3 carry up to 16 MiB.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const S3_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The strictest services refuse signatures from a clock that is five minutes off. The margin covers the latency.
 const MAX_SKEW_SECONDS: u64 = 280;
 
-/// Limit for AWS's message, which leaves room for the remedy in an Event of 1,024 bytes.
+/// Maximum length of AWS's message, which leaves room for the remedy in an Event of 1,024 bytes.
 const MAX_MESSAGE_CHARS: usize = 600;
 
 /// A request to a service, not yet signed.
@@ -34,7 +34,7 @@ pub(super) struct Call {
     pub(super) action: &'static str,
     pub(super) region: String,
     pub(super) request: Request,
-    /// True if it may be repeated after an unknown outcome.
+    /// True if it may be retried after an unknown outcome.
     pub(super) is_idempotent: bool,
 }
 
@@ -112,7 +112,7 @@ pub(super) struct Retries(u32);
 impl Retries {
     /// Waits for the next attempt. Returns false at once if none is left.
     pub(super) async fn wait(&mut self) -> bool {
-        if self.0 == RETRIES {
+        if self.0 == MAX_RETRIES {
             return false;
         }
         let least = Duration::from_millis(100 << self.0);
@@ -153,20 +153,21 @@ pub(super) fn refusal(action: &'static str, response: &Response) -> Error {
     } else if matches!(error.kind, ErrorKind::Clock | ErrorKind::Credentials)
         && let Some(date) = header("date").and_then(|date| jiff::fmt::rfc2822::parse(date).ok())
     {
-        blame_clock(&mut error, Timestamp::now().unix_ns / 1_000_000_000 - date.timestamp().as_second());
+        classify_clock_skew(&mut error, Timestamp::now().unix_ns / 1_000_000_000 - date.timestamp().as_second());
     }
     error
 }
 
-/// Drops further lines, in which AWS quotes the request with its session token, and a long encrypted suffix.
+/// Drops all lines but the first, since they quote the request with its session token, and drops a long encrypted
+/// suffix.
 fn shorten(message: &str) -> String {
     let line = message.lines().next().unwrap_or_default();
     let line = line.split_once(" Encoded authorization failure message").map_or(line, |(plain, _)| plain);
     line.chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
-/// Decides between the clock and the credentials, because EC2 reports either with the code of the other.
-fn blame_clock(error: &mut Error, ahead_seconds: i64) {
+/// Distinguishes clock skew from bad credentials, because EC2 reports either with the code of the other.
+fn classify_clock_skew(error: &mut Error, ahead_seconds: i64) {
     let (seconds, direction) = (ahead_seconds.unsigned_abs(), if ahead_seconds > 0 { "ahead of" } else { "behind" });
     if seconds > MAX_SKEW_SECONDS {
         let message = error.message.trim_end_matches('.');

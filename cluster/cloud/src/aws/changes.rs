@@ -11,7 +11,7 @@ const CHECK_TIMEOUT_SECONDS: u32 = 6;
 const CHECK_THRESHOLD: u32 = 2;
 
 /// The tag that selects a cluster's claims for Data Lifecycle Manager, which cannot require two tags together. Volumes
-/// always get it, so that a schedule which begins later covers them.
+/// always get it, so that a schedule that is added later covers them.
 const SNAPSHOTS: &str = "seaworthy.dev/snapshots";
 
 pub(super) fn query(change: &Change, config: &Config) -> Result<Query, Error> {

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 const ACTION: &str = "ecr:GetAuthorizationToken";
 
-/// A token is valid for 12 hours. It is kept for half of that, as by the stock credential provider.
-const KEEP_FOR: Duration = Duration::from_secs(6 * 3600);
+/// A token is valid for 12 hours. It is cached for half of that, as in the upstream credential provider.
+const CACHE_TTL: Duration = Duration::from_secs(6 * 3600);
 
 /// The login for each region, with the time at which it was fetched. It serves the registries of all accounts.
 pub(super) type Logins = Mutex<BTreeMap<String, (RegistryLogin, Instant)>>;
@@ -45,7 +45,7 @@ impl Aws {
     /// Returns the login for the registry at `host`, or `None` if that is not a private ECR registry.
     pub async fn registry_login(&self, host: &str) -> Result<Option<RegistryLogin>, Error> {
         let Some(region) = region_of(host) else { return Ok(None) };
-        if let Some((login, _)) = lock(&self.0.logins).get(region).filter(|(_, since)| since.elapsed() < KEEP_FOR) {
+        if let Some((login, _)) = lock(&self.0.logins).get(region).filter(|(_, since)| since.elapsed() < CACHE_TTL) {
             return Ok(Some(login.clone()));
         }
         let request = Request::new(self.endpoint("api.ecr", region), Method::POST, "/")
@@ -61,7 +61,7 @@ impl Aws {
 }
 
 /// Returns the region of an ECR host. The author of a pod chooses the host, and that host gets the token, so all of it
-/// must match. Even under amazonaws.com, anybody can own a name whose "region" is `s3` or `s3-eu-west-1`.
+/// must match. Even under amazonaws.com, anyone can own a name whose "region" is `s3` or `s3-eu-west-1`.
 fn region_of(host: &str) -> Option<&str> {
     let (account, rest) = host.split_once('.')?;
     let rest =

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 pub(super) const CROSS_ZONE: &str = "load_balancing.cross_zone.enabled";
 pub(super) const PRESERVE_CLIENT_IP: &str = "preserve_client_ip.enabled";
 
-/// The most resources that `DescribeTags` accepts.
-const TAGS_AT_ONCE: usize = 20;
+/// Maximum number of resources that `DescribeTags` accepts.
+const MAX_TAG_BATCH: usize = 20;
 
 pub(super) async fn balancers(aws: &Aws) -> Result<Vec<Balancer>, Error> {
     let all = aws.list(Query::new("elasticloadbalancing:DescribeLoadBalancers"), "LoadBalancers").await?;
     let mut balancers = Vec::new();
-    for (id, (item, tags)) in of_services(aws, all, "LoadBalancerArn").await? {
+    for (id, (item, tags)) in service_resources(aws, all, "LoadBalancerArn").await? {
         let about = |action| Query::new(action).with("LoadBalancerArn", &id);
         let attributes = aws.query(&about("elasticloadbalancing:DescribeLoadBalancerAttributes")).await?;
         let listeners = aws.list(about("elasticloadbalancing:DescribeListeners"), "Listeners").await?;
@@ -41,7 +41,7 @@ pub(super) async fn balancers(aws: &Aws) -> Result<Vec<Balancer>, Error> {
     Ok(balancers)
 }
 
-/// Skips forms that only a person can have added, such as TLS, so that they do not stop all other balancers.
+/// Parses a listener. Skips manually added kinds, such as TLS, so that they do not block all other balancers.
 fn listener(item: &Element) -> Option<Listener> {
     Some(Listener {
         id: item.get("ListenerArn").ok()?,
@@ -54,7 +54,7 @@ fn listener(item: &Element) -> Option<Listener> {
 pub(super) async fn target_groups(aws: &Aws) -> Result<Vec<TargetGroup>, Error> {
     let all = aws.list(Query::new("elasticloadbalancing:DescribeTargetGroups"), "TargetGroups").await?;
     let mut groups = Vec::new();
-    for (id, (item, tags)) in of_services(aws, all, "TargetGroupArn").await? {
+    for (id, (item, tags)) in service_resources(aws, all, "TargetGroupArn").await? {
         let Some(protocol) = protocol(&item) else { continue };
         let about = |action| Query::new(action).with("TargetGroupArn", &id);
         let attributes = aws.query(&about("elasticloadbalancing:DescribeTargetGroupAttributes")).await?;
@@ -81,7 +81,11 @@ fn target(item: &Element) -> Result<Target, Error> {
 }
 
 /// Returns the resources of the cluster's Services with their tags, by ARN.
-async fn of_services(aws: &Aws, all: Vec<Element>, arn: &str) -> Result<BTreeMap<String, (Element, Tags)>, Error> {
+async fn service_resources(
+    aws: &Aws,
+    all: Vec<Element>,
+    arn: &str,
+) -> Result<BTreeMap<String, (Element, Tags)>, Error> {
     let vpc = aws.0.config.network.vpc.as_deref();
     let mut candidates: BTreeMap<String, Element> = BTreeMap::new();
     for item in all {
@@ -90,7 +94,7 @@ async fn of_services(aws: &Aws, all: Vec<Element>, arn: &str) -> Result<BTreeMap
         }
     }
     let (ids, mut owned): (Vec<String>, _) = (candidates.keys().cloned().collect(), BTreeMap::new());
-    for ids in ids.chunks(TAGS_AT_ONCE) {
+    for ids in ids.chunks(MAX_TAG_BATCH) {
         let query = Query::new("elasticloadbalancing:DescribeTags").each("ResourceArns.member.#", ids);
         for description in aws.list(query, "TagDescriptions").await? {
             let (id, tags): (String, _) = (description.get("ResourceArn")?, description.pairs("Tags"));

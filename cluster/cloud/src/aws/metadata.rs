@@ -18,12 +18,12 @@ use std::time::Duration;
 const ACTION: &str = "reading instance metadata";
 const ROLES: &str = "/latest/meta-data/iam/security-credentials/";
 
-/// Limit for a request. The service runs on the same host.
+/// Timeout of a request. The service runs on the same host.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// EC2 offers new credentials at least five minutes before the old ones expire. Reading them more often than that
-/// needs no trust in the wall clock.
-const RENEW_AFTER: Duration = Duration::from_secs(120);
+/// EC2 offers new credentials at least five minutes before the old ones expire. Refreshing more often than that avoids
+/// relying on the wall clock.
+const RENEW_INTERVAL: Duration = Duration::from_secs(120);
 
 /// The instance that this program runs on.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -106,7 +106,7 @@ impl Metadata {
             }),
             None => self.read_credentials().await?,
         };
-        *cached = Some((credentials.clone(), Instant::now() + RENEW_AFTER));
+        *cached = Some((credentials.clone(), Instant::now() + RENEW_INTERVAL));
         Ok(credentials)
     }
 

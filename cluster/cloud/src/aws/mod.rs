@@ -11,7 +11,7 @@
 //!
 //! **Invariant:** a change is not sent again if its outcome is unknown (`a_change_is_repeated_only_after_a_refusal`).
 //!
-//! **Invariant:** a listing that breaks off is an error (`a_listing_is_complete_or_an_error`).
+//! **Invariant:** a truncated listing is an error (`a_listing_is_complete_or_an_error`).
 
 mod autoscaling;
 mod call;
@@ -52,7 +52,7 @@ pub struct Config {
     pub endpoint: Option<Endpoint>,
     /// Needed only to create load balancers.
     pub network: Network,
-    /// Further tags of every resource that the client creates.
+    /// Extra tags for every resource that the client creates.
     pub tags: Tags,
     /// The key of new volumes that name none. `None` selects the account's default key.
     pub kms_key: Option<String>,
@@ -64,7 +64,7 @@ pub struct Network {
     pub vpc: Option<String>,
     pub public_subnets: Vec<String>,
     pub private_subnets: Vec<String>,
-    /// The group that all load balancers share, and that nodes admit.
+    /// The group that all load balancers share, and from which nodes allow traffic.
     pub balancer_security_group: Option<String>,
 }
 
@@ -85,7 +85,7 @@ impl Aws {
     /// Reads this machine's identity from the metadata service. Credentials are read at the first call.
     ///
     /// # Errors
-    /// Fails if the metadata service does not answer, or the machine has no list of trusted authorities.
+    /// Fails if the metadata service does not respond, or the machine has no list of trusted authorities.
     pub fn connect(config: Config) -> BoxFuture<'static, Result<Self, Error>> {
         Box::pin(async move {
             let is_plain = config.endpoint.as_ref().is_some_and(|it| !it.secure) && !config.metadata_endpoint.secure;

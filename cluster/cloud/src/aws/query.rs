@@ -9,7 +9,7 @@ use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fmt::Display;
 
-/// Limit for the pages of a listing, in case its tokens form a cycle.
+/// Maximum number of pages in a listing, in case its tokens form a cycle.
 pub(super) const MAX_PAGES: usize = 500;
 
 /// All but the unreserved characters of RFC 3986.
@@ -93,11 +93,11 @@ impl Aws {
             let Some(token) = page.text(field) else { return Ok(members) };
             next = query.clone().with(parameter, token);
         }
-        Err(endless(query.action))
+        Err(too_many_pages(query.action))
     }
 }
 
-pub(super) fn endless(action: &'static str) -> Error {
+pub(super) fn too_many_pages(action: &'static str) -> Error {
     Error::no_response(action, format!("the listing has more than {MAX_PAGES} pages"))
 }
 

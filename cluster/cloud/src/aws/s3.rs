@@ -1,8 +1,8 @@
-//! Objects in S3. Signatures cover the SHA-256 hash of each body, so S3 refuses one that was damaged on its way.
+//! Objects in S3. Signatures cover the SHA-256 hash of each body, so S3 rejects one that was corrupted in transit.
 
 use super::Aws;
 use super::call::{Call, refusal};
-use super::query::{MAX_PAGES, encode, endless};
+use super::query::{MAX_PAGES, encode, too_many_pages};
 use super::transport::{Request, Response};
 use super::xml::Element;
 use crate::{Error, ErrorKind};
@@ -14,7 +14,7 @@ const GET: &str = "s3:GetObject";
 const PUT: &str = "s3:PutObject";
 const LIST: &str = "s3:ListBucket";
 
-/// S3 takes 10,000 parts, so files may have 78 GiB.
+/// Size of an upload part. S3 allows 10,000 parts, so files may have up to 78 GiB.
 const PART_BYTES: usize = 8 << 20;
 
 /// A bucket in this machine's region.
@@ -109,7 +109,7 @@ impl Bucket {
                 return Ok(keys);
             }
         }
-        Err(endless(LIST))
+        Err(too_many_pages(LIST))
     }
 
     /// Uploads the file at an absolute path in constant memory. The object appears whole or not at all.

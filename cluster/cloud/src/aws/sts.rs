@@ -1,7 +1,7 @@
 //! Proofs of a machine's identity: signed `GetCallerIdentity` requests that another machine sends to STS.
 //!
-//! The verifier takes only the signature and its inputs, and builds the request itself. So the prover can choose neither
-//! the address nor the action, and a signature that does not cover the verifier's cluster name is invalid.
+//! The verifier takes only the signature and its inputs, and builds the request itself. So the prover can choose
+//! neither the address nor the action, and a signature that does not cover the verifier's cluster name is invalid.
 
 use super::Aws;
 use super::call::Call;
@@ -10,13 +10,13 @@ use crate::{Cloud, Error};
 use rt::time::Timestamp;
 
 const ACTION: &str = "sts:GetCallerIdentity";
-const FORM: &str = "aws1";
+const FORMAT_VERSION: &str = "aws1";
 const CLUSTER_HEADER: &str = "x-seaworthy-cluster";
 
-/// Limit for a proof. Session tokens have about 1,500 bytes.
+/// Maximum size of a proof. Session tokens have about 1,500 bytes.
 const MAX_BYTES: usize = 8192;
 
-/// The fields of a proof, `aws1:KEY-ID:TIME:SIGNATURE:SESSION-TOKEN`. It is a secret for the 15 minutes that it is valid.
+/// The fields of a proof, `aws1:KEY-ID:TIME:SIGNATURE:SESSION-TOKEN`. Secret for the 15 minutes that it is valid.
 pub struct Proof<'a> {
     key_id: &'a str,
     time: &'a str,
@@ -25,9 +25,10 @@ pub struct Proof<'a> {
 }
 
 impl<'a> Proof<'a> {
-    /// Parses a bearer token, unless it has another form.
+    /// Parses a bearer token. Returns `None` if it is not a proof.
     pub fn parse(token: &'a str) -> Option<Self> {
-        let [FORM, key_id, time, signature, session_token] = token.splitn(5, ':').collect::<Vec<_>>()[..] else {
+        let [FORMAT_VERSION, key_id, time, signature, session_token] = token.splitn(5, ':').collect::<Vec<_>>()[..]
+        else {
             return None;
         };
         let is_plain = [key_id, time, signature].iter().all(|field| field.bytes().all(|c| c.is_ascii_alphanumeric()));
@@ -53,7 +54,7 @@ impl Aws {
         let (request, signature) = self.identity_call().sign(&credentials, Timestamp::now())?;
         let (_, time) = request.headers.iter().find(|(name, _)| *name == "x-amz-date").expect("signing adds the time");
         let session_token = credentials.session_token().unwrap_or_default();
-        Ok([FORM, credentials.access_key_id(), time, &signature, session_token].join(":"))
+        Ok([FORMAT_VERSION, credentials.access_key_id(), time, &signature, session_token].join(":"))
     }
 
     /// Asks STS once for the signer of a proof. The caller must check its account and role.

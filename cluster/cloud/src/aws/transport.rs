@@ -11,7 +11,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Limit for a response. A page of instances has up to about 4 MB.
+/// Maximum size of a response. A page of instances has up to about 4 MB.
 const MAX_BYTES: usize = 16 << 20;
 
 /// Identifies our requests in CloudTrail.

@@ -8,7 +8,7 @@ use quick_xml::events::Event;
 use rt::time::Timestamp;
 use std::str::FromStr;
 
-/// Limit for nesting, because trees are dropped recursively. An instance's deepest field is at level 11.
+/// Maximum nesting depth, because trees are dropped recursively. An instance's deepest field is at level 11.
 const MAX_DEPTH: usize = 32;
 
 /// An element without its attributes and namespace.
@@ -21,7 +21,7 @@ pub(super) struct Element {
 }
 
 impl Element {
-    /// Parses a document and returns its root. A document that breaks off is an error.
+    /// Parses a document and returns its root. A truncated document is an error.
     pub(super) fn parse(action: &'static str, document: &[u8]) -> Result<Self, Error> {
         Self::read(action, document).map_err(|cause| Error::no_response(action, format!("malformed XML: {cause}")))
     }
@@ -51,7 +51,7 @@ impl Element {
         }
     }
 
-    /// Checks the name, so that no other document passes for an empty listing.
+    /// Checks the name, so that no other document is mistaken for an empty listing.
     pub(super) fn named(self, name: &str) -> Result<Self, Error> {
         if self.name == name { Ok(self) } else { Err(self.invalid(name)) }
     }

@@ -60,7 +60,7 @@ fn a_change_is_repeated_only_after_a_refusal() {
 }
 
 #[test]
-fn reads_are_repeated_with_backoff_and_not_for_ever() {
+fn reads_are_retried_with_backoff_up_to_a_limit() {
     let failures = [LOST, refusal(503, "Unavailable"), reply(429, ""), refusal(400, "Throttling")];
     scripted(&failures, async |aws| {
         let began = Instant::now();
@@ -84,7 +84,7 @@ fn a_listing_is_complete_or_an_error() {
 }
 
 #[test]
-fn the_date_of_a_response_tells_a_wrong_clock_from_expired_credentials() {
+fn the_date_header_distinguishes_clock_skew_from_expired_credentials() {
     let dated = |code, offset: i64| {
         let time = jiff::Timestamp::from_second(Timestamp::now().unix_ns / 1_000_000_000 + offset).unwrap();
         refusal(400, code).replacen("\r\n", &format!("\r\nDate: {}\r\n", time.strftime("%a, %d %b %Y %T GMT")), 1)
@@ -114,7 +114,7 @@ fn the_last_credentials_outlast_the_metadata_service() {
 }
 
 #[test]
-fn a_machine_without_metadata_a_role_or_a_network_is_told_so() {
+fn missing_metadata_role_or_network_is_reported() {
     block_on(async {
         let error = Aws::connect(Mock::start(|_| Some(reply(403, ""))).config()).await.unwrap_err().to_string();
         assert!(error.contains("/latest/api/token: 403 Forbidden. Check that the machine is an EC2"), "{error}");

@@ -29,7 +29,8 @@ pub struct Mock {
 }
 
 impl Mock {
-    /// Serves the raw responses of `respond`, of which an empty one is lost. `None` selects the metadata of `i-1`.
+    /// Serves the raw responses of `respond`. An empty one simulates a lost response, and `None` selects the metadata
+    /// of `i-1`.
     pub fn start(mut respond: impl FnMut(&Request) -> Option<String> + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mock = Self { url: format!("http://{}", listener.local_addr().unwrap()), requests: Arc::default() };
@@ -83,7 +84,7 @@ fn read(stream: &TcpStream) -> Option<Request> {
     Some(Request { line, headers, body: std::io::read_to_string(reader.take(length)).ok()? })
 }
 
-/// Answers as IMDSv2 does. Each request for credentials gets the next key.
+/// Responds as IMDSv2 does. Each request for credentials gets the next key.
 fn metadata(request: &Request, keys: &mut u32) -> String {
     let header = |name: &str| request.headers.get(name).map(String::as_str);
     match &*request.line {

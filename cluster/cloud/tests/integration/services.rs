@@ -80,7 +80,7 @@ fn an_upload_that_fails_with_status_200_is_aborted() {
 }
 
 #[test]
-fn a_login_comes_from_the_region_of_the_registry_and_is_kept() {
+fn a_login_comes_from_the_region_of_the_registry_and_is_cached() {
     let denied = reply(400, r#"{"__type": "com.amazon.coral.service#AccessDeniedException", "Message": "No."}"#);
     let granted = reply(200, r#"{"authorizationData": [{"authorizationToken": "QVdTOmE6Yg==", "expiresAt": 1.4E9}]}"#);
     let requests = scripted(&[denied, granted], async |aws| {
@@ -116,7 +116,7 @@ fn a_proof_names_the_session_of_a_role() {
 }
 
 #[test]
-fn a_spot_notice_is_read_also_after_the_session_has_expired() {
+fn a_spot_notice_is_read_even_after_the_session_has_expired() {
     let notice = reply(200, r#"{"action": "terminate", "time": "2017-09-18T08:22:00Z"}"#);
     let mut responses = [reply(404, ""), reply(401, ""), notice].into_iter();
     let mock = Mock::start(move |request| request.line.ends_with("/spot/instance-action").then(|| responses.next())?);
