@@ -50,7 +50,11 @@ pub(crate) fn pod(name: &str, cpu: &str, mut spec: Value) -> Pod {
 }
 
 pub(crate) fn local_volume(node: &str) -> PersistentVolume {
-    let spec = json!({"local": {"path": "/data"}, "claimRef": {}, "nodeAffinity": {"required": api::matching::only_node(node)}});
+    let spec = json!({
+        "local": {"path": "/data"},
+        "claimRef": {},
+        "nodeAffinity": {"required": api::matching::only_node(node)},
+    });
     from_value(json!({"metadata": {"name": "local"}, "spec": spec})).unwrap()
 }
 
@@ -90,7 +94,7 @@ pub(crate) fn instance(id: &str) -> Instance {
     }
 }
 
-/// Returns the error of a launch beyond the quota, in AWS's words.
+/// Returns AWS's error for a launch beyond the quota.
 pub(crate) fn over_quota() -> Error {
     Error::of_activity("You have requested more vCPU capacity than your current vCPU limit of 12", "r-1".to_owned())
 }

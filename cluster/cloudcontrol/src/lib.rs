@@ -6,9 +6,9 @@
 //! API ────caches────┘                       └─▶ events
 //! ```
 //!
-//! A cloud has no watches, preconditions or fencing. So these controllers do not run under [`client::driver`]: one shell
-//! polls for them in rounds, under a Lease of their own. A listing may be stale and a request may arrive late, so every
-//! change is safe to repeat, and absence counts only after [`Timing::settle`].
+//! A cloud has no watches, preconditions or fencing. So these controllers do not run under [`client::driver`]: one
+//! shell polls for them in rounds, under a separate Lease. A listing may be stale and a request may arrive late, so
+//! every change is idempotent, and a resource counts as absent only after [`Timing::settle`].
 
 mod autoscaler;
 mod balancers;
@@ -48,7 +48,7 @@ const DRIVER: &str = "ebs.seaworthy.dev";
 /// AWS's default quota of targets in a cross-zone Network Load Balancer.
 const MAX_TARGETS: usize = 500;
 
-/// A cloud, and the patience to have with it.
+/// The cloud to manage, with its timing and quota.
 #[derive(Clone, Debug)]
 pub struct Config {
     pub cloud: Arc<dyn Cloud>,
@@ -70,7 +70,7 @@ impl Config {
 pub struct Problems(Live<BTreeMap<&'static str, Vec<String>>>);
 
 impl Problems {
-    /// Returns a sentence for each.
+    /// Returns a message for each problem.
     pub fn all(&self) -> Vec<String> {
         self.0.get().into_values().flatten().collect()
     }
@@ -99,12 +99,12 @@ pub struct Host {
 /// A check that returns the number of servers if all of them vote and are ready.
 pub type ReadyServers = dyn Fn() -> BoxFuture<'static, Option<usize>> + Send + Sync;
 
-/// The waiting times of the controllers. Trials shorten them.
+/// The intervals and timeouts of the controllers. Trials shorten them.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     /// Interval between listings of machines, and of other resources while an object waits for them.
     pub poll: Duration,
-    /// Interval between listings while nothing waits, and longest backoff.
+    /// Interval between listings while nothing waits, and maximum backoff.
     pub idle: Duration,
     /// Time within which listings are assumed to show a change, and requests to arrive.
     pub settle: Duration,
@@ -114,11 +114,11 @@ pub struct Timing {
     pub join: Duration,
     /// Time after which an instance that the cloud does not know, or that has no ready node, is given up.
     pub lost: Duration,
-    /// Time for which a node must be unneeded before it is drained, and that this drain may take.
+    /// Time for which a node must be unneeded before it is drained, and the timeout of this drain.
     pub unneeded: Duration,
     /// Time for which a load balancer still sends new connections to a deregistered node.
     pub deregister: Duration,
-    /// Time for which a group that delivered nothing is passed over.
+    /// Time for which a group that provided no nodes is skipped.
     pub group_backoff: Duration,
 }
 

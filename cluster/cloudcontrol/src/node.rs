@@ -18,14 +18,14 @@ use std::time::Duration;
 pub(crate) const SPOT_NOTICE: &str = "seaworthy.dev/spot-notice";
 
 /// Interval between checks for a spot notice, as AWS recommends.
-const SPOT_POLL: Duration = Duration::from_secs(5);
-/// Limit of volumes if the cloud tells none. Most types have 28 slots, which network interfaces and local disks share.
-const USUAL_VOLUMES: u32 = 20;
-/// Largest limit, for which there are still enough device names.
-const MOST_VOLUMES: u32 = 100;
-/// Attempts to read the limit. With [`LIMIT_RETRY`] between them, they last five minutes.
+const SPOT_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Volume limit if the cloud reports none. Most types have 28 slots, which network interfaces and local disks share.
+const DEFAULT_VOLUME_LIMIT: u32 = 20;
+/// Maximum volume limit, for which there are still enough device names.
+const MAX_VOLUME_LIMIT: u32 = 100;
+/// Number of attempts to read the limit. With [`LIMIT_RETRY_DELAY`] between them, they last five minutes.
 const LIMIT_ATTEMPTS: u32 = 30;
-const LIMIT_RETRY: Duration = Duration::from_secs(10);
+const LIMIT_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The cloud of a node.
 #[derive(Clone)]
@@ -64,7 +64,7 @@ impl Config {
         for _ in 0..LIMIT_ATTEMPTS {
             match self.cloud.instance_type(&self.instance_type).await {
                 // To the scheduler, 0 would mean no limit.
-                Ok(it) => return it.max_volumes.map_or(USUAL_VOLUMES, |most| most.clamp(1, MOST_VOLUMES)),
+                Ok(it) => return it.max_volumes.map_or(DEFAULT_VOLUME_LIMIT, |most| most.clamp(1, MAX_VOLUME_LIMIT)),
                 Err(error) => {
                     tracing::warn!(%error, "cannot read the instance type's limit of volumes");
                     if matches!(error.kind, ErrorKind::Denied | ErrorKind::Invalid) {
@@ -72,10 +72,10 @@ impl Config {
                     }
                 }
             }
-            rt::time::sleep(LIMIT_RETRY).await;
+            rt::time::sleep(LIMIT_RETRY_DELAY).await;
         }
-        tracing::warn!("assuming that this machine takes {USUAL_VOLUMES} volumes, until the agent restarts");
-        USUAL_VOLUMES
+        tracing::warn!("assuming that this machine takes {DEFAULT_VOLUME_LIMIT} volumes, until the agent restarts");
+        DEFAULT_VOLUME_LIMIT
     }
 }
 
@@ -92,7 +92,7 @@ async fn report_notices(cloud: Arc<dyn Cloud>, client: Client, node: String) {
             Ok(None) => {}
             Err(error) => tracing::debug!(%error, "cannot check for a spot notice"),
         }
-        rt::time::sleep(SPOT_POLL).await;
+        rt::time::sleep(SPOT_POLL_INTERVAL).await;
     }
 }
 

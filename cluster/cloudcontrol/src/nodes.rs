@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Key of the taint of a node that is being drained. Its value is the reason.
 pub(crate) const DRAINING: &str = "seaworthy.dev/draining";
-/// End of that value once no Service's load balancer sends connections to the node.
+/// Suffix of that value once no Service's load balancer sends connections to the node.
 const RELEASED: &str = ".deregistered";
 /// Value of the taint `out-of-service` on the Node of a terminated instance.
 pub(crate) const TERMINATED: &str = "instance-terminated";
@@ -28,7 +28,7 @@ pub(crate) fn by_instance(caches: &Caches) -> Nodes<'_> {
     caches.all::<Node>().filter_map(|node| Some((instance_of(caches, node)?, &**node))).collect()
 }
 
-/// Returns a node's instance. A node writes its provider ID itself, so a name that is an instance's ID overrules it.
+/// Returns a node's instance. A node writes its provider ID itself, so a name that is an instance ID takes precedence.
 pub(crate) fn instance_of<'a>(caches: &Caches, node: &'a Node) -> Option<&'a str> {
     let id = cloud::instance_id(node.spec.as_ref()?.provider_id.as_deref()?)?;
     let is_disputed = node.name().starts_with("i-") || caches.get::<Node>("", id).is_some();
@@ -73,7 +73,8 @@ pub(crate) fn is_released(node: &Node) -> bool {
     taint_value(node, DRAINING).is_some_and(|value| value.ends_with(RELEASED))
 }
 
-/// Returns the write that records the release of a draining node. It ends with the drain, since one taint holds both.
+/// Returns the write that records the release of a draining node. One taint holds both, so the release ends with the
+/// drain.
 pub(crate) fn release(node: &Node, reason: &str) -> Write {
     set_draining(node, Some(&format!("{reason}{RELEASED}")))
 }

@@ -28,11 +28,11 @@ pub(crate) trait Controller: Send + Sync {
     /// Adds the next steps to `plan`. They are independent, and any of them may be skipped.
     fn plan(&mut self, caches: &Caches, listing: &Self::Listing, plan: &mut Plan);
 
-    /// Takes the outcome of a change.
-    fn answered(&mut self, _change: &Change, _error: Option<&Error>, _now: Duration) {}
+    /// Records the outcome of a change.
+    fn record_outcome(&mut self, _change: &Change, _error: Option<&Error>, _now: Duration) {}
 }
 
-/// The cluster's need for a round. Any change of it starts one.
+/// The inputs that trigger a round whenever they change.
 #[derive(Default, PartialEq)]
 pub(crate) struct Demand {
     /// The objects that wait for the cloud. They get an event if it cannot be listed.
@@ -43,7 +43,8 @@ pub(crate) struct Demand {
 
 /// The steps of one round, and the conditions that it found.
 pub(crate) struct Plan {
-    /// The monotonic time counts only while listings succeed, so an outage or a pause makes no condition last.
+    /// The current time. Its monotonic part advances only while listings succeed, so an outage or a pause does not add
+    /// to the duration of a condition.
     pub now: Now,
     pub steps: Vec<Step>,
     /// The conditions for `seaworthy status`.
@@ -82,7 +83,7 @@ impl Plan {
         *self = Self { earlier: std::mem::take(&mut self.conditions), ..Self::new(now) };
     }
 
-    /// Notes that a condition holds, and returns the time for which every round has found it.
+    /// Records that a condition holds, and returns how long it has held in every round.
     pub(crate) fn lasted(&mut self, condition: &str, subject: &str) -> Duration {
         let key = format!("{condition} {subject}");
         let since = self.earlier.get(&key).copied().unwrap_or(self.now.monotonic);
@@ -122,7 +123,7 @@ impl Step {
         self.success = Some((reason, message.into()));
     }
 
-    /// Returns a text that identifies the step from round to round.
+    /// Returns a string that identifies the step across rounds.
     pub(crate) fn key(&self) -> String {
         match &self.action {
             Action::Write(write) => write.to_string(),

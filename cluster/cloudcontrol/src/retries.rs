@@ -1,4 +1,4 @@
-//! Decides when a step that plans keep asking for is due again, and when its failure deserves an event.
+//! Decides when a recurring step is retried, and when its failure is reported as an event.
 
 use crate::Timing;
 use crate::plan::{Action, Step};
@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Backoff after the first failure.
-const FIRST: Duration = Duration::from_secs(2);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(2);
 /// Interval between equal warnings, which is the rate at which an object may have events.
-const WARN_EVERY: Duration = Duration::from_secs(300);
-/// Failures in a row that a stale listing or cache explains.
+const WARN_INTERVAL: Duration = Duration::from_secs(300);
+/// Number of consecutive failures that a stale listing or cache can explain.
 const QUIET_FAILURES: u32 = 4;
 
 /// The failure of a step.
 pub(crate) struct Failure {
     pub message: String,
-    /// True if it usually passes by itself.
+    /// True if it usually resolves by itself.
     pub is_transient: bool,
 }
 
@@ -43,17 +43,17 @@ impl Retries {
         self.attempts.get(&step.key()).is_none_or(|attempts| attempts.due <= now)
     }
 
-    /// Notes an attempt. Returns the message of its warning, if it gets one.
+    /// Records an attempt. Returns the message of its warning, if it gets one.
     pub(crate) fn attempted(&mut self, step: &Step, failure: Option<Failure>, now: Duration) -> Option<String> {
         let Timing { poll, idle, .. } = self.timing;
         self.attempts.retain(|_, attempts| now < attempts.due + idle);
         let attempts = self.attempts.entry(step.key()).or_default();
         let mut backoff = |limit| {
-            let wait = exponential(FIRST, limit, attempts.failures);
+            let wait = exponential(INITIAL_BACKOFF, limit, attempts.failures);
             wait / 2 + self.random.jitter(wait / 2)
         };
         let wait = match (&step.action, &failure) {
-            (Action::Warn(_), _) => WARN_EVERY,
+            (Action::Warn(_), _) => WARN_INTERVAL,
             (Action::Write(_), None) => Duration::ZERO,
             // An eviction must not miss the moment at which its budget allows it.
             (Action::Write(_), Some(_)) => backoff(poll),

@@ -36,7 +36,7 @@ pub(crate) fn replaceable<'a>(caches: &Caches, group: &Group, nodes: &Nodes<'a>)
     all.filter(|node| is_node_ready(node) && nodes::local_volume(caches, node).is_none()).collect()
 }
 
-/// Returns true if a group has room for a machine, and nothing shows that it can launch its present template.
+/// Returns true if a group has room for a machine, and nothing shows that it can launch its current template.
 pub(crate) fn needs_spare(group: &Group, failures: &Failures) -> bool {
     group.desired < group.max
         && members(group).count() < group.max as usize

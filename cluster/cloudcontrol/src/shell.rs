@@ -1,7 +1,7 @@
 //! Runs the controllers in rounds: lists the cloud, plans, and performs the steps that are due.
 //!
-//! Before a round changes the cloud, it confirms the Lease, waits until its caches are newer than the listing, and plans
-//! again. So an object that the caches lack is really gone.
+//! Before a round changes the cloud, it confirms the Lease, waits until its caches are newer than the listing, and
+//! plans again. So an object that the caches lack is really gone.
 
 use crate::autoscaler::Autoscaler;
 use crate::balancers::Balancers;
@@ -21,14 +21,14 @@ use rt::time::{Instant, sleep, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Shortest pause between two rounds.
-const TICK: Duration = Duration::from_secs(1);
-/// Age at which a plan is dropped, and time limit of a request to the API. A Lease lasts three times as long.
-const FRESH: Duration = Duration::from_secs(5);
-/// Pause after a change. EC2 allows an account five a second.
-const CHANGE_PAUSE: Duration = Duration::from_millis(200);
-/// Number of waiting objects that are told about a failed listing.
-const TOLD: usize = 20;
+/// Minimum interval between rounds.
+const MIN_ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum age of a plan, and timeout of a request to the API. A Lease lasts three times as long.
+const MAX_PLAN_AGE: Duration = Duration::from_secs(5);
+/// Delay after a change. EC2 allows an account five a second.
+const CHANGE_DELAY: Duration = Duration::from_millis(200);
+/// Maximum number of waiting objects that get an event about a failed listing.
+const MAX_NOTIFIED: usize = 20;
 
 /// Runs the controllers whenever this server holds the Lease. Returns only after [`LeaderHandle::stop`].
 pub fn run(
@@ -43,7 +43,7 @@ pub fn run(
 
 async fn lead(config: &Config, host: &Host, server: &str, term: Term) {
     let (following, recorder) = (term.informers().start(), Recorder::new(term.client.clone(), "", server));
-    let client = term.client.with_limits(FRESH, 1);
+    let client = term.client.with_limits(MAX_PLAN_AGE, 1);
     let shell = Shell { config, host, fence: term.fence, client, following, recorder, clock: Clock::new() };
     let (timing, balances) = (config.timing, host.enabled.contains(&Balancers::NAME));
     let surges = [Machines::NAME, Autoscaler::NAME].iter().all(|name| host.enabled.contains(name));
@@ -91,7 +91,7 @@ impl Shell<'_> {
         let (timing, mut random) = (self.config.timing, rt::random::stream(C::NAME));
         let retries = Retries::new(timing, rt::random::stream("cloud-retries"));
         let mut rounds = Rounds { controller, plan: Plan::new(self.clock.now()), retries, listed: None };
-        let (mut pause, mut backoff) = (TICK, Backoff::new(2 * TICK, timing.idle));
+        let (mut pause, mut backoff) = (MIN_ROUND_INTERVAL, Backoff::new(2 * MIN_ROUND_INTERVAL, timing.idle));
         loop {
             let demand = rounds.controller.demand(&self.following.caches());
             match self.round(&mut rounds).await {
@@ -100,13 +100,13 @@ impl Shell<'_> {
                     let has_work = rounds.plan.steps.iter().any(|step| !matches!(step.action, Action::Warn(_)));
                     let polls = has_work || rounds.plan.polls || !demand.waiting.is_empty();
                     let longest = if polls { timing.poll } else { timing.idle };
-                    pause = if progressed { TICK } else { longest.min(2 * pause) };
+                    pause = if progressed { MIN_ROUND_INTERVAL } else { longest.min(2 * pause) };
                     let _ = timeout(pause, self.changed(&rounds.controller, &demand)).await;
                 }
                 Err(error) => {
                     mark::sometimes!("the cloud cannot be listed");
                     tracing::warn!(controller = C::NAME, %error, "cannot list the cloud's resources");
-                    for regarding in demand.waiting.iter().take(TOLD).chain([&cluster()]) {
+                    for regarding in demand.waiting.iter().take(MAX_NOTIFIED).chain([&cluster()]) {
                         self.record(C::NAME, regarding, true, "FailedCloudListing", error.to_string());
                     }
                     sleep(backoff.next(&mut random)).await;
@@ -116,9 +116,9 @@ impl Shell<'_> {
     }
 
     async fn changed<C: Controller>(&self, controller: &C, demand: &Demand) {
-        sleep(TICK).await;
+        sleep(MIN_ROUND_INTERVAL).await;
         while controller.demand(&self.following.caches()) == *demand {
-            sleep(TICK).await;
+            sleep(MIN_ROUND_INTERVAL).await;
         }
     }
 
@@ -139,7 +139,7 @@ impl Shell<'_> {
         self.config.problems.set(C::NAME, &plan.problems);
         let is_due = |step: &&Step| retries.is_due(step, real.monotonic);
         if plan.steps.iter().filter(is_due).any(|step| matches!(step.action, Action::Change(_))) {
-            if !matches!(timeout(FRESH, self.catch_up::<C>()).await, Ok(Some(()))) {
+            if !matches!(timeout(MAX_PLAN_AGE, self.catch_up::<C>()).await, Ok(Some(()))) {
                 return Ok(false);
             }
             decide(plan);
@@ -147,7 +147,7 @@ impl Shell<'_> {
         let due: Vec<&Step> = plan.steps.iter().filter(is_due).collect();
         let (planned, mut progressed) = (Instant::now(), false);
         for (index, step) in (0..).zip(due) {
-            if planned.elapsed() > FRESH {
+            if planned.elapsed() > MAX_PLAN_AGE {
                 break;
             }
             let subject = step.regarding.name.as_deref().unwrap_or_default();
@@ -166,7 +166,7 @@ impl Shell<'_> {
         Ok(progressed)
     }
 
-    /// Brings the caches up to date. Returns `None` unless this server surely still leads.
+    /// Brings the caches up to date. Returns `None` unless this server is confirmed to still lead.
     async fn catch_up<C: Controller>(&self) -> Option<()> {
         let fence = &self.fence;
         let leases = self.client.list::<Lease>(&fence.namespace, &ListOptions::default()).await.ok()?;
@@ -190,8 +190,8 @@ impl Shell<'_> {
                 use ErrorKind::{Conflict, DeviceInUse, Exists, NotFound};
                 tracing::info!(controller = C::NAME, ?change, "changing the cloud");
                 let error = self.config.cloud.apply(change).await.err();
-                controller.answered(change, error.as_ref(), now);
-                sleep(CHANGE_PAUSE).await;
+                controller.record_outcome(change, error.as_ref(), now);
+                sleep(CHANGE_DELAY).await;
                 error.map(|error| Failure {
                     message: error.to_string(),
                     is_transient: matches!(error.kind, Conflict | DeviceInUse | Exists | NotFound),

@@ -1,4 +1,4 @@
-//! Removes little-used nodes after a drain, and instances that have long had no ready node.
+//! Removes underutilized nodes after a drain, and instances that have had no ready node for a long time.
 
 use super::Autoscaler;
 use super::simulation::Simulation;
@@ -14,10 +14,10 @@ use scheduler::node::HOSTNAME;
 
 /// Reason of the drain.
 const SCALE_DOWN: &str = "scale-down";
-/// Annotations of the stock autoscaler, for nodes and for pods.
+/// Annotations of the upstream autoscaler, for nodes and for pods.
 const DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
-/// Utilization from which a node stays, as with the stock autoscaler.
+/// Utilization at or above which a node is kept, as in the upstream autoscaler.
 const BUSY_PERCENT: i128 = 50;
 /// Number of the least used nodes whose removal a round simulates.
 pub(super) const CANDIDATES: usize = 30;
@@ -75,7 +75,7 @@ impl Autoscaler {
         let lasted = plan.lasted("draining", machine.id);
         let is_unreached = nodes::is_unreached(node, self.balances, self.timing, plan);
         let is_blocked = nodes::tenants(caches, node).any(|pod| !is_movable(pod) || lasted >= self.timing.unneeded);
-        // An empty node may have a termination under way, and must not get new pods because of one stale listing.
+        // An empty node may have a termination in progress, and must not get new pods because of one stale listing.
         let is_empty = nodes::tenants(caches, node).next().is_none();
         if is_blocked || !is_spare {
             if !is_empty || plan.lasted("needed", machine.id) >= self.timing.settle {
@@ -95,7 +95,7 @@ impl Autoscaler {
         let is_outage = broken.len() > 1 && 2 * broken.len() > machines.len();
         for machine in broken {
             let is_kept = machine.node.map_or_else(
-                || nodes::local_volume(caches, &named(machine.id)).is_some(),
+                || nodes::local_volume(caches, &node_for_instance(machine.id)).is_some(),
                 |node| is_outage || is_pinned(caches, node),
             );
             if !is_kept && plan.lasted("broken", machine.id) >= self.timing.lost && self.terminated.is_empty() {
@@ -118,7 +118,7 @@ fn terminate(Machine { id, group, node, .. }: Machine<'_>, why: &str, plan: &mut
 }
 
 /// Returns the Node that an instance would register.
-fn named(id: &str) -> Node {
+fn node_for_instance(id: &str) -> Node {
     let (name, labels) = (Some(id.to_owned()), Some([(HOSTNAME.to_owned(), id.to_owned())].into()));
     Node { metadata: ObjectMeta { name, labels, ..ObjectMeta::default() }, ..Node::default() }
 }
@@ -131,7 +131,7 @@ fn can_shrink(group: &Group) -> bool {
     members(group).count() > group.min as usize
 }
 
-/// Returns true if a group stays above its minimum when its present drains have ended.
+/// Returns true if a group stays above its minimum after its current drains have finished.
 fn has_surplus(group: &Group, nodes: &Nodes<'_>) -> bool {
     let staying = members(group).filter(|it| nodes.get(&*it.id).is_none_or(|node| drain_reason(node).is_none()));
     staying.take(group.min as usize + 1).count() > group.min as usize

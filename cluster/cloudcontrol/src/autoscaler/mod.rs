@@ -29,19 +29,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pods of lower priority get no node of their own, as with the stock autoscaler.
-const LOWEST_PRIORITY: i32 = -10;
+/// Pods of lower priority do not trigger a scale-up, as in the upstream autoscaler.
+const MIN_PRIORITY: i32 = -10;
 /// Number of pending pods that one round places, oldest first. It bounds the round's CPU time.
-const PODS_PER_ROUND: usize = 1000;
+const MAX_PODS_PER_ROUND: usize = 1000;
 const FAILED: &str = "FailedScaleUp";
-const YIELDS: &str = "the quota is used up, and a server needs it first";
+const QUOTA_RESERVED_MESSAGE: &str = "the quota is used up, and a server needs it first";
 
 pub(crate) struct Autoscaler {
     timing: Timing,
     profiles: Profiles,
     /// True if outdated machines are replaced, for which groups get a spare one.
     surges: bool,
-    /// True if the controller of load balancers runs, which releases a draining node.
+    /// True if the load balancer controller is enabled, which releases a draining node.
     balances: bool,
     types: BTreeMap<String, InstanceType>,
     /// The groups as the last plan saw them.
@@ -51,13 +51,13 @@ pub(crate) struct Autoscaler {
     terminated: BTreeMap<String, Duration>,
     /// By group.
     failed: BTreeMap<String, Failed>,
-    /// The last time at which a node's machine was leaving, which frees its part of the quota.
+    /// The last time at which a node's machine was terminating, which frees its part of the quota.
     vacated: Option<Duration>,
-    /// True while a server's successor needs what is left of the quota.
+    /// True while a server's replacement needs the remaining quota.
     yields: bool,
 }
 
-/// A group's last failure to deliver nodes.
+/// A group's last failure to provide nodes.
 struct Failed {
     why: String,
     /// `None` unless the cloud has refused a launch.
@@ -103,7 +103,7 @@ impl Controller for Autoscaler {
     }
 
     fn demand(&self, caches: &Caches) -> Demand {
-        // The oldest pod stands for all, so that a burst of them does not cause a round each second.
+        // Use only the oldest pod, so that a burst of pods does not cause a round each second.
         let oldest = self.pending(caches).first().map(|pod| reference(&***pod));
         Demand { waiting: oldest.into_iter().collect(), inputs: Vec::new() }
     }
@@ -133,7 +133,7 @@ impl Controller for Autoscaler {
 
     fn plan(&mut self, caches: &Caches, listing: &Listing, plan: &mut Plan) {
         plan.polls = true;
-        self.absorb(listing, plan.now.monotonic);
+        self.apply_listing(listing, plan.now.monotonic);
         let nodes = nodes::by_instance(caches);
         for group in &self.groups {
             if let Some(why) = self.failure(group, listing, &nodes, plan) {
@@ -150,13 +150,13 @@ impl Controller for Autoscaler {
         let mut simulation = Simulation::new(caches, &self.profiles);
         let spare = self.spare(caches, listing, &nodes, &simulation, plan);
         self.scale_up(caches, &nodes, spare, &mut simulation.clone(), plan);
-        for pod in self.pending(caches).into_iter().take(PODS_PER_ROUND) {
+        for pod in self.pending(caches).into_iter().take(MAX_PODS_PER_ROUND) {
             simulation.place(&simulation.info(Arc::clone(pod)));
         }
         self.scale_down(caches, &nodes, &simulation, plan);
     }
 
-    fn answered(&mut self, change: &Change, error: Option<&Error>, now: Duration) {
+    fn record_outcome(&mut self, change: &Change, error: Option<&Error>, now: Duration) {
         match (change, error) {
             (Change::SetDesiredCapacity { group, desired }, None) => {
                 self.resized.insert(group.clone(), (*desired, now));
@@ -180,8 +180,8 @@ impl Autoscaler {
         Self { timing, profiles, surges, balances, types, groups, resized, terminated, failed, vacated, yields }
     }
 
-    /// Takes in a listing, corrected by this controller's recent changes.
-    fn absorb(&mut self, listing: &Listing, now: Duration) {
+    /// Stores a listing, corrected by this controller's recent changes.
+    fn apply_listing(&mut self, listing: &Listing, now: Duration) {
         self.resized.retain(|_, (_, at)| now < *at + self.timing.settle);
         self.terminated.retain(|_, at| now < *at + self.timing.settle);
         self.failed.retain(|_, failed| now < failed.at + self.timing.group_backoff + self.timing.lost);
@@ -200,7 +200,7 @@ impl Autoscaler {
             && listing.failures.values().any(|error| error.kind == ErrorKind::Quota);
     }
 
-    /// Returns the least CPU and memory among a group's types, unless one of them is unknown.
+    /// Returns the minimum CPU and memory among a group's types, unless one of them is unknown.
     fn size(&self, group: &Group) -> Option<InstanceType> {
         let all: Vec<&InstanceType> =
             group.instance_types.iter().map(|it| self.types.get(it)).collect::<Option<_>>()?;
@@ -215,7 +215,7 @@ impl Autoscaler {
                 && pod::is_active(pod)
                 && pod::condition(pod, "PodScheduled").is_some_and(|it| it.reason.as_deref() == Some("Unschedulable"))
                 && pod.status.as_ref().and_then(|it| it.nominated_node_name.as_deref()).is_none_or(str::is_empty)
-                && pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0) >= LOWEST_PRIORITY
+                && pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0) >= MIN_PRIORITY
                 && !nodes::is_daemon(pod)
                 && self.profiles.of(pod).is_some()
         };
@@ -224,7 +224,7 @@ impl Autoscaler {
         pending
     }
 
-    /// Returns the number of nodes that a group has yet to deliver.
+    /// Returns the number of nodes that a group has yet to provide.
     fn upcoming(&self, group: &Group, nodes: &Nodes<'_>, plan: &Plan) -> u32 {
         let has_arrived = |node: &Node| {
             let is_starting = !is_node_ready(node) || taints::has(node, taints::NOT_READY, taints::NO_SCHEDULE);
@@ -242,20 +242,20 @@ impl Autoscaler {
             return error.map(Error::to_string);
         }
         if self.yields && unlaunched(group) > 0 {
-            return Some(YIELDS.to_owned());
+            return Some(QUOTA_RESERVED_MESSAGE.to_owned());
         }
         let Timing { join, poll, settle, .. } = self.timing;
         let unjoined = members(group).filter(|member| !nodes.contains_key(&*member.id));
         let late: Vec<&str> = unjoined.map(|it| &*it.id).filter(|id| plan.lasted("unjoined", id) >= join).collect();
         let progress = format!("{} {} {}", group.name, members(group).count(), group.members.len());
         let short = if unlaunched(group) > 0 { plan.lasted("short", &progress) } else { Duration::ZERO };
-        // A successor is launched while its predecessor still counts towards the quota.
-        let may_pass = error.is_some_and(|error| error.kind == ErrorKind::Quota)
+        // A replacement is launched while the old machine still counts towards the quota.
+        let is_transient = error.is_some_and(|error| error.kind == ErrorKind::Quota)
             && self.vacated.is_some_and(|at| plan.now.monotonic < at + settle);
         // Until the group has tried again, the error is that of an earlier request.
-        let patience = if may_pass { join } else { 3 * poll };
+        let timeout = if is_transient { join } else { 3 * poll };
         match error {
-            Some(error) if short >= patience => Some(error.to_string()),
+            Some(error) if short >= timeout => Some(error.to_string()),
             _ if short >= join => Some("it launches no instance; see its activity history".to_owned()),
             _ => late.first().map(|id| format!("{id} has not joined; run `aws ec2 get-console-output` for it")),
         }
@@ -266,10 +266,10 @@ impl Autoscaler {
         self.failed.get(&group.name).filter(|failed| plan.now.monotonic < failed.at + self.timing.group_backoff)
     }
 
-    /// Returns the reason why a group is passed over, if there is one.
+    /// Returns the reason why a group is skipped, if there is one.
     fn obstacle(&self, group: &Group, plan: &Plan) -> Option<String> {
         let failure = || self.backoff(group, plan).map(|failed| failed.why.clone());
-        rollout::suspension(group).or_else(|| self.yields.then(|| YIELDS.to_owned())).or_else(failure)
+        rollout::suspension(group).or_else(|| self.yields.then(|| QUOTA_RESERVED_MESSAGE.to_owned())).or_else(failure)
     }
 
     fn failed_at(&self, group: &Group) -> Option<Duration> {
@@ -298,7 +298,7 @@ impl Autoscaler {
         for pod in self.pending(caches) {
             // Pods of one controller differ only in their claims.
             let owner = pod.controller().filter(|_| api::volume::claims_of(pod).next().is_none()).map(|it| &it.uid);
-            if examined < PODS_PER_ROUND && owner.is_none_or(|owner| !hopeless.contains(owner)) {
+            if examined < MAX_PODS_PER_ROUND && owner.is_none_or(|owner| !hopeless.contains(owner)) {
                 examined += 1;
                 if !self.place(pod, &mut offers, simulation, plan) {
                     hopeless.extend(owner);
@@ -339,7 +339,7 @@ impl Autoscaler {
             };
             reasons.push(format!("; {}: {why}", offer.group.name));
         }
-        // Failed groups come first, since long messages are cut.
+        // Failed groups come first, since long messages are truncated.
         reasons.reverse();
         plan.warn(&regarding, "NotTriggerScaleUp", format!("No group can add a node for the pod{}", reasons.concat()));
         false

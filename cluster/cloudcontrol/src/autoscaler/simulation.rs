@@ -1,4 +1,4 @@
-//! Places pods on real and imagined nodes with the scheduler's filters.
+//! Places pods on real and simulated nodes with the scheduler's filters.
 
 use crate::nodes::{self, Nodes};
 use api::apps::v1::DaemonSet;
@@ -16,7 +16,7 @@ use scheduler::pod::PodInfo;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Prefix of a group's tags that announce resources of its nodes, as for the stock autoscaler.
+/// Prefix of a group's tags that declare resources of its nodes, as for the upstream autoscaler.
 const NODE_RESOURCE: &str = "k8s.io/cluster-autoscaler/node-template/resources/";
 const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
 /// Share of an instance type's memory that the kernel is assumed to leave.
@@ -64,7 +64,7 @@ impl<'a> Simulation<'a> {
         node.map(|node| self.cache.assume(Arc::clone(pod), &node)).is_some()
     }
 
-    /// Adds a node with a pod on it, or returns the scheduler's reason against that.
+    /// Adds a node with a pod on it, or returns the scheduler's reason why the pod does not fit.
     pub(crate) fn place_on_new(&mut self, pod: &Arc<PodInfo>, template: &Node) -> Result<(), String> {
         let name = self.add(template);
         self.place_on(pod, &name).inspect_err(|_| drop(self.remove(&name)))
@@ -129,8 +129,8 @@ impl<'a> Simulation<'a> {
     }
 }
 
-/// Predicts the next node of a group. Its newest node overrules the estimate, so a wrong one adds no machines for ever.
-/// `size` is the least of its types.
+/// Predicts the next node of a group. Its newest node overrides the estimate, so that a wrong estimate cannot add
+/// machines endlessly. `size` is the smallest of its types.
 pub(super) fn template(
     group: &Group,
     size: &InstanceType,

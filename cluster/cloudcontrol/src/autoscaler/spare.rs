@@ -1,6 +1,6 @@
-//! Gives an upgrade one spare machine at a time, or lets it go on without one.
+//! Gives an upgrade one spare machine at a time, or lets it proceed without one.
 //!
-//! A spare proves a new template, and takes the pods of the first drain.
+//! A spare validates a new template, and takes the pods of the first drain.
 
 use super::down::CANDIDATES;
 use super::simulation::Simulation;
@@ -32,16 +32,16 @@ impl Autoscaler {
             return None;
         }
         let waiting = || self.groups.iter().filter(|it| needs_spare(it) && self.is_upgrading(caches, it, nodes));
-        if waiting().any(|group| self.do_without(caches, group, nodes, simulation, plan)) {
+        if waiting().any(|group| self.proceed_without_spare(caches, group, nodes, simulation, plan)) {
             return None;
         }
         let able = waiting().filter(|group| self.obstacle(group, plan).is_none());
         able.min_by_key(|group| self.failed_at(group)).map(|group| &*group.name)
     }
 
-    /// Lets one node go without a spare if the cloud has no room for that. Other failures are likely the template's,
-    /// and would meet the successor too.
-    fn do_without(
+    /// Lets one node be replaced without a spare if the cloud has no room for one. Other failures are likely caused by
+    /// the template, and would affect the replacement too.
+    fn proceed_without_spare(
         &self,
         caches: &Caches,
         group: &Group,
@@ -53,9 +53,10 @@ impl Autoscaler {
         if !matches!(failed.kind, Some(ErrorKind::Quota | ErrorKind::Capacity)) {
             return false;
         }
-        // A termination frees quota for the successor, but promises no capacity. If pods wait already, that has failed.
+        // A termination frees quota for the replacement, but guarantees no capacity. Pending pods show that it has
+        // failed.
         let pods_may_wait = failed.kind == Some(ErrorKind::Quota) && self.pending(caches).is_empty();
-        // The successor comes only after the last eviction, so no budget may wait for it.
+        // The replacement starts only after the last eviction, so no budget may depend on it.
         let fits_budgets = |node: &Node| nodes::budgets(caches, node).all(|(allowed, pods)| pods <= allowed);
         let all = rollout::replaceable(caches, group, nodes);
         let unneeded = all.iter().take(CANDIDATES).find(|node| simulation.can_spare(node));

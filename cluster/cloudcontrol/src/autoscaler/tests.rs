@@ -36,34 +36,34 @@ fn a_group_grows_from_zero_by_the_nodes_that_pods_and_daemons_need() {
 
 #[test]
 fn an_empty_group_does_not_count_on_reserved_memory() {
-    let told = |memory: &str| {
+    let outcome_for = |memory: &str| {
         let mut pod = json!(pod("x", "1", json!({})));
         pod["spec"]["containers"][0]["resources"]["requests"]["memory"] = memory.into();
         check(&Caches::new().with(from_value::<api::core::v1::Pod>(pod).unwrap()), vec![group("a", &[])], 0)
     };
     // Of 16 GiB the kernel leaves 14.7, and the node reserves a tenth of that.
-    assert_eq!(told("13Gi"), resized("a", 1));
-    assert!(told("14Gi").contains("Insufficient memory"));
+    assert_eq!(outcome_for("13Gi"), resized("a", 1));
+    assert!(outcome_for("14Gi").contains("Insufficient memory"));
 }
 
 #[test]
 fn requested_nodes_count_even_if_the_listing_is_stale() {
     let (caches, mut autoscaler) = (Caches::new().with(pod("x", "3", json!({}))), autoscaler());
-    autoscaler.answered(&Change::SetDesiredCapacity { group: "b".to_owned(), desired: 1 }, None, Duration::ZERO);
+    autoscaler.record_outcome(&Change::SetDesiredCapacity { group: "b".to_owned(), desired: 1 }, None, Duration::ZERO);
     assert_eq!(steps(&mut autoscaler, &caches, &listing(vec![group("a", &[]), group("b", &[])]), 60), "");
 }
 
 #[test]
-fn a_pod_that_no_group_can_hold_is_told_why() {
+fn a_pod_that_fits_no_group_gets_a_warning() {
     let tags = [(format!("{}gpu", cloud::tags::NODE_TAINT), "yes:NoSchedule".to_owned())].into();
     let groups = vec![group("a", &[]), Group { tags, ..group("b", &[]) }, Group { max: 0, ..group("c", &[]) }];
-    let told = check(&Caches::new().with(pod("x", "5", json!({}))), groups, 0);
+    let outcome_for = check(&Caches::new().with(pod("x", "5", json!({}))), groups, 0);
     let reasons = ["a: Insufficient cpu", "b: node(s) had untolerated taint", "c: it has its maximum size"];
-    assert!(reasons.iter().all(|reason| told.contains(reason)), "{told}");
+    assert!(reasons.iter().all(|reason| outcome_for.contains(reason)), "{outcome_for}");
 }
 
 #[test]
-fn a_zone_without_the_instance_type_is_reported_and_passed_over() {
+fn a_zone_without_the_instance_type_is_reported_and_skipped() {
     let error = Error::of_activity("large is not supported in your requested Availability Zone", "r-1".to_owned());
     let groups = vec![Group { desired: 1, ..group("a", &[]) }, group("b", &[])];
     let mut listing = Listing { failures: [("a".to_owned(), error.clone())].into(), ..listing(groups) };
@@ -76,7 +76,7 @@ fn a_zone_without_the_instance_type_is_reported_and_passed_over() {
 }
 
 #[test]
-fn a_little_used_node_goes_unless_something_holds_it() {
+fn an_underutilized_node_is_removed_unless_pinned() {
     let on = |node: &str, cpu| pod(node, cpu, json!({"nodeName": node}));
     let base = || Caches::new().with(node("i-1")).with(node("i-2")).with(on("i-1", "1")).with(on("i-2", "2"));
     let groups = |min| vec![Group { min, ..group("a", &[("i-1", 2), ("i-2", 2)]) }];
@@ -131,7 +131,7 @@ fn without_spare(caches: &Caches, error: Error) -> String {
 }
 
 #[test]
-fn an_upgrade_does_without_a_spare_only_if_the_pods_will_find_room() {
+fn an_upgrade_skips_the_spare_only_if_the_pods_will_find_room() {
     let failure = |message| Error::of_activity(message, "r-1".to_owned());
     let alone = Caches::new().with(node("i-1")).with(pod("x", "3", json!({"nodeName": "i-1"})));
     let roomy = alone.clone().with(node("i-2"));
@@ -158,18 +158,18 @@ fn a_successor_waits_for_the_quota_of_its_predecessor_and_nodes_yield_it_to_a_se
 }
 
 #[test]
-fn a_suspended_group_is_passed_over() {
+fn a_suspended_group_is_skipped() {
     let groups = vec![Group { launch_suspended: true, ..group("a", &[]) }, group("b", &[])];
     assert_eq!(check(&Caches::new().with(pod("x", "3", json!({}))), groups, 0), resized("b", 1));
 }
 
 #[test]
-fn a_group_of_several_types_promises_only_the_least_of_them() {
+fn a_group_of_several_types_is_sized_by_the_smallest() {
     let mixed = Group { instance_types: vec!["large".to_owned(), "small".to_owned()], ..group("a", &[("i-1", 2)]) };
     let full = Caches::new().with(node("i-1")).with(pod("x", "4", json!({"nodeName": "i-1"})));
-    let told = |cpu, spec| check(&full.clone().with(pod("y", cpu, spec)), vec![mixed.clone()], 0);
-    assert_eq!(told("2", json!({})), resized("a", 2));
-    assert!(told("3", json!({})).contains("Insufficient cpu"));
+    let outcome_for = |cpu, spec| check(&full.clone().with(pod("y", cpu, spec)), vec![mixed.clone()], 0);
+    assert_eq!(outcome_for("2", json!({})), resized("a", 2));
+    assert!(outcome_for("3", json!({})).contains("Insufficient cpu"));
     let choosy =
         Caches::new().with(pod("y", "1", json!({"nodeSelector": {"node.kubernetes.io/instance-type": "small"}})));
     assert!(

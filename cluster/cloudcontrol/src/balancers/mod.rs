@@ -5,8 +5,8 @@
 //!            └─▶ target groups ─▶ targets ──────────┘
 //! ```
 //!
-//! Names follow from the Service, so a repeated creation makes nothing twice. Parts whose Service is gone are deleted, since
-//! a stale listing can hide them until after the finalizer.
+//! Names are derived from the Service, so creation is idempotent. Parts whose Service is gone are deleted, since a
+//! stale listing can hide them until after the finalizer.
 
 mod spec;
 mod targets;
@@ -187,7 +187,7 @@ impl Parts {
             changes.push(Change::CreateSecurityGroup { name: spec.security_group.clone(), tags });
             return None;
         };
-        // The rule for ICMP comes last, so that it takes nothing from the ports' quota of rules.
+        // The ICMP rule comes last, so that the port rules get the quota first.
         let (icmp, ports): (Vec<Rule>, Vec<Rule>) =
             spec.rules.difference(&group.rules).copied().partition(|it| it.traffic == Traffic::FragmentationNeeded);
         let rules = if ports.is_empty() { icmp } else { ports };

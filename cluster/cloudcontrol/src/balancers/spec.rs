@@ -7,7 +7,7 @@ use cloud::{HealthCheck, NewTargetGroup, Protocol, Rule, Tags, Traffic, tags};
 use rt::net::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Prefix of the annotations of the stock controllers.
+/// Prefix of the annotations of the upstream controllers.
 const PREFIX: &str = "service.beta.kubernetes.io/aws-load-balancer-";
 /// The older form of `loadBalancerSourceRanges`.
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
@@ -41,7 +41,7 @@ struct Annotations {
     ignored: Vec<String>,
 }
 
-/// Returns true if a Service asks for a load balancer, and not for that of another controller.
+/// Returns true if a Service requests a load balancer from this controller.
 pub(super) fn is_wanted(service: &Service) -> bool {
     let asks = |spec: &ServiceSpec| spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none();
     service.spec.as_ref().is_some_and(asks)

@@ -15,15 +15,15 @@ use cloud::{Change, TargetGroup};
 use mark::sometimes;
 use std::collections::BTreeSet;
 
-/// Label of nodes that are no targets.
+/// Label that excludes a node from the targets.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 /// Share of the quota that targets in service may use. The rest is for new ports, while others' targets drain.
 const USED_PERCENT: usize = 90;
-/// Targets in one request, as with the stock controller.
-const PER_REQUEST: usize = 200;
+/// Maximum number of targets in one request, as in the upstream controller.
+const MAX_TARGETS_PER_REQUEST: usize = 200;
 
 impl Balancers {
-    /// Registers and deregisters nodes. It goes on without a valid `spec`, or one Service would stop every drain.
+    /// Registers and deregisters nodes. It runs even without a valid `spec`, or one Service would block every drain.
     pub(super) fn set_targets(
         &self,
         caches: &Caches,
@@ -42,13 +42,14 @@ impl Balancers {
             plan.polls |= !wanted.is_subset(&present);
             let running = wanted.difference(&present).filter_map(|id| nodes::running(&listing.instances, id));
             // A request beyond the quota would fail as a whole.
-            let instances: Vec<String> = running.take(room.min(PER_REQUEST)).map(|it| it.id.clone()).collect();
+            let instances: Vec<String> =
+                running.take(room.min(MAX_TARGETS_PER_REQUEST)).map(|it| it.id.clone()).collect();
             room -= instances.len();
             if !instances.is_empty() {
                 let change = Change::RegisterTargets { target_group: group.id.clone(), instances };
                 plan.change(&reference(service), FAILED, change);
             }
-            let surplus = present.difference(&wanted).take(PER_REQUEST);
+            let surplus = present.difference(&wanted).take(MAX_TARGETS_PER_REQUEST);
             let instances: Vec<String> = surplus.map(|id| (*id).to_owned()).collect();
             if !instances.is_empty() {
                 let change = Change::DeregisterTargets { target_group: group.id.clone(), instances };
@@ -74,7 +75,7 @@ impl Balancers {
     }
 }
 
-/// Returns the instances that a target group is to have, at most `share`.
+/// Returns the desired instances of a target group, at most `share`.
 fn choose<'a>(
     caches: &'a Caches,
     service: &Service,
@@ -101,7 +102,7 @@ fn choose<'a>(
     ranked.into_iter().map(|(id, _)| id).collect()
 }
 
-/// Returns the possible targets. Unready nodes stay, because the health check judges them without the control plane.
+/// Returns the possible targets. Unready nodes stay, because the health check covers them without the control plane.
 pub(super) fn eligible(caches: &Caches, is_local: bool) -> Nodes<'_> {
     let mut all = nodes::by_instance(caches);
     all.retain(|_, it| !nodes::is_terminated(it) && !nodes::is_released(it) && !it.labels().contains_key(EXCLUDED));

@@ -11,8 +11,8 @@ use std::time::Duration;
 /// The only file system that volumes get.
 pub(crate) const FILE_SYSTEM: &str = "ext4";
 
-/// Time limit of a program. Formatting or growing the largest volume takes minutes.
-const TIME_LIMIT: Duration = Duration::from_secs(600);
+/// Timeout of a command. Formatting or growing the largest volume takes minutes.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
 /// Size of a block of the file system.
 const BLOCK_BYTES: u64 = 4096;
 /// Block and offset of ext4's superblock, and of its first backup.
@@ -27,12 +27,13 @@ pub struct Disk<'a> {
 }
 
 impl<'a> Disk<'a> {
-    /// Finds a volume by its serial number, which is its ID without the hyphen. Device names follow the order of attachment.
+    /// Finds a volume by its serial number, which is its ID without the hyphen. Device names depend on the order of
+    /// attachment.
     ///
     /// # Errors
     /// `NotFound` until the kernel has seen the volume.
     pub async fn find(linux: &'a Linux, volume: &str) -> io::Result<Self> {
-        let listed = succeed(linux, "lsblk", &["-dnbr", "-o", "PATH,SIZE,SERIAL"]).await?;
+        let listed = run_checked(linux, "lsblk", &["-dnbr", "-o", "PATH,SIZE,SERIAL"]).await?;
         let serial = volume.replace('-', "");
         let found = String::from_utf8_lossy(&listed).lines().find_map(|line| {
             // Serial numbers are padded with spaces, which lsblk escapes.
@@ -44,7 +45,7 @@ impl<'a> Disk<'a> {
         Ok(Self { linux, volume: volume.to_owned(), path, bytes })
     }
 
-    /// Creates an ext4 file system if the disk is surely empty. Returns false if it has one already.
+    /// Creates an ext4 file system if the disk is known to be empty. Returns false if it has one already.
     ///
     /// # Errors
     /// The disk cannot be read, or holds anything else. It is then left as it is.
@@ -53,7 +54,7 @@ impl<'a> Disk<'a> {
             return Ok(false);
         }
         self.confirm_empty().await?;
-        succeed(self.linux, "mkfs.ext4", &["-q", "-m", "0", "-b", &BLOCK_BYTES.to_string(), &self.path]).await?;
+        run_checked(self.linux, "mkfs.ext4", &["-q", "-m", "0", "-b", &BLOCK_BYTES.to_string(), &self.path]).await?;
         Ok(true)
     }
 
@@ -68,14 +69,15 @@ impl<'a> Disk<'a> {
         }
     }
 
-    /// blkid reports an unreadable disk like an empty one. A new encrypted volume may read as noise, so zeros cannot be required.
+    /// blkid reports an unreadable disk like an empty one. A new encrypted volume may read as noise, so zeros cannot be
+    /// required.
     async fn confirm_empty(&self) -> io::Result<()> {
         for (block, offset) in
             SUPERBLOCKS.into_iter().filter(|(block, _)| *block == 0 || block * BLOCK_BYTES < self.bytes)
         {
             let [input, size, skip] =
                 [format!("if={}", self.path), format!("bs={BLOCK_BYTES}"), format!("skip={block}")];
-            let bytes = succeed(self.linux, "dd", &[&input, &size, &skip, "count=1", "status=none"]).await?;
+            let bytes = run_checked(self.linux, "dd", &[&input, &size, &skip, "count=1", "status=none"]).await?;
             if bytes.len() as u64 != BLOCK_BYTES {
                 return Err(self.refusal("cannot be read"));
             }
@@ -89,14 +91,14 @@ impl<'a> Disk<'a> {
         Ok(())
     }
 
-    /// Mounts the file system at the folder `target`, unless something is mounted there.
+    /// Mounts the file system at the directory `target`, unless something is mounted there.
     ///
     /// # Errors
-    /// The folder cannot be created, or `mount` fails.
+    /// The directory cannot be created, or `mount` fails.
     pub async fn mount(&self, target: &str, options: &[String]) -> io::Result<()> {
         if !prepare_mount_point(self.linux, target).await? {
             let options = if options.is_empty() { "defaults".to_owned() } else { options.join(",") };
-            succeed(self.linux, "mount", &["-t", FILE_SYSTEM, "-o", &options, &self.path, target]).await?;
+            run_checked(self.linux, "mount", &["-t", FILE_SYSTEM, "-o", &options, &self.path, target]).await?;
         }
         Ok(())
     }
@@ -106,7 +108,7 @@ impl<'a> Disk<'a> {
     /// # Errors
     /// `resize2fs` fails.
     pub async fn grow(&self) -> io::Result<()> {
-        succeed(self.linux, "resize2fs", &[&self.path]).await.map(drop)
+        run_checked(self.linux, "resize2fs", &[&self.path]).await.map(drop)
     }
 
     fn refusal(&self, why: &str) -> io::Error {
@@ -119,7 +121,7 @@ fn is_superblock(bytes: &[u8]) -> bool {
     matches!((&bytes[0x38..0x3a], &bytes[0x18..0x1c]), ([0x53, 0xef], [0..=6, 0, 0, 0]))
 }
 
-/// Creates a folder. Returns true if something is mounted there.
+/// Creates a directory. Returns true if something is mounted there.
 pub(crate) async fn prepare_mount_point(linux: &Linux, target: &str) -> io::Result<bool> {
     rt::fs::create_dir_all(target, 0o750).await?;
     linux.mounts.is_mounted(target).await
@@ -129,10 +131,10 @@ async fn run(linux: &Linux, name: &str, arguments: &[&str]) -> io::Result<Output
     let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
     let program = Program { name: name.to_owned(), arguments, ..Program::default() };
     // A missing program must not look like a missing disk.
-    linux.processes.run(&program, &[], TIME_LIMIT).await.map_err(io::Error::other)
+    linux.processes.run(&program, &[], COMMAND_TIMEOUT).await.map_err(io::Error::other)
 }
 
-async fn succeed(linux: &Linux, name: &str, arguments: &[&str]) -> io::Result<Vec<u8>> {
+async fn run_checked(linux: &Linux, name: &str, arguments: &[&str]) -> io::Result<Vec<u8>> {
     run(linux, name, arguments).await?.success(name)
 }
 

@@ -47,12 +47,12 @@ fn only_a_readable_disk_without_any_signature_is_formatted() {
         let disk = Disk::find(&linux, "vol-01").await.unwrap();
         rt::fs::write(path, "", 0o600).await.unwrap();
         assert!(disk.format_if_empty().await.is_err(), "nothing can be read yet");
-        succeed(&linux, "truncate", &["-s", "256M", path]).await.unwrap();
+        run_checked(&linux, "truncate", &["-s", "256M", path]).await.unwrap();
         assert!(disk.format_if_empty().await.unwrap());
         assert!(!disk.format_if_empty().await.unwrap());
-        succeed(&linux, "wipefs", &["-a", path]).await.unwrap();
+        run_checked(&linux, "wipefs", &["-a", path]).await.unwrap();
         assert!(disk.format_if_empty().await.unwrap_err().to_string().contains("has traces of a file system"));
-        succeed(&linux, "mkswap", &[path]).await.unwrap();
+        run_checked(&linux, "mkswap", &[path]).await.unwrap();
         assert!(disk.format_if_empty().await.unwrap_err().to_string().contains("holds \"swap\""));
         rt::fs::remove_file(path).await.unwrap();
     });

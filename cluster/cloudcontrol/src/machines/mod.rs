@@ -34,7 +34,7 @@ pub(crate) struct Machines {
     pub timing: Timing,
     /// True if the autoscaler runs, which adds a machine of the new template before an old one is drained.
     pub surges: bool,
-    /// True if the controller of load balancers runs, which releases a draining node.
+    /// True if the load balancer controller is enabled, which releases a draining node.
     pub balances: bool,
     pub ready_servers: Arc<ReadyServers>,
 }
@@ -129,7 +129,7 @@ impl Machines {
             return plan.write(node, taint).announce("InstanceTerminated", "Moving the node's pods and volumes");
         }
         if is_node_ready(node) {
-            // Pods are taken only from a node that is not ready, and its Lease would take most of a minute to expire.
+            // Pods are evicted only from a node that is not ready, and its Lease would take most of a minute to expire.
             let mut down = node.clone();
             let conditions = down.status.get_or_insert_default().conditions.iter_mut().flatten();
             for ready in conditions.filter(|condition| condition.type_ == "Ready") {
@@ -144,8 +144,8 @@ impl Machines {
         // Without the Node and its taint, volumes would stay attached for six minutes.
         let has_volumes = nodes::has_attachments(caches, node);
         let is_empty = nodes::tenants(caches, node).next().is_none() && !has_volumes;
-        let patience = if has_volumes { self.timing.lost } else { self.timing.settle };
-        if !node.is_terminating() && (is_empty || plan.lasted("terminated", node.uid()) >= patience) {
+        let timeout = if has_volumes { self.timing.lost } else { self.timing.settle };
+        if !node.is_terminating() && (is_empty || plan.lasted("terminated", node.uid()) >= timeout) {
             plan.write(node, Write::delete(node));
         }
     }
@@ -155,7 +155,7 @@ impl Machines {
         for group in listing.servers.iter().chain(&listing.groups) {
             let lacks_server = nodes::has_role(group, "server")
                 && nodes::unlaunched(group) > 0
-                && plan.lasted("short", &group.name) >= self.patience();
+                && plan.lasted("short", &group.name) >= self.step_timeout();
             let failure = listing.failures.get(&group.name).filter(|_| lacks_server).map(Error::to_string);
             if let Some(why) = rollout::suspension(group).or(failure) {
                 plan.problem("FailedLaunch", format!("The group {} launches no machines: {why}", group.name));
@@ -164,8 +164,8 @@ impl Machines {
     }
 }
 
-/// Takes a node with a spot notice out of its group's load balancers, by a termination. The group lets it run for their
-/// deregistration delay, which is as long as the notice, and launches the successor at once.
+/// Removes a node with a spot notice from its group's load balancers, by terminating it. The group lets it run for
+/// their deregistration delay, which is as long as the notice, and launches the replacement immediately.
 fn leave_group(listing: &Listing, id: &str, node: &Node, plan: &mut Plan) {
     if listing.groups.iter().any(|group| group.balanced && members(group).any(|member| member.id == id)) {
         let change = Change::TerminateInstance { instance: id.to_owned(), decrement: false };

@@ -29,14 +29,14 @@ fn termination_counts_at_once_and_absence_only_for_a_long_silent_node() {
 }
 
 #[test]
-fn a_node_cannot_stand_for_another_instance() {
+fn a_node_cannot_impersonate_another_instance() {
     let posing = |name, id| Node { spec: node(id).spec, ..node(name) };
     let caches = Caches::new().with(node("i-1")).with(posing("i-2", "i-3")).with(posing("laptop", "i-1"));
     assert_eq!(nodes::by_instance(&caches), [("i-1", &node("i-1"))].into());
 }
 
 #[test]
-fn a_terminated_node_goes_after_its_pods_and_volumes() {
+fn a_terminated_node_is_deleted_after_its_pods_and_volumes() {
     let (ready, none) = (tainted("i-1", OUT_OF_SERVICE, TERMINATED), Listing::default());
     assert_eq!(check(&Caches::new().with(ready.clone()), &none, 0), "update nodes/status i-1");
     let down = Caches::new().with(Node { status: None, ..ready });
@@ -117,7 +117,7 @@ fn a_spot_notice_takes_the_node_out_of_the_balancers_of_its_group() {
 }
 
 #[test]
-fn after_a_failed_launch_a_node_goes_only_with_a_new_spare_or_a_waiver() {
+fn after_a_failed_launch_a_node_is_replaced_only_with_a_new_spare_or_a_waiver() {
     let mut listing = running(vec![], vec![group("a", &[("i-1", 1), ("i-2", 2)])]);
     listing.failures.insert("a".to_owned(), over_quota());
     let caches = |version: u64| {
@@ -143,8 +143,8 @@ fn a_group_that_is_to_be_removed_is_drained_and_so_is_a_machine_of_a_dropped_typ
 #[test]
 fn a_suspended_group_is_reported_and_keeps_its_outdated_machines() {
     let suspended = || vec![Group { launch_suspended: true, max: 1, ..group("a", &[("i-1", 1)]) }];
-    let told = "The group a launches no machines: its launches are suspended; \
-                run `aws autoscaling resume-processes --auto-scaling-group-name a`";
+    let told = "The group a launches no machines: its launches are suspended; run `aws autoscaling resume-processes \
+                --auto-scaling-group-name a`";
     assert_eq!(check(&Caches::new(), &running(suspended(), vec![]), 120), told);
     assert_eq!(check(&Caches::new().with(node("i-1")), &running(vec![], suspended()), 120), told);
 }

@@ -1,4 +1,4 @@
-//! Replaces outdated machines one at a time, and says what that waits for.
+//! Replaces outdated machines one at a time, and reports what the upgrade is waiting for.
 //!
 //! ```text
 //! each server while all are ready ─▶ each node: spare ─▶ drain, deregistration ─▶ terminate ─▶ its successor is ready
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 impl Machines {
     /// Returns the time that a step of an upgrade may take: a machine joins, and listings settle.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn step_timeout(&self) -> Duration {
         self.timing.join + self.timing.settle
     }
 
@@ -32,7 +32,7 @@ impl Machines {
             None => self.choose_node(caches, listing, nodes, plan),
         };
         let draining = nodes.values().filter(|node| drain_reason(node) == Some(UPGRADE)).count();
-        if plan.lasted("upgrade", &format!("{left} {draining}")) >= self.patience() {
+        if plan.lasted("upgrade", &format!("{left} {draining}")) >= self.step_timeout() {
             sometimes!("an upgrade says what it waits for");
             let failure = listing.failures.first_key_value();
             let cause = failure.map(|(group, error)| format!(". The last launch of the group {group}: {error}"));
@@ -40,7 +40,7 @@ impl Machines {
         }
     }
 
-    /// Returns what the replacement waits for, to follow "The upgrade waits".
+    /// Replaces a server. Returns what it waits for, as a phrase that follows "The upgrade waits".
     fn replace_server(&self, listing: &Listing, id: &str, plan: &mut Plan) -> String {
         if let Some(group) = listing.servers.iter().find(|group| group.launch_suspended) {
             return format!("until the group {} is resumed", group.name);
@@ -65,7 +65,7 @@ impl Machines {
         format!("until all servers stay ready and {id} can be terminated")
     }
 
-    /// Begins the next replacement once the last one has ended in a ready node. Returns what it waits for.
+    /// Starts the next replacement once the last one has produced a ready node. Returns what it waits for.
     fn choose_node(&self, caches: &Caches, listing: &Listing, nodes: &Nodes<'_>, plan: &mut Plan) -> String {
         let outdated = listing.groups.iter().flat_map(rollout::outdated);
         for node in outdated.filter_map(|member| nodes.get(&*member.id).copied()) {
@@ -75,7 +75,7 @@ impl Machines {
             }
         }
         if let Some(node) = nodes.values().find(|node| drain_reason(node).is_some()) {
-            return self.awaited_of_drain(caches, node);
+            return self.drain_wait_reason(caches, node);
         }
         let is_ready = |id: &str| nodes.get(id).is_some_and(|node| is_node_ready(node));
         let is_healthy = |group: &Group| {
@@ -89,7 +89,7 @@ impl Machines {
             let needs_spare = self.surges && rollout::needs_spare(group, &listing.failures);
             Some((group, rollout::next(caches, group, nodes, needs_spare)?))
         });
-        let Some((group, node)) = next else { return awaited_of_groups(caches, listing, nodes) };
+        let Some((group, node)) = next else { return group_wait_reason(caches, listing, nodes) };
         // A stale listing may still show the previous machine in service.
         if plan.lasted("next", node.uid()) >= self.timing.settle {
             let why = if group.max == 0 { "has a maximum size of 0" } else { "has a new template or other types" };
@@ -99,7 +99,7 @@ impl Machines {
         format!("until all machines stay ready and {} can be drained", node.name())
     }
 
-    fn awaited_of_drain(&self, caches: &Caches, node: &Node) -> String {
+    fn drain_wait_reason(&self, caches: &Caches, node: &Node) -> String {
         let name = node.name();
         if let Some(pod) = nodes::tenants(caches, node).next() {
             format!("until the pod {}/{} has left {name}; check its disruption budget", pod.namespace(), pod.name())
@@ -131,7 +131,7 @@ impl Machines {
 }
 
 /// Returns what an upgrade waits for while no node can be drained.
-fn awaited_of_groups(caches: &Caches, listing: &Listing, nodes: &Nodes<'_>) -> String {
+fn group_wait_reason(caches: &Caches, listing: &Listing, nodes: &Nodes<'_>) -> String {
     match listing.groups.iter().find(|group| !rollout::replaceable(caches, group, nodes).is_empty()) {
         Some(group) if group.launch_suspended => format!("until the group {} is resumed", group.name),
         Some(group) => format!("for a spare machine in the group {}", group.name),

@@ -1,4 +1,4 @@
-//! Makes the cloud's attachments follow the VolumeAttachments.
+//! Reconciles the cloud's attachments with the VolumeAttachments.
 //!
 //! Every round compares all of them, so it also repairs the results of a stale listing or a late request.
 

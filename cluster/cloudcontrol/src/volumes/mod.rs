@@ -1,7 +1,7 @@
 //! Creates, attaches, grows and deletes EBS volumes, in place of a CSI driver's controller and sidecars.
 //!
-//! A volume is deleted only on the evidence of an object: a released PersistentVolume, or a claim that gave up before it
-//! had one. A volume that no object names may have been retained, or be newer than a restored snapshot.
+//! A volume is deleted only on the evidence of an object: a released PersistentVolume, or a claim that gave up before
+//! it had one. A volume that no object names may have been retained, or be newer than a restored snapshot.
 
 mod attach;
 mod provision;
@@ -89,7 +89,7 @@ impl Controller for Volumes {
         listing.instances = cloud.instances().await?;
         for (id, volume) in persistent {
             if !listing.volumes.contains_key(id) {
-                // A failure, as for a malformed ID, must not hold up the other volumes.
+                // A failure, as for a malformed ID, must not block the other volumes.
                 if is_released(caches, volume) && cloud.volume(id).await == Ok(None) {
                     listing.unknown.push(id.to_owned());
                 }
@@ -120,7 +120,7 @@ impl Controller for Volumes {
         }
     }
 
-    fn answered(&mut self, change: &Change, error: Option<&Error>, now: Duration) {
+    fn record_outcome(&mut self, change: &Change, error: Option<&Error>, now: Duration) {
         let (key, outcome) = match (change, error.map(|error| error.kind)) {
             (Change::CreateVolume(new), Some(ErrorKind::TokenUsed)) => (&new.token, Outcome::TokenUsed),
             (Change::DeleteVolume { volume }, None) => (volume, Outcome::Deleted),
@@ -260,7 +260,7 @@ fn subject(caches: &Caches, volume: &PersistentVolume) -> ObjectReference {
     claim_of(caches, volume).map_or_else(|| reference(volume), reference)
 }
 
-/// Returns true if the data is to go with the volume's claim.
+/// Returns true if the data is to be deleted with the volume's claim.
 fn deletes(volume: &PersistentVolume) -> bool {
     volume.spec.as_ref().and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref()) == Some("Delete")
         && volume::claim_ref(volume).is_some_and(|claim| claim.uid.is_some())

@@ -4,7 +4,7 @@
 //! finalizer, zone and attempt on the claim ─▶ CreateVolume ─▶ listed as available ─▶ PersistentVolume ─▶ no finalizer
 //! ```
 //!
-//! The request follows from the claim and its class alone, so every leader sends the same idempotency token.
+//! The request is derived only from the claim and its class, so every leader sends the same idempotency token.
 
 use super::{FINALIZER, GP3, Listing, Outcome, Volumes, gib, own, release, request, storage};
 use crate::DRIVER;
@@ -24,7 +24,7 @@ use controllers::fields::{annotate, has_finalizer};
 use mark::sometimes;
 use scheduler::node::ZONE;
 
-/// Annotation of a claim with the zone and number of the present attempt: `ZONE/NUMBER`.
+/// Annotation of a claim with the zone and number of the current attempt: `ZONE/NUMBER`.
 const ATTEMPT: &str = "ebs.seaworthy.dev/attempt";
 const FAILED: &str = "ProvisioningFailed";
 
@@ -162,8 +162,8 @@ fn settings(claim: &Claim, class: &StorageClass) -> Result<NewVolume, String> {
             ("encrypted", "true", _) | ("fstype" | "csi.storage.k8s.io/fstype", FILE_SYSTEM, _) => {}
             _ => {
                 return Err(format!(
-                    "The StorageClass {} has the parameter {key}: {value}; supported are type, kmsKeyId, and numbers for \
-                     iops and throughput",
+                    "The StorageClass {} has the parameter {key}: {value}; supported are type, kmsKeyId, and numbers \
+                     for iops and throughput",
                     class.name()
                 ));
             }

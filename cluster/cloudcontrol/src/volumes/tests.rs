@@ -69,7 +69,7 @@ fn a_claim_gets_a_volume_in_its_recorded_zone_or_a_reason() {
 }
 
 #[test]
-fn a_claim_that_goes_early_waits_for_its_volume_to_be_listed() {
+fn a_claim_deleted_early_waits_for_its_volume_to_be_listed() {
     let mut deleted = claim("ReadWriteOnce");
     deleted.metadata.deletion_timestamp = Some(seconds(api::Timestamp::UNIX_EPOCH));
     let caches = cluster().with(deleted);
