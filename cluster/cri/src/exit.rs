@@ -83,8 +83,8 @@ mod tests {
 
     #[test]
     fn a_log_tail_has_only_the_text_of_records() {
-        let log = "5Z stdout F cut\n2026-01-01T00:00:00.5Z stdout P one \n2026-01-01T00:00:00.5Z stdout F \
-                   line\n2026-01-01T00:00:01+01:00 stderr F and  another\n";
+        let log = "5Z stdout F cut\n2026-01-01T00:00:00.5Z stdout P one \n2026-01-01T00:00:00.5Z stdout F line\n\
+                   2026-01-01T00:00:01+01:00 stderr F and  another\n";
         assert_eq!(end_of_log(log.as_bytes()), "one line\nand  another\n");
     }
 

@@ -33,8 +33,8 @@ pub enum Error {
     )]
     Missing,
     #[error(
-        "etcd holds a cluster with another certificate authority; join it with --join and its token, or choose \
-         another --etcd-prefix"
+        "etcd holds a cluster with another certificate authority; join it with --join and its token, or choose another \
+         --etcd-prefix"
     )]
     OtherAuthority,
     #[error("{}", Refusal::Removed)]

@@ -150,8 +150,8 @@ impl Table {
         text += HOOKS;
         let _ = writeln!(
             text,
-            "chain output {{\ntype filter hook output priority filter; policy accept;\nmeta mark != {PACKET_MARK:#x} \
-             accept\nip daddr vmap @ingress4\nip6 daddr vmap @ingress6\n}}"
+            "chain output {{\ntype filter hook output priority filter; policy accept;\n\
+             meta mark != {PACKET_MARK:#x} accept\nip daddr vmap @ingress4\nip6 daddr vmap @ingress6\n}}"
         );
         text
     }

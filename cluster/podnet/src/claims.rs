@@ -33,8 +33,8 @@ pub(crate) fn claims<'a>(
             let before = claims.range(..=last).next_back().map(|(_, claim)| claim);
             let conflict = if let Some((other, taken)) = before.filter(|(_, taken)| taken.overlaps(*range)) {
                 Some(format!(
-                    "the range {taken} of node {}: delete the Node {}, so that it gets another range when it \
-                     registers again",
+                    "the range {taken} of node {}: delete the Node {}, so that it gets another range when it registers \
+                     again",
                     other.name, member.name
                 ))
             } else if config.services.overlaps(*range) {

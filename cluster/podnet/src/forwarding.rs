@@ -105,8 +105,8 @@ fn masquerading(pods: &[Range], services: Range) -> String {
     let changed = pods.iter().map(|range| format!("    {} saddr {range} masquerade fully-random\n", family(range)));
     let rules: String = kept.chain(changed).collect();
     format!(
-        "chain {CHAIN} {{\n    type nat hook postrouting priority srcnat;\n    ip daddr 224.0.0.0/4 return\n    ip6 \
-         daddr ff00::/8 return\n{rules}}}\n"
+        "chain {CHAIN} {{\n    type nat hook postrouting priority srcnat;\n    ip daddr 224.0.0.0/4 return\n    \
+         ip6 daddr ff00::/8 return\n{rules}}}\n"
     )
 }
 

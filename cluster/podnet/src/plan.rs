@@ -131,8 +131,8 @@ impl Plan {
         let Some(node) = member.address(is_ipv4) else {
             let family = if is_ipv4 { "IPv4" } else { "IPv6" };
             let text = format!(
-                "the pods of node {} are out of reach, because it has no {family} address as this node does: start \
-                 its agent with one",
+                "the pods of node {} are out of reach, because it has no {family} address as this node does: start its \
+                 agent with one",
                 member.name
             );
             self.troubles.push(Trouble { text, is_fault: false });
@@ -367,8 +367,8 @@ mod tests {
             fdb replace 02:00:c0:00:02:03 dev seaworthy-pods dst 192.0.2.3
         "#]],
         );
-        let nodes = "a fd11::2 fd42:0:0:1::/64\nb fd11::3 fd42:0:0:2::/64\nc fd12::4 fd42:0:0:3::/64\nd 192.0.2.5 \
-                     fd42:0:0:4::/64";
+        let nodes = "a fd11::2 fd42:0:0:1::/64\nb fd11::3 fd42:0:0:2::/64\nc fd12::4 fd42:0:0:3::/64\n\
+                     d 192.0.2.5 fd42:0:0:4::/64";
         check(
             &config("fd11::2"),
             "eth0 fd11::2/64",
@@ -414,10 +414,11 @@ mod tests {
 
     #[test]
     fn conflicting_ranges_are_reported_and_the_rest_works() {
-        let host = "eth0 192.0.2.2/24\ndocker0 10.42.5.1/24\nveth1 10.42.1.1/32\nroute 10.0.0.0/8 dev tun0\nroute \
-                    10.42.6.0/24 dev flannel.1\nroute 10.42.1.7/32 dev veth1";
-        let nodes = "a 192.0.2.2 10.42.1.0/24\nb 192.0.2.3 10.42.1.128/25\nc 192.0.2.4 10.43.1.0/24\nd 192.0.2.5 \
-                     10.42.5.0/24\ne 192.0.2.6 10.42.6.0/24\nf 192.0.2.7 192.0.2.0/24\ng 192.0.2.8 10.42.7.0/24";
+        let host = "eth0 192.0.2.2/24\ndocker0 10.42.5.1/24\nveth1 10.42.1.1/32\nroute 10.0.0.0/8 dev tun0\n\
+                    route 10.42.6.0/24 dev flannel.1\nroute 10.42.1.7/32 dev veth1";
+        let nodes = "a 192.0.2.2 10.42.1.0/24\nb 192.0.2.3 10.42.1.128/25\nc 192.0.2.4 10.43.1.0/24\n\
+                     d 192.0.2.5 10.42.5.0/24\ne 192.0.2.6 10.42.6.0/24\nf 192.0.2.7 192.0.2.0/24\n\
+                     g 192.0.2.8 10.42.7.0/24";
         check(
             &config("192.0.2.2"),
             host,

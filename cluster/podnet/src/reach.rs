@@ -71,8 +71,8 @@ fn trouble(node: &str, way: &PodPath, port: u16) -> Trouble {
     let PodPath { interface, node: ip, .. } = way;
     let remedy = if way.by_tunnel {
         format!(
-            "let UDP port {port} pass between this node and {ip}, and if it does, turn off the faulty checksums of \
-             the network card with `ethtool -K {interface} tx-checksum-ip-generic off`"
+            "let UDP port {port} pass between this node and {ip}, and if it does, turn off the faulty checksums of the \
+             network card with `ethtool -K {interface} tx-checksum-ip-generic off`"
         )
     } else {
         format!(

@@ -117,8 +117,8 @@ async fn serve(listener: TcpListener, answer: Arc<Mutex<HealthStatus>>) {
 fn response(answer: &HealthStatus) -> Response<Full<Bytes>> {
     let HealthStatus { service: (namespace, name), endpoints, is_healthy } = answer;
     let body = format!(
-        "{{\n\t\"service\": {{\n\t\t\"namespace\": \"{namespace}\",\n\t\t\"name\": \
-         \"{name}\"\n\t}},\n\t\"localEndpoints\": {endpoints},\n\t\"serviceProxyHealthy\": {is_healthy}\n}}"
+        "{{\n\t\"service\": {{\n\t\t\"namespace\": \"{namespace}\",\n\t\t\"name\": \"{name}\"\n\t}},\n\
+         \t\"localEndpoints\": {endpoints},\n\t\"serviceProxyHealthy\": {is_healthy}\n}}"
     );
     let mut response = Response::new(Full::new(Bytes::from(body)));
     let serves = *endpoints > 0 && *is_healthy;

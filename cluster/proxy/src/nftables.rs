@@ -128,8 +128,8 @@ impl Nftables {
         for (part, module, rule) in FEATURES {
             // The transaction removes everything that it creates.
             let script = format!(
-                "table inet {probe} {{\nchain probe {{\ntype nat hook output priority 0\n{rule}\n}}\n}}\ndelete table \
-                 inet {probe}\n"
+                "table inet {probe} {{\nchain probe {{\ntype nat hook output priority 0\n{rule}\n}}\n}}\n\
+                 delete table inet {probe}\n"
             );
             if self.network.change_table(&probe, &script).await.is_err() {
                 return io::Error::new(

@@ -256,7 +256,8 @@ impl Log {
         if index > self.commit {
             assert!(
                 index <= self.last_index(),
-                "asked to commit {index}, but the log ends at {}: entries that were acknowledged as durable are lost",
+                "asked to commit {index}, but the log ends at {}: entries that were \
+                acknowledged as durable are lost",
                 self.last_index()
             );
             self.commit = index;

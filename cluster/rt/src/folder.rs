@@ -17,7 +17,7 @@
 //! **Invariant:** whatever a process does inside the directory, no call reads or changes a file outside of it
 //! (`concurrent_file_swaps_cannot_escape_the_directory`).
 //!
-//! **Invariant:** both backends return the same results (`simulated_folders_answer_as_real_ones` in
+//! **Invariant:** both backends return the same results (`simulated_directory_handles_match_real_ones` in
 //! harness/simulation/simulator).
 
 use crate::backend::{self, Change};

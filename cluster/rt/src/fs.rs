@@ -9,7 +9,7 @@
 //! - Changes never follow a symbolic link in the last component of a path: `write` and `append` fail with ELOOP, and
 //!   the others act on the link itself. Reads follow links.
 //!
-//! **Invariant:** both backends return the same results (`the_simulated_side_answers_as_the_real_one`
+//! **Invariant:** both backends return the same results (`the_simulated_backend_matches_the_real_one`
 //! in harness/simulation/simulator).
 
 use crate::backend::{self, FileSystem};

@@ -64,8 +64,8 @@ fn binds_pods_that_fit_and_reports_the_rest() {
 
         api.write("POST", PODS, &pod("b", "2"));
         until("a condition", || condition(&api, "b") != Value::Null).await;
-        let why = "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 No preemption \
-                   victims found for incoming pod.";
+        let why = "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: \
+                   1 No preemption victims found for incoming pod.";
         let said = condition(&api, "b");
         assert_eq!(
             (&said["type"], &said["status"], &said["reason"], &said["message"]),

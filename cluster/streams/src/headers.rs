@@ -38,8 +38,8 @@ const WORDS: &str = "options|head|post|put|delete|trace|accept|accept-charset|ac
 
 const TAILS: [&str; 5] = [
     "100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505",
-    "203 Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request401 Unauthorized403 \
-     Forbidden404 Not Found500 Internal Server Error501 Not Implemented503 Service Unavailable",
+    "203 Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request401 Unauthorized403 Forbidden\
+     404 Not Found500 Internal Server Error501 Not Implemented503 Service Unavailable",
     "Jan Feb Mar Apr May Jun Jul Aug Sept Oct Nov Dec 00:00:00 Mon, Tue, Wed, Thu, Fri, Sat, Sun, GMT",
     "chunked,text/html,image/png,image/jpg,image/gif,application/xml,application/xhtml+xml,text/plain,text/javascript,",
     "publicprivatemax-age=gzip,deflate,sdchcharset=utf-8charset=iso-8859-1,utf-,*,enq=0.",

@@ -204,8 +204,8 @@ mod tests {
         }
     }
 
-    const WEBSOCKET: &str = "Connection: keep-alive, Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: \
-                             13\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\nSec-WebSocket-Protocol: ";
+    const WEBSOCKET: &str = "Connection: keep-alive, Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\n\
+        Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\nSec-WebSocket-Protocol: ";
     const SPDY: &str = "Connection: Upgrade\nUpgrade: SPDY/3.1\nX-Stream-Protocol-Version: ";
 
     #[test]
@@ -227,7 +227,7 @@ mod tests {
         let no_upgrade = "400 unable to upgrade: missing upgrade headers in request";
         assert_eq!(check(StreamPurpose::Session, "X-Stream-Protocol-Version: v4.channel.k8s.io"), no_upgrade);
         let unknown = "403 unable to upgrade: unable to negotiate protocol: client supports [a b], server accepts \
-                       [v4.channel.k8s.io v3.channel.k8s.io v2.channel.k8s.io channel.k8s.io]";
+            [v4.channel.k8s.io v3.channel.k8s.io v2.channel.k8s.io channel.k8s.io]";
         assert_eq!(check(StreamPurpose::Session, &format!("{SPDY}a, b")), unknown);
         assert!(
             check(StreamPurpose::Ports, &format!("{WEBSOCKET}v5.channel.k8s.io"))

@@ -333,8 +333,8 @@ fn a_runtimes_refusal_includes_its_reason() {
         server.write_all(answer).await.unwrap();
         let refused = crate::open_session(client, "/exec/token", COMMAND).await.err().unwrap();
         assert_eq!(refused.to_string(), "the server answers 404: token expired");
-        let request = "POST /exec/token HTTP/1.1\r\nHost: localhost\r\nX-Stream-Protocol-Version: \
-                       v4.channel.k8s.io\r\nContent-Length: 0\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\n";
+        let request = "POST /exec/token HTTP/1.1\r\nHost: localhost\r\nX-Stream-Protocol-Version: v4.channel.k8s.io\r\n\
+            Content-Length: 0\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\n";
         assert_eq!(read(server).await, request);
     });
 }

@@ -63,8 +63,8 @@ fn an_invalid_claim_template_can_be_corrected_once() {
 
 #[test]
 fn new_defaults_leave_stored_templates_alone() {
-    let volumes = "[{name: v, ephemeral: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce], resources: \
-                   {requests: {storage: 1Gi}}}}}}]";
+    let volumes = "[{name: v, ephemeral: {volumeClaimTemplate: {spec: \
+                   {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}}}]";
     for kind in ["Pod", "Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job"] {
         let path = if kind == "Pod" { "" } else { "spec.template" };
         let template = |object: &Value| PodTemplateSpec::from_value(place(&mut object.clone(), path)).unwrap();

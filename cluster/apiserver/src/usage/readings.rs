@@ -199,13 +199,15 @@ mod tests {
 
     #[test]
     fn an_agents_response_is_parsed() {
-        let text = "# TYPE node_cpu_usage_seconds_total counter\nnode_cpu_usage_seconds_total 1.5 \
-                    2000\nnode_memory_working_set_bytes 7 \
-                    2000\ncontainer_cpu_usage_seconds_total{container=\"c\",namespace=\"a\",pod=\"p\"} 1.2e+01 \
-                    2000\ncontainer_memory_working_set_bytes{container=\"c\",namespace=\"a\",pod=\"p\"} 1024 \
-                    2000\ncontainer_start_time_seconds{container=\"c\",namespace=\"a\",pod=\"p\"} \
-                    1.25\ncontainer_start_time_seconds{container=\"\\\"}\",namespace=\"a\",pod=\"p\"} \
-                    1\npod_cpu_usage_seconds_total{namespace=\"a\",pod=\"p\"} 1 2000\nnonsense{\n";
+        let text = "# TYPE node_cpu_usage_seconds_total counter\n\
+            node_cpu_usage_seconds_total 1.5 2000\n\
+            node_memory_working_set_bytes 7 2000\n\
+            container_cpu_usage_seconds_total{container=\"c\",namespace=\"a\",pod=\"p\"} 1.2e+01 2000\n\
+            container_memory_working_set_bytes{container=\"c\",namespace=\"a\",pod=\"p\"} 1024 2000\n\
+            container_start_time_seconds{container=\"c\",namespace=\"a\",pod=\"p\"} 1.25\n\
+            container_start_time_seconds{container=\"\\\"}\",namespace=\"a\",pod=\"p\"} 1\n\
+            pod_cpu_usage_seconds_total{namespace=\"a\",pod=\"p\"} 1 2000\n\
+            nonsense{\n";
         let node = Reading { at_ms: 2_000, cpu_seconds: 1.5, memory_bytes: 7.0, started_ms: None };
         let container = Reading { at_ms: 2_000, cpu_seconds: 12.0, memory_bytes: 1024.0, started_ms: Some(1_250) };
         let key = ["a", "p", "c"].map(str::to_owned);

@@ -116,9 +116,9 @@ fn a_log_comes_through_a_websocket_too() {
         let cluster = Cluster::start().await;
         let mut stream = cluster.dial().await;
         let request = format!(
-            "GET {PODS}/b/log HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: \
-             websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: \
-             dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: binary.k8s.io\r\n\r\n"
+            "GET {PODS}/b/log HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+             Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
+             Sec-WebSocket-Protocol: binary.k8s.io\r\n\r\n"
         );
         stream.write_all(request.as_bytes()).await.expect("it reads");
         let line = b"log of b c \n";

@@ -26,9 +26,10 @@ async fn agent(listener: TcpListener) {
         let ms = Timestamp::now().unix_ns / 1_000_000;
         let labels = "{container=\"c\",namespace=\"a\",pod=\"b\"}";
         let text = format!(
-            "node_cpu_usage_seconds_total {} {ms}\nnode_memory_working_set_bytes 2097152 \
-             {ms}\ncontainer_cpu_usage_seconds_total{labels} 0.25 {ms}\ncontainer_memory_working_set_bytes{labels} \
-             1048576 {ms}\ncontainer_start_time_seconds{labels} {}\n",
+            "node_cpu_usage_seconds_total {} {ms}\nnode_memory_working_set_bytes 2097152 {ms}\n\
+             container_cpu_usage_seconds_total{labels} 0.25 {ms}\n\
+             container_memory_working_set_bytes{labels} 1048576 {ms}\n\
+             container_start_time_seconds{labels} {}\n",
             (ms - began_ms) as f64 / 2e3,
             (ms - 1000) as f64 / 1e3,
         );

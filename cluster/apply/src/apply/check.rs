@@ -105,8 +105,8 @@ fn explain(list: &List<'_>, why: Unidentified) -> String {
     let text = match (why, keys.is_empty()) {
         (Unidentified::NoKeys, _) => {
             return format!(
-                "associative list with keys has an element that omits all key fields [{}] (and doesn't have default \
-                 values for any key fields)",
+                "associative list with keys has an element that omits all key fields [{}] \
+                 (and doesn't have default values for any key fields)",
                 keys.join(" ")
             );
         }

@@ -37,16 +37,16 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function("_>_($, $) bool for string bytes", Shorter, |a| ordered(a, Ordering::is_gt)),
     Function("_>=_($, $) bool for string bytes", Shorter, |a| ordered(a, Ordering::is_ge)),
     Function(
-        "_+_($, $) $ for int uint double duration; _+_(timestamp, duration) timestamp; _+_(duration, timestamp) \
-         timestamp",
+        "_+_($, $) $ for int uint double duration; _+_(timestamp, duration) timestamp; \
+         _+_(duration, timestamp) timestamp",
         Unit,
         |a| add(&a.values[0], &a.values[1]),
     ),
     Function("_+_($, $) $ for string bytes", Concatenate, append),
     Function("_+_([A], [A]) [A]", ConcatenateLists, |a| concatenate(a.list(0)?, a.list(1)?, a.meter)),
     Function(
-        "_-_($, $) $ for int uint double duration; _-_(timestamp, duration) timestamp; _-_(timestamp, timestamp) \
-         duration",
+        "_-_($, $) $ for int uint double duration; _-_(timestamp, duration) timestamp; \
+         _-_(timestamp, timestamp) duration",
         Unit,
         subtract,
     ),

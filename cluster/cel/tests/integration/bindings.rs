@@ -88,9 +88,8 @@ fn checks_reach_the_authorizer_and_the_third_exceeds_the_limit() {
 
     assert_eq!(evaluate("authorizer.path('/healthz').check('get').allowed()"), holds(350_003));
     assert_eq!(evaluate("!authorizer.requestResource.labelSelector('a=b').check('list').errored()"), holds(350_114));
-    let source = "authorizer.serviceAccount('n', \
-                  's').group('apps').resource('deployments').subresource('scale').namespace('x').name('y').\
-                  fieldSelector('f=g').check('patch').reason()";
+    let source = "authorizer.serviceAccount('n', 's').group('apps').resource('deployments').subresource('scale')\
+                  .namespace('x').name('y').fieldSelector('f=g').check('patch').reason()";
     assert_eq!(evaluate(source).result, Ok(Output::String("by a role".into())));
     let scale = ResourceCheck {
         group: "apps".into(),

@@ -143,8 +143,8 @@ fn a_group_that_is_to_be_removed_is_drained_and_so_is_a_machine_of_a_dropped_typ
 #[test]
 fn a_suspended_group_is_reported_and_keeps_its_outdated_machines() {
     let suspended = || vec![Group { launch_suspended: true, max: 1, ..group("a", &[("i-1", 1)]) }];
-    let told = "The group a launches no machines: its launches are suspended; run `aws autoscaling resume-processes \
-                --auto-scaling-group-name a`";
+    let told = "The group a launches no machines: its launches are suspended; \
+                run `aws autoscaling resume-processes --auto-scaling-group-name a`";
     assert_eq!(check(&Caches::new(), &running(suspended(), vec![]), 120), told);
     assert_eq!(check(&Caches::new().with(node("i-1")), &running(vec![], suspended()), 120), told);
 }

@@ -99,8 +99,8 @@ fn shares(zones: &Zones, endpoints: usize) -> Result<BTreeMap<&str, Share>, Stri
     let least: usize = shares.values().map(|share| share.least).sum();
     let Some(spare) = endpoints.checked_sub(least).filter(|_| zones.len() <= endpoints) else {
         return Err(format!(
-            "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold \
-             ({endpoints} endpoints, {} zones)",
+            "Unable to allocate minimum required endpoints to each zone without exceeding overload \
+             threshold ({endpoints} endpoints, {} zones)",
             zones.len()
         ));
     };
@@ -202,15 +202,15 @@ mod tests {
             &three,
             "ab",
             "",
-            Err("Unable to allocate minimum required endpoints to each zone without exceeding overload threshold (2 \
-                 endpoints, 3 zones)"),
+            Err("Unable to allocate minimum required endpoints to each zone without exceeding overload \
+                 threshold (2 endpoints, 3 zones)"),
         );
         check(
             &[("a", 0.9), ("b", 0.1)],
             "aab",
             "",
-            Err("Unable to allocate minimum required endpoints to each zone without exceeding overload threshold (3 \
-                 endpoints, 2 zones)"),
+            Err("Unable to allocate minimum required endpoints to each zone without exceeding overload \
+                 threshold (3 endpoints, 2 zones)"),
         );
     }
 }

@@ -206,8 +206,8 @@ fn provision(claim: &Claim, class: &StorageClass, node: Option<&Node>) -> Plan {
             PROVISIONER.iter().for_each(|key| annotate(&mut handed.metadata, key, external));
             plan.writes.extend((handed != *claim).then(|| Write::update(&handed)));
             let message = format!(
-                "Waiting for a volume to be created either by the external provisioner '{external}' or manually by \
-                 the system administrator."
+                "Waiting for a volume to be created either by the external provisioner '{external}' or manually by the \
+                 system administrator."
             );
             plan.note(claim, "ExternalProvisioning", message);
         }

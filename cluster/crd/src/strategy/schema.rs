@@ -15,8 +15,8 @@ const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "st
 
 /// The keywords that the root may have next to the subresource `status`, by their names in upstream's message.
 const ALLOWED_WITH_STATUS: &str = "Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum \
-                                   MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required \
-                                   Items Properties ExternalDocs Example XPreserveUnknownFields XValidations";
+    MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs \
+    Example XPreserveUnknownFields XValidations";
 
 /// Checks that the root has no keyword that would prevent validating the status on its own.
 pub(super) fn validate_root_for_status(json: &Value, path: &Path<'_>, errors: &mut Errors) {

@@ -155,8 +155,8 @@ fn warn_of_finalizers(object: &Value, old: Option<&Value>, warnings: &mut Vec<St
         if !name.contains('/') && !is_standard && names::qualified_name(name).is_empty() {
             let path = if name.contains('.') { " including a path (/)" } else { "" };
             warnings.push(format!(
-                "metadata.finalizers: {}: prefer a domain-qualified finalizer name{path} to avoid accidental \
-                 conflicts with other finalizer writers",
+                "metadata.finalizers: {}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts \
+                 with other finalizer writers",
                 Quoted(name)
             ));
         }

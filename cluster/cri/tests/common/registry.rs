@@ -62,16 +62,16 @@ impl Registry {
         let auth = format!("auth: {{htpasswd: {{realm: test, path: {path}/users}}}}\n");
         let mut certificate = String::new();
         if tls {
-            let request = "req -x509 -newkey ed25519 -nodes -keyout tls.key -out tls.pem -subj /CN=test -addext \
-                           subjectAltName=IP:127.0.0.1";
+            let request = "req -x509 -newkey ed25519 -nodes -keyout tls.key -out tls.pem -subj /CN=test \
+                           -addext subjectAltName=IP:127.0.0.1";
             assert!(
                 Command::new("openssl").args(request.split(' ')).current_dir(&dir).output().unwrap().status.success()
             );
             certificate = format!(", tls: {{certificate: {path}/tls.pem, key: {path}/tls.key}}");
         }
         let config = format!(
-            "version: 0.1\nlog: {{level: error}}\nstorage: {{filesystem: {{rootdirectory: {path}/data}}}}\nhttp: \
-             {{addr: \"{address}\"{certificate}}}\n{}",
+            "version: 0.1\nlog: {{level: error}}\nstorage: {{filesystem: {{rootdirectory: {path}/data}}}}\n\
+             http: {{addr: \"{address}\"{certificate}}}\n{}",
             if private { &auth } else { "" }
         );
         fs::write(dir.join("config.yml"), config).unwrap();

@@ -37,8 +37,8 @@ fn check(request: &str, expected: Expect) {
 #[test]
 fn pods_get_forwarded_headers_but_no_hop_by_hop_headers() {
     check(
-        "GET /x?y=1 HTTP/1.1\nhost: A:80\nconnection: x-own, keep-alive\nx-own: 1\nx-other: 2\nkeep-alive: \
-         5\nx-forwarded-for: 1.2.3.4\nx_forwarded_for: 1.2.3.4\nte: trailers, gzip\nupgrade: h2c\n\n",
+        "GET /x?y=1 HTTP/1.1\nhost: A:80\nconnection: x-own, keep-alive\nx-own: 1\nx-other: 2\nkeep-alive: 5\n\
+         x-forwarded-for: 1.2.3.4\nx_forwarded_for: 1.2.3.4\nte: trailers, gzip\nupgrade: h2c\n\n",
         expect![[r#"
             HTTP/1.1 200 OK
             content-length: 275

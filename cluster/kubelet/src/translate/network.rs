@@ -179,9 +179,13 @@ fn bound(dns: &mut Dns) -> Vec<String> {
 
 /// Returns the `/etc/hosts` of a pod with its own network.
 pub(crate) fn hosts(pod: &Pod, ips: &[IpAddr], names: &HostNames) -> String {
-    let mut hosts = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost \
-                     ip6-loopback\nfe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\\
-                     tip6-allrouters\n"
+    let mut hosts = "# Kubernetes-managed hosts file.\n\
+                     127.0.0.1\tlocalhost\n\
+                     ::1\tlocalhost ip6-localhost ip6-loopback\n\
+                     fe00::0\tip6-localnet\n\
+                     fe00::0\tip6-mcastprefix\n\
+                     fe00::1\tip6-allnodes\n\
+                     fe00::2\tip6-allrouters\n"
         .to_owned();
     let host = &names.host;
     let own = names.domain.as_ref().map_or_else(|| host.clone(), |domain| format!("{host}.{domain}\t{host}"));

@@ -153,8 +153,8 @@ async fn read_until(stream: &mut TcpStream, text: &str) -> String {
 /// Returns the headers for an upgrade to WebSocket.
 fn by_websocket(protocol: &str) -> String {
     format!(
-        "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: \
-         dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: {protocol}\r\n"
+        "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+         Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: {protocol}\r\n"
     )
 }
 

@@ -104,9 +104,10 @@ mod tests {
         assert_eq!((layout.version(), layout.missing(), layout.folders()), (version, missing, folders.to_vec()));
     }
 
-    const SEPARATE: &str = "33 32 0:30 / /cg/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n36 32 0:33 / /cg/memory \
-                            rw - cgroup cgroup rw,memory\n40 32 0:37 / /cg/pids rw - cgroup cgroup rw,pids\n41 32 \
-                            0:38 / /cg/systemd rw - cgroup cgroup rw,name=systemd\n";
+    const SEPARATE: &str = "33 32 0:30 / /cg/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n\
+                            36 32 0:33 / /cg/memory rw - cgroup cgroup rw,memory\n\
+                            40 32 0:37 / /cg/pids rw - cgroup cgroup rw,pids\n\
+                            41 32 0:38 / /cg/systemd rw - cgroup cgroup rw,name=systemd\n";
     const UNIFIED: &str = "42 32 0:39 / /cg/unified rw - cgroup2 cgroup2 rw\n";
 
     #[test]

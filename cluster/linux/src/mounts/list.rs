@@ -79,8 +79,9 @@ mod tests {
 
     #[test]
     fn fields_are_found_with_any_optional_fields() {
-        let text = "36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 shared:7 - ext3 /dev/root rw,errors=continue\n37 36 \
-                    0:21 / /proc rw - proc proc rw\nnonsense";
+        let text = "36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 shared:7 - ext3 /dev/root rw,errors=continue\n\
+                    37 36 0:21 / /proc rw - proc proc rw\n\
+                    nonsense";
         let found = parse(text.as_bytes()).unwrap();
         assert_eq!(found.len(), 2);
         assert_eq!((found[0].id, found[0].parent, found[0].root.to_str().unwrap()), (36, 35, "/mnt1"));

@@ -138,8 +138,8 @@ mod tests {
 
     #[test]
     fn rules_are_identified_by_their_comment() {
-        let listing = "\t\tip saddr 10.42.0.0/16 accept comment \"seaworthy pods 10.42.0.0/16\" # handle 12\n\t\tip \
-                       saddr 10.43.0.0/16 accept comment \"seaworthy pods 10.43.0.0/16\" # handle 13\n";
+        let listing = "\t\tip saddr 10.42.0.0/16 accept comment \"seaworthy pods 10.42.0.0/16\" # handle 12\n\
+                       \t\tip saddr 10.43.0.0/16 accept comment \"seaworthy pods 10.43.0.0/16\" # handle 13\n";
         assert_eq!(handles(listing, "\"seaworthy pods 10.42.0.0/16\""), ["12"]);
     }
 }

@@ -444,10 +444,14 @@ fd42:0:0:2:: dev pods lladdr 02:00:c0:00:02:03 PERMANENT
         links.entries.retain(|entry| !matches!(entry, Entry::Route(route) if route.protocol != 119));
         assert_eq!(
             commands(&links.entries, false),
-            "link delete pods\naddress delete 10.42.1.0/32 dev pods\nroute delete unreachable 10.42.1.0/24 proto \
-             119\nroute delete 10.42.2.0/24 via 10.42.2.0 dev pods src 10.42.1.0 proto 119\nroute delete unreachable \
-             fd42:0:0:1::/64 proto 119\nneighbour delete 10.42.2.0 dev pods\nneighbour delete fd42:0:0:2:: dev \
-             pods\nfdb delete 02:00:c0:00:02:03 dev pods dst 192.0.2.3\n"
+            "link delete pods\n\
+             address delete 10.42.1.0/32 dev pods\n\
+             route delete unreachable 10.42.1.0/24 proto 119\n\
+             route delete 10.42.2.0/24 via 10.42.2.0 dev pods src 10.42.1.0 proto 119\n\
+             route delete unreachable fd42:0:0:1::/64 proto 119\n\
+             neighbour delete 10.42.2.0 dev pods\n\
+             neighbour delete fd42:0:0:2:: dev pods\n\
+             fdb delete 02:00:c0:00:02:03 dev pods dst 192.0.2.3\n"
         );
     }
 

@@ -51,14 +51,15 @@ mod tests {
 
     #[test]
     fn default_routes_are_found_and_the_best_comes_first() {
-        let ipv4 = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\neth1 00000000 010200C0 \
-                    0003 0 0 600 00000000 0 0 0\neth0 00000000 020200C0 0003 0 0 100 00000000 0 0 0\neth0 000200C0 \
-                    00000000 0001 0 0 0 00FFFFFF 0 0 0\n";
+        let ipv4 = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
+                    eth1 00000000 010200C0 0003 0 0 600 00000000 0 0 0\n\
+                    eth0 00000000 020200C0 0003 0 0 100 00000000 0 0 0\n\
+                    eth0 000200C0 00000000 0001 0 0 0 00FFFFFF 0 0 0\n";
         let (any, gateway) = ("00000000000000000000000000000000", "fe800000000000000000000000000001");
         let ipv6 = format!(
-            "{any} 00 {any} 00 {gateway} 00000400 00000002 00000000 00000003 eth0\n{any} 00 {any} 00 {any} ffffffff \
-             00000001 00000000 00200200 lo\nfd000000000000000000000000000000 40 {any} 00 {any} 00000100 00000001 \
-             00000000 00000001 eth0\n"
+            "{any} 00 {any} 00 {gateway} 00000400 00000002 00000000 00000003 eth0\n\
+             {any} 00 {any} 00 {any} ffffffff 00000001 00000000 00200200 lo\n\
+             fd000000000000000000000000000000 40 {any} 00 {any} 00000100 00000001 00000000 00000001 eth0\n"
         );
         let found: Vec<String> =
             defaults(ipv4, &ipv6).iter().map(|it| format!("{} {} {}", it.interface, it.gateway, it.metric)).collect();

@@ -31,8 +31,8 @@ pub enum ClaimError {
     },
     /// This node's pods already have their files in another directory.
     #[error(
-        "this node's pods keep their files in {0}; set --root-dir to it, or stop the containers with `seaworthy reset \
-         --data-dir`"
+        "this node's pods keep their files in {0}; set --root-dir to it, or stop the containers with \
+         `seaworthy reset --data-dir`"
     )]
     Elsewhere(String),
     /// Reading or writing a file failed.

@@ -250,11 +250,10 @@ mod tests {
     fn the_defaults_are_those_of_kubernetes() {
         // From `--help` of kube-controller-manager and kube-apiserver.
         let kubernetes = "--node-monitor-grace-period=50s --node-startup-grace-period=1m0s --node-monitor-period=5s \
-                          --node-eviction-rate=0.1 --secondary-node-eviction-rate=0.01 \
-                          --large-cluster-size-threshold=50 --unhealthy-zone-threshold=0.55 \
-                          --default-not-ready-toleration-seconds=300 --default-unreachable-toleration-seconds=300 \
-                          --leader-elect-lease-duration=15s --leader-elect-renew-deadline=10s \
-                          --leader-elect-retry-period=2s";
+            --node-eviction-rate=0.1 --secondary-node-eviction-rate=0.01 --large-cluster-size-threshold=50 \
+            --unhealthy-zone-threshold=0.55 --default-not-ready-toleration-seconds=300 \
+            --default-unreachable-toleration-seconds=300 --leader-elect-lease-duration=15s \
+            --leader-elect-renew-deadline=10s --leader-elect-retry-period=2s";
         assert!(parse(kubernetes).unwrap().has_same_timeouts(&Failover::default()));
     }
 

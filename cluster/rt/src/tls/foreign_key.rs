@@ -91,11 +91,11 @@ mod tests {
     fn verifies_an_rsa_signature_by_openssl() {
         // `openssl rsa -noout -modulus`, and `openssl dgst -sha256 -sign` of the message.
         let n = "c7db698ad4cad393d1e3b56e9d94375b958ec48b1ab61feb9ee043f82b89223dcdd333e1393cdd7bc3ea3d6e9d16f0b0a5ba \
-                 fc72d3ae72d3ed07dfdb1a11e481412382d6736cff2aed19156232b61ede52b481ca97e0803df8dfd218ac2612e4faaab49a \
-                 a267945a2fa8b2a87870fa868de200170b545e2ec96236a29eddfbf9b97ce79b98f5a1d567f8468facf1d2b89115b2db6a03 \
-                 2159c33af77672abc0cd36b55396580a9439780d7541305d048dbd66eb69455a93b4d4e0f6b21ab864ad8eba4a062307ad73 \
-                 7de9df2d1e5d3ed7202d44e8b62e1cd80f89dfefb8e8ee9e4fa87ab1a13e6bc78b4ca0f7b7e72c4ddbc34ce535b1f7170365 \
-                 24b2ab296b85";
+        fc72d3ae72d3ed07dfdb1a11e481412382d6736cff2aed19156232b61ede52b481ca97e0803df8dfd218ac2612e4faaab49a \
+        a267945a2fa8b2a87870fa868de200170b545e2ec96236a29eddfbf9b97ce79b98f5a1d567f8468facf1d2b89115b2db6a03 \
+        2159c33af77672abc0cd36b55396580a9439780d7541305d048dbd66eb69455a93b4d4e0f6b21ab864ad8eba4a062307ad73 \
+        7de9df2d1e5d3ed7202d44e8b62e1cd80f89dfefb8e8ee9e4fa87ab1a13e6bc78b4ca0f7b7e72c4ddbc34ce535b1f7170365 \
+        24b2ab296b85";
         let signature = "a63a9895fed55fc0cd768895b278b4c51b61c55a5d7ae903cff85ca13a9bd8e9f16453852519ac51bffaf46e\
              1d845c851722 \
              f118fe33f9e13986fba23088a826062f40315bfa302261e169e921ee46856cfc6091bb6bae95771976b625eee2bca96fbea2 \

@@ -1,6 +1,6 @@
 //! Credentials: the certificate authority, the shared keys and their files, join tokens and kubeconfigs.
 //!
-//! Servers and agents both use these. The rotation of keys on running servers is in [`crate::keys`].
+//! Servers and agents both use these. The rotation of keys on running servers is in [`crate::server::keys`].
 
 pub(crate) mod disk;
 pub(crate) mod identity;

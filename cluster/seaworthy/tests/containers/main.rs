@@ -65,10 +65,10 @@ fn running_containers_survive_a_restart() {
     let cluster = Cluster::alone("restarts", 203);
     cluster.check("kubectl run web --image=busybox:1 --port=8080 -- httpd -f -p 8080");
     cluster.check("kubectl wait --for=condition=Ready pod/web --timeout=60s");
-    let columns = "kubectl get pod web --no-headers -o \
-                   custom-columns='ID:.status.containerStatuses[0].containerID,RESTARTS:.status.containerStatuses[0].\
-                   restartCount,STARTED:.status.containerStatuses[0].state.running.startedAt,IP:.status.podIP,READY:.\
-                   status.conditions[?(@.type==\"Ready\")].lastTransitionTime'";
+    let columns = "kubectl get pod web --no-headers -o custom-columns='\
+                   ID:.status.containerStatuses[0].containerID,RESTARTS:.status.containerStatuses[0].restartCount,\
+                   STARTED:.status.containerStatuses[0].state.running.startedAt,IP:.status.podIP,\
+                   READY:.status.conditions[?(@.type==\"Ready\")].lastTransitionTime'";
     let before = cluster.check(columns);
     assert!(before.contains(" 0 "), "{before}");
     for _ in 0..2 {

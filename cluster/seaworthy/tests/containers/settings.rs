@@ -39,10 +39,10 @@ providers:
     requiredServiceAccountAnnotationKeys: [role]
 "#;
 
-const FLAGS: &str = "--containerd-config containerd.toml --image-credential-provider-config providers.yaml \
-                     --image-credential-provider-bin-dir . --node-label disk=ssd --node-taint spot:PreferNoSchedule \
-                     --provider-id test:///1 --node-external-ip 192.0.2.7 --node-setting maxPods=30 --node-setting \
-                     podPidsLimit=100 --node-setting allowedUnsafeSysctls=net.core.*";
+const FLAGS: &str = "--containerd-config containerd.toml \
+    --image-credential-provider-config providers.yaml --image-credential-provider-bin-dir . \
+    --node-label disk=ssd --node-taint spot:PreferNoSchedule --provider-id test:///1 --node-external-ip 192.0.2.7 \
+    --node-setting maxPods=30 --node-setting podPidsLimit=100 --node-setting allowedUnsafeSysctls=net.core.*";
 
 #[test]
 #[ignore = "needs root, containerd and kubectl"]

@@ -58,9 +58,10 @@ fn the_cluster_resumes_with_all_state_after_a_kill() {
     let mut cluster = Cluster::start("killed");
     cluster.check("kubectl create deployment web --image=nginx --replicas=3");
     cluster.check("kubectl rollout status deployment/web --timeout=60s");
-    let columns = "kubectl get pods --no-headers -o \
-                   custom-columns=UID:.metadata.uid,ID:.status.containerStatuses[0].containerID,RESTARTS:.status.\
-                   containerStatuses[0].restartCount,STARTED:.status.containerStatuses[0].state.running.startedAt";
+    let columns = "kubectl get pods --no-headers -o custom-columns=\
+                   UID:.metadata.uid,ID:.status.containerStatuses[0].containerID,\
+                   RESTARTS:.status.containerStatuses[0].restartCount,\
+                   STARTED:.status.containerStatuses[0].state.running.startedAt";
     let before = cluster.check(columns);
     assert_eq!(before.lines().filter(|line| line.contains(" 0 ")).count(), 3, "{before}");
     for _ in 0..3 {

@@ -103,8 +103,8 @@ fn shares(output: &str) -> BTreeMap<&str, u32> {
 fn run_far_pod(cluster: &Cluster, node: &str) {
     cluster.check(&format!(
         "kubectl run far --image=busybox:1 --labels=app=web \
-         --overrides='{{\"spec\":{{\"nodeName\":\"{node}\",\"terminationGracePeriodSeconds\":0}}}}' -- sh -c 'mkdir \
-         /www; hostname >/www/index.html; exec httpd -f -p 80 -h /www'"
+         --overrides='{{\"spec\":{{\"nodeName\":\"{node}\",\"terminationGracePeriodSeconds\":0}}}}' \
+         -- sh -c 'mkdir /www; hostname >/www/index.html; exec httpd -f -p 80 -h /www'"
     ));
     cluster.check("kubectl wait --for=condition=Ready pod --all --timeout=60s");
 }

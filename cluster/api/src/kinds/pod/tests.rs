@@ -442,10 +442,9 @@ fn only_a_few_fields_of_a_pod_may_change() {
     assert_eq!((&changed["metadata"]["generation"], &changed["status"]["phase"]), (&json!(2), &json!("Pending")));
     let labeled = change(&stored, None, |new| new["metadata"]["labels"] = json!({"a": "b"})).unwrap();
     assert_eq!(labeled["metadata"]["generation"], 1);
-    let allowed = "spec: Forbidden: pod updates may not change fields other than \
-                   `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.\
-                   tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow \
-                   it to be set to 1 if it was previously negative)";
+    let allowed = "spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,\
+        `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
+        tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
     assert_eq!(wrong(change(&stored, None, |new| new["spec"]["nodeName"] = "n".into())), allowed);
     assert_eq!(wrong(change(&stored, None, |new| new["spec"]["terminationGracePeriodSeconds"] = 1.into())), allowed);
     assert_eq!(wrong(change(&stored, None, |new| new["spec"]["hostNetwork"] = false.into())), "ok");

@@ -7,11 +7,10 @@ use crate::field::{Errors, Path, SPEC, STATUS, list, shown, text};
 use crate::names;
 use std::collections::BTreeSet;
 
-const IMMUTABLE_SPEC_MESSAGE: &str = "pod updates may not change fields other than \
-                                      `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.\
-                                      activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
-                                      tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if \
-                                      it was previously negative)";
+const IMMUTABLE_SPEC_MESSAGE: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
+                          `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,\
+                          `spec.tolerations` (only additions to existing tolerations),\
+                          `spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
 /// Validates an update of the pod.
 pub(super) fn validate(new: &Pod, old: &Pod, errors: &mut Errors) {

@@ -77,9 +77,9 @@ impl Provider {
         }
         match verified {
             Ok(claims) => self.config.user(&claims, now),
-            Err(Unverified::UnknownKey) => {
-                Err("oidc: verify token: failed to verify signature: failed to verify id token signature".to_owned())
-            }
+            Err(Unverified::UnknownKey) => Err("oidc: verify token: failed to verify signature: failed to verify id \
+                                                token signature"
+                .to_owned()),
             Err(Unverified::Refused(why)) => Err(why),
         }
     }

@@ -177,9 +177,12 @@ mod tests {
     use super::*;
     use expect_test::{Expect, expect};
 
-    const LOG: &str = "2016-10-06T00:17:09.1Z stdout F one\n2016-10-06T00:17:10Z stderr P two \
-                       \nnonsense\n2016-10-06T00:17:10.000000001Z stderr F \
-                       halves\n2016-10-06T02:17:11.123456789+02:00 stdout F:x \n2016-10-06T00:17:12Z stdout F no end";
+    const LOG: &str = "2016-10-06T00:17:09.1Z stdout F one\n\
+        2016-10-06T00:17:10Z stderr P two \n\
+        nonsense\n\
+        2016-10-06T00:17:10.000000001Z stderr F halves\n\
+        2016-10-06T02:17:11.123456789+02:00 stdout F:x \n\
+        2016-10-06T00:17:12Z stdout F no end";
 
     /// Checks the selected text for every way of splitting the log into chunks.
     fn check(options: &Options, expected: Expect) {

@@ -71,8 +71,8 @@ impl Tail {
 mod tests {
     use super::*;
 
-    const LOG: &str = "1970-01-01T00:00:00Z stdout F one\n1970-01-01T00:00:00Z stdout P two \
-                       \nnonsense\n1970-01-01T00:00:00Z stdout F halves\n1970-01-01T00:00:00Z stdout F three\n";
+    const LOG: &str = "1970-01-01T00:00:00Z stdout F one\n1970-01-01T00:00:00Z stdout P two \nnonsense\n\
+        1970-01-01T00:00:00Z stdout F halves\n1970-01-01T00:00:00Z stdout F three\n";
 
     /// Checks the last lines for every way of splitting the log into chunks.
     fn check(log: &str, wanted: u64, expected: &str) {

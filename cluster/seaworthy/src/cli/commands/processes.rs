@@ -314,9 +314,9 @@ mod tests {
     #[test]
     fn all_settings_can_come_from_a_file() {
         let config = server(
-            "name = \"s1\"\nserver = [\"s1=a:1,a:2\", \"s2=b:1,b:2\"]\npod-cidr = \
-             \"127.9.0.0/16\"\nmax-requests-inflight = \"80\"\nenable-admission-plugins = \
-             \"NodeRestriction,OwnerReferencesPermissionEnforcement\"\n",
+            "name = \"s1\"\nserver = [\"s1=a:1,a:2\", \"s2=b:1,b:2\"]\npod-cidr = \"127.9.0.0/16\"\n\
+                             max-requests-inflight = \"80\"\n\
+                             enable-admission-plugins = \"NodeRestriction,OwnerReferencesPermissionEnforcement\"\n",
         );
         let config = config.unwrap();
         assert_eq!(config.options.max_requests_in_flight, Some(80));

@@ -198,10 +198,10 @@ fn outcome(kind: KeyKind, phase: Phase) -> &'static str {
              member list`, and rotate them too."
         }
         (KeyKind::AgentToken, _) => {
-            "The agent token is replaced. The new one is in DATA-DIR/agent-token on each server.\nOlder snapshots need \
-             the server token of their time, and restoring one brings the old agent token back.\nNodes that have \
-             joined keep working. If the old token has leaked, shut unknown nodes out with `seaworthy node revoke`, \
-             and change the Secrets of their pods."
+            "The agent token is replaced. The new one is in DATA-DIR/agent-token on each server.\n\
+             Older snapshots need the server token of their time, and restoring one brings the old agent token back.\n\
+             Nodes that have joined keep working. If the old token has leaked, shut unknown nodes out with \
+             `seaworthy node revoke`, and change the Secrets of their pods."
         }
         (KeyKind::AdminToken, _) => {
             "The administrator's token is replaced. Copy the kubeconfig from a server again.\nOlder snapshots need the \
@@ -209,15 +209,15 @@ fn outcome(kind: KeyKind, phase: Phase) -> &'static str {
              token has leaked, so have all Secrets and all other keys: rotate them too, and check the role bindings."
         }
         (KeyKind::EncryptionKey, _) => {
-            "All Secrets are encrypted with a new key, and no older key is kept.\nOlder snapshots carry their own \
-             keys. If you back up the key file separately, do so again now."
+            "All Secrets are encrypted with a new key, and no older key is kept.\n\
+             Older snapshots carry their own keys. If you back up the key file separately, do so again now."
         }
         (KeyKind::Authority, Phase::Trusting) => {
             "All servers trust a new authority besides the old one. Nodes and pods follow by themselves."
         }
         (KeyKind::Authority, Phase::Switched) => {
-            "The new authority signs certificates, and the old one still works.\nHand out new kubeconfigs now, and \
-             restart the pods that use the API."
+            "The new authority signs certificates, and the old one still works.\n\
+             Hand out new kubeconfigs now, and restart the pods that use the API."
         }
         (KeyKind::Authority, Phase::Settled) => {
             "The old authority is retired, and both join tokens are replaced. Copy server-token and agent-token again, \

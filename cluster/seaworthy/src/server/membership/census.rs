@@ -95,8 +95,8 @@ impl Census {
             }),
             Probed::Closed { why, is_ready } => {
                 let seen = format!(
-                    "runs at {address} but cannot be asked ({why}). It may be of this cluster, after a rotation of \
-                     the certificate authority"
+                    "runs at {address} but cannot be asked ({why}). It may be of this cluster, after a rotation of the \
+                     certificate authority"
                 );
                 Some(if *is_ready {
                     (2, Obstacle::Running(format!("a server with a leader {seen}")))

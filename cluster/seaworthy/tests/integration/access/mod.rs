@@ -217,8 +217,8 @@ async fn impersonate(up: &Up, tls: &ClientTls, token: &str, row: &Row, (method, 
     let groups: String = groups.iter().map(|group| format!("Impersonate-Group: {group}\r\n")).collect();
     let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nAuthorization: Bearer \
-         {token}\r\nImpersonate-User: {user}\r\n{groups}Content-Type: {kind}\r\nContent-Length: 2\r\n\r\n{{}}"
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nAuthorization: Bearer {token}\r\n\
+         Impersonate-User: {user}\r\n{groups}Content-Type: {kind}\r\nContent-Length: 2\r\n\r\n{{}}"
     );
     let mut stream = TcpStream::connect_secured(&address, tls).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
