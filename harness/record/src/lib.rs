@@ -26,7 +26,6 @@ mod habit;
 mod history;
 mod membership;
 mod operations;
-mod operator;
 mod outage;
 mod reads;
 mod scenario;
@@ -48,7 +47,6 @@ pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED
 pub use history::*;
 pub use membership::*;
 pub use operations::*;
-pub use operator::{OperatorOrders, StrikeKind};
 pub use outage::{Outage, Recovery};
 pub use reads::*;
 pub use scenario::{Base, ScenarioError, parse_scenario, read_scenario};
