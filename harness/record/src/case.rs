@@ -1,8 +1,8 @@
-//! A trial in a file that people read and edit, such as a failing trial after shrinking.
+//! An editable file that describes one trial, such as a failing trial after shrinking.
 //!
-//! The file is TOML and holds everything that the trial is made of. It needs neither a build nor a record, and it stays
-//! the same when the scenario that it came from changes. The trial is only guaranteed to run the same way with the
-//! sources that it was shrunk with.
+//! The file is TOML and contains all inputs of the trial. It needs neither a build nor a record, and is unaffected by
+//! changes to the scenario that it came from. The trial is only guaranteed to be reproducible with the sources that it
+//! was shrunk with.
 
 use crate::Config;
 use faults::{Fault, Schedule};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Version of the case format. A reader refuses every other one.
+/// Version of the case format. Readers reject other versions.
 pub const CASE_FORMAT: u32 = 1;
 
 /// A trial whose configuration and faults are given instead of drawn.
@@ -26,7 +26,7 @@ pub struct Case {
     pub seed: u64,
     /// Seed of the order in which ready tasks run.
     pub executor_seed: u64,
-    /// Has no effect. Files of earlier releases have it.
+    /// Ignored. Accepted for compatibility with files from earlier releases.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub twin: bool,
     pub config: Config,
@@ -34,7 +34,7 @@ pub struct Case {
     pub faults: Vec<Fault>,
 }
 
-/// The reason why a case cannot be used. Its text is one sentence that says what to do.
+/// An error reading a case. The message is one sentence that suggests a fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaseError {
     /// The file does not exist or is not readable.
@@ -80,10 +80,10 @@ impl Case {
         crate::file::write_whole(path, format!("{head}{text}").as_bytes())
     }
 
-    /// Reads a case that [`Case::write`] wrote or that somebody edited.
+    /// Reads a case that was written by [`Case::write`] or edited by hand.
     ///
     /// # Errors
-    /// Returns the reason in one sentence that says what to do.
+    /// Fails if the file is unreadable, invalid or of another format version.
     pub fn read(path: &Path) -> Result<Self, CaseError> {
         let text = fs::read_to_string(path)
             .map_err(|error| CaseError::Unreadable { path: path.to_owned(), error: error.to_string() })?;
@@ -164,14 +164,14 @@ mod tests {
         }
     }
 
-    fn refused(text: &str) -> String {
+    fn parse_error(text: &str) -> String {
         let error = Case::parse(Path::new("c.toml"), text).expect_err("is refused").to_string();
         assert!(!error.contains('\n'), "one line: {error}");
         error
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn case_round_trips() {
         let path = std::env::temp_dir().join(format!("seaworthy-case-{}.toml", std::process::id()));
         case().write(&path).unwrap();
         let text = fs::read_to_string(&path).unwrap();
@@ -183,21 +183,23 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_line() {
+    fn errors_include_the_line_number() {
         let text = toml::to_string(&case()).unwrap();
-        let error = refused(&text.replace("kind = \"kill\"", "kind = \"kil\""));
+        let error = parse_error(&text.replace("kind = \"kill\"", "kind = \"kil\""));
         let line = text.lines().position(|line| line == "kind = \"kill\"").unwrap() + 1;
         assert!(
             error.starts_with(&format!("c.toml is no trial that can be run: line {line}: unknown variant `kil`")),
             "{error}"
         );
-        assert!(refused(&text.replace("twin = true", "twins = true")).contains("unknown field `twins`"));
-        assert!(refused("hello").contains("line 1"));
+        assert!(parse_error(&text.replace("twin = true", "twins = true")).contains("unknown field `twins`"));
+        assert!(parse_error("hello").contains("line 1"));
         assert!(
-            refused(&text.replace("format = 1", "format = 9")).contains("has format 9 but this build reads format 1")
+            parse_error(&text.replace("format = 1", "format = 9"))
+                .contains("has format 9 but this build reads format 1")
         );
         assert!(
-            refused("format = 9\na_form = \"of the future\"").contains("has format 9 but this build reads format 1")
+            parse_error("format = 9\na_form = \"of the future\"")
+                .contains("has format 9 but this build reads format 1")
         );
         let missing = Case::read(Path::new("/nonexistent/c.toml")).expect_err("is not there").to_string();
         assert!(missing.starts_with("cannot read /nonexistent/c.toml: "), "{missing}");

@@ -1,4 +1,4 @@
-//! The true history and final state of a simulated cloud, whatever its responses said.
+//! The actual history and final state of a simulated cloud, regardless of what its API reported.
 
 use faults::Ns;
 use serde::{Deserialize, Serialize};
@@ -14,9 +14,9 @@ pub const FOREIGN_VOLUME: &str = "vol-stranger";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CloudHistory {
-    /// Everything that the cluster has had, by ID.
+    /// All resources that the cluster has ever owned, by ID.
     pub resources: BTreeMap<String, CloudResource>,
-    /// Number of requests for changes.
+    /// Number of mutating requests.
     pub changes: u64,
     /// Time and description of the requests that named a resource without the cluster's tag.
     pub foreign_changes: Vec<(Ns, String)>,
@@ -32,28 +32,28 @@ pub struct CloudHistory {
     pub mounted_gib: BTreeMap<String, u64>,
     /// Time, volume and node of each completed attachment.
     pub attachments: Vec<(Ns, String, u32)>,
-    /// The times at which the lasting quota of vCPUs refused a launch.
+    /// The times at which the permanent vCPU quota rejected a launch.
     pub quota_refusals: Vec<Ns>,
     /// The quota of targets in a load balancer.
     pub max_targets: Option<usize>,
     /// The time of each spot notice, by node.
     pub noticed: BTreeMap<u32, Ns>,
     pub lost_connections: Vec<LostConnections>,
-    /// The nodes at the end that their groups would not launch again.
+    /// The nodes at the end that no longer match what their groups launch.
     pub outdated: BTreeSet<u32>,
     /// The groups at the end that are suspended, and those below their minimum.
     pub suspended: BTreeSet<String>,
     pub undersized: BTreeSet<String>,
-    /// The problems that the controllers give `seaworthy status` at the end.
+    /// The problems that the controllers report to `seaworthy status` at the end.
     pub problems: Vec<String>,
 }
 
-/// A machine that began to shut down, on request or after a spot notice, while a load balancer sent to it.
+/// A machine that began to shut down, on request or after a spot notice, while a load balancer still sent it traffic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostConnections {
     pub at_ns: Ns,
     pub node: u32,
-    /// The target group, or the Auto Scaling group for its own.
+    /// The target group, or the Auto Scaling group if the target group is its own.
     pub sender: String,
 }
 
@@ -77,12 +77,12 @@ pub enum CloudKind {
     SecurityGroup,
 }
 
-/// The traffic that a load balancer passes.
+/// The forwarding configuration of a load balancer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CloudBalancer {
     pub internal: bool,
-    /// True if a port hands on the addresses of clients.
+    /// True if a port preserves client addresses.
     pub preserves_clients: bool,
     /// True unless its security group admits the ICMP messages of path MTU discovery from everywhere.
     pub drops_icmp: bool,

@@ -1,5 +1,5 @@
-//! Observations of an orchestrator in a trial: its containers and nodes, the requests of its users, the answers of its
-//! Services, and the state of its processes at the end.
+//! Observations of an orchestrator in a trial: its containers and nodes, user requests, responses from Services, and
+//! the final state of its processes.
 //!
 //! API objects are not here. Every change of an object is a change of a key below `/registry/` in
 //! [`Observation::Applied`](crate::Observation::Applied), whose value is the object as stored.
@@ -15,13 +15,13 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 pub struct Cluster {
     /// Number of machines that run pods.
     pub nodes: u32,
-    /// Number of zones. Nodes are assigned to them in turn.
+    /// Number of zones. Nodes are assigned to them round-robin.
     pub zones: u32,
     /// Number of Deployments that users keep changing. Each has a Service, and some have a PodDisruptionBudget.
     pub apps: u32,
     /// Maximum number of replicas of all Deployments together.
     pub pods: u32,
-    /// Writes of users per thousand simulated seconds.
+    /// User writes per thousand simulated seconds.
     pub writes_per_ks: u32,
     /// Calls to Services per simulated second.
     pub calls_per_s: u32,
@@ -46,9 +46,9 @@ pub struct ClusterHistory {
     pub calls: Vec<Call>,
     /// State of the processes at the end of the trial.
     pub end: EndState,
-    /// Requests that all API servers answered, for each simulated second since the trial began.
+    /// Number of requests served by all API servers in each simulated second of the trial.
     pub requests: Vec<u64>,
-    /// Conformance tests that ran, in the order in which they ended.
+    /// Conformance tests that ran, in order of completion.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tests: Vec<TestRun>,
     /// Events of the storage system, in order of time. Their times are exact.
@@ -60,7 +60,7 @@ pub struct ClusterHistory {
     /// Rules for Services that nodes lost other than by a reboot, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed_rules: Vec<RemovedRule>,
-    /// Changes of the nodes to which each node leads the connections of Services, in order of time.
+    /// Changes in the set of nodes to which each node routes Service connections, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Routes>,
     /// Samples of the ConfigMaps and Secrets that containers saw, in order of time.
@@ -69,19 +69,19 @@ pub struct ClusterHistory {
     /// Audits of the leading controllers and schedulers, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub audits: Vec<Audit>,
-    /// Writes of Secrets whose stored form can be judged, in order of time.
+    /// Writes of Secrets whose stored form can be checked, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<StoredSecret>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloud: Option<CloudHistory>,
 }
 
-/// The other nodes, as one node treats them from a time on.
+/// One node's routing to the other nodes, from a given time on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Routes {
     pub at_ns: Ns,
     pub node: u32,
-    /// The nodes to which its kernel leads some connections of a Service, but not all.
+    /// The nodes to which its kernel routes some, but not all, connections of a Service.
     pub shared: Vec<u32>,
     /// The nodes that its proxy has decided to avoid.
     pub avoided: Vec<u32>,
@@ -105,26 +105,26 @@ pub struct Audit {
     pub member: u32,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overlooked: Vec<Overlooked>,
-    /// For each component that leads, the resource whose cache is oldest, and the revision of that cache.
+    /// For each leading component, the resource with the oldest cache, and the revision of that cache.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub oldest_caches: BTreeMap<String, (String, i64)>,
 }
 
-/// Work that a new component would do at once, and that the running one has not queued.
+/// Work that a freshly started component would do immediately, but that the running one has not queued.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overlooked {
     pub component: String,
     pub key: String,
-    /// The first thing to do.
+    /// Description of the first action.
     pub work: String,
-    /// Key in the store of the object to write, and the revision up to which the component knows its changes.
+    /// Store key of the object to write, and the revision up to which the component has seen its changes.
     #[serde(default)]
     pub target: Option<(String, i64)>,
-    /// Time until a timer brings up the key anyway, if one does.
+    /// Time until a timer requeues the key, if one is set.
     pub due_in_ns: Option<Ns>,
 }
 
-/// The end of a node's rule for an address of a Service.
+/// The removal of a node's rule for a Service address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedRule {
     /// Time of the first sample without the rule.
@@ -133,7 +133,7 @@ pub struct RemovedRule {
     pub address: SocketAddr,
 }
 
-/// Something that really happened to a volume on a node.
+/// An event that actually occurred to a volume on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeEvent {
     pub at_ns: Ns,
@@ -152,7 +152,7 @@ pub enum VolumeChange {
     Staged,
     /// The node unmounted it, or was rebooted.
     Unstaged,
-    /// The volume left the folder of a pod.
+    /// The volume was unmounted from a pod's directory.
     Unmounted {
         pod_uid: String,
     },
@@ -176,7 +176,7 @@ pub struct TestRun {
 /// An event that the harness observed directly.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ClusterEvent {
-    /// A container really started.
+    /// A container actually started.
     Started(Container),
     /// A container was sent SIGTERM or SIGKILL.
     Signalled {
@@ -184,23 +184,23 @@ pub enum ClusterEvent {
         /// True for SIGKILL, false for SIGTERM.
         kill: bool,
     },
-    /// A container really exited.
+    /// A container actually exited.
     Exited { container: Container, code: i32 },
-    /// A node lost its containers, because its power failed or the container runtime that held them did.
+    /// A node lost its containers because of a power loss or a failure of the container runtime.
     NodeDown {
         at_ns: Ns,
         node: u32,
         /// True if the node also lost its disk.
         wiped: bool,
     },
-    /// A node agent's process started or ended.
+    /// A node agent's process started or exited.
     Agent {
         at_ns: Ns,
         node: u32,
-        /// True if the process started, false if it ended.
+        /// True if the process started, false if it exited.
         up: bool,
     },
-    /// A process started or ceased to believe that it leads a group of controllers.
+    /// A process started or stopped considering itself the leader of a group of controllers.
     Elected {
         at_ns: Ns,
         /// Host number of the control plane.
@@ -209,7 +209,7 @@ pub enum ClusterEvent {
         lease: String,
         /// `spec.leaseTransitions` of the Lease during this leadership.
         epoch: i64,
-        /// True if the process believes from now on that it leads.
+        /// True if the process now considers itself the leader.
         leads: bool,
     },
     /// A leader started one write of a plan.
@@ -222,8 +222,8 @@ pub enum ClusterEvent {
         /// Key of the plan: `namespace/name`, or another form that the controller uses for its keys.
         key: String,
     },
-    /// A member of the store has compacted its history. Where this is only seen some time later, there is an event for
-    /// each revision that may have been the first to remain.
+    /// A store member compacted its history. If the compaction is observed late, there is one event for each revision
+    /// that may have been the first to remain.
     Compacts {
         at_ns: Ns,
         /// First revision that remains after the compaction.
@@ -261,7 +261,7 @@ pub struct Container {
     pub name: String,
     /// Id that the runtime gave to this instance of the container.
     pub id: String,
-    /// The address with which it runs. Only starts in a simulator have one.
+    /// The container's IP address. Only set for starts in a simulator.
     #[serde(default)]
     pub address: Option<IpAddr>,
 }
@@ -271,7 +271,7 @@ pub struct Container {
 pub struct UserWrite {
     /// Time at which the request was sent.
     pub invoked_ns: Ns,
-    /// Time at which the answer arrived or the user gave up.
+    /// Time at which the response arrived or the user gave up.
     pub completed_ns: Ns,
     /// Name of the action: `scale`, `roll`, `create`, `delete`, `evict`, `cordon`, ...
     pub what: String,
@@ -280,12 +280,12 @@ pub struct UserWrite {
     pub outcome: Answer,
 }
 
-/// The API's answer to a write request.
+/// The API's response to a write request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Answer {
     /// The write succeeded.
     Ok {
-        /// The object's `resourceVersion` after the write. 0 if the answer has none.
+        /// The object's `resourceVersion` after the write. 0 if the response has none.
         resource_version: i64,
     },
     /// The request was refused and had no effect.
@@ -295,28 +295,28 @@ pub enum Answer {
         /// The `reason` of the API's status.
         reason: String,
     },
-    /// No answer arrived. The write may have happened, may still happen, or may never happen.
+    /// No response arrived. The write may have happened, may still happen, or may never happen.
     Unknown {
         /// Error that the client saw.
         why: String,
     },
 }
 
-/// A client's call to a Service, to a pod, or to an API server in the name of a guest.
+/// A client's call to a Service, to a pod, or to an API server as a guest user.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Call {
     /// Time at which the call was made.
     pub invoked_ns: Ns,
-    /// Time at which the answer arrived or the client gave up.
+    /// Time at which the response arrived or the client gave up.
     pub completed_ns: Ns,
     /// Number of the client host.
     pub client: u32,
     pub to: Callee,
-    /// UID of the pod that answered, or the error.
+    /// UID of the pod that responded, or the error.
     pub answer: Result<String, String>,
 }
 
-/// What a client calls.
+/// The destination of a [`Call`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Callee {
     Service {
@@ -327,16 +327,16 @@ pub enum Callee {
     },
     /// A pod, at its own address.
     Pod { uid: String },
-    /// An API server, from which a guest wants to read the ConfigMaps of a namespace. The answer is `Ok` if it may, and
-    /// otherwise the refusal.
+    /// An API server, from which a guest user tries to read the ConfigMaps of a namespace. The result is `Ok` if access
+    /// is allowed, and otherwise the error.
     Api {
-        /// Name of the guest, who has only the rights that somebody gives and takes away during the trial.
+        /// Name of the guest user, whose only permissions are those granted and revoked during the trial.
         guest: String,
         namespace: String,
         /// Number of the server.
         member: u32,
     },
-    /// An API server, to which a program shows the token of a service account. The answer is `Ok` if the server knows it.
+    /// An API server, called with a service account token. The result is `Ok` if the server accepts the token.
     Known {
         token: IssuedToken,
         /// Number of the server.
@@ -347,7 +347,7 @@ pub enum Callee {
 /// A token of a service account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IssuedToken {
-    /// The pod or the account with which the token ends, as `pods/NAMESPACE/NAME` or `serviceaccounts/NAMESPACE/NAME`.
+    /// The pod or account that the token is bound to, as `pods/NAMESPACE/NAME` or `serviceaccounts/NAMESPACE/NAME`.
     pub object: String,
     /// Its UID; empty if there is only one object of that name in a trial.
     pub uid: String,
@@ -358,10 +358,10 @@ pub struct IssuedToken {
     pub seconds: u32,
 }
 
-/// Shortest lifetime of tokens in trials, so that they end during a fault.
+/// Minimum token lifetime in trials. Short, so that tokens expire during a fault.
 pub const TOKEN_SECONDS: u32 = 8;
 
-/// Maximum difference between servers' clocks that tokens allow in trials.
+/// Maximum clock skew between servers that token validation allows in trials.
 pub const TOKEN_LEEWAY_SECONDS: u32 = 4;
 
 /// The verb of a [`UserWrite`] that deletes a pod without a grace period.
@@ -382,20 +382,20 @@ pub fn client_address(client: u32) -> IpAddr {
 pub struct EndState {
     /// Cache of each process that watches the API, by a name such as `s1/kube-controller-manager` or `n3/kubelet`.
     pub caches: BTreeMap<String, Cached>,
-    /// Number of requests that the running API servers had answered, by verb, resource and status code.
+    /// Number of requests that the running API servers had served, by verb, resource and status code.
     pub requests: BTreeMap<String, u64>,
     /// Proxy table of each node, by node number: the addresses of Services, as `ip:port`, with their backends in order.
     pub proxies: BTreeMap<u32, BTreeMap<String, Vec<String>>>,
     /// Largest length of each queue, and the longest time that a key in it had been due, in nanoseconds. The keys name
     /// the process and the queue. Sampled every few seconds during the whole trial.
     pub queues: BTreeMap<String, (u64, Ns)>,
-    /// Addresses of some pods, about which the nodes' filters were asked.
+    /// Addresses of the pods that were used to probe the nodes' filters.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub probed: BTreeSet<IpAddr>,
     /// For each of these addresses, those among them from which its node refuses connections to [`POD_PORT`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub refused: BTreeMap<IpAddr, BTreeSet<IpAddr>>,
-    /// UIDs of the pods that have a folder or a mount on each node, by node number.
+    /// UIDs of the pods that have a directory or a mount on each node, by node number.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pod_folders: BTreeMap<u32, BTreeSet<String>>,
 }

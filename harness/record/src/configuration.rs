@@ -1,11 +1,11 @@
-//! Observations of the containers that read ConfigMaps and Secrets, and the names on which their users, the harness and the
-//! checkers agree.
+//! Observations of the containers that read ConfigMaps and Secrets, and the names shared by the workload, the harness
+//! and the checkers.
 
 use crate::MapData;
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 
-/// Namespace of these containers' pods, and of what they read.
+/// Namespace of these containers' pods, and of the objects that they read.
 pub const READERS_NAMESPACE: &str = "fleet";
 
 /// Name of these containers.
@@ -37,7 +37,7 @@ impl Source {
         }
     }
 
-    /// Returns the resource of the object, as API paths have it.
+    /// Returns the object's resource name, as used in API paths.
     pub const fn resource(self) -> &'static str {
         match self {
             Source::Settings | Source::Release => "configmaps",

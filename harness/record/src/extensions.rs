@@ -1,5 +1,5 @@
-//! Observations of the clients that extend the API: appliers, users of a custom kind, webhooks, and readers of long lists.
-//! Also the names on which these clients and their checkers agree.
+//! Observations of the clients that extend the API: appliers, users of a custom kind, webhooks, and readers of long
+//! lists. Also defines the names shared by these clients and their checkers.
 
 use crate::{ApiRead, ApiWatch};
 use faults::Ns;
@@ -12,8 +12,8 @@ pub const EXTENSIONS_NAMESPACE: &str = "extensions";
 /// Name of the ConfigMap for which appliers compete.
 pub const CONTESTED_MAP: &str = "contested";
 
-/// The managers that compete for the replicas of a ReplicaSet. Each writes its own index: the first in an apply, the second
-/// through the subresource `scale`.
+/// The field managers that compete for the replicas of a ReplicaSet. Each writes its own index: the first with an
+/// apply, the second through the `scale` subresource.
 pub const SCALERS: [&str; 2] = ["helm", "autoscaler"];
 
 /// The label by which webhooks select ConfigMaps.
@@ -25,10 +25,10 @@ pub const CUSTOM_GROUP: &str = "sea.example.com";
 /// Prefix of the keys of boats, a custom kind, in the store.
 pub const BOAT_KEYS: &str = "/registry/sea.example.com/boats/";
 
-/// The annotation in which a writer repeats the length that it gives a boat. Conversions leave it alone.
+/// The annotation in which a writer stores a copy of the boat's length. Conversions do not change it.
 pub const SENT_LENGTH: &str = "sent-length";
 
-/// Returns the path of the length in a boat. `version` may have the group before it.
+/// Returns the field path of a boat's length. `version` may be prefixed with the group.
 pub fn length_path(version: &str) -> &'static [&'static str] {
     if version.ends_with("v1") { &["spec", "length"] } else { &["spec", "hull", "length"] }
 }
@@ -39,7 +39,7 @@ pub type MapData = BTreeMap<String, String>;
 /// The managers of each key in the `data` of a ConfigMap.
 pub type MapOwners = BTreeMap<String, BTreeSet<String>>;
 
-/// A request to the API or from it, with the time at which it ended.
+/// A request to or from the API, with its completion time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exchange {
     pub at_ns: Ns,
@@ -51,22 +51,22 @@ pub struct Exchange {
 pub enum Exchanged {
     /// A manager sent a write of [`CONTESTED_MAP`].
     Managed(ManagedWrite),
-    /// The API answered with the ReplicaSet for which [`SCALERS`] compete.
+    /// The API returned the ReplicaSet for which [`SCALERS`] compete.
     Scaled {
         replicas: u64,
         /// The managers of `spec.replicas`.
         owners: BTreeSet<String>,
     },
-    /// The API answered with a boat.
+    /// The API returned a boat.
     Boat {
         /// The version in the path of the request.
         version: String,
         /// The object as JSON.
         object: String,
     },
-    /// An admission webhook allowed a ConfigMap, in a valid answer.
+    /// An admission webhook allowed a ConfigMap with a valid response.
     Admitted {
-        /// Path of the webhook's URL, which no two states of a configuration share.
+        /// Path of the webhook's URL, which is unique to each version of the configuration.
         path: String,
         name: String,
         /// The data with the webhook's changes.
@@ -81,7 +81,7 @@ pub enum Exchanged {
     /// A client is about to delete one of the [`COUNTERS`](crate::COUNTERS) on a condition.
     Deletes {
         uid: String,
-        /// The `resourceVersion` that the object must have, or `None` if any will do.
+        /// The `resourceVersion` that the object must have, or `None` for any version.
         revision: Option<i64>,
     },
 }
@@ -91,14 +91,14 @@ pub enum Exchanged {
 pub struct ManagedWrite {
     pub manager: String,
     pub mode: WriteMode,
-    /// The keys that were sent. The one with the manager's name has a new value in each write, so that a stored state tells
-    /// which write made it. In a patch, an empty value stands for null.
+    /// The keys that were sent. The key named after the manager has a new value in each write, so that a stored state
+    /// identifies the write that produced it. In a patch, an empty value means null.
     pub data: MapData,
-    /// The owners according to the answer; `None` unless it was a success.
+    /// The owners according to the response; `None` unless the write succeeded.
     pub owners: Option<MapOwners>,
 }
 
-/// The way in which a [`ManagedWrite`] was sent.
+/// The request type of a [`ManagedWrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WriteMode {
     Apply,
@@ -130,7 +130,7 @@ pub struct ListPage {
 pub enum ListEnd {
     /// The last page had no continue token.
     Complete,
-    /// A server refused the token with this status code, which does not invite another attempt.
+    /// A server rejected the continue token with this non-retryable status code.
     Refused(u16),
     /// The client gave up.
     Abandoned,

@@ -1,7 +1,7 @@
 //! Records on disk: one JSON document each, written atomically.
 //!
-//! A record may be edited by hand, so it contains no checksums. A reader refuses only files that cannot be repeated:
-//! other files, truncated records, other format versions, and records of another build.
+//! A record may be edited by hand, so it contains no checksums. A reader rejects only files that cannot be replayed:
+//! files that are not records, truncated records, other format versions, and records of another build.
 
 use crate::{FORMAT, Record};
 use serde::Deserialize;
@@ -27,7 +27,7 @@ pub fn write_whole(path: &Path, document: &[u8]) -> io::Result<()> {
     let partial = partial(path);
     let written = write_synced(&partial, document).and_then(|()| fs::rename(&partial, path));
     if written.is_err() {
-        // The partial file is of no use. If removing it fails too, the first error is the one to report.
+        // Remove the partial file. If that fails too, report the first error.
         let _ = fs::remove_file(&partial);
     }
     written
@@ -36,14 +36,14 @@ pub fn write_whole(path: &Path, document: &[u8]) -> io::Result<()> {
 /// Reads the record at `path`. It must come from the build `build`, as in [`Record::build`].
 ///
 /// # Errors
-/// Returns the reason in one sentence that says what to do. The file is left as it is.
+/// Fails if the file is unreadable, invalid, or from another format version or build. The file is not modified.
 pub fn read(path: &Path, build: &str) -> Result<Record, ReadError> {
     let document =
         fs::read(path).map_err(|error| ReadError::Unreadable { path: path.to_owned(), error: error.to_string() })?;
     parse(path, build, &document)
 }
 
-/// The reason why a record cannot be used. Each is a user error, and its text is one sentence that says what to do.
+/// An error reading a record. All variants are user errors, with a one-sentence message that suggests a fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The file does not exist or is not readable.
@@ -70,9 +70,10 @@ pub enum ReadError {
         /// Format version in the file.
         found: u64,
     },
-    /// The record was written by a build from other sources, with which the same seed gives another trial.
+    /// The record was written by a build from different sources, where the same seed produces a different trial.
     #[error(
-        "{path} was written by build {found} and repeats only there, but this is build {own}; check out its sources, or run its seed anew"
+        "{path} was written by build {found} and repeats only there, but this is build {own}; check out its sources, \
+         or run its seed anew"
     )]
     OtherBuild {
         path: PathBuf,
@@ -94,7 +95,7 @@ fn parse(path: &Path, build: &str, document: &[u8]) -> Result<Record, ReadError>
     let corrupt = |error: serde_json::Error| ReadError::Corrupt { path: path.to_owned(), error: error.to_string() };
     let head: Head = match serde_json::from_slice(document) {
         Ok(head) => head,
-        Err(error) if begins_as_a_record(document) => return Err(corrupt(error)),
+        Err(error) if has_record_prefix(document) => return Err(corrupt(error)),
         Err(_) => {
             return Err(ReadError::Foreign { path: path.to_owned() });
         }
@@ -109,7 +110,7 @@ fn parse(path: &Path, build: &str, document: &[u8]) -> Result<Record, ReadError>
 }
 
 /// Returns whether the first key is `format`, with any indentation.
-fn begins_as_a_record(document: &[u8]) -> bool {
+fn has_record_prefix(document: &[u8]) -> bool {
     let tokens: Vec<u8> = document.iter().copied().filter(|b| !b.is_ascii_whitespace()).take(10).collect();
     tokens == b"{\"format\":"
 }
@@ -192,7 +193,7 @@ mod tests {
         }
     }
 
-    fn refused(document: &[u8]) -> String {
+    fn parse_error(document: &[u8]) -> String {
         let error = parse(Path::new("r.json"), "b1", document).expect_err("is refused").to_string();
         assert!(!error.contains('\n'), "one line: {error}");
         error
@@ -216,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn record_round_trips() {
         let dir = Scratch::new("again");
         let path = dir.0.join("17.json");
         write(&path, &record()).unwrap();
@@ -228,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_fails_leaves_nothing_behind() {
+    fn failed_write_leaves_no_temporary_file() {
         let dir = Scratch::new("fails");
         // A directory at the record's path makes the rename fail after everything has been written.
         fs::create_dir_all(dir.0.join("17.json/inside")).unwrap();
@@ -237,41 +238,41 @@ mod tests {
     }
 
     #[test]
-    fn a_record_edited_by_hand_is_read_however_it_is_indented() {
+    fn edited_record_is_read_with_any_indentation() {
         let document = serde_json::to_vec_pretty(&record()).unwrap();
         assert_eq!(parse(Path::new("r.json"), "b1", &document).unwrap().seed, u64::MAX);
-        assert!(begins_as_a_record(&document));
+        assert!(has_record_prefix(&document));
     }
 
     #[test]
-    fn other_files_are_refused_as_what_they_are() {
+    fn other_files_are_rejected_as_not_records() {
         for foreign in ["", "hello", "[1, 2]", "{}", "{\"name\": \"x\"}", "\u{7f}ELF"] {
-            assert!(refused(foreign.as_bytes()).starts_with("r.json is not a trial's record; "), "{foreign:?}");
+            assert!(parse_error(foreign.as_bytes()).starts_with("r.json is not a trial's record; "), "{foreign:?}");
         }
         let error = read(Path::new("/nonexistent/r.json"), "b1").expect_err("is not there").to_string();
         assert!(error.starts_with("cannot read /nonexistent/r.json: "), "{error}");
     }
 
     #[test]
-    fn every_half_of_a_record_is_refused_as_damaged() {
+    fn truncated_records_are_rejected_as_corrupt() {
         let document = serde_json::to_vec(&record()).unwrap();
         for length in 10..document.len() {
-            assert!(refused(&document[..length]).starts_with("r.json is damaged ("), "the first {length} bytes");
+            assert!(parse_error(&document[..length]).starts_with("r.json is damaged ("), "the first {length} bytes");
         }
         let strange = String::from_utf8(document).unwrap().replace("\"operations\":[", "\"operations\":[7,");
-        assert!(refused(strange.as_bytes()).starts_with("r.json is damaged ("));
+        assert!(parse_error(strange.as_bytes()).starts_with("r.json is damaged ("));
     }
 
     #[test]
-    fn other_formats_and_builds_are_refused_by_name() {
+    fn errors_name_the_other_format_or_build() {
         let mut other = record();
         other.build = "b0".into();
-        let error = refused(&serde_json::to_vec(&other).unwrap());
+        let error = parse_error(&serde_json::to_vec(&other).unwrap());
         assert!(
             error.starts_with("r.json was written by build b0 and repeats only there, but this is build b1;"),
             "{error}"
         );
-        let error = refused(b"{\"format\": 99, \"build\": \"b1\", \"a form of the future\": []}");
+        let error = parse_error(b"{\"format\": 99, \"build\": \"b1\", \"a form of the future\": []}");
         let expected = format!("r.json has format 99 but this build reads format {FORMAT};");
         assert!(error.starts_with(&expected), "{error}");
     }

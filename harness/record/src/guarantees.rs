@@ -42,31 +42,31 @@ pub const PROGRESS_NS: Ns = 10 * ELECTION_NS;
 /// Time that an orchestrator may take to recover once all faults are over.
 pub const CONVERGE_NS: Ns = 60_000_000_000;
 
-/// Time that a node may take to update or remove the files of a pod. Kubernetes looks every 60 to 90 seconds.
+/// Time that a node may take to update or remove the files of a pod. Kubernetes syncs them every 60 to 90 seconds.
 pub const REFRESH_NS: Ns = 90_000_000_000;
 
 /// Time until the pods of a lost node run elsewhere: 50 s to detect that the node is lost, 300 s until the pods'
-/// tolerations end, and [`CONVERGE_NS`] to replace them.
+/// tolerations expire, and [`CONVERGE_NS`] to replace them.
 pub const FAILOVER_NS: Ns = 50_000_000_000 + 300_000_000_000 + CONVERGE_NS;
 
-/// Time until another server leads the controllers or the scheduler, after their leader's was lost.
+/// Time until another server leads the controllers or the scheduler after the leader's server was lost.
 pub const TAKEOVER_NS: Ns = 4_000_000_000;
 
 /// Time until new connections avoid a lost node.
 pub const TRAFFIC_NS: Ns = 4_000_000_000;
 
-/// Time until a node has left a silent API server.
+/// Time until a node has switched away from an unresponsive API server.
 pub const LEAVE_NS: Ns = 3_000_000_000;
 
-/// Time until the pods of a lost node are evicted with `--failover fast`: 10 s to detect the loss, 4 s of toleration, and 4 s
-/// for the steps in which the controller's clock advances and for the writes.
+/// Time until the pods of a lost node are evicted with `--failover fast`: 10 s to detect the loss, 4 s of toleration,
+/// and 4 s for the granularity of the controller's clock and for the writes.
 pub const FAST_EVICTION_NS: Ns = 18_000_000_000;
 
-/// Time that a cluster in a cloud may take to recover, with the trials' shortened waits: one [`CONVERGE_NS`] each for the
-/// control plane and the backoff, for a new machine, and for a volume to follow its pod.
+/// Time that a cluster in a cloud may take to recover, given the shortened timeouts of trials: one [`CONVERGE_NS`] each
+/// for the control plane and the backoff, for a new machine, and for a volume to follow its pod.
 pub const CLOUD_NS: Ns = 3 * CONVERGE_NS;
 
-/// Longest time that a key may wait in a queue: the longest backoff, 300 s, and [`CONVERGE_NS`] for its turn.
+/// Maximum time that a key may wait in a queue: the maximum backoff of 300 s plus [`CONVERGE_NS`].
 pub const QUEUE_NS: Ns = 300_000_000_000 + CONVERGE_NS;
 
 impl Guarantee {
@@ -102,9 +102,9 @@ pub struct GuaranteeRow {
     pub id: Guarantee,
     /// A word or two that reports show beside the id.
     pub name: &'static str,
-    /// The promise, in one sentence.
+    /// A one-sentence summary.
     pub text: &'static str,
-    /// The full promise, in Markdown.
+    /// The full description, in Markdown.
     pub details: &'static str,
     pub side: Side,
     pub subject: Subject,
@@ -157,7 +157,7 @@ pub enum Scope {
     Store,
     /// The orchestrator. Judged in trials that have one.
     Cluster,
-    /// Whatever conformance tests expect. Judged in trials that run them.
+    /// The assertions of conformance tests. Judged in trials that run them.
     Tests,
     /// The cloud controllers. Judged in trials that have a cloud.
     Cloud,
@@ -167,7 +167,7 @@ pub enum Scope {
     Scripts,
 }
 
-/// The meaning of a guarantee's failure.
+/// The class of a guarantee: safety or liveness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Side {
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_guarantee_has_a_short_promise_and_a_bound_if_it_can_be_late() {
+    fn each_guarantee_has_a_short_summary_and_liveness_has_a_bound() {
         for g in GUARANTEES {
             assert_eq!(g.id.guaranteed(), g);
             assert!(g.text.ends_with('.') && g.text.matches('.').count() == 1, "{} is one sentence", g.id);

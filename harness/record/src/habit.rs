@@ -1,8 +1,9 @@
-//! Habits: what the clients of a trial do besides their usual work.
+//! Habits: optional behaviours that the clients of a trial add to their base workload.
 
 use serde::{Deserialize, Serialize};
 
-/// Calls a macro with the rows of all habits. [`Habit`], the tasks of a trial and the table of `docs/testbed/trials.md` come from them.
+/// Calls a macro with the rows of all habits. [`Habit`], the tasks of a trial and the table in `docs/testbed/trials.md`
+/// are generated from them.
 ///
 /// A row has the description, the variant, the name in scenarios with its aliases, the [`Odds`], and the function in
 /// `workloads::cluster` that starts the habit's tasks. A habit without one changes what other users do.
@@ -114,7 +115,7 @@ macro_rules! habit_table {
 macro_rules! habits {
     ($($(#[doc = $doc:literal])* $id:ident $name:literal $(| $alias:literal)* $odds:ident $(($permille:literal))?
         $(=> $start:path)?;)*) => {
-        /// A habit of the clients of a trial. `workloads::habits` says which of them a trial has.
+        /// An optional client behaviour. `workloads::habits` selects the ones that a trial uses.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Habit {
             $($(#[doc = $doc])* #[serde(rename = $name $(, alias = $alias)*)] $id,)*
@@ -141,22 +142,22 @@ habit_table!(habits);
 #[derive(Debug)]
 pub struct HabitRow {
     pub name: &'static str,
-    /// Names of former habits on the same subject.
+    /// Former names that are still accepted.
     pub aliases: &'static [&'static str],
     pub text: &'static str,
     pub odds: Odds,
 }
 
-/// The share of trials without a theme that have a habit.
+/// The probability that a trial without a theme has a habit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Odds {
-    /// So many of a thousand.
+    /// A probability in thousandths.
     Light(u32),
-    /// So many of a thousand, but no idle cluster.
+    /// A probability in thousandths. Never selected for an idle cluster.
     Busy(u32),
     /// As `Busy`, with the scenario's `extensions_permille`.
     Extension,
-    /// Only those whose scenario names it.
+    /// Selected only if the scenario names it.
     Named,
 }
 
@@ -201,7 +202,7 @@ impl Habit {
         &HABITS[self as usize]
     }
 
-    /// Returns whether it is a habit of the store's own clients, which needs no orchestrator.
+    /// Returns whether this habit applies to the store's own clients, and so needs no orchestrator.
     pub fn is_of_store(self) -> bool {
         matches!(self, Self::SharedLeases | Self::RepeatedWrites | Self::SharedConnections)
     }

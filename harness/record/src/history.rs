@@ -12,7 +12,7 @@ pub struct Operation {
     pub client: u32,
     /// Time at which the client sent the request.
     pub invoked_ns: Ns,
-    /// Time at which the answer arrived or the client gave up.
+    /// Time at which the response arrived or the client gave up.
     pub completed_ns: Ns,
     pub request: Request,
     pub outcome: Outcome,
@@ -115,15 +115,15 @@ pub enum Change {
 pub enum Outcome {
     /// The request succeeded.
     Ok {
-        /// Revision of the store in the answer's header. For a write, the revision that it created.
+        /// Revision of the store in the response header. For a write, the revision that it created.
         revision: i64,
-        /// Index of the member that answered, from 0.
+        /// Index of the member that responded, from 0.
         member: u32,
         reply: Reply,
     },
     /// The request was refused and certainly had no effect.
     Refused { why: Refusal },
-    /// No answer arrived. The request may have taken effect, may still take effect, or may never do so.
+    /// No response arrived. The request may have taken effect, may still take effect, or may never do so.
     Unknown {
         /// Error that the client saw.
         why: String,
@@ -145,22 +145,22 @@ pub enum Refusal {
     Unavailable(String),
 }
 
-/// The content of an answer, without the revision.
+/// The content of a response, without the revision.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Answer to a read: the keys found, in order.
+    /// Response to a read: the keys found, in order.
     Read(Vec<KeyValue>),
-    /// Answer to a transaction.
+    /// Response to a transaction.
     Txn {
         /// True if all compares held, so that `success` ran.
         succeeded: bool,
     },
-    /// Answer to a lease grant or keep-alive.
+    /// Response to a lease grant or keep-alive.
     Lease {
         /// Granted time to live in seconds.
         ttl_s: i64,
     },
-    /// Answer without further content.
+    /// Response without further content.
     Done,
 }
 
@@ -218,7 +218,7 @@ pub enum WatchEvent {
     },
 }
 
-/// The way in which a watch ended.
+/// The reason why a watch ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum WatchEnd {
     /// The client closed the watch, or the trial ended.
@@ -229,7 +229,7 @@ pub enum WatchEnd {
     Compacted(i64),
 }
 
-/// Something that the harness observed of a member directly, not through its clients.
+/// An event or state that the harness observed directly on a member, rather than through clients.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Observation {
     /// A revision was applied. Reported once, for the first member that was seen with it.
@@ -267,9 +267,9 @@ pub enum Observation {
         member: u32,
         lease: i64,
     },
-    /// A member started to believe that it leads. The time is exact.
+    /// A member became leader, in its own view. The time is exact.
     Leads { at_ns: Ns, member: u32, term: u64 },
-    /// A member ceased to believe that it leads, or died as leader. The time is exact.
+    /// A member stepped down, or died as leader. The time is exact.
     StepsDown { at_ns: Ns, member: u32, term: u64 },
     /// A leader counted replicas and advanced its commit index. The time is exact.
     Commits {
@@ -282,11 +282,11 @@ pub enum Observation {
         /// Term of the entry at `index`.
         entry_term: u64,
     },
-    /// A member's process started, restarted or ended.
+    /// A member's process started, restarted or exited.
     Process {
         at_ns: Ns,
         member: u32,
-        /// True if the process runs from now on.
+        /// True if the process is now running.
         up: bool,
     },
 }

@@ -53,7 +53,7 @@ pub use scenario::{Base, ScenarioError, parse_scenario, read_scenario};
 pub use value::{Unpacker, Value, object_json, pack};
 pub use vantage::{Exemption, Vantage};
 
-/// Version of the record format. A reader refuses every other one.
+/// Version of the record format. Readers reject other versions.
 pub const FORMAT: u32 = 5;
 
 /// One trial.
@@ -61,7 +61,7 @@ pub const FORMAT: u32 = 5;
 pub struct Record {
     /// Always [`FORMAT`].
     pub format: u32,
-    /// Hash of the sources that `seatrial` was built from. A trial repeats exactly only with the same sources.
+    /// Hash of the sources that `seatrial` was built from. A trial is reproducible only with the same sources.
     pub build: String,
     pub config: Config,
     /// Seed of the topology, the workload and the fault schedule.
@@ -70,7 +70,7 @@ pub struct Record {
     pub executor_seed: u64,
     /// Planned faults.
     pub schedule: Schedule,
-    /// Faults that struck.
+    /// Faults that were injected.
     pub strikes: Vec<Strike>,
     /// Client requests and their outcomes, in order of invocation.
     pub operations: Vec<Operation>,
@@ -94,8 +94,7 @@ pub struct Record {
     pub healed_ns: Ns,
     /// End of the trial.
     pub ended_ns: Ns,
-    /// Largest delay that a busy machine can add to any action or observation. 0 in the simulator, where time passes
-    /// only when the simulation lets it.
+    /// Maximum delay that a busy machine can add to any action or observation. 0 in the simulator, which controls time.
     pub slack_ns: Ns,
     pub log_hash: u64,
     /// Hash of the event log up to the end of each simulated second.
@@ -130,11 +129,11 @@ pub struct Config {
     pub scenario: String,
     /// Members of the store.
     pub members: u32,
-    /// Share of seeds, per thousand, that run one member more: in an even number of members, half of them are no
+    /// Share of seeds, in thousandths, that run one extra member, to test even cluster sizes, where half is not a
     /// majority. 0 in the record of a trial, where `members` is the actual number.
     pub one_more_permille: u32,
-    /// Share of seeds, per thousand, that leave a minority of the members cut off, dead or stopped for good instead of
-    /// healing them with the rest.
+    /// Share of seeds, in thousandths, that leave a minority of the members permanently partitioned, dead or paused
+    /// instead of healing them with the rest.
     #[serde(default)]
     pub freeze_minority_permille: u32,
     /// Hosts that run clients.
@@ -152,10 +151,11 @@ pub struct Config {
     pub backend: Backend,
     /// The orchestrator that runs on the store, if any.
     pub cluster: Option<Cluster>,
-    /// Rules for faults, if the scenario gives its own, as one written by a user may.
+    /// Custom fault rules, if the scenario defines any. User-written scenarios may do so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: Option<FaultRules>,
-    /// Number of conformance tests that a trial draws and runs instead of the usual users; 0 for all. `None` if it runs none.
+    /// Number of conformance tests that a trial draws and runs instead of the usual workload; 0 for all, `None` for
+    /// none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tests: Option<u32>,
     /// The habits of every trial, if the scenario names them. Otherwise each trial draws its own.
@@ -164,7 +164,7 @@ pub struct Config {
     /// True if each trial concentrates its habits and faults on one part of the product, unless `habits` names them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub themed: bool,
-    /// The steps of an administrator who runs the whole program, instead of the usual users and faults. If the list is
+    /// Administrator steps to run against the whole program, instead of the usual workload and faults. If the list is
     /// empty, each trial draws its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<Vec<Step>>,
@@ -186,10 +186,10 @@ impl Config {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Backend {
-    /// Simulator A: madsim with our own network. Also stands for trials of real processes, which use no simulator.
+    /// Simulator A: madsim with our own network. Also used for trials of real processes, which have no simulator.
     #[default]
     Madsim,
-    /// Simulator B: tokio under turmoil. Gives a second opinion on trials of the store.
+    /// Simulator B: tokio under turmoil. Cross-checks trials of the store.
     Turmoil,
 }
 
@@ -213,12 +213,12 @@ impl Backend {
     }
 }
 
-/// The faults of a scenario that gives its own.
+/// The custom fault rules of a scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FaultRules {
     /// Distribution that each trial's faults are drawn from.
     pub swarm: Swarm,
-    /// Faults that strike in every trial in addition.
+    /// Additional faults that are injected in every trial.
     pub strikes: Vec<Fault>,
 }
 
@@ -244,13 +244,13 @@ pub struct Verdict {
     pub largest_ns: Option<Ns>,
 }
 
-/// Maximum number of violations kept per guarantee. The first one tells what is wrong, and the record stays readable.
+/// Maximum number of violations kept per guarantee, to keep records readable. The first one usually shows the cause.
 pub const MAX_VIOLATIONS: usize = 16;
 
 /// One failure of a guarantee.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Violation {
-    /// Time at which the failure showed.
+    /// Time at which the failure was observed.
     pub at_ns: Ns,
     /// Observed and expected behavior, with the ids of the operations involved.
     pub text: String,

@@ -1,14 +1,15 @@
 //! The identities of members, the majorities that the store needed, and its restores.
 //!
-//! Everywhere in a record, `member` is the number of a host. Raft IDs appear only here. The clusters of a trial are numbered
-//! from 0, and each restore begins the next.
+//! Everywhere in a record, `member` is the number of a host. Raft IDs appear only here. The clusters of a trial are
+//! numbered from 0, and each restore starts a new one.
 
 use crate::KeyValue;
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The history of the membership. Each list is in order of time. If all are empty, every host was always a voter of one cluster.
+/// The history of the membership. Each list is in order of time. If all are empty, every host was always a voter of one
+/// cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Membership {
     pub directories: Vec<DirectoryChange>,
@@ -53,11 +54,11 @@ pub struct Identity {
     pub raft_id: u64,
 }
 
-/// The majorities that the newest cluster needs from some time on.
+/// The quorum requirement of the newest cluster from a given time on.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Quorum {
     pub at_ns: Ns,
-    /// The configurations that may be in force, the newest last. There are none until the cluster is founded or restored.
+    /// The configurations that may be in effect, newest last. Empty until the cluster is bootstrapped or restored.
     pub configurations: Vec<VoterSet>,
 }
 
@@ -68,21 +69,21 @@ impl Quorum {
     }
 }
 
-/// A configuration of Raft by host, with the changes that may be under way.
+/// A Raft configuration by host, including pending changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct VoterSet {
-    /// Voters that have their data and stay.
+    /// Voters that have their data and are not being removed.
     pub staying: BTreeSet<u32>,
     /// Voters whose removal was requested.
     pub leaving: BTreeSet<u32>,
     /// Learners, which may be promoted at any time.
     pub learners: BTreeSet<u32>,
-    /// Number of voters and learners whose data or address no host has.
+    /// Number of voters and learners that have lost their data or address.
     pub lost: usize,
 }
 
 impl VoterSet {
-    /// In the worst case the members that come or go count only if they are absent.
+    /// Assumes the worst case: joining and leaving members count only if they are absent.
     fn is_majority(&self, has: impl Fn(u32) -> bool) -> bool {
         let all = self.staying.iter().chain(&self.leaving).chain(&self.learners);
         let absent = self.lost + all.filter(|member| !has(**member)).count();
@@ -93,7 +94,7 @@ impl VoterSet {
 /// The start of a new cluster from the data of the one before it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Restore {
-    /// Time at which the old cluster was given up.
+    /// Time at which the old cluster was abandoned.
     pub at_ns: Ns,
     /// Time at which the snapshot was requested; `None` if a survivor's directory was used.
     pub snapshot_ns: Option<Ns>,
@@ -111,7 +112,7 @@ pub struct Restore {
 mod tests {
     use super::*;
 
-    /// Takes a letter per host: staying, going, learner, or lost (x). Capitals are present.
+    /// Takes one letter per host: staying (s), going (g), learner (l) or lost (x). Uppercase means present.
     fn is_majority(hosts: &str) -> bool {
         let of = |role| (0..).zip(hosts.to_lowercase().chars()).filter(|it| it.1 == role).map(|it| it.0).collect();
         let voters =
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_holds_however_the_pending_changes_end() {
+    fn majority_holds_for_any_outcome_of_pending_changes() {
         for hosts in ["S", "SSs", "SSx", "SSg", "SSxL", "GGG", "SL"] {
             assert!(is_majority(hosts), "{hosts}");
         }

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The line of the transcript with which a [`Task::Repair`] begins.
 pub const REPAIR_BEGINS: &str = "# Follow the printed remedies.";
 
-/// One task of the administrator. Its commands follow from the machines as they are when it begins.
+/// One administrator task. Its commands depend on the state of the machines when it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
     pub task: Task,
-    /// Seed of its choices, such as the machines.
+    /// Seed for the task's random choices, such as the machines.
     pub seed: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mistake: Option<Mistake>,
@@ -34,10 +34,10 @@ pub enum Task {
     AddNode,
     RevokeNode,
     BackUp,
-    /// Restores a snapshot on a spare machine for a moment.
+    /// Temporarily restores a snapshot on a spare machine.
     TryBackup,
     Restore,
-    /// Loses all servers but one, and continues from that.
+    /// Loses all servers but one, and recovers from the survivor.
     Recover,
     /// Replaces a token or the encryption key.
     RotateAtOnce,
@@ -45,13 +45,13 @@ pub enum Task {
     RotateInSteps,
     /// Lets weeks or years pass.
     Wait,
-    /// Tries lesser credentials on every endpoint and port.
+    /// Tries less privileged credentials on every endpoint and port.
     Audit,
     /// Ends all faults, and follows the printed remedies. Every trial ends with this.
     Repair,
 }
 
-/// A rule that spoils any procedure to which it applies.
+/// An administrator's mistake, injected into any procedure to which it applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mistake {
@@ -64,14 +64,14 @@ pub enum Mistake {
     FlagDiffers,
     /// A token or snapshot is from the first days of the cluster.
     OldFile,
-    /// A token or snapshot is of another cluster.
+    /// A token or snapshot belongs to another cluster.
     ForeignFile,
     /// A machine is a copy of another.
     ClonedDirectory,
     WrongClock,
 }
 
-/// A fault that strikes one machine during a step.
+/// A fault that affects one machine during a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepFault {
@@ -80,7 +80,7 @@ pub enum StepFault {
     Kill,
 }
 
-/// Something that happened in such a trial.
+/// An event in an `operations` trial.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Happening {
@@ -95,7 +95,7 @@ pub enum Happening {
     Repaired {
         flaws: Vec<String>,
     },
-    /// A credential was tried on something. `is_due` says whether it has to be accepted there.
+    /// A credential was tried on an endpoint or port. `is_due` is true if it must be accepted there.
     Access {
         credential: String,
         target: String,
@@ -105,7 +105,7 @@ pub enum Happening {
     },
 }
 
-/// The property of a credential that is tried.
+/// The property of a credential that is tested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AccessKind {
@@ -148,14 +148,14 @@ pub struct Survey {
     pub cloned_nodes: BTreeSet<String>,
 }
 
-/// The facts about a running server. Only `status` comes from that command.
+/// The observed state of a running server. Only the field `status` comes from `seaworthy status`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ServerEvidence {
     /// The write that it has just acknowledged, which proves that a majority runs.
     pub write: Option<u32>,
     /// The writes that it returned after all servers were asked to write.
     pub writes: BTreeSet<u32>,
-    /// The hosts of the other members, by its data directory.
+    /// The hosts of the other members, according to its data directory.
     pub members: BTreeSet<String>,
     /// The hosts that its flags name, or that its data has ever named.
     pub known: BTreeSet<String>,
@@ -163,7 +163,7 @@ pub struct ServerEvidence {
     pub authority: u64,
     /// The values of the settings on which servers must agree.
     pub settings: BTreeMap<String, String>,
-    /// True if its own kubeconfig works on a machine with the right time.
+    /// True if its own kubeconfig works on a machine with a correct clock.
     pub is_trusted: bool,
     /// True if its API port accepts no connections yet, so that others cannot learn its time.
     pub is_starting: bool,
@@ -174,7 +174,7 @@ pub struct ServerEvidence {
 }
 
 impl Survey {
-    /// Returns the hosts of the servers that work, in one set for each cluster.
+    /// Returns the hosts of the working servers, grouped by cluster.
     pub fn clusters(&self) -> BTreeSet<BTreeSet<&str>> {
         let working = || self.servers.iter().filter(|(_, it)| it.write.is_some_and(|own| it.writes.contains(&own)));
         let fellows = |own: &ServerEvidence| {
@@ -201,13 +201,13 @@ impl Survey {
         flaws
     }
 
-    /// Returns whether all servers have the right time.
+    /// Returns whether all servers have correct clocks.
     pub fn has_right_clocks(&self) -> bool {
         self.servers.values().all(|it| it.clock_error_s == 0)
     }
 }
 
-/// Returns the commands of a trial up to a time as a shell transcript, one a line.
+/// Returns the commands of a trial up to `until_ns` as a shell transcript, one per line.
 pub fn transcript(happenings: &[(Ns, Happening)], until_ns: Ns) -> Vec<String> {
     let line = |(_, happening): &(Ns, Happening)| {
         let Happening::Command(ShellCommand { host, line, failure, .. }) = happening else { return None };

@@ -1,10 +1,10 @@
-//! Outages: what a fault took from the cluster, and when the cluster had it back.
+//! Outages: the loss of service that a fault caused, and the time of recovery.
 
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 
-/// A time in which the store or the controllers had no working leader, a ReplicaSet lacked pods, or a Service led to a lost
-/// node, because of a fault.
+/// A period in which, because of a fault, the store or the controllers had no working leader, a ReplicaSet lacked pods,
+/// or a Service routed to a lost node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     /// Index of its cause in [`Record::strikes`](crate::Record::strikes).
@@ -27,6 +27,6 @@ pub enum Recovery {
     PodsReady,
     /// The controllers have a new leader.
     Controllers,
-    /// No other node leads connections to the lost ones, if a Service has endpoints elsewhere.
+    /// No other node routes connections to the lost nodes, if a Service has endpoints elsewhere.
     Traffic,
 }

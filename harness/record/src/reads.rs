@@ -1,4 +1,4 @@
-//! Observations of the clients that read and watch the API, and the names of the objects that conditional writers share.
+//! Observations of the clients that read and watch the API, and the names of the objects shared by conditional writers.
 
 use crate::ListPage;
 use faults::Ns;
@@ -34,12 +34,12 @@ pub enum ObjectFilter {
     Phase(String),
 }
 
-/// The answer to a get or a list, or the initial events of a watch.
+/// The response to a get or a list, or the initial events of a watch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiRead {
     pub selection: Selection,
     pub freshness: Freshness,
-    /// The revision is 0 for a get, whose answer has none.
+    /// The revision is 0 for a get, whose response has none.
     pub found: ListPage,
 }
 
@@ -59,7 +59,7 @@ pub struct ApiWatch {
     /// The revision after which it began.
     pub after: i64,
     pub events: Vec<ApiEvent>,
-    /// The bookmarks among the events, if the client read them as soon as they came.
+    /// The bookmarks among the events, if the client read them as soon as they arrived.
     #[serde(default)]
     pub bookmarks: Vec<Bookmark>,
 }

@@ -1,12 +1,11 @@
-//! Text values that can be compressed together. A trial's record holds many that are alike, and packed they take a
-//! fraction of the space.
+//! Text values that can be compressed together. A trial's record holds many similar values, which compress well.
 //!
 //! ```text
 //! values of up to a million bytes -> pack -> one compressed Pack, shared by all of them
 //! Value -> as_str: unpacks the Pack and keeps the text     Unpacker -> text: keeps only the last Pack unpacked
 //! ```
 //!
-//! **Invariant:** a packed value is equal to what it was before (`what_is_packed_reads_as_before`).
+//! **Invariant:** packing does not change a value (`packing_preserves_values`).
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
@@ -15,10 +14,10 @@ use std::sync::{Arc, OnceLock};
 
 /// A text value. Serialized as a string.
 #[derive(Clone)]
-pub struct Value(Held);
+pub struct Value(Repr);
 
 #[derive(Clone)]
-enum Held {
+enum Repr {
     Text(Box<str>),
     Packed(Arc<Pack>, Range<usize>),
 }
@@ -37,7 +36,7 @@ impl Pack {
     }
 }
 
-/// Returns the JSON in the stored value of an API object: what follows its first byte, up to its managed fields.
+/// Returns the JSON in the stored value of an API object: the part between the first byte and the managed fields.
 pub fn object_json(value: &str) -> &str {
     let json = value.trim_start_matches(|first: char| first != '{');
     json.split_once('\n').map_or(json, |(json, _)| json)
@@ -48,21 +47,21 @@ impl Value {
     /// so use an [`Unpacker`] to read most values of a record.
     pub fn as_str(&self) -> &str {
         match &self.0 {
-            Held::Text(text) => text,
-            Held::Packed(pack, range) => &pack.unpacked.get_or_init(|| pack.unpack())[range.clone()],
+            Repr::Text(text) => text,
+            Repr::Packed(pack, range) => &pack.unpacked.get_or_init(|| pack.unpack())[range.clone()],
         }
     }
 
     /// Returns the length of the text.
     pub fn bytes(&self) -> usize {
         match &self.0 {
-            Held::Text(text) => text.len(),
-            Held::Packed(_, range) => range.len(),
+            Repr::Text(text) => text.len(),
+            Repr::Packed(_, range) => range.len(),
         }
     }
 
     fn is_worth_packing(&self) -> bool {
-        matches!(&self.0, Held::Text(text) if text.len() >= WORTH_BYTES)
+        matches!(&self.0, Repr::Text(text) if text.len() >= MIN_PACKED_BYTES)
     }
 }
 
@@ -80,12 +79,12 @@ pub fn pack<'a>(values: impl IntoIterator<Item = &'a mut Value>) {
     for value in &mut values {
         let range = at..at + value.bytes();
         at = range.end;
-        value.0 = Held::Packed(Arc::clone(&pack), range);
+        value.0 = Repr::Packed(Arc::clone(&pack), range);
     }
 }
 
 /// Smallest text worth packing. A packed value takes nearly this much memory in addition to its text.
-const WORTH_BYTES: usize = 128;
+const MIN_PACKED_BYTES: usize = 128;
 
 /// A reader of many values that keeps at most one pack unpacked. Fastest if the values of a pack are read together.
 #[derive(Default)]
@@ -94,7 +93,7 @@ pub struct Unpacker(Option<(Arc<Pack>, String)>);
 impl Unpacker {
     /// Returns the text of `value`.
     pub fn text<'a>(&'a mut self, value: &'a Value) -> &'a str {
-        let Held::Packed(pack, range) = &value.0 else { return value.as_str() };
+        let Repr::Packed(pack, range) = &value.0 else { return value.as_str() };
         if !self.0.as_ref().is_some_and(|(last, _)| Arc::ptr_eq(last, pack)) {
             self.0 = Some((Arc::clone(pack), pack.unpack()));
         }
@@ -122,13 +121,13 @@ impl fmt::Display for Value {
 
 impl From<String> for Value {
     fn from(text: String) -> Self {
-        Self(Held::Text(text.into()))
+        Self(Repr::Text(text.into()))
     }
 }
 
 impl From<&str> for Value {
     fn from(text: &str) -> Self {
-        Self(Held::Text(text.into()))
+        Self(Repr::Text(text.into()))
     }
 }
 
@@ -152,7 +151,7 @@ impl Serialize for Value {
 
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Box::<str>::deserialize(deserializer).map(|text| Self(Held::Text(text)))
+        Box::<str>::deserialize(deserializer).map(|text| Self(Repr::Text(text)))
     }
 }
 
@@ -166,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_reads_as_before() {
+    fn packing_preserves_values() {
         let (before, mut after) = (values(), values());
         pack(&mut after[..30]);
         pack(&mut after);
@@ -182,13 +181,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_is_small_and_stays_so() {
+    fn packed_values_stay_small() {
         let mut values = values();
         pack(&mut values);
         let mut unpacker = Unpacker::default();
         for value in &values {
             unpacker.text(value);
-            let Held::Packed(pack, _) = &value.0 else {
+            let Repr::Packed(pack, _) = &value.0 else {
                 assert_eq!(value.as_str(), "short");
                 continue;
             };

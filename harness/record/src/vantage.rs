@@ -1,18 +1,18 @@
-//! The evidence that a trial has, and the guarantees that cannot be judged with it.
+//! The evidence available in a trial, and the guarantees that cannot be checked with it.
 
 use crate::Guarantee::{self, *};
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The system under test, and the way in which it is observed.
+/// The system under test, and how it is observed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Vantage {
     /// Seaworthy, with its store, caches and logs.
     #[default]
     Inside,
-    /// Seaworthy, by its clients, watches of every API server, and the container runtimes.
+    /// Seaworthy, observed through its clients, watches on every API server, and the container runtimes.
     Outside,
     /// Seaworthy, observed as with `Inside` and `Outside` at once. The history is that of the store.
     Both,
@@ -61,8 +61,8 @@ impl Vantage {
         matches!(self, Self::Inside | Self::Both)
     }
 
-    /// Returns the time after a fault that does not count towards the bounds of liveness. Components of Kubernetes wait up
-    /// to a minute before they retry a failed watch.
+    /// Returns the time after a fault that does not count towards liveness bounds. Kubernetes components wait up to a
+    /// minute before they retry a failed watch.
     pub fn backoff_ns(self) -> Ns {
         match self {
             Self::Inside | Self::Outside | Self::Both => 0,
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn seaworthy_gets_no_exemption_of_kubernetes() {
+    fn kubernetes_exemptions_do_not_apply_to_seaworthy() {
         let judges = |id| [Vantage::Inside, Vantage::Outside, Vantage::Kubernetes].map(|it| it.judges(id));
         assert_eq!([C8, C45, C74].map(judges), [[true, false, false], [true, true, false], [true; 3]]);
     }

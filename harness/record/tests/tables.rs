@@ -1,4 +1,4 @@
-//! The tables of guarantees and habits in the docs are those of the sources.
+//! Checks that the tables of guarantees and habits in the docs match the sources.
 
 use record::{GUARANTEES, HABITS, Odds, Vantage};
 use std::collections::BTreeMap;

@@ -4,10 +4,11 @@
 //! FILE.toml + the built-in scenarios -> Config, with every setting of the file applied
 //! ```
 //!
-//! A trial's record contains that [`Config`], so that the trial repeats without the file. `docs/testbed/scenarios.md` lists every field.
+//! A trial's record contains that [`Config`], so that the trial can be replayed without the file.
+//! `docs/testbed/scenarios.md` lists every field.
 //!
-//! **Invariant:** a file with a setting that is unknown or could have no effect is refused, in one sentence with the
-//! line number (`what_is_wrong_is_said_with_line_field_and_what_is_allowed`).
+//! **Invariant:** a file with a setting that is unknown or could have no effect is rejected with a one-sentence error
+//! that has the line number (`errors_name_the_line_field_and_allowed_values`).
 
 mod strike;
 
@@ -24,7 +25,7 @@ use toml::Spanned;
 /// A built-in scenario and the distribution of its faults.
 pub type Base = (Config, Swarm);
 
-/// The reason why a scenario file cannot be used. Its text is one sentence that says what to do.
+/// An error reading a scenario file. The message is one sentence that suggests a fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScenarioError {
     /// The file does not exist or is not readable.
@@ -48,15 +49,15 @@ pub enum ScenarioError {
 /// Reads the scenario at `path`. Its name is the path.
 ///
 /// # Errors
-/// Returns the reason in one sentence that says what to do.
+/// Fails if the file is unreadable or invalid.
 pub fn read_scenario(path: &Path, bases: &[Base]) -> Result<Config, ScenarioError> {
     let text = fs::read_to_string(successor(path).as_deref().unwrap_or(path))
         .map_err(|error| ScenarioError::Unreadable { path: path.to_owned(), error: error.to_string() })?;
     parse_scenario(path, &text, bases)
 }
 
-/// Returns the file that `aliases.txt` in the same directory names in place of a missing one. A row that
-/// begins with a directory lists the files that have moved there.
+/// Looks up the replacement of a missing file in `aliases.txt` in the same directory. A row that begins with a
+/// directory lists the files that have moved there.
 fn successor(path: &Path) -> Option<PathBuf> {
     let name = path.file_stem().filter(|_| !path.exists())?;
     let aliases = fs::read_to_string(path.with_file_name("aliases.txt")).ok()?;
@@ -71,20 +72,20 @@ fn successor(path: &Path) -> Option<PathBuf> {
 /// # Errors
 /// Returns the line and the reason.
 pub fn parse_scenario(path: &Path, text: &str, bases: &[Base]) -> Result<Config, ScenarioError> {
-    let wrong = |at: usize, text_: String| ScenarioError::Invalid {
+    let invalid = |at: usize, text_: String| ScenarioError::Invalid {
         path: path.to_owned(),
         line: text[..at.min(text.len())].matches('\n').count() + 1,
         text: text_,
     };
     let file: File = toml::from_str(text).map_err(|error| {
         let at = error.span().map_or(0, |span| span.start);
-        wrong(at, misread(error.message(), text, at))
+        invalid(at, parser_message(error.message(), text, at))
     })?;
-    file.config(path, bases).map_err(|InvalidSetting { at, text }| wrong(at, text))
+    file.config(path, bases).map_err(|InvalidSetting { at, text }| invalid(at, text))
 }
 
 /// Returns the parser's message on one line. Adds the name of the field if the message lacks it.
-fn misread(message: &str, text: &str, at: usize) -> String {
+fn parser_message(message: &str, text: &str, at: usize) -> String {
     let message = message.replace('\n', " ").replace("expected i64", "a whole number is allowed");
     let names_it = ["unknown field", "missing field", "unexpected keys"].iter().any(|it| message.starts_with(it));
     let before = text.get(..at).unwrap_or_default().rsplit_once('=').map(|(before, _)| before.trim_end());
@@ -102,7 +103,7 @@ struct InvalidSetting {
     text: String,
 }
 
-fn wrong<T>(at: &Spanned<T>, text: String) -> InvalidSetting {
+fn invalid_setting<T>(at: &Spanned<T>, text: String) -> InvalidSetting {
     InvalidSetting { at: at.span().start, text }
 }
 
@@ -177,7 +178,7 @@ struct Rules {
     own_permille: Option<BTreeMap<Kind, Spanned<i64>>>,
 }
 
-/// With more members, majorities and the time to send one message to each member are too large for Raft to make sense.
+/// Larger Raft clusters are impractical: quorums and the time to message every member grow too large.
 const MEMBERS: RangeInclusive<u32> = 1..=15;
 /// The last byte of a host's address is its number.
 const CLIENT_HOSTS: RangeInclusive<u32> = 1..=200;
@@ -188,22 +189,22 @@ const RATE: RangeInclusive<u32> = 1..=100_000;
 /// Keys are written with four digits.
 const KEYS: RangeInclusive<u32> = 1..=10_000;
 const PERMILLE: RangeInclusive<u32> = 0..=1_000;
-/// Each kind has a limited range of fault ids, and one attack takes a handful of them.
-const MOST: RangeInclusive<u32> = 1..=100;
-/// More than a day. Nobody waits for the end of a longer trial.
+/// Each kind has a limited range of fault ids, and one attack uses several of them.
+const ATTACKS_PER_KIND: RangeInclusive<u32> = 1..=100;
+/// The upper limit is more than a day, which is longer than any useful trial.
 const SECONDS: RangeInclusive<u32> = 1..=100_000;
 
 const SECOND_NS: Ns = 1_000_000_000;
 
-/// First id of the strikes in a file, far above the ids of drawn faults.
-const GIVEN_IDS: u32 = 1_000_000;
+/// First id of the faults listed in a file, far above the ids of drawn faults.
+const FIRST_EXPLICIT_FAULT_ID: u32 = 1_000_000;
 
 impl File {
     fn config(&self, path: &Path, bases: &[Base]) -> Result<Config, InvalidSetting> {
         let name = self.base.get_ref();
         let (base, swarm) = bases.iter().find(|(config, _)| config.scenario == *name).ok_or_else(|| {
             let names: Vec<&str> = bases.iter().map(|(config, _)| config.scenario.as_str()).collect();
-            wrong(&self.base, format!("`base` is {name:?}; allowed are {}", names.join(", ")))
+            invalid_setting(&self.base, format!("`base` is {name:?}; allowed are {}", names.join(", ")))
         })?;
         let mut config = Config { scenario: path.display().to_string(), ..base.clone() };
         self.topology.apply(&mut config)?;
@@ -214,12 +215,12 @@ impl File {
         self.cluster(&mut config, name)?;
         let freeze = &self.faults.freeze_minority_permille;
         if self.faults.kinds.is_some() || self.strikes.iter().any(|strike| strike.kind.get_ref().outlasts()) {
-            // A file that chooses the faults itself has to choose frozen minorities too.
+            // A file with its own fault rules must enable frozen minorities explicitly.
             config.freeze_minority_permille = 0;
         }
         set("freeze_minority_permille", freeze, PERMILLE, |n| config.freeze_minority_permille = n)?;
         if let Some(swarm) = self.faults.swarm(&config, swarm, !self.strikes.is_empty())? {
-            let strikes = (GIVEN_IDS..).zip(&self.strikes).map(|(id, strike)| strike.fault(id, &config));
+            let strikes = (FIRST_EXPLICIT_FAULT_ID..).zip(&self.strikes).map(|(id, strike)| strike.fault(id, &config));
             let strikes = strikes.collect::<Result<Vec<Fault>, InvalidSetting>>()?;
             config.faults = !swarm.kinds.is_empty() || !strikes.is_empty() || config.freeze_minority_permille > 0;
             config.rules = Some(FaultRules { swarm, strikes });
@@ -282,12 +283,12 @@ impl Workload {
         if let Some(habits) = &self.habits {
             if self.extensions_permille.is_some() {
                 let text = "`habits` and `extensions_permille` exclude each other; allowed is one of them".to_owned();
-                return Err(wrong(habits, text));
+                return Err(invalid_setting(habits, text));
             }
             if config.cluster.is_none() && habits.get_ref().iter().any(|habit| !habit.is_of_store()) {
-                let text = "`habits` has one that needs an orchestrator, and `base` has none; allowed are shared-leases, \
-                            repeated-writes, shared-connections";
-                return Err(wrong(habits, text.to_owned()));
+                let text = "`habits` has one that needs an orchestrator, and `base` has none; allowed are \
+                            shared-leases, repeated-writes, shared-connections";
+                return Err(invalid_setting(habits, text.to_owned()));
             }
             config.habits = Some(habits.get_ref().clone());
         }
@@ -312,7 +313,7 @@ fn set(
 fn within(field: &str, number: &Spanned<i64>, allowed: RangeInclusive<u32>) -> Result<u32, InvalidSetting> {
     let value = *number.get_ref();
     u32::try_from(value).ok().filter(|value| allowed.contains(value)).ok_or_else(|| {
-        wrong(number, format!("`{field}` is {value}; allowed are {} to {}", allowed.start(), allowed.end()))
+        invalid_setting(number, format!("`{field}` is {value}; allowed are {} to {}", allowed.start(), allowed.end()))
     })
 }
 
@@ -330,13 +331,13 @@ impl Rules {
             swarm.kinds.clear();
         }
         for kind in kinds.iter().chain(without).flatten() {
-            strikes_something(kind, config)?;
+            check_kind_applies(kind, config)?;
             if kind.get_ref().outlasts() {
                 let text = format!(
                     "{} is not drawn among the kinds; allowed is `freeze_minority_permille`",
                     kind.get_ref().name()
                 );
-                return Err(wrong(kind, text));
+                return Err(invalid_setting(kind, text));
             }
         }
         match (kinds, without) {
@@ -356,7 +357,7 @@ impl Rules {
         set("quiet_permille", quiet_permille, PERMILLE, |n| swarm.quiet_permille = n)?;
         set("on_permille", on_permille, PERMILLE, |n| swarm.on_permille = n)?;
         set("quiet_on_permille", quiet_on_permille, PERMILLE, |n| swarm.quiet_on_permille = n)?;
-        set("most", most, MOST, |n| swarm.most = n)?;
+        set("most", most, ATTACKS_PER_KIND, |n| swarm.most = n)?;
         for (kind, permille) in own_permille.iter().flatten() {
             let value = within(&format!("own_permille.{}", kind.name()), permille, PERMILLE)?;
             if !swarm.kinds.contains(kind) {
@@ -366,7 +367,7 @@ impl Rules {
                     kind.name(),
                     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
                 );
-                return Err(wrong(permille, text));
+                return Err(invalid_setting(permille, text));
             }
             swarm.own_permille.insert(*kind, value);
         }
@@ -374,11 +375,11 @@ impl Rules {
     }
 }
 
-/// Refuses kinds that strike an orchestrator if the scenario has none.
-fn strikes_something(kind: &Spanned<Kind>, config: &Config) -> Result<(), InvalidSetting> {
+/// Rejects kinds of faults that need an orchestrator if the scenario has none.
+fn check_kind_applies(kind: &Spanned<Kind>, config: &Config) -> Result<(), InvalidSetting> {
     if !config.has_cloud() && Kind::of_cloud().any(|it| it == *kind.get_ref()) {
         let name = kind.get_ref().name();
-        return Err(wrong(
+        return Err(invalid_setting(
             kind,
             format!("{name} strikes a cloud; allowed is `base = \"cloud\"` with the habit `cloud`"),
         ));
@@ -392,7 +393,7 @@ fn strikes_something(kind: &Spanned<Kind>, config: &Config) -> Result<(), Invali
         kind.get_ref().name(),
         names.join(", ")
     );
-    Err(wrong(kind, text))
+    Err(invalid_setting(kind, text))
 }
 
 #[cfg(test)]

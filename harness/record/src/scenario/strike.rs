@@ -1,6 +1,6 @@
-//! The faults that a scenario prescribes, and the checks that they can strike.
+//! The faults that a scenario lists explicitly, and their validation.
 
-use super::{InvalidSetting, PERMILLE, SECOND_NS, strikes_something, wrong};
+use super::{InvalidSetting, PERMILLE, SECOND_NS, check_kind_applies, invalid_setting};
 use crate::Config;
 use faults::{Component, Cut, DiskFault, Fault, FaultAction, Kind, MembershipFault, Ns, Target, Trigger};
 use serde::Deserialize;
@@ -10,7 +10,7 @@ use toml::Spanned;
 /// Number of callers that may flood an API server at once.
 const CALLERS: RangeInclusive<u32> = 1..=1_000;
 
-/// A fault that strikes in every trial.
+/// A fault that is injected in every trial.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Strike {
@@ -23,30 +23,30 @@ pub(super) struct Strike {
 
 impl Strike {
     pub(super) fn fault(&self, id: u32, config: &Config) -> Result<Fault, InvalidSetting> {
-        strikes_something(&self.kind, config)?;
+        check_kind_applies(&self.kind, config)?;
         let (kind, what) = (*self.kind.get_ref(), self.what.get_ref().clone());
         if !kind.fits(&what) {
             let text =
                 format!("`what` is nothing that {} does; faults/src/kind.rs says what each kind does", kind.name());
-            return Err(wrong(&self.what, text));
+            return Err(invalid_setting(&self.what, text));
         }
-        check(&what, config).map_err(|text| wrong(&self.what, text))?;
+        check(&what, config).map_err(|text| invalid_setting(&self.what, text))?;
         if kind.outlasts() && !is_minority(what.target(), config) {
             let text = format!("{} is for a minority of the members, so that the others can go on", kind.name());
-            return Err(wrong(&self.what, text));
+            return Err(invalid_setting(&self.what, text));
         }
         let when = match (&self.at_seconds, &self.when) {
             (Some(at), None) => Trigger::At(nanoseconds("at_seconds", at, config.faults_ns)?),
             (None, Some(when)) => when.get_ref().clone(),
             (Some(_), Some(_)) | (None, None) => {
                 let text = "a strike needs `at_seconds` or `when`, and not both".to_owned();
-                return Err(wrong(&self.kind, text));
+                return Err(invalid_setting(&self.kind, text));
             }
         };
         let (earliest_ns, faults_ns) = (when.earliest(), config.faults_ns);
         if kind.outlasts() {
-            let most_ns = config.faults_ns + config.calm_ns;
-            let for_ns = nanoseconds("for_seconds", &self.for_seconds, most_ns)?;
+            let max_ns = config.faults_ns + config.calm_ns;
+            let for_ns = nanoseconds("for_seconds", &self.for_seconds, max_ns)?;
             return Ok(Fault { id, kind, when, for_ns, what });
         }
         let for_ns = nanoseconds("for_seconds", &self.for_seconds, faults_ns)?;
@@ -56,17 +56,17 @@ impl Strike {
                  larger `faults_seconds`",
                 seconds(faults_ns)
             );
-            return Err(wrong(&self.for_seconds, text));
+            return Err(invalid_setting(&self.for_seconds, text));
         }
         Ok(Fault { id, kind, when, for_ns, what })
     }
 }
 
-/// Converts a time to nanoseconds. Refuses more than `most_ns`.
-fn nanoseconds(field: &str, given: &Spanned<f64>, most_ns: Ns) -> Result<Ns, InvalidSetting> {
-    let (value, most) = (*given.get_ref(), seconds(most_ns));
+/// Converts seconds to nanoseconds. Rejects values above `max_ns`.
+fn nanoseconds(field: &str, given: &Spanned<f64>, max_ns: Ns) -> Result<Ns, InvalidSetting> {
+    let (value, most) = (*given.get_ref(), seconds(max_ns));
     if !(0.0..=most).contains(&value) {
-        return Err(wrong(given, format!("`{field}` is {value}; allowed are 0 to {most}")));
+        return Err(invalid_setting(given, format!("`{field}` is {value}; allowed are 0 to {most}")));
     }
     // The value is not negative and at most 100000 seconds.
     Ok((value * SECOND_NS as f64).round() as Ns)
@@ -91,7 +91,7 @@ fn is_minority(target: &Target, config: &Config) -> bool {
     members <= config.members.saturating_sub(1) as usize / 2
 }
 
-fn is_of_members(target: &Target) -> bool {
+fn targets_members(target: &Target) -> bool {
     match target {
         Target::Member(_)
         | Target::Members(_)
@@ -106,7 +106,7 @@ fn is_of_members(target: &Target) -> bool {
 }
 
 /// Returns whether the targeted processes have this component.
-fn have(target: &Target, component: Component, config: &Config) -> bool {
+fn has_component(target: &Target, component: Component, config: &Config) -> bool {
     match target {
         Target::Client(_) => false,
         Target::Node(_) | Target::Nodes(_) => Component::OF_NODES.contains(&component),
@@ -163,7 +163,7 @@ fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
         | FaultAction::StandStill { target }
         | FaultAction::Membership { target, .. }
         | FaultAction::FailWrites { target, .. }
-            if !is_of_members(target) =>
+            if !targets_members(target) =>
         {
             return Err("this is done to members alone; allowed are Member, Members, Leader, Follower".to_owned());
         }
@@ -179,16 +179,16 @@ fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
         FaultAction::Hang { target, component }
         | FaultAction::Slow { target, component, .. }
         | FaultAction::Crash { target, component }
-            if !have(target, *component, config) =>
+            if !has_component(target, *component, config) =>
         {
             let of_members = if config.cluster.is_some() { &Component::OF_MEMBERS[..] } else { &[Component::Store] };
-            let allowed = if is_of_members(target) { of_members } else { &Component::OF_NODES };
+            let allowed = if targets_members(target) { of_members } else { &Component::OF_NODES };
             return Err(format!("`component` is {component:?}, which is not there; allowed are {allowed:?}"));
         }
         FaultAction::Clog { to, .. } if *to >= config.members => {
             return Err(format!("`to` has {to}; allowed are 0 to {}", config.members.saturating_sub(1)));
         }
-        // The others take any value.
+        // The other actions accept any value.
         _ => None,
     };
     match permille {

@@ -43,12 +43,12 @@ fn read(text: &str) -> Result<Config, ScenarioError> {
     parse_scenario(Path::new("s.toml"), text, &bases())
 }
 
-fn good(text: &str) -> Config {
+fn read_valid(text: &str) -> Config {
     read(text).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Returns the line number and text of the error.
-fn refused(text: &str) -> (usize, String) {
+fn read_error(text: &str) -> (usize, String) {
     match read(text).expect_err("is refused") {
         ScenarioError::Invalid { line, text, .. } => {
             assert!(!text.contains('\n'), "one line: {text}");
@@ -59,14 +59,14 @@ fn refused(text: &str) -> (usize, String) {
 }
 
 #[test]
-fn a_file_that_says_nothing_is_its_base() {
+fn empty_file_equals_its_base() {
     let (store, _) = &bases()[0];
-    assert_eq!(good("base = \"store\""), Config { scenario: "s.toml".into(), ..store.clone() });
+    assert_eq!(read_valid("base = \"store\""), Config { scenario: "s.toml".into(), ..store.clone() });
 }
 
 #[test]
-fn everything_that_is_said_is_in_the_configuration() {
-    let config = good(
+fn all_settings_reach_the_configuration() {
+    let config = read_valid(
         r#"
             base = "squall"
             [topology]
@@ -136,13 +136,13 @@ fn everything_that_is_said_is_in_the_configuration() {
 
 #[test]
 fn a_file_that_sizes_its_apps_has_no_themes() {
-    let is_themed = |line: &str| good(&format!("base = \"squall\"\n[workload]\n{line}")).themed;
+    let is_themed = |line: &str| read_valid(&format!("base = \"squall\"\n[workload]\n{line}")).themed;
     assert_eq!(["rate = 1", "pods = 8", "writes_per_ks = 9"].map(is_themed), [true, false, false]);
 }
 
 #[test]
 fn habits_are_named_or_left_to_the_seed() {
-    let habits = |line: &str| good(&format!("base = \"squall\"\n[workload]\n{line}")).habits;
+    let habits = |line: &str| read_valid(&format!("base = \"squall\"\n[workload]\n{line}")).habits;
     assert_eq!(habits("habits = [\"batch-jobs\", \"disks\"]"), Some([Habit::Disks, Habit::BatchJobs].into()));
     assert_eq!(habits("habits = []"), Some([].into()));
     assert_eq!(habits("habits = [\"edited-budgets\"]"), Some([Habit::Evictions].into()), "a former name");
@@ -150,27 +150,27 @@ fn habits_are_named_or_left_to_the_seed() {
 }
 
 #[test]
-fn a_base_without_faults_has_those_that_are_given_and_no_others() {
+fn base_without_faults_gets_only_the_listed_faults() {
     let strike = "[[strikes]]\nkind = \"pause\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Pause.target = \"Leader\"";
-    let config = good(&format!("base = \"calm\"\n{strike}"));
+    let config = read_valid(&format!("base = \"calm\"\n{strike}"));
     let rules = config.rules.expect("it has its own");
     assert!(config.faults && rules.swarm.kinds.is_empty() && rules.strikes.len() == 1);
-    let config = good(&format!("base = \"store\"\n[faults]\nwithout = [\"kill\"]\n{strike}"));
+    let config = read_valid(&format!("base = \"store\"\n[faults]\nwithout = [\"kill\"]\n{strike}"));
     assert_eq!(config.rules.expect("it has its own").swarm.kinds.len(), Kind::of_store().count() - 1);
-    assert!(!good("base = \"store\"\n[faults]\nkinds = []").faults);
-    assert_eq!(good("base = \"store\"\n[faults]\nmost = 2").freeze_minority_permille, 100);
-    assert_eq!(good("base = \"store\"\n[faults]\nkinds = [\"kill\"]").freeze_minority_permille, 0);
+    assert!(!read_valid("base = \"store\"\n[faults]\nkinds = []").faults);
+    assert_eq!(read_valid("base = \"store\"\n[faults]\nmost = 2").freeze_minority_permille, 100);
+    assert_eq!(read_valid("base = \"store\"\n[faults]\nkinds = [\"kill\"]").freeze_minority_permille, 0);
     let frozen = strike.replace("pause", "frozen");
-    assert_eq!(good(&format!("base = \"store\"\n{frozen}")).freeze_minority_permille, 0);
-    let config = good("base = \"calm\"\n[faults]\nfreeze_minority_permille = 1000");
+    assert_eq!(read_valid(&format!("base = \"store\"\n{frozen}")).freeze_minority_permille, 0);
+    let config = read_valid("base = \"calm\"\n[faults]\nfreeze_minority_permille = 1000");
     assert!(config.faults && config.rules.is_some_and(|rules| rules.swarm.kinds.is_empty()), "and nothing else");
 }
 
 #[test]
-fn what_is_wrong_is_said_with_line_field_and_what_is_allowed() {
+fn errors_name_the_line_field_and_allowed_values() {
     let strike = |lines: &str| format!("base = \"store\"\n[[strikes]]\n{lines}");
     let kill = "kind = \"kill\"\nfor_seconds = 1\nwhat.Kill.target = \"Leader\"\n";
-    let wrong: [(String, usize, &[&str]); 32] = [
+    let cases: [(String, usize, &[&str]); 32] = [
         ("base = \"storm\"".into(), 1, &["`base` is \"storm\"", "store, squall, calm"]),
         ("[topology]\nmembers = 3".into(), 1, &["missing field `base`"]),
         ("base = \"store\"\n[weather]".into(), 2, &["unknown field `weather`", "`topology`", "`strikes`"]),
@@ -215,23 +215,23 @@ fn what_is_wrong_is_said_with_line_field_and_what_is_allowed() {
         ),
         (
             strike(
-                "kind = \"component-hang\"\nat_seconds = 1\nfor_seconds = 1\n\
-                     what.Hang = { target = \"Leader\", component = \"Proxy\" }",
+                "kind = \"component-hang\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Hang = { target = \"Leader\", \
+                 component = \"Proxy\" }",
             ),
             6,
             &["`component` is Proxy, which is not there; allowed are [Store]"],
         ),
         (
-            "base = \"squall\"\n[[strikes]]\nkind = \"node-proxy\"\nat_seconds = 1\nfor_seconds = 1\n\
-                 what.Slow = { target = \"Scheduler\", component = \"Proxy\", delay_ns = 5 }"
+            "base = \"squall\"\n[[strikes]]\nkind = \"node-proxy\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Slow = { \
+             target = \"Scheduler\", component = \"Proxy\", delay_ns = 5 }"
                 .into(),
             6,
             &["`component` is Proxy, which is not there", "Informer(SchedulerPods)"],
         ),
         (
             strike(
-                "kind = \"config-change\"\nat_seconds = 1\nfor_seconds = 1\n\
-                     what.Reconfigure = { target.Client = 0, setting = 1 }",
+                "kind = \"config-change\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Reconfigure = { target.Client = 0, \
+                 setting = 1 }",
             ),
             6,
             &["to members alone"],
@@ -254,15 +254,15 @@ fn what_is_wrong_is_said_with_line_field_and_what_is_allowed() {
             &["unexpected keys in table: hard, available keys: target"],
         ),
     ];
-    for (text, line, says) in wrong {
-        let (at, said) = refused(&text);
+    for (text, line, says) in cases {
+        let (at, said) = read_error(&text);
         assert_eq!(at, line, "{text}: {said}");
         assert!(says.iter().all(|part| said.contains(part)), "{text}: {said}");
     }
 }
 
 #[test]
-fn a_file_that_is_not_there_is_named() {
+fn error_names_the_missing_file() {
     let error = read_scenario(Path::new("/nonexistent/s.toml"), &bases()).expect_err("is not there").to_string();
     assert!(error.starts_with("cannot read /nonexistent/s.toml: "), "{error}");
 }
