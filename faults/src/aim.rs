@@ -24,12 +24,12 @@ pub struct Topology {
     pub nodes: u32,
 }
 
-/// The state of the cluster when a fault strikes, by which its target is resolved.
+/// The state of the cluster when a fault is injected. Used to resolve the fault's target.
 #[derive(Clone, Debug, Default)]
 pub struct Situation {
-    /// The member that last reported that it leads.
+    /// The member that most recently reported being leader.
     pub leader: Option<u32>,
-    /// The members that believe that they lead.
+    /// The members that consider themselves leader.
     pub leading: Vec<u32>,
     /// The member whose controllers lead.
     pub controllers: Option<u32>,
@@ -129,7 +129,7 @@ fn is_between_members((from, to): &(Host, Host)) -> bool {
     from.member().is_some() && to.member().is_some()
 }
 
-/// Returns the directed links on which a partition loses everything.
+/// Returns the directed links on which a partition drops all packets.
 pub fn cut_links(side: &[Host], cut: &Cut, topology: Topology) -> Vec<(Host, Host)> {
     match cut {
         Cut::Symmetric => links_of(side, topology).collect(),

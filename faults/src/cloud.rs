@@ -12,15 +12,15 @@ pub enum CloudFault {
     Stale {
         lag_ns: Ns,
     },
-    /// Changes get no response, although most are carried out.
+    /// Mutating requests get no response, although most take effect.
     LostResponses,
-    /// Changes get no response, and are carried out later.
+    /// Mutating requests get no response, and take effect later.
     LateRequests,
     Throttling,
     EmptyPages,
     /// Listings fail after some pages.
     BrokenListings,
-    /// The servers' role may change nothing.
+    /// The servers' role is denied all mutating requests.
     Denied,
     Quota,
     ExpiredCredentials,
@@ -33,11 +33,11 @@ pub enum CloudFault {
     NoCapacity {
         zone: u32,
     },
-    /// The zone's group launches nothing. After the fault an administrator resumes it, if the cluster tells them to.
+    /// The zone's group launches nothing. After the fault, an administrator resumes it if the cluster advises that.
     Suspend {
         zone: u32,
     },
-    /// The quota of vCPUs becomes what is in use, and stays so after the fault.
+    /// The vCPU quota is lowered to the current usage, and stays there after the fault.
     FullQuota,
     /// The zone's machines lose their power while the cloud lists them as running, and nothing there changes state.
     LostZone {
@@ -55,7 +55,7 @@ pub enum CloudFault {
     NewTemplate {
         zone: u32,
     },
-    /// The zone gets a new group, and its first one a maximum size of 0.
+    /// The zone gets a new group, and the maximum size of its original group is set to 0.
     ReplaceGroup {
         zone: u32,
     },

@@ -1,11 +1,11 @@
-//! The parts of processes that faults strike alone.
+//! The components of a process that faults can target individually.
 
 use serde::{Deserialize, Serialize};
 
-/// A part of a process that can hang, lag or crash while the rest of the process goes on.
+/// A part of a process that can hang, lag or crash while the rest of the process keeps running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Component {
-    /// A member's store. It accepts connections but answers no requests.
+    /// A member's store. It accepts connections but does not respond to requests.
     Store,
     /// The delivery of watch events by an API server.
     ApiNews,
@@ -128,7 +128,7 @@ impl Component {
         Component::Informer(Informer::FilterNamespaces),
     ];
 
-    /// Returns whether the component can crash alone. The process of a store ends with it.
+    /// Returns whether the component can crash on its own. A crash of the store terminates the process.
     pub fn crashes_alone(self) -> bool {
         self != Component::Store
     }

@@ -13,11 +13,11 @@ const SEVERING_LOSS_PERMILLE: u32 = 100;
 const SEVERING_RATE: u64 = 1 << 20;
 /// Clock drift up to which the store guarantees to work.
 const TOLERATED_DRIFT_PERMILLE: u32 = 100;
-/// Slowdown from which on a disk counts as unusable: a sync then takes as long as an election.
+/// Slowdown factor at which a disk counts as unusable: a sync then takes as long as an election.
 const DISABLING_SLOWNESS: u32 = 50;
 
-/// Returns the effect of a fault of these hosts on the availability that may be expected: the members that cannot be
-/// part of a serving majority, and the links between members that are unusable.
+/// Returns the impact of a fault on the expected availability: the members that cannot be part of a serving majority,
+/// and the links between members that are unusable.
 pub fn consequences<E: Default>(what: &FaultAction, hosts: &[Host], topology: Topology) -> Impact<E> {
     let disabled = || Impact { disabled: hosts.iter().filter_map(|host| host.member()).collect(), ..Impact::default() };
     let severed = |links: Vec<(Host, Host)>| {
@@ -83,7 +83,7 @@ impl Kind {
             && !matches!(self, Kind::ClockOffset | Kind::ClockSteps | Kind::ComponentHang)
     }
 
-    /// Returns whether a fault of a node can end running containers. Hollow ones end with a real agent's process.
+    /// Returns whether a node fault can stop running containers. Hollow containers stop with a real agent's process.
     pub fn stops_containers(self) -> bool {
         self.row().scope == Scope::Host
             || matches!(self, Kind::ContainerCrash | Kind::ContainerSick | Kind::NodeKill | Kind::NodeRestart)

@@ -1,8 +1,8 @@
 //! Random schedules, drawn from a seed.
 //!
-//! This is swarm testing: each trial enables a random subset of the kinds of faults and draws how often each of them
-//! strikes, because a kind that is always enabled hides others. Besides faults at random times there are targeted ones,
-//! which hit what random ones seldom hit: the leader, a voter that has just voted, or a majority at once.
+//! This is swarm testing: each trial enables a random subset of the fault kinds and draws a frequency for each, because
+//! a kind that is always enabled masks others. Besides faults at random times there are targeted ones, for cases that
+//! random faults rarely hit: the leader, a voter that has just voted, or a majority at once.
 //!
 //! **Invariant:** each kind draws from its own random stream, so that editing one kind does not change the others
 //! (`leaving_a_kind_out_changes_no_other`).
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 
-/// The kinds of faults that may strike in a trial, and their frequencies.
+/// The kinds of faults that may occur in a trial, and their frequencies.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Swarm {
     pub kinds: Vec<Kind>,
@@ -36,12 +36,12 @@ pub struct Swarm {
 }
 
 impl Default for Swarm {
-    /// Enables half of the kinds, each up to four times. Faults are then active for about half of
-    /// the time, and a cluster that recovers in seconds still serves most requests. A quiet trial enables one or two
-    /// kinds. Most trials that have nodes lose one, because the consequences take most of a trial. Most also kill node
-    /// agents, because the effect of a kill is hard to judge where another fault strikes the same node. Half
-    /// of them fail writes, and half delay pods or another kind, also the quiet ones, in which no new leader makes up for the old one.
-    /// Restores are rare, because many guarantees cannot be judged across one.
+    /// Enables half of the kinds, each up to four times. Faults are then active for about half of the time, and a
+    /// cluster that recovers in seconds still serves most requests. A quiet trial enables one or two kinds. Most trials
+    /// that have nodes lose one, because the consequences take most of a trial. Most also kill node agents, because the
+    /// effect of a kill is hard to judge if another fault hits the same node. Half of the trials fail writes, and half
+    /// delay events for pods or another kind. That includes quiet trials, in which no new leader masks the old one's
+    /// mistakes. Restores are rare, because many guarantees cannot be judged across one.
     fn default() -> Self {
         Self {
             kinds: Kind::of_store().collect(),
@@ -62,8 +62,8 @@ impl Default for Swarm {
 }
 
 impl Swarm {
-    /// Leaves out whole families of kinds, others for each seed: all that strike the store, and of the rest those of some
-    /// scopes. With every family in a short trial, pods hardly ever run, and faults strike nodes that have nothing to lose.
+    /// Disables whole families of kinds, chosen by the seed. The store faults form one family, and the other kinds are
+    /// grouped by scope. With every family in a short trial, pods would rarely run, and faults would hit empty nodes.
     #[must_use]
     pub fn narrowed(mut self, seed: u64) -> Self {
         self.kinds.retain(|kind| {
@@ -76,7 +76,8 @@ impl Swarm {
         self
     }
 
-    /// Makes these kinds likely, also in quiet trials, and makes more trials quiet, so that other kinds hide them less often.
+    /// Makes these kinds likely, also in quiet trials, and makes more trials quiet, so that other kinds mask them less
+    /// often.
     #[must_use]
     pub fn favouring(mut self, kinds: impl IntoIterator<Item = Kind>) -> Self {
         self.own_permille = kinds.into_iter().map(|kind| (kind, FAVOURED_PERMILLE)).collect();
@@ -86,7 +87,7 @@ impl Swarm {
     }
 
     /// Returns the probability that a trial with this number of members enables `kind`. With an even number, quiet
-    /// trials are for partitions in which each half still hears the other through one member.
+    /// trials favour partitions in which the two halves stay connected through one member.
     fn on_permille(&self, kind: Kind, quiet: bool, members: u32) -> u32 {
         if let Some(own) = self.own_permille.get(&kind) {
             return *own;
@@ -99,7 +100,7 @@ impl Swarm {
     }
 }
 
-/// The numbers of hosts that faults can strike.
+/// The numbers of hosts that faults can target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hosts {
     /// Store members, which also run the control plane.
@@ -141,8 +142,8 @@ const EVEN_QUIET_PERMILLE: u32 = 600;
 /// Share of those quiet trials that enable bridge partitions, in thousandths.
 const EVEN_BRIDGE_PERMILLE: u32 = 800;
 
-/// Probability that a narrowed swarm keeps a family of kinds, in thousandths. That of the store is rarer, because its faults
-/// stop everything else, and it has scenarios of its own.
+/// Probability that a narrowed swarm keeps a family of kinds, in thousandths. The store's family is kept less often,
+/// because its faults stop everything else and it has its own scenarios.
 const FAMILY_PERMILLE: u64 = 600;
 const STORE_FAMILY_PERMILLE: u64 = 400;
 
@@ -154,13 +155,13 @@ const FAVOURING_QUIET_PERMILLE: u32 = 650;
 const IDS_PER_KIND: u32 = 1000;
 
 /// Earliest time of a fault. Before it, the cluster elects its first leader and serves its first operations.
-pub(crate) const FIRST_STRIKE_NS: Ns = 2 * SECOND;
+pub(crate) const EARLIEST_FAULT_NS: Ns = 2 * SECOND;
 
-/// Mark of a member that has just granted its vote and must remember it, whatever happens to it.
+/// Mark emitted by a member that has just granted its vote and must persist it across any failure.
 const VOTE: &str = "vote granted";
 
-/// Marks in product code at which killing or disconnecting a process is worthwhile: it has just told others, or is
-/// about to tell them, something that it must remember afterwards.
+/// Marks in product code at which it is useful to kill or disconnect a process: it has just sent, or is about to send,
+/// a message that depends on durable state.
 pub const MOMENTS: [&str; 5] =
     [VOTE, "proposal forwarded", "lease checkpoint", "snapshot installed", "log conflict truncated"];
 
@@ -197,7 +198,7 @@ impl Draw {
     pub(crate) fn partition_one(&mut self) {
         let side = self.one_member();
         let for_ns = self.duration();
-        // Only clients that still reach a leader without followers can notice that it answers from memory.
+        // Only clients that still reach a leader without followers can detect that it serves stale reads.
         let cut = if self.chance(500) { Cut::Peers } else { Cut::Symmetric };
         self.at_any_time(for_ns, FaultAction::Partition { side, cut });
     }
@@ -222,8 +223,8 @@ impl Draw {
     }
 
     /// Draws a one-way partition. A leader that can send but not receive keeps its followers from electing another. One
-    /// that can receive but not send continues to believe that it leads. Both only show after a while, so some
-    /// partitions last longer than the store may take to recover.
+    /// that can receive but not send still considers itself leader. Both problems take time to appear, so some
+    /// partitions last longer than the store's recovery bound.
     pub(crate) fn partition_one_way(&mut self) {
         let cut = if self.chance(500) { Cut::Inbound } else { Cut::Outbound };
         let (side, for_ns) = if self.chance(400) {
@@ -234,8 +235,8 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Partition { side, cut });
     }
 
-    /// Draws a partition with a bridge. A leader that still reaches one follower, through which the others hear of it,
-    /// must step down if the two are no majority. This only shows after a while, too.
+    /// Draws a partition with a bridge. A leader that reaches only one follower, which is connected to the others, must
+    /// step down if the two are not a majority. This also takes time to appear.
     pub(crate) fn partition_bridge(&mut self) {
         let (side, cut) =
             if self.chance(400) { (Target::Leader, Cut::Thread) } else { (self.one_member(), Cut::Bridge) };
@@ -244,16 +245,16 @@ impl Draw {
     }
 
     pub(crate) fn link_loss(&mut self) {
-        let target = self.anyone();
-        // From a nuisance to a link on which TCP almost stops.
+        let target = self.member_or_client();
+        // From minor loss to a link on which TCP almost stalls.
         let permille = self.between(20, 500) as u32;
         let for_ns = self.duration();
         self.at_any_time(for_ns, FaultAction::Loss { target, permille });
     }
 
     pub(crate) fn link_delay(&mut self) {
-        let target = self.anyone();
-        // Most delays are those of a long distance; some come close to an election timeout.
+        let target = self.member_or_client();
+        // Most delays resemble long-distance links; some come close to an election timeout.
         let delay_ns = if self.chance(700) { self.between(MS, 60 * MS) } else { self.between(60 * MS, 800 * MS) };
         let jitter_ns = self.between(0, delay_ns);
         let for_ns = self.duration();
@@ -261,21 +262,21 @@ impl Draw {
     }
 
     pub(crate) fn link_rate(&mut self) {
-        let target = self.anyone();
+        let target = self.member_or_client();
         let for_ns = self.duration();
         let what = self.rate(target);
         self.at_any_time(for_ns, what);
     }
 
     pub(crate) fn link_hold(&mut self) {
-        let target = self.anyone();
+        let target = self.member_or_client();
         let for_ns = self.duration();
         self.at_any_time(for_ns, FaultAction::Hold { target });
     }
 
     pub(crate) fn kill(&mut self) {
         match self.between(0, 9) {
-            0..=3 => self.kill_at_the_vote(),
+            0..=3 => self.kill_after_vote(),
             4..=5 => {
                 let target = self.one_member();
                 self.restart_loop(&target, 12);
@@ -294,8 +295,8 @@ impl Draw {
 
     /// Kills the leader, and then a voter as soon as it votes, alone or with all others. The voters are back before the
     /// election is over, so they must have their votes on disk. A second voter may be killed in the same way.
-    fn kill_at_the_vote(&mut self) {
-        // Back before the election, as one more voter, or down until long after it.
+    fn kill_after_vote(&mut self) {
+        // The leader either returns before the election as another voter, or stays down until long after it.
         let leader_down =
             if self.chance(500) { self.between(50 * MS, 900 * MS) } else { self.between(3 * SECOND, 8 * SECOND) };
         let at = self.time_for(leader_down.max(5 * SECOND));
@@ -305,7 +306,7 @@ impl Draw {
         let mark = if self.chance(800) { VOTE } else { self.pick(&MOMENTS) };
         for _ in 0..self.between(1, 2) {
             let target = self.marked_or_more();
-            let delay_ns = if mark == VOTE { self.vote_counted() } else { self.moment() };
+            let delay_ns = if mark == VOTE { self.delay_after_vote() } else { self.delay_after_mark() };
             let for_ns = self.between(2 * MS, 30 * MS);
             self.push(
                 Trigger::Marked { from: at, mark: mark.to_owned(), delay_ns },
@@ -318,12 +319,12 @@ impl Draw {
     /// Draws a power loss. Half of the hosts have a slow disk at that moment, so that a write is in progress.
     pub(crate) fn power_loss(&mut self) {
         if self.chance(300) {
-            return self.power_loss_at_the_vote();
+            return self.power_loss_after_vote();
         }
         let for_ns = if self.chance(600) { self.between(5 * MS, 300 * MS) } else { self.restart_time() };
         if self.chance(300) {
             let target = self.marked_or_more();
-            let (from, delay_ns) = (self.time_for(for_ns), self.moment());
+            let (from, delay_ns) = (self.time_for(for_ns), self.delay_after_mark());
             let when = Trigger::Marked { from, mark: self.pick(&MOMENTS).to_owned(), delay_ns };
             return self.push(when, for_ns, FaultAction::PowerLoss { target });
         }
@@ -337,23 +338,23 @@ impl Draw {
         if self.chance(500) {
             let fault = DiskFault::Slow(self.between(10, 200) as u32);
             let slow = FaultAction::Disk { target: target.clone(), fault };
-            self.push_beside(Kind::DiskStall, Trigger::At(at), slow_ns + for_ns, slow);
+            self.push_as_kind(Kind::DiskStall, Trigger::At(at), slow_ns + for_ns, slow);
         }
         self.push(Trigger::At(at + slow_ns), for_ns, FaultAction::PowerLoss { target });
     }
 
-    /// Cuts the leader's power briefly, and everyone's as soon as a successor has a vote, possibly on slow disks. A
-    /// member that then stands for the same term again must not find voters that have forgotten their votes.
-    fn power_loss_at_the_vote(&mut self) {
+    /// Cuts the leader's power briefly, then cuts all members' power as soon as a successor has a vote, possibly on
+    /// slow disks. Voters must still remember their votes if a member then campaigns in the same term.
+    fn power_loss_after_vote(&mut self) {
         let at = self.time_for(5 * SECOND);
         let leader_off = self.between(50 * MS, 900 * MS);
         self.push(Trigger::At(at), leader_off, FaultAction::PowerLoss { target: Target::Leader });
         if self.chance(500) {
             let fault = DiskFault::Slow(self.between(3, 30) as u32);
             let disks = FaultAction::Disk { target: self.all_members(), fault };
-            self.push_beside(Kind::DiskStall, Trigger::At(at), 4 * SECOND, disks);
+            self.push_as_kind(Kind::DiskStall, Trigger::At(at), 4 * SECOND, disks);
         }
-        let delay_ns = self.vote_counted();
+        let delay_ns = self.delay_after_vote();
         let for_ns = self.between(5 * MS, 100 * MS);
         let when = Trigger::Marked { from: at, mark: VOTE.to_owned(), delay_ns };
         self.push(when, for_ns, FaultAction::PowerLoss { target: self.all_members() });
@@ -361,7 +362,7 @@ impl Draw {
 
     pub(crate) fn pause(&mut self) {
         let (target, for_ns) = match self.between(0, 9) {
-            // Longer than an election: it resumes believing that it leads.
+            // Longer than an election, so it resumes as a stale leader.
             0..=4 => (Target::Leader, self.between(2500 * MS, 8 * SECOND)),
             5 => (Target::Leader, self.between(12 * SECOND, 25 * SECOND)),
             6 => (self.several_members(), self.between(200 * MS, 3 * SECOND)),
@@ -374,7 +375,7 @@ impl Draw {
         let target = self.one_member();
         let size = self.between(MS, 3600 * SECOND) as i64;
         let offset_ns = if self.chance(500) { size } else { -size };
-        // A wrong clock disturbs nothing that is correct, so it can stay wrong for long.
+        // Correct code is unaffected by a clock offset, so the offset can last long.
         let for_ns = if self.chance(500) { self.between(15 * SECOND, 40 * SECOND) } else { self.duration() };
         self.at_any_time(for_ns, FaultAction::ClockOffset { target, offset_ns });
     }
@@ -397,7 +398,7 @@ impl Draw {
     }
 
     pub(crate) fn clock_freeze(&mut self) {
-        // A leader whose clock stands still does not renew its Lease, and goes on writing beside its successor.
+        // A leader with a frozen clock does not renew its Lease, and keeps writing alongside its successor.
         if self.hosts.nodes > 0 && self.chance(600) {
             let target = if self.chance(600) { Target::Controllers } else { Target::Scheduler };
             let for_ns = self.between(20 * SECOND, 35 * SECOND);
@@ -444,10 +445,10 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Disk { target, fault: DiskFault::Full });
     }
 
-    // Parts of attacks.
+    // Building blocks of attacks.
 
-    /// Draws a bandwidth limit: from one that lets little more than heartbeats through in time to one that only
-    /// snapshots notice. Data that is queued when the fault ends takes a few seconds more to arrive.
+    /// Draws a bandwidth limit, ranging from barely enough for heartbeats to a limit that only affects snapshots. Data
+    /// that is queued when the fault ends takes a few more seconds to arrive.
     pub(crate) fn rate(&mut self, target: Target) -> FaultAction {
         let doublings = self.between(0, 5);
         FaultAction::Rate { target, bytes_per_second: (128 << doublings) * 1024 }
@@ -493,7 +494,7 @@ impl Draw {
         Target::Client(self.between(0, u64::from(self.hosts.client_hosts) - 1) as u32)
     }
 
-    fn anyone(&mut self) -> Target {
+    fn member_or_client(&mut self) -> Target {
         if self.chance(200) { self.client() } else { self.one_member() }
     }
 
@@ -514,7 +515,7 @@ impl Draw {
         self.hosts.members / 2 + 1
     }
 
-    /// Targets the member that emitted the mark, alone or with so many others that none is left that remembers for it.
+    /// Targets the member that emitted the mark, alone or with so many others that no survivor holds its state.
     fn marked_or_more(&mut self) -> Target {
         match self.between(0, 9) {
             0..=4 => Target::Marked,
@@ -529,20 +530,20 @@ impl Draw {
 
     /// Draws the time from a vote to the fault: mostly long enough that the vote is counted, but too short for anything
     /// that the candidate sends as leader to reach a disk.
-    fn vote_counted(&mut self) -> Ns {
+    fn delay_after_vote(&mut self) -> Ns {
         if self.chance(750) { self.between(MS / 2, 3 * MS / 2) } else { self.between(0, 15 * MS) }
     }
 
-    /// Draws the time from a mark to the fault: mostly about as long as a message and a disk write take, so that half
-    /// of what follows from the mark has happened.
-    fn moment(&mut self) -> Ns {
+    /// Draws the time from a mark to the fault: usually about the duration of a message and a disk write, so that the
+    /// fault interrupts the work that follows the mark.
+    fn delay_after_mark(&mut self) -> Ns {
         if self.chance(600) { self.between(0, 3 * MS) } else { self.between(3 * MS, 20 * MS) }
     }
 
     /// Draws a start time at which a fault of `for_ns` still ends in time, including the delay after a mark.
     pub(crate) fn time_for(&mut self, for_ns: Ns) -> Ns {
         let latest = self.faults_ns.saturating_sub(for_ns + 50 * MS);
-        self.between(FIRST_STRIKE_NS.min(latest), latest)
+        self.between(EARLIEST_FAULT_NS.min(latest), latest)
     }
 
     pub(crate) fn at_any_time(&mut self, for_ns: Ns, what: FaultAction) {
@@ -551,7 +552,7 @@ impl Draw {
         self.push(Trigger::At(at), for_ns, what);
     }
 
-    /// Half of these faults end with all faults, when no later change makes up for what was left undone.
+    /// Half of these faults last until the end of the fault phase, when no later change can mask missed work.
     pub(crate) fn at_any_time_or_last(&mut self, for_ns: Ns, what: FaultAction) {
         let for_ns = for_ns.min(self.faults_ns / 2);
         if self.chance(500) {
@@ -562,14 +563,14 @@ impl Draw {
     }
 
     pub(crate) fn push(&mut self, when: Trigger, for_ns: Ns, what: FaultAction) {
-        self.push_beside(self.kind, when, for_ns, what);
+        self.push_as_kind(self.kind, when, for_ns, what);
     }
 
     /// Adds a fault that belongs to an attack of this kind but counts as another.
-    pub(crate) fn push_beside(&mut self, kind: Kind, when: Trigger, for_ns: Ns, what: FaultAction) {
+    pub(crate) fn push_as_kind(&mut self, kind: Kind, when: Trigger, for_ns: Ns, what: FaultAction) {
         let room = self.faults_ns.saturating_sub(when.earliest());
         if room == 0 {
-            // The attack does not fit into the time for faults.
+            // The attack does not fit into the fault phase.
             return;
         }
         let id = self.kind as u32 * IDS_PER_KIND + self.faults.len() as u32;
@@ -589,8 +590,8 @@ impl Draw {
         from[self.between(0, from.len() as u64 - 1) as usize]
     }
 
-    /// Draws a number from `low` to `high`, both inclusive; `low` if `high` is not greater. Uniform but for one part in
-    /// 2^64 / range.
+    /// Draws a number from `low` to `high`, both inclusive; `low` if `high` is not greater. The modulo bias is at most
+    /// range / 2^64.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         let width = u128::from(high.saturating_sub(low)) + 1;
         low + ((u128::from(self.random.next_u64()) * width) >> 64) as u64
@@ -598,7 +599,7 @@ impl Draw {
 }
 
 impl Trigger {
-    /// Returns the earliest time at which a fault with this trigger can strike.
+    /// Returns the earliest time at which this trigger can fire.
     pub fn earliest(&self) -> Ns {
         match self {
             Trigger::At(at) => *at,

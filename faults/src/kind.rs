@@ -1,8 +1,8 @@
-//! The kinds of faults, one row each, and what faults do.
+//! The table of fault kinds, and the actions of faults.
 //!
-//! A new kind is a row in the table below and a method of `Draw` that draws it. A new [`FaultAction`] also needs its
-//! effect on the simulated world, in `harness/suites/storms/src/effects/fault_effects.rs`, and, if its row says that it can strike
-//! real processes, on those, in `harness/suites/real/src/actions.rs`. Reports and checkers ask the row.
+//! To add a kind, add a row to the table below and a method of `Draw` that draws it. A new [`FaultAction`] must also be
+//! implemented for the simulator in `harness/suites/storms/src/effects/fault_effects.rs` and, if its row allows real
+//! processes, in `harness/suites/real/src/actions.rs`. Reports and checkers use the row.
 //!
 //! **Invariant:** a kind's number, name and place in the table never change, because ids of faults, random streams and
 //! the order of draws depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).
@@ -11,7 +11,7 @@ use crate::draw::Draw;
 use crate::{CloudFault, Component, ContainerFault, Cut, DiskFault, FailingWrites, MembershipFault, Ns, Target};
 use serde::{Deserialize, Serialize};
 
-/// The facts about a kind of fault.
+/// The properties of a kind of fault.
 pub struct Row {
     /// Name in records, reports, scenarios and random streams.
     pub name: &'static str,
@@ -27,7 +27,7 @@ pub struct Row {
     fits: fn(&FaultAction) -> bool,
 }
 
-/// The part of the cluster that a fault strikes.
+/// The part of the cluster that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// Links between hosts.
@@ -44,7 +44,7 @@ pub enum Scope {
     Container,
 }
 
-/// The hosts without which a kind of fault has nothing to strike.
+/// The hosts that a kind of fault requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
     /// Members of a store. Every trial has them.
@@ -65,10 +65,10 @@ pub enum Simulators {
     Neither,
 }
 
-/// The condition under which real processes can be struck by a kind of fault.
+/// The requirement for injecting a kind of fault into real processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Real {
-    /// There is none.
+    /// The fault cannot be injected into real processes.
     Never,
     /// Signals and access to their files are enough.
     Signals,
@@ -100,7 +100,7 @@ macro_rules! kinds {
         impl Kind {
             const TABLE: &[Kind] = &[$(Kind::$kind),*];
 
-            /// Returns the facts about this kind.
+            /// Returns the properties of this kind.
             pub fn row(self) -> &'static Row {
                 match self {
                     $(Kind::$kind => {
@@ -122,7 +122,7 @@ macro_rules! kinds {
     };
 }
 
-/// Matches everything that a fault can do to a single component.
+/// Matches all fault actions on a single component.
 macro_rules! trouble {
     ($component:pat) => {
         FaultAction::Hang { component: $component, .. }
@@ -169,14 +169,16 @@ kinds! {
         Draw::clock_freeze, FaultAction::ClockFreeze { .. },
     DiskError = 15: "disk-error", Disk, Members, Both, Never, false,
         Draw::disk_error,
-        FaultAction::Disk { fault: DiskFault::WriteErrors(_) | DiskFault::SyncErrors(_) | DiskFault::ReadErrors(_), .. },
+        FaultAction::Disk {
+            fault: DiskFault::WriteErrors(_) | DiskFault::SyncErrors(_) | DiskFault::ReadErrors(_), ..
+        },
     DiskStall = 16: "disk-stall", Disk, Members, Both, Never, false,
         Draw::disk_stall, FaultAction::Disk { fault: DiskFault::Stall | DiskFault::Slow(_), .. },
     DiskFull = 17: "disk-full", Disk, Members, Both, FullDisk, false,
         Draw::disk_full, FaultAction::Disk { fault: DiskFault::Full, .. },
     PartitionRing = 37: "partition-ring", Link, Members, Both, Network, false,
         Draw::partition_ring, FaultAction::Partition { cut: Cut::Ring, .. },
-    /// A partition around all members that believe that they lead, and the one that makes them two.
+    /// A partition around all members that consider themselves leader, or an earlier one that creates a second leader.
     PartitionPrimaries = 38: "partition-primaries", Link, Members, Both, Network, true,
         Draw::partition_primaries, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
     LinkUnclog = 39: "link-unclog", Link, Members, Both, Never, false,
@@ -188,7 +190,7 @@ kinds! {
     ClockJump = 46: "clock-jump", Clock, Members, Both, Never, false,
         Draw::clock_jump, FaultAction::ClockJump { .. },
     ComponentHang = 47: "component-hang", Process, Members, Both, Never, false,
-        Draw::store_trouble, FaultAction::Hang { .. } | FaultAction::Slow { component: Component::Store, .. },
+        Draw::store_fault, FaultAction::Hang { .. } | FaultAction::Slow { component: Component::Store, .. },
     ConfigChange = 48: "config-change", Process, Members, Both, Never, false,
         Draw::config_change, FaultAction::Reconfigure { .. },
     NodePartition = 18: "node-partition", Link, Nodes, OnlyA, Network, false,
@@ -213,12 +215,14 @@ kinds! {
     ZoneLost = 26: "zone-lost", Host, Nodes, OnlyA, Never, false,
         Draw::zone_lost, FaultAction::PowerLoss { .. },
     ContainerCrash = 27: "container-crash", Container, Nodes, OnlyA, Never, false,
-        Draw::container_crash, FaultAction::Containers { fault: ContainerFault::Crash | ContainerFault::OutOfMemory, .. },
+        Draw::container_crash,
+        FaultAction::Containers { fault: ContainerFault::Crash | ContainerFault::OutOfMemory, .. },
     ContainerSick = 28: "container-sick", Container, Nodes, OnlyA, Never, false,
         Draw::container_sick,
         FaultAction::Containers { fault: ContainerFault::Hang | ContainerFault::Unready | ContainerFault::Flap, .. },
     ContainerSlow = 29: "container-slow", Container, Nodes, OnlyA, Never, false,
-        Draw::container_slow, FaultAction::Containers { fault: ContainerFault::IgnoreTerm | ContainerFault::Slow(_), .. },
+        Draw::container_slow,
+        FaultAction::Containers { fault: ContainerFault::IgnoreTerm | ContainerFault::Slow(_), .. },
     Reset = 30: "reset", Api, Nodes, OnlyA, Never, false,
         Draw::reset, FaultAction::Reset { .. },
     ApiLag = 31: "api-lag", Link, Nodes, OnlyA, Never, false,
@@ -251,7 +255,7 @@ kinds! {
         Draw::api_server, trouble!(Component::ApiServer),
     ApiWatches = 52: "api-watches", Process, Nodes, OnlyA, Never, false,
         Draw::api_watches, trouble!(Component::ApiNews),
-    /// An API server that answers from an old state.
+    /// An API server that serves stale state.
     ApiStale = 53: "api-stale", Api, Nodes, OnlyA, Never, false,
         Draw::api_stale, FaultAction::StandStill { .. },
     Controllers = 54: "controllers", Process, Nodes, OnlyA, Never, false,
@@ -264,7 +268,7 @@ kinds! {
     /// All informers of a process.
     Informers = 57: "informers", Process, Nodes, OnlyA, Never, false,
         Draw::informers, trouble!(Component::Informers),
-    /// One informer of one kind, while all others go on.
+    /// The informer of one kind, while all others keep running.
     Informer = 58: "informer", Process, Nodes, OnlyA, Never, false,
         Draw::informer, trouble!(Component::Informer(_)),
     NodePods = 59: "node-pods", Process, Nodes, OnlyA, Never, false,
@@ -289,18 +293,20 @@ kinds! {
     /// Writes of one resource that fail, while all others succeed.
     ApiWrites = 67: "api-writes", Api, Nodes, OnlyA, Never, false,
         Draw::api_writes, FaultAction::FailWrites { .. },
-    /// News of pods that come late to all controllers, schedulers or agents, or from all agents.
+    /// Delayed pod events to all controllers, schedulers or agents, or delayed status updates from all agents.
     PodsLag = 68: "pods-lag", Api, Nodes, OnlyA, Never, false,
         Draw::pods_lag, FaultAction::Slow { component: Component::Informer(_) | Component::Statuses, .. },
-    /// News of one other kind, such as nodes or ReplicaSets, that come late to all controllers, schedulers or agents.
+    /// Delayed events of one other kind, such as nodes or ReplicaSets, to all controllers, schedulers or agents.
     KindLag = 69: "kind-lag", Api, Nodes, OnlyA, Never, false,
         Draw::kind_lag,
-        FaultAction::Slow { component: Component::Informer(_), .. } | FaultAction::Hang { component: Component::Informer(_), .. },
-    /// The same for Jobs, StatefulSets, DaemonSets, claims or quotas.
+        FaultAction::Slow { component: Component::Informer(_), .. }
+            | FaultAction::Hang { component: Component::Informer(_), .. },
+    /// Delayed events of Jobs, StatefulSets, DaemonSets, claims or quotas.
     WorkloadLag = 70: "workload-lag", Api, Nodes, OnlyA, Never, false,
         Draw::workload_lag,
-        FaultAction::Slow { component: Component::Informer(_), .. } | FaultAction::Hang { component: Component::Informer(_), .. },
-    /// Several caches of the control plane lag at once, each by another time.
+        FaultAction::Slow { component: Component::Informer(_), .. }
+            | FaultAction::Hang { component: Component::Informer(_), .. },
+    /// Several caches of the control plane lag at once, each by a different amount.
     CacheSkew = 71: "cache-skew", Api, Nodes, OnlyA, Never, false,
         Draw::cache_skew, FaultAction::Slow { component: Component::Informer(_), .. },
     DiskWipe = 72: "disk-wipe", Disk, Members, Both, Signals, false,
@@ -310,7 +316,9 @@ kinds! {
         FaultAction::Membership { fault: MembershipFault::LogRot(_) | MembershipFault::SnapshotRot(_), .. },
     WrongDirectory = 74: "wrong-directory", Disk, Members, Both, Never, false,
         Draw::wrong_directory,
-        FaultAction::Membership { fault: MembershipFault::OldCopy | MembershipFault::Unmounted | MembershipFault::Foreign, .. },
+        FaultAction::Membership {
+            fault: MembershipFault::OldCopy | MembershipFault::Unmounted | MembershipFault::Foreign, ..
+        },
     MemberRemoval = 75: "member-removal", Host, Members, Both, Never, false,
         Draw::member_removal, FaultAction::Membership { fault: MembershipFault::Remove, .. },
     AddressChange = 76: "address-change", Host, Members, Both, Never, false,
@@ -371,12 +379,12 @@ impl Kind {
         Kind::TABLE.iter().copied().filter(simulated).filter(|kind| kind.row().needs != Needs::Cloud)
     }
 
-    /// Returns the kinds that strike a cloud, in order.
+    /// Returns the kinds that target a cloud, in order.
     pub fn of_cloud() -> impl Iterator<Item = Kind> {
         Kind::TABLE.iter().copied().filter(|kind| kind.row().needs == Needs::Cloud)
     }
 
-    /// Returns those of [`Kind::all`] that strike a store, its clients and their links, in order.
+    /// Returns the kinds in [`Kind::all`] that target a store, its clients and their links, in order.
     pub fn of_store() -> impl Iterator<Item = Kind> {
         Kind::all().filter(|kind| kind.row().needs == Needs::Members)
     }
@@ -391,7 +399,7 @@ impl Kind {
         self == Kind::Frozen
     }
 
-    /// Returns whether a fault of this kind can do this, regardless of its target and trigger.
+    /// Returns whether `action` belongs to this kind, regardless of its target and trigger.
     pub fn fits(self, action: &FaultAction) -> bool {
         (self.row().fits)(action)
     }
@@ -402,7 +410,7 @@ impl Kind {
     }
 }
 
-/// The action of a fault, and the hosts that it strikes.
+/// The action of a fault, and the hosts that it targets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum FaultAction {
@@ -438,7 +446,7 @@ pub enum FaultAction {
     Restart { target: Target },
     /// The host loses power: unsynced writes are lost, torn or reordered. Power returns when the fault ends.
     PowerLoss { target: Target },
-    /// The process is stopped, and continued when the fault ends. Its host's kernel still answers.
+    /// The process is paused, and resumed when the fault ends. Its host's kernel still responds.
     Pause { target: Target },
     /// The wall clock is wrong by this much until the fault ends.
     ClockOffset {
@@ -452,9 +460,9 @@ pub enum FaultAction {
         /// In thousandths of true time: 1000 is the correct rate.
         permille: u32,
     },
-    /// The wall clock steps forth and back every `every_ns` until the fault ends.
+    /// The wall clock steps back and forth every `every_ns` until the fault ends.
     ClockSteps { target: Target, step_ns: i64, every_ns: Ns },
-    /// Both clocks stand still until the fault ends, and with them every timer.
+    /// Both clocks, and therefore all timers, are frozen until the fault ends.
     ClockFreeze { target: Target },
     /// Containers on the target misbehave.
     Containers { target: Target, fault: ContainerFault },
@@ -475,22 +483,22 @@ pub enum FaultAction {
         to: u32,
     },
     /// Everything that the target's API server sends on one connection is held back, and is delivered all at once when
-    /// the fault ends. Thus a single informer lags. The candidates are the connections that are open when this strikes
-    /// and that carry news, such as watches, ordered from the one that had news last. `nth` selects one of them, modulo
-    /// their number. To a client that waits longer than the fault lasts, this is a delay; to others, a broken watch.
+    /// the fault ends, so that a single informer lags. The candidates are the connections that are open when the fault
+    /// starts and that carry events, such as watches, most recently active first. `nth` selects one of them, modulo
+    /// their number. A client whose timeout outlasts the fault sees a delay; other clients see a broken watch.
     Withhold { target: Target, nth: u32 },
-    /// Each connection to the target's API server that is open when this strikes is reset once the server has sent
+    /// Each connection to the target's API server that is open when the fault starts is reset once the server has sent
     /// `bytes` more on it, if that happens before the fault ends. Those bytes arrive, and nothing after them.
     Fuse { target: Target, bytes: u64 },
-    /// The credentials with which the target authenticates to API servers expire when this strikes, and new ones are
-    /// issued when the fault ends. Each server judges the expiry by its own wall clock. Until then, requests fail with
-    /// 401, while open watches continue.
+    /// The credentials with which the target authenticates to API servers expire when the fault starts, and new ones
+    /// are issued when it ends. Each server checks the expiry against its own wall clock. During the fault, requests
+    /// fail with 401, while open watches continue.
     Expire {
         /// Owner of the credentials: a node's agent, or a member's controllers and scheduler.
         target: Target,
     },
-    /// The process is killed, and started again as another version when the fault ends: either one that knows the
-    /// newest store format, or one that knows only an earlier one. If a schedule replaces any member's program, all members
+    /// The process is killed, and restarted as another version when the fault ends: either one that supports the newest
+    /// store format, or one that supports only an earlier one. If a schedule replaces any member's program, all members
     /// begin with the older version.
     Replace {
         target: Target,
@@ -504,11 +512,12 @@ pub enum FaultAction {
     Hang { target: Target, component: Component },
     /// Each step of one component begins `delay_ns` later, until the fault or the process ends.
     Slow { target: Target, component: Component, delay_ns: Ns },
-    /// One component crashes, and again as often as it is started, until the fault or the process ends. The rest of the
-    /// process goes on.
+    /// One component crashes each time it is started, until the fault or the process ends. The rest of the process
+    /// keeps running.
     Crash { target: Target, component: Component },
-    /// The target's API server answers, but its view of the store stands still until the fault or the process ends:
-    /// watches tell nothing new, and neither do lists and reads that accept any version. Everything else goes on.
+    /// The target's API server responds, but its view of the store is frozen until the fault or the process ends:
+    /// watches deliver no events, and lists and reads that accept any version are stale. Everything else works
+    /// normally.
     StandStill { target: Target },
     /// Some writes of the target's API server to the store fail.
     FailWrites { target: Target, writes: FailingWrites },
@@ -520,11 +529,11 @@ pub enum FaultAction {
         setting: u32,
     },
     /// `callers` anonymous clients, which ignore requests to back off, send requests to the target's API server as fast
-    /// as it answers.
+    /// as it responds.
     Flood { target: Target, callers: u32 },
     /// A member loses its data or its place in the cluster.
     Membership { target: Target, fault: MembershipFault },
-    /// The cloud misbehaves. This has no target, because its machines come and go.
+    /// The cloud misbehaves. This has no target, because the set of machines changes.
     Cloud(CloudFault),
 }
 

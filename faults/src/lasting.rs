@@ -1,21 +1,21 @@
-//! Schedules with one or two mild faults that last, or recur, for the whole time for faults.
+//! Schedules with one or two mild faults that last, or recur, for the whole fault phase.
 //!
-//! A short fault seldom meets a step that happens once in a trial. A lasting one meets every step. These faults also leave the
-//! leaders in place, so that no successor makes up for what they forgot.
+//! A short fault rarely overlaps a step that happens once in a trial, but a lasting one overlaps every step. These
+//! faults also leave the leaders in place, so that no successor masks work that a leader missed.
 
-use crate::draw::{Draw, FIRST_STRIKE_NS, MS, SECOND, stream_seed};
+use crate::draw::{Draw, EARLIEST_FAULT_NS, MS, SECOND, stream_seed};
 use crate::{Component, ContainerFault, FailingWrites, FaultAction, Hosts, Kind, Ns, Schedule, Trigger};
 
 /// Share of the seeds with lasting faults, and of those with two kinds of them, in thousandths.
 const LASTING_PERMILLE: u64 = 300;
 const TWO_KINDS_PERMILLE: u64 = 400;
 
-/// Most recurrences of a fault. Those of all informers must fit into the ids of one kind.
-const MOST_ROUNDS: u32 = 20;
+/// Maximum number of recurrences of a fault. The recurrences for all informers must fit into one kind's id range.
+const MAX_ROUNDS: u32 = 20;
 
 type Attack = fn(&mut Draw);
 
-/// The kinds that can last.
+/// The kinds that can be long-lasting.
 const ATTACKS: [(Kind, Attack); 8] = [
     (Kind::ApiWrites, Draw::lasting_write_failures),
     (Kind::CacheSkew, Draw::lasting_skew),
@@ -27,7 +27,8 @@ const ATTACKS: [(Kind, Attack); 8] = [
     (Kind::WatchCut, Draw::recurring_cuts),
 ];
 
-/// Draws lasting faults for some seeds, of `kinds` or of informers, which every part depends on. Needs at least one node.
+/// Draws lasting faults for some seeds, from `kinds` or from the informer faults, which affect every component. Needs
+/// at least one node.
 pub fn lasting(kinds: &[Kind], seed: u64, hosts: Hosts, faults_ns: Ns) -> Option<Schedule> {
     if stream_seed(seed, "lasting") % 1000 >= LASTING_PERMILLE {
         return None;
@@ -63,7 +64,7 @@ impl Draw {
         self.throughout(FaultAction::Containers { target: self.all_nodes(), fault: ContainerFault::RuntimeFlaky });
     }
 
-    /// Makes informers list again and again, so that they see only the result of several changes.
+    /// Makes informers relist repeatedly, so that they see only the result of several changes.
     fn recurring_relists(&mut self) {
         for component in self.some_informers() {
             self.recurring(7 * SECOND, |draw| FaultAction::Crash { target: draw.hosts_of(component), component });
@@ -99,13 +100,13 @@ impl Draw {
     }
 
     fn throughout(&mut self, what: FaultAction) {
-        self.push(Trigger::At(FIRST_STRIKE_NS), self.faults_ns, what);
+        self.push(Trigger::At(EARLIEST_FAULT_NS), self.faults_ns, what);
     }
 
     /// Adds faults of up to `longest_ns`, with a few seconds between them.
     fn recurring(&mut self, longest_ns: Ns, mut what: impl FnMut(&mut Self) -> FaultAction) {
-        let mut at = FIRST_STRIKE_NS;
-        for _ in 0..MOST_ROUNDS {
+        let mut at = EARLIEST_FAULT_NS;
+        for _ in 0..MAX_ROUNDS {
             at += self.between(2 * SECOND, 7 * SECOND);
             let (for_ns, what) = (self.between(100 * MS, longest_ns), what(self));
             self.push(Trigger::At(at), for_ns, what);
@@ -127,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn lasting_faults_span_the_time_for_faults_and_end_with_it() {
+    fn lasting_faults_span_exactly_the_fault_phase() {
         let schedules = schedules(&Kind::all().collect::<Vec<_>>());
         assert!((90..150).contains(&schedules.len()), "{} of 400", schedules.len());
         for Schedule { faults } in schedules {
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn only_mild_kinds_that_were_asked_for_last_beside_informers() {
+    fn only_requested_mild_kinds_and_informer_faults_last() {
         let faults = schedules(&[Kind::NodeKill, Kind::NodeLost]).into_iter().flat_map(|it| it.faults);
         assert_eq!(faults.map(|it| it.kind).collect::<BTreeSet<_>>(), [Kind::NodeKill, Kind::Informer].into());
     }

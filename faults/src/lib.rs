@@ -5,8 +5,7 @@
 //! values; this crate depends on neither.
 //!
 //! ```text
-//! seed -> draw(swarm, seed) -> Schedule { faults } -> a storm applies each at its time -> record: the faults that took
-//! effect
+//! seed -> draw(swarm, seed) -> Schedule { faults } -> Storm injects each on time -> record: the injected faults
 //! ```
 //!
 //! Times are nanoseconds of true time since the trial began.
@@ -47,7 +46,7 @@ pub struct Schedule {
     pub faults: Vec<Fault>,
 }
 
-/// One fault: it strikes when its trigger fires, lasts `for_ns`, and is then healed.
+/// One fault: it starts when its trigger fires, lasts `for_ns`, and is then healed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
@@ -76,15 +75,15 @@ pub enum Trigger {
         delay_ns: Ns,
     },
     /// At the instant at which a process reports, for the `nth` time since `from`, that it is about to perform a
-    /// matching effect of a plan, or, if not `before`, that it knows the effect's outcome. If the fault ends the
-    /// process, nothing that the process does after that instant is visible to anyone. [`Target::Marked`] is the host
-    /// that reported it.
+    /// matching effect of a plan, or, if not `before`, that it has the effect's outcome. If the fault kills the
+    /// process, nothing that the process does after that instant is visible. [`Target::Marked`] is the host that
+    /// reported the effect.
     Effect {
         from: Ns,
         /// Counted from 1, over all hosts.
         nth: u32,
-        /// Lowest number, from 0, that an effect has in its plan to be counted. With 1 or more, an earlier effect of the
-        /// same plan precedes it.
+        /// Minimum index, from 0, that an effect must have in its plan to be counted. With 1 or more, an earlier effect
+        /// of the same plan precedes it.
         index: u64,
         /// True for the moment before the effect begins, false for the moment after its outcome is known.
         before: bool,
@@ -118,17 +117,17 @@ impl Actor {
     }
 }
 
-/// The hosts that a fault hits. Resolved when it strikes.
+/// The hosts that a fault hits. Resolved when the fault starts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Target {
     /// The store member with this index, from 0.
     Member(u32),
     Members(Vec<u32>),
-    /// The member that last reported that it leads; member 0 if none has.
+    /// The member that most recently reported being leader; member 0 if none has.
     Leader,
     /// The member whose index follows the leader's, so never the leader itself.
     Follower,
-    /// Every member that believes that it leads: two while an old leader has not heard of the new one. The same as
+    /// Every member that considers itself leader: two while an old leader is unaware of the new one. The same as
     /// [`Target::Leader`] if there is none.
     Leaders,
     /// The member whose controllers lead; member 0 if none do.
@@ -174,8 +173,7 @@ pub enum Cut {
 pub enum DiskFault {
     /// Each write fails with EIO with this probability, in thousandths.
     WriteErrors(u32),
-    /// Each sync fails with EIO with this probability, in thousandths. The data that it should have made durable never
-    /// is.
+    /// Each sync fails with EIO with this probability, in thousandths. The affected data never becomes durable.
     SyncErrors(u32),
     /// Each read fails with EIO with this probability, in thousandths.
     ReadErrors(u32),
@@ -187,14 +185,14 @@ pub enum DiskFault {
     Full,
 }
 
-/// The failure of the containers that run when the fault strikes, or of their runtime.
+/// A failure of the containers that are running when the fault starts, or of their runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ContainerFault {
     /// All of them exit once, immediately, with code 1.
     Crash,
     /// All of them are OOM-killed once, immediately.
     OutOfMemory,
-    /// They accept connections but answer none, until the fault is healed.
+    /// They accept connections but never respond, until the fault is healed.
     Hang,
     /// They fail all probes until the fault is healed.
     Unready,
@@ -202,7 +200,7 @@ pub enum ContainerFault {
     Flap,
     /// They ignore SIGTERM, until the fault is healed.
     IgnoreTerm,
-    /// They take this long to answer, in milliseconds, until the fault is healed.
+    /// They take this long to respond, in milliseconds, until the fault is healed.
     Slow(u64),
     /// Running containers continue, but images that the node does not have cannot be pulled, until the fault is healed.
     NoPulls,
@@ -213,7 +211,7 @@ pub enum ContainerFault {
     /// Everything that the container runtime reports about its containers arrives this late, in milliseconds, until the
     /// fault is healed.
     RuntimeLate(u64),
-    /// Single calls to the container runtime are refused, delayed or not answered, and it keeps the mounts of pods busy, until
-    /// the fault is healed.
+    /// Individual calls to the container runtime are refused, delayed or get no response, and the runtime keeps pod
+    /// mounts busy, until the fault is healed.
     RuntimeFlaky,
 }

@@ -12,8 +12,8 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Partition { side, cut: Cut::Ring });
     }
 
-    /// Cuts off every member that believes that it leads. Mostly it first makes two of them: it cuts off the leader,
-    /// and both as soon as there is a successor that the old leader does not know of.
+    /// Isolates every member that considers itself leader. Usually creates two of them first: isolates the leader, and
+    /// then both once there is a successor that the old leader is unaware of.
     pub(crate) fn partition_primaries(&mut self) {
         let for_ns = self.outage();
         let cut = if self.chance(500) { Cut::Peers } else { Cut::Symmetric };
@@ -49,7 +49,7 @@ impl Draw {
         }
     }
 
-    /// Kills a process again and again before it can do anything useful, as under an init system that never gives up.
+    /// Kills a process repeatedly before it can make progress, as in a crash loop.
     pub(crate) fn restart_loop(&mut self, target: &Target, most: u64) {
         let rounds = self.between(2, most);
         let period = if rounds > 5 { self.between(200 * MS, 600 * MS) } else { self.between(300 * MS, 2 * SECOND) };

@@ -1,7 +1,7 @@
 //! Attacks on the members' data directories and on the membership itself.
 //!
-//! No store survives the loss of a majority's data. So the harness skips such a fault if, at its time, it could leave the
-//! cluster without a majority for good. Members that are merely down, cut off or behind do not hold it back.
+//! No store survives the loss of a majority's data, so the harness skips such a fault if it could leave the cluster
+//! permanently without a majority. Members that are only down, partitioned or lagging do not cause a skip.
 
 use crate::draw::{Draw, MS, SECOND};
 use crate::{Cut, FaultAction, Kind, Ns, Target, Trigger};
@@ -13,26 +13,28 @@ use serde::{Deserialize, Serialize};
 pub enum MembershipFault {
     /// The member is killed, and starts with an empty directory when the fault ends.
     Wipe,
-    /// The member is killed, and starts with one flipped bit in its log when the fault ends. The number selects the bit.
+    /// The member is killed, and starts with one flipped bit in its log when the fault ends. The number selects the
+    /// bit.
     LogRot(u32),
-    /// The same in its snapshot.
+    /// Like `LogRot`, but the flipped bit is in the snapshot.
     SnapshotRot(u32),
-    /// The member is killed, and starts with an earlier copy of its directory when the fault ends. It keeps its directory if
-    /// another member is behind at that time, because the store need not notice the copy then.
+    /// The member is killed, and starts with an earlier copy of its directory when the fault ends. It keeps its
+    /// directory if another member is lagging at that time, because the store is not required to detect the copy then.
     OldCopy,
-    /// The member runs with an empty directory, as if its disk were not mounted. When the fault ends it gets its own back,
-    /// unless it has joined as a new member meanwhile.
+    /// The member runs with an empty directory, as if its disk were not mounted. When the fault ends it gets its
+    /// original directory back, unless it has joined as a new member in the meantime.
     Unmounted,
     /// The member runs with the directory of another cluster that had the same addresses, until the fault ends.
     Foreign,
-    /// The administrator asks for the member's removal. A removed member restarts with its old directory until the fault
-    /// ends, and then with an empty one.
+    /// The administrator requests the member's removal. A removed member restarts with its old directory until the
+    /// fault ends, and then with an empty one.
     Remove,
     /// The member is killed, and starts with another peer address when the fault ends.
     Move,
     /// All members are killed, and the target starts a new cluster, which the others join with empty directories.
     Restore {
-        /// Restores the newest snapshot of at least this age, or else the oldest. `None` continues from the target's own data.
+        /// Restores the newest snapshot of at least this age, or else the oldest. `None` recovers from the target's own
+        /// data.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         snapshot_age_ns: Option<Ns>,
         /// Number of other members that run with their old directories until the fault ends.
@@ -62,8 +64,8 @@ impl Draw {
         self.lose_data(fault);
     }
 
-    /// Destroys a member's data. Often a minority has missed the last writes, and all others that have them are down when
-    /// the member returns. Its vote would then elect a leader without these writes.
+    /// Destroys a member's data. Often a minority has missed the last writes, and all others that have them are down
+    /// when the member returns. Its vote would then elect a leader without these writes.
     fn lose_data(&mut self, fault: MembershipFault) {
         let for_ns = self.restart_time();
         if self.hosts.members < 3 || self.chance(650) {
@@ -75,8 +77,8 @@ impl Draw {
         let (behind_ns, down_ns) = (self.between(SECOND, 5 * SECOND), self.between(3 * SECOND, 6 * SECOND));
         let at = self.time_for(behind_ns + down_ns);
         let kill = |members: &[u32]| FaultAction::Kill { target: Target::Members(members.to_vec()) };
-        self.push_beside(Kind::Kill, Trigger::At(at), behind_ns, kill(behind));
-        self.push_beside(Kind::Kill, Trigger::At(at + behind_ns), down_ns, kill(ahead));
+        self.push_as_kind(Kind::Kill, Trigger::At(at), behind_ns, kill(behind));
+        self.push_as_kind(Kind::Kill, Trigger::At(at + behind_ns), down_ns, kill(ahead));
         let what = FaultAction::Membership { target: Target::Member(members[0]), fault };
         self.push(Trigger::At(at + behind_ns), for_ns.min(SECOND), what);
     }
@@ -114,14 +116,14 @@ impl Draw {
         let at = self.time_for(for_ns);
         if returning > 0 && self.chance(500) {
             let cut = FaultAction::Partition { side: target.clone(), cut: Cut::Peers };
-            self.push_beside(Kind::PartitionOne, Trigger::At(at), for_ns * 2 / 3, cut);
+            self.push_as_kind(Kind::PartitionOne, Trigger::At(at), for_ns * 2 / 3, cut);
         }
         let fault = MembershipFault::Restore { snapshot_age_ns, returning };
         self.push(Trigger::At(at), for_ns, FaultAction::Membership { target, fault });
     }
 
-    /// Adds a fault. A change of the membership follows its start or its end and takes only milliseconds, so other faults
-    /// seldom meet it by chance. Hence some come with a failure of the leader at that moment.
+    /// Adds a fault. The membership change that follows its start or end takes only milliseconds, so other faults
+    /// rarely overlap it by chance. Some are therefore combined with a leader failure at that moment.
     fn change(&mut self, for_ns: Ns, target: Target, fault: MembershipFault) {
         let for_ns = for_ns.min(self.faults_ns / 2);
         let at = self.time_for(for_ns);
@@ -137,6 +139,6 @@ impl Draw {
             (Kind::PartitionOne, FaultAction::Partition { side: Target::Leader, cut: Cut::Peers })
         };
         let outage_ns = self.outage();
-        self.push_beside(kind, when, outage_ns, what);
+        self.push_as_kind(kind, when, outage_ns, what);
     }
 }

@@ -1,6 +1,6 @@
 //! Attacks on nodes, their containers and the control plane. They need at least one node.
 
-use crate::draw::{Draw, FIRST_STRIKE_NS, MS, SECOND};
+use crate::draw::{Draw, EARLIEST_FAULT_NS, MS, SECOND};
 use crate::{Actor, ContainerFault, Cut, DiskFault, FaultAction, Kind, Ns, Target, Trigger};
 
 /// Share of node partitions that cut off all nodes, in thousandths.
@@ -13,7 +13,7 @@ impl Draw {
         }
         let side = self.nodes();
         let cut = if self.chance(600) { Cut::ControlPlane } else { Cut::Symmetric };
-        self.absent(FaultAction::Partition { side, cut });
+        self.node_outage(FaultAction::Partition { side, cut });
     }
 
     pub(crate) fn node_link(&mut self) {
@@ -42,14 +42,14 @@ impl Draw {
     pub(crate) fn node_power_loss(&mut self) {
         let target = self.nodes();
         if self.chance(750) {
-            return self.absent(FaultAction::PowerLoss { target });
+            return self.node_outage(FaultAction::PowerLoss { target });
         }
         self.reboot(target);
     }
 
     pub(crate) fn node_pause(&mut self) {
         let target = self.nodes();
-        self.absent(FaultAction::Pause { target });
+        self.node_outage(FaultAction::Pause { target });
     }
 
     pub(crate) fn node_disk(&mut self) {
@@ -66,9 +66,9 @@ impl Draw {
 
     pub(crate) fn node_lost(&mut self) {
         let target = self.one_node();
-        // Past detection and eviction, or back before the node is given up.
+        // Either outlast detection and eviction, or return before the node is considered lost.
         if self.chance(800) {
-            self.long(FaultAction::Lost { target });
+            self.long_fault(FaultAction::Lost { target });
         } else {
             let for_ns = self.between(5 * SECOND, 40 * SECOND);
             self.at_any_time(for_ns, FaultAction::Lost { target });
@@ -79,7 +79,7 @@ impl Draw {
         let zones = self.hosts.zones.max(1);
         let zone = self.between(0, u64::from(zones) - 1) as u32;
         let target = Target::Nodes((0..self.hosts.nodes).filter(|node| node % zones == zone).collect());
-        self.absent(FaultAction::PowerLoss { target });
+        self.node_outage(FaultAction::PowerLoss { target });
     }
 
     pub(crate) fn container_crash(&mut self) {
@@ -121,7 +121,7 @@ impl Draw {
 
     pub(crate) fn credentials_expired(&mut self) {
         let target = if self.chance(600) { self.nodes() } else { self.one_member() };
-        self.absent(FaultAction::Expire { target });
+        self.node_outage(FaultAction::Expire { target });
     }
 
     pub(crate) fn api_overload(&mut self) {
@@ -137,7 +137,7 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Restart { target });
     }
 
-    /// Reboots a host before anyone notices, sometimes with a wall clock that is wrong until it is set again.
+    /// Reboots a host before the outage is detected, sometimes with a wall clock that is temporarily wrong.
     fn reboot(&mut self, target: Target) {
         let off_ns = self.between(5 * MS, 500 * MS);
         let wrong_ns = self.between(SECOND, 30 * SECOND);
@@ -145,7 +145,7 @@ impl Draw {
         if self.chance(400) {
             let offset_ns = -(self.between(SECOND, 24 * 3600 * SECOND) as i64);
             let clock = FaultAction::ClockOffset { target: target.clone(), offset_ns };
-            self.push_beside(Kind::NodeClock, Trigger::At(at), off_ns + wrong_ns, clock);
+            self.push_as_kind(Kind::NodeClock, Trigger::At(at), off_ns + wrong_ns, clock);
         }
         self.push(Trigger::At(at), off_ns, FaultAction::PowerLoss { target });
     }
@@ -156,7 +156,7 @@ impl Draw {
         let target = self.nodes();
         let for_ns = self.between(2 * SECOND, 25 * SECOND).min(self.faults_ns / 4);
         let latest = (self.faults_ns * 3 / 4).saturating_sub(for_ns);
-        let at = self.between(FIRST_STRIKE_NS.min(latest), latest);
+        let at = self.between(EARLIEST_FAULT_NS.min(latest), latest);
         self.push(Trigger::At(at), for_ns, FaultAction::Containers { target, fault: ContainerFault::NoPulls });
     }
 
@@ -170,9 +170,9 @@ impl Draw {
         }
     }
 
-    /// Withholds events from one informer, for less or more time than the 30 s after which it misses a sign of life.
-    /// Mostly the informer has just received an event. Sometimes a controller of that member has just written something
-    /// and then does not see its own write.
+    /// Withholds events from one informer, for less or more than its 30 s idle timeout. Usually the informer has just
+    /// received an event. Sometimes a controller of that member has just written something and then does not see its
+    /// own write.
     pub(crate) fn events_withheld(&mut self) {
         let for_ns = match self.between(0, 9) {
             0..=5 => self.between(500 * MS, 10 * SECOND),
@@ -212,8 +212,8 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Containers { target, fault });
     }
 
-    /// Makes all container runtimes flaky, or breaks those of some nodes. Then their agents mostly restart meanwhile, as after
-    /// a reboot, when either may be up first.
+    /// Makes all container runtimes flaky, or breaks those of some nodes. In the second case the agents usually restart
+    /// during the fault, as after a reboot, when either may start first.
     pub(crate) fn container_runtime(&mut self) {
         if self.chance(400) {
             let what = FaultAction::Containers { target: self.all_nodes(), fault: ContainerFault::RuntimeFlaky };
@@ -230,7 +230,7 @@ impl Draw {
         if self.chance(600) {
             let killed_at = at + self.between(0, for_ns / 2);
             let down_ns = self.between(50 * MS, for_ns / 2);
-            self.push_beside(Kind::NodeKill, Trigger::At(killed_at), down_ns, FaultAction::Kill { target });
+            self.push_as_kind(Kind::NodeKill, Trigger::At(killed_at), down_ns, FaultAction::Kill { target });
         }
     }
 
@@ -246,8 +246,9 @@ impl Draw {
         Target::Nodes((0..self.hosts.nodes).collect())
     }
 
-    /// Takes nodes away: mostly for less time than detecting it takes, sometimes for longer than eviction waits.
-    fn absent(&mut self, what: FaultAction) {
+    /// Makes nodes unavailable: usually for less than the detection time, sometimes for longer than the eviction
+    /// timeout.
+    fn node_outage(&mut self, what: FaultAction) {
         match self.between(0, 9) {
             0..=4 => {
                 let for_ns = self.between(SECOND, 30 * SECOND);
@@ -257,14 +258,14 @@ impl Draw {
                 let for_ns = self.between(45 * SECOND, 120 * SECOND);
                 self.at_any_time(for_ns, what);
             }
-            _ => self.long(what),
+            _ => self.long_fault(what),
         }
     }
 
-    /// Adds a fault that lasts nearly all the time for faults, once there is something to lose. In a time of eight
-    /// minutes, this is longer than detection and eviction together, with a reserve for delays.
-    fn long(&mut self, what: FaultAction) {
-        let at = self.between(self.faults_ns / 20, self.faults_ns / 10).max(FIRST_STRIKE_NS);
+    /// Adds a fault that starts once pods are running and lasts for almost the whole fault phase. In an eight-minute
+    /// phase, this is longer than detection and eviction together, with a margin for delays.
+    fn long_fault(&mut self, what: FaultAction) {
+        let at = self.between(self.faults_ns / 20, self.faults_ns / 10).max(EARLIEST_FAULT_NS);
         let for_ns = self.faults_ns - at - self.between(0, self.faults_ns / 96);
         self.push(Trigger::At(at), for_ns, what);
     }

@@ -1,5 +1,5 @@
-//! Attacks on single components, and at single moments of their work. Except for those on a store, they need at least one
-//! node.
+//! Attacks on individual components, and at specific points in their work. Except for store faults, they need at least
+//! one node.
 
 use crate::draw::{Draw, MS, SECOND};
 use crate::{Actor, Component, FaultAction, Informer, Kind, Ns, Target, Trigger};
@@ -28,8 +28,8 @@ const SCHEDULER_INFORMERS: [Informer; 3] =
 const FILTER_INFORMERS: [Informer; 3] = [Informer::FilterPolicies, Informer::FilterPods, Informer::FilterNamespaces];
 
 impl Draw {
-    /// Stops or slows a member's store. Its crash would be that of the process.
-    pub(crate) fn store_trouble(&mut self) {
+    /// Hangs or slows a member's store. A store crash would be the same as a process crash.
+    pub(crate) fn store_fault(&mut self) {
         let target = self.one_member();
         let component = Component::Store;
         let for_ns = self.duration();
@@ -42,33 +42,33 @@ impl Draw {
 
     pub(crate) fn api_server(&mut self) {
         let target = self.one_member();
-        self.trouble(target, Component::ApiServer);
+        self.component_fault(target, Component::ApiServer);
     }
 
     pub(crate) fn api_watches(&mut self) {
         let target = self.one_member();
-        self.trouble(target, Component::ApiNews);
+        self.component_fault(target, Component::ApiNews);
     }
 
     pub(crate) fn api_stale(&mut self) {
         let target = self.one_member();
-        let for_ns = self.moment_to_minutes();
+        let for_ns = self.component_fault_duration();
         self.at_any_time(for_ns, FaultAction::StandStill { target });
     }
 
     pub(crate) fn controllers(&mut self) {
-        let target = self.whoever_leads(Target::Controllers);
-        self.trouble(target, Component::Controllers);
+        let target = self.likely_leader(Target::Controllers);
+        self.component_fault(target, Component::Controllers);
     }
 
     pub(crate) fn election(&mut self) {
-        let target = self.whoever_leads(Target::Controllers);
-        self.trouble(target, Component::Election);
+        let target = self.likely_leader(Target::Controllers);
+        self.component_fault(target, Component::Election);
     }
 
     pub(crate) fn scheduler(&mut self) {
-        let target = self.whoever_leads(Target::Scheduler);
-        self.trouble(target, Component::Scheduler);
+        let target = self.likely_leader(Target::Scheduler);
+        self.component_fault(target, Component::Scheduler);
     }
 
     pub(crate) fn informers(&mut self) {
@@ -77,7 +77,7 @@ impl Draw {
             3..=5 => Target::Scheduler,
             _ => self.nodes(),
         };
-        self.trouble(target, Component::Informers);
+        self.component_fault(target, Component::Informers);
     }
 
     pub(crate) fn informer(&mut self) {
@@ -99,11 +99,11 @@ impl Draw {
             17 => (self.take(&mut FILTER_INFORMERS.to_vec()), self.nodes()),
             _ => (self.take(&mut OTHER_INFORMERS.to_vec()), Target::Controllers),
         };
-        self.trouble(target, Component::Informer(informer));
+        self.component_fault(target, Component::Informer(informer));
     }
 
-    /// Slows pod informers or status updates for a long time. Most decisions compare pods with another kind, and
-    /// those that are wrong over old pods are too rare to meet a lag of a few seconds.
+    /// Slows pod informers or status updates for a long time. Most decisions compare pods with another kind, and those
+    /// that stale pods make wrong are too rare to coincide with a lag of a few seconds.
     pub(crate) fn pods_lag(&mut self) {
         let nodes = self.all_nodes();
         let (target, component) = match self.between(0, 5) {
@@ -136,7 +136,8 @@ impl Draw {
         self.lag_of(informer);
     }
 
-    /// Slows about a quarter of the control plane's informers, at least one, so that any two kinds can disagree, in either direction.
+    /// Slows about a quarter of the control plane's informers, at least one, so that any two kinds can disagree, in
+    /// either direction.
     pub(crate) fn cache_skew(&mut self) {
         let for_ns = LAG_NS.min(self.faults_ns / 2);
         let at = self.time_for(for_ns);
@@ -178,31 +179,32 @@ impl Draw {
 
     pub(crate) fn node_pods(&mut self) {
         let target = self.nodes();
-        self.trouble(target, Component::Pods);
+        self.component_fault(target, Component::Pods);
     }
 
     pub(crate) fn node_status(&mut self) {
         let target = self.nodes();
-        self.trouble(target, Component::Statuses);
+        self.component_fault(target, Component::Statuses);
     }
 
     pub(crate) fn node_lease(&mut self) {
         let target = self.nodes();
-        self.trouble(target, Component::NodeLease);
+        self.component_fault(target, Component::NodeLease);
     }
 
     pub(crate) fn node_probes(&mut self) {
         let target = self.nodes();
-        self.trouble(target, Component::Probes);
+        self.component_fault(target, Component::Probes);
     }
 
     pub(crate) fn node_proxy(&mut self) {
         let target = self.nodes();
-        self.trouble(target, Component::Proxy);
+        self.component_fault(target, Component::Proxy);
     }
 
-    /// Makes one component hang, lag or crash, while the rest of its process goes on and so keeps others from noticing.
-    fn trouble(&mut self, target: Target, component: Component) {
+    /// Makes one component hang, lag or crash. The rest of its process keeps running, which hides the failure from
+    /// peers.
+    fn component_fault(&mut self, target: Target, component: Component) {
         let what = match self.between(0, 9) {
             0..=3 => FaultAction::Hang { target, component },
             4..=6 => {
@@ -212,13 +214,13 @@ impl Draw {
             }
             _ => FaultAction::Crash { target, component },
         };
-        let for_ns = self.moment_to_minutes();
+        let for_ns = self.component_fault_duration();
         self.at_any_time(for_ns, what);
     }
 
-    /// Draws a duration for a fault that only part of a process feels: shorter than a request, than a Lease, or than
-    /// hardly any timeout.
-    fn moment_to_minutes(&mut self) -> Ns {
+    /// Draws a duration for a component fault: shorter than a request, shorter than a Lease, or longer than most
+    /// timeouts.
+    fn component_fault_duration(&mut self) -> Ns {
         match self.between(0, 9) {
             0..=2 => self.between(5 * MS, 900 * MS),
             3..=5 => self.between(SECOND, 12 * SECOND),
@@ -227,8 +229,8 @@ impl Draw {
         }
     }
 
-    /// Mostly picks the member whose component leads, because those of others do little.
-    fn whoever_leads(&mut self, leader: Target) -> Target {
+    /// Usually picks the member whose component is the leader, because standby components do little.
+    fn likely_leader(&mut self, leader: Target) -> Target {
         if self.chance(800) { leader } else { self.one_member() }
     }
 
@@ -240,10 +242,10 @@ impl Draw {
         let lag_ns = self.lag().max(for_ns + SECOND);
         match self.between(0, 9) {
             0..=5 => {}
-            6..=7 => self.push_beside(Kind::ApiLag, when, lag_ns, FaultAction::Lag { target: Target::Marked }),
+            6..=7 => self.push_as_kind(Kind::ApiLag, when, lag_ns, FaultAction::Lag { target: Target::Marked }),
             _ => {
                 let target = self.one_member();
-                self.push_beside(Kind::ApiLag, Trigger::At(from), lag_ns, FaultAction::Lag { target });
+                self.push_as_kind(Kind::ApiLag, Trigger::At(from), lag_ns, FaultAction::Lag { target });
             }
         }
     }
@@ -252,7 +254,7 @@ impl Draw {
         self.kill_at_effect(Actor::Scheduler);
     }
 
-    /// Kills agents several times: they have many kinds of effects, and are back without an election.
+    /// Kills agents several times, because they have many kinds of effects and restart without an election.
     pub(crate) fn node_crash_point(&mut self) {
         for _ in 0..self.between(1, 5) {
             self.kill_at_effect(Actor::Agent);

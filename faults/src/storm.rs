@@ -1,12 +1,12 @@
-//! A schedule while it is applied to a cluster: when each fault strikes, which hosts it hits, and when it ends.
+//! Applies a schedule to a cluster: decides when each fault starts, which hosts it hits, and when it ends.
 //!
 //! ```text
 //! schedule, marks and effects of members --> Storm::advance(now) --> Cluster::begin, Cluster::end
 //!                                                                `-> turns for the log, strikes for the record
 //! ```
 //!
-//! Does no I/O, and does not know what a fault does to a host: that is the [`Cluster`]'s part, which the simulator and
-//! the harness for real processes implement.
+//! Does no I/O. The effect of a fault on a host is left to [`Cluster`], which the simulator and the harness for real
+//! processes implement.
 
 use crate::aim::{Host, Situation, Topology, resolve};
 use crate::{Actor, Fault, Kind, Ns, Schedule, Trigger};
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The cluster that a storm strikes.
+/// The cluster into which a [`Storm`] injects faults.
 pub trait Cluster {
     /// State that the cluster keeps for an active fault until its end.
     type Effect;
@@ -25,10 +25,10 @@ pub trait Cluster {
     /// Returns whether a host has work in progress.
     fn is_busy(&self, host: Host) -> bool;
 
-    /// Returns what a fault does to these hosts from now on. `None` if it cannot strike.
+    /// Starts a fault on these hosts and returns its impact, or `None` if it cannot be injected.
     fn begin(&self, fault: &Fault, hosts: &[Host], topology: Topology) -> Option<Impact<Self::Effect>>;
 
-    /// Returns whether a fault whose time is over has ended, and completes its strike.
+    /// Returns whether an expired fault has ended, and fills in the rest of `strike`.
     fn end(&self, active: &Active<Self::Effect>, strike: &mut Strike) -> bool;
 }
 
@@ -47,15 +47,15 @@ pub struct Impact<E> {
 pub struct Storm<E> {
     topology: Topology,
     faults_ns: Ns,
-    /// Faults that strike at a known time, the next one last.
-    coming: Vec<Due>,
+    /// Faults with a known start time, the next one last.
+    scheduled: Vec<Due>,
     /// Faults that wait for an event of a member, by id.
     waiting: Vec<Fault>,
     active: BTreeMap<u32, Active<E>>,
     strikes: Vec<Strike>,
 }
 
-/// A fault that is about to strike.
+/// A fault that is about to start.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Due {
     at_ns: Ns,
@@ -64,7 +64,7 @@ pub struct Due {
     host: Option<Host>,
 }
 
-/// A fault that has struck and is not healed yet.
+/// A fault that has started and is not healed yet.
 #[derive(Clone, Debug)]
 pub struct Active<E> {
     pub fault: Fault,
@@ -100,7 +100,7 @@ pub enum Turn {
     Healed(u32),
 }
 
-/// A fault that struck.
+/// The record of an injected fault.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Strike {
     /// Id of the fault in the schedule.
@@ -117,59 +117,58 @@ pub struct Strike {
     pub nodes: Vec<u32>,
     /// True if the target was up and had applied or served something in the second before.
     pub busy: bool,
-    /// Members that cannot be part of a serving majority during the strike: down, paused, frozen, with a clock that
+    /// Members that cannot be part of a serving majority during the fault: down, paused, frozen, with a clock that
     /// drifts too far, or without a disk. Empty for link faults.
     pub disabled: Vec<u32>,
-    /// Directed links between members that are cut, held or too slow during the strike, as pairs `(from, to)`.
+    /// Directed links between members that are cut, held or too slow during the fault, as pairs `(from, to)`.
     pub severed: Vec<(u32, u32)>,
 }
 
 impl Strike {
-    /// Returns whether the strike lasts until the end of the trial, at `ended_ns`.
+    /// Returns whether the fault lasts until the end of the trial, at `ended_ns`.
     pub fn is_frozen(&self, ended_ns: Ns) -> bool {
         self.kind.outlasts() && self.until_ns >= ended_ns
     }
 }
 
 impl<E> Storm<E> {
-    /// Takes over the faults of a schedule, without those that would last beyond `faults_ns` although their kind must
-    /// not.
+    /// Loads the faults of a schedule. Drops those that would last beyond `faults_ns`, unless their kind allows that.
     pub fn new(schedule: &Schedule, topology: Topology, faults_ns: Ns) -> Self {
         let in_time = schedule.faults.iter().filter(|fault| is_in_time(fault, fault.when.earliest(), faults_ns));
         let (timed, mut waiting): (Vec<Fault>, Vec<Fault>) =
             in_time.cloned().partition(|fault| matches!(fault.when, Trigger::At(_)));
         waiting.sort_by_key(|fault| fault.id);
         let due = |fault: Fault| Due { at_ns: fault.when.earliest(), fault, host: None };
-        let coming = timed.into_iter().map(due).collect();
-        let mut storm = Self { topology, faults_ns, coming, waiting, active: BTreeMap::new(), strikes: Vec::new() };
+        let scheduled = timed.into_iter().map(due).collect();
+        let mut storm = Self { topology, faults_ns, scheduled, waiting, active: BTreeMap::new(), strikes: Vec::new() };
         storm.sort();
         storm
     }
 
     fn sort(&mut self) {
-        self.coming.sort_by_key(|due| Reverse((due.at_ns, due.fault.id)));
+        self.scheduled.sort_by_key(|due| Reverse((due.at_ns, due.fault.id)));
     }
 
     /// Schedules the faults that wait for this mark. Returns whether there are any.
     pub fn marked(&mut self, at_ns: Ns, member: u32, text: &str) -> bool {
-        let before = self.coming.len();
+        let before = self.scheduled.len();
         self.waiting.retain(|fault| match &fault.when {
             Trigger::Marked { from, mark, delay_ns } if mark == text && at_ns >= *from => {
                 let host = Some(Host::Member(member));
-                self.coming.push(Due { at_ns: at_ns + delay_ns, fault: fault.clone(), host });
+                self.scheduled.push(Due { at_ns: at_ns + delay_ns, fault: fault.clone(), host });
                 false
             }
             Trigger::At(_) | Trigger::Marked { .. } | Trigger::Effect { .. } => true,
         });
-        let is_awaited = self.coming.len() > before;
+        let is_awaited = self.scheduled.len() > before;
         if is_awaited {
             self.sort();
         }
         is_awaited
     }
 
-    /// Counts an effect of a host, as [`Trigger::Effect`] describes. Returns the faults that wait for exactly this one:
-    /// they must strike before the host's process continues.
+    /// Counts an effect of a host, as [`Trigger::Effect`] describes. Returns the faults that it triggers, which must be
+    /// injected before the host's process continues.
     pub fn effect(&mut self, at_ns: Ns, host: Host, effect: Effect) -> Vec<Due> {
         let is_last = |fault: &mut Fault| match &mut fault.when {
             Trigger::Effect { from, nth, index: lowest, before, of }
@@ -184,14 +183,14 @@ impl<E> Storm<E> {
         self.waiting.extract_if(.., is_last).map(due).collect()
     }
 
-    /// Returns the time at which a fault strikes or ends next. Ignores faults that wait for an event.
+    /// Returns the next time at which a fault starts or ends. Ignores faults that wait for an event.
     pub fn next_ns(&self) -> Option<Ns> {
-        let strike = self.coming.last().map(|due| due.at_ns);
+        let strike = self.scheduled.last().map(|due| due.at_ns);
         let end = self.active.values().map(Active::until_ns).min();
         strike.into_iter().chain(end).min()
     }
 
-    /// Makes all faults that are due strike or end.
+    /// Starts or ends all faults that are due.
     pub fn advance(&mut self, now_ns: Ns, cluster: &impl Cluster<Effect = E>) -> Vec<Turn> {
         let mut turns = Vec::new();
         let strikes = &mut self.strikes;
@@ -205,13 +204,13 @@ impl<E> Storm<E> {
             }
             !is_over
         });
-        while let Some(due) = self.coming.pop_if(|due| due.at_ns <= now_ns) {
+        while let Some(due) = self.scheduled.pop_if(|due| due.at_ns <= now_ns) {
             turns.extend(self.strike(now_ns, due, cluster));
         }
         turns
     }
 
-    /// Makes these faults strike, and no others.
+    /// Injects only the given faults.
     pub fn strike_now(&mut self, now_ns: Ns, due: Vec<Due>, cluster: &impl Cluster<Effect = E>) -> Vec<Turn> {
         due.into_iter().filter_map(|due| self.strike(now_ns, due, cluster)).collect()
     }
@@ -247,13 +246,13 @@ impl<E> Storm<E> {
         &self.active
     }
 
-    /// Returns all faults that struck, in order of time.
+    /// Returns all injected faults, in order of time.
     pub fn into_strikes(self) -> Vec<Strike> {
         self.strikes
     }
 }
 
-/// Returns whether a fault that strikes at `from_ns` is over by `faults_ns`, unless its kind outlasts that time.
+/// Returns whether a fault that starts at `from_ns` ends by `faults_ns`, or is of a kind that may last longer.
 fn is_in_time(fault: &Fault, from_ns: Ns, faults_ns: Ns) -> bool {
     from_ns + if fault.kind.outlasts() { 0 } else { fault.for_ns } <= faults_ns
 }
@@ -269,10 +268,10 @@ mod tests {
     use super::*;
     use crate::{FaultAction, Target};
 
-    /// A cluster on which every fault strikes and nothing has an effect.
-    struct Calm;
+    /// A cluster that accepts every fault and ignores it.
+    struct NoopCluster;
 
-    impl Cluster for Calm {
+    impl Cluster for NoopCluster {
         type Effect = ();
 
         fn situation(&self) -> Situation {
@@ -298,29 +297,29 @@ mod tests {
         Storm::new(&Schedule { faults: vec![fault] }, Topology { members: 3, client_hosts: 1, nodes: 0 }, 100)
     }
 
-    fn struck(turns: &[Turn]) -> Vec<&[u32]> {
-        let struck = turns.iter().filter_map(|turn| match turn {
+    fn affected_members(turns: &[Turn]) -> Vec<&[u32]> {
+        let affected_members = turns.iter().filter_map(|turn| match turn {
             Turn::Struck(strike) => Some(&strike.members[..]),
             Turn::Healed(_) => None,
         });
-        struck.collect()
+        affected_members.collect()
     }
 
     #[test]
-    fn a_fault_strikes_a_while_after_its_mark() {
+    fn fault_starts_with_a_delay_after_its_mark() {
         let mut storm = storm(Trigger::Marked { from: 10, mark: "vote granted".into(), delay_ns: 3 });
         assert!(!storm.marked(9, 0, "vote granted"), "too early");
         assert!(!storm.marked(11, 0, "torn tail cut"), "another mark");
         assert!(storm.marked(13, 2, "vote granted"));
         assert!(!storm.marked(14, 1, "vote granted"), "only once");
         assert_eq!(storm.next_ns(), Some(16));
-        assert_eq!(storm.advance(15, &Calm), []);
-        assert_eq!(struck(&storm.advance(16, &Calm)), [[2]]);
-        assert_eq!(storm.advance(21, &Calm), [Turn::Healed(7)]);
+        assert_eq!(storm.advance(15, &NoopCluster), []);
+        assert_eq!(affected_members(&storm.advance(16, &NoopCluster)), [[2]]);
+        assert_eq!(storm.advance(21, &NoopCluster), [Turn::Healed(7)]);
     }
 
     #[test]
-    fn a_fault_strikes_at_the_instant_of_its_effect() {
+    fn fault_starts_at_the_instant_of_its_effect() {
         let when = |of| Trigger::Effect { from: 10, nth: 2, index: 1, before: true, of };
         let mut storm = storm(when(Actor::ControlPlane));
         let (m, effect) = (Host::Member, |of, index, before| Effect { of, index, before });
@@ -332,6 +331,6 @@ mod tests {
         assert_eq!(storm.effect(12, m(0), effect(Actor::Scheduler, 2, true)), [], "the first that counts");
         let due = storm.effect(13, m(2), written(1, true));
         assert_eq!(storm.effect(14, m(2), written(1, true)), [], "only once");
-        assert_eq!(struck(&storm.strike_now(13, due, &Calm)), [[2]]);
+        assert_eq!(affected_members(&storm.strike_now(13, due, &NoopCluster)), [[2]]);
     }
 }

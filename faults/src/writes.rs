@@ -1,7 +1,8 @@
-//! Writes of one resource, or of nearly all, that fail or are delayed in all API servers, while most reads, watches and Leases go on.
+//! Writes of one resource, or of nearly all, that fail or are delayed in all API servers, while most reads, watches and
+//! Leases keep working.
 //!
-//! Faults that make every write fail also end the terms of leaders, whose successors start afresh. These do not, so they show
-//! who never repeats a write that failed.
+//! Faults that make every write fail also depose the leaders, whose successors start with fresh state. These faults do
+//! not, so they expose components that never retry a failed write.
 
 use crate::FaultAction;
 use crate::draw::{Draw, SECOND};
@@ -25,7 +26,7 @@ pub enum WrittenResource {
     Deployments,
     EndpointSlices,
     Nodes,
-    /// Every resource but Leases. A fifth as many consistent reads fail, or are outdated when they arrive.
+    /// Every resource but Leases. Consistent reads also fail or return stale data, at a fifth of the rate.
     Any,
 }
 
@@ -36,11 +37,11 @@ pub enum WriteFailure {
     Refused,
     /// It has no effect, and the client gets a timeout.
     Lost,
-    /// It has its effect, and the client gets a timeout.
+    /// It takes effect, and the client gets a timeout.
     Unanswered,
-    /// It is held up on its way to the store, so that others overtake it, and is then answered as usual.
+    /// It is delayed on its way to the store, so that other writes overtake it, and then gets a normal response.
     Slow,
-    /// The client gets a timeout, and the write has its effect after that.
+    /// The client gets a timeout, and the write takes effect afterwards.
     Late,
 }
 

@@ -39,7 +39,7 @@ fn every_kind_of_a_cluster_is_drawn_and_ends_in_time() {
     let mut drawn: BTreeMap<Kind, u32> = BTreeMap::new();
     for (seed, faults_ns) in (0..100).map(|seed| (seed, if seed < 50 { 7 * MINUTE } else { 70 * SECOND })) {
         for fault in draw(&swarm, seed, hosts, faults_ns).faults {
-            assert!(fault.when.earliest() >= FIRST_STRIKE_NS, "seed {seed}: {fault:?}");
+            assert!(fault.when.earliest() >= EARLIEST_FAULT_NS, "seed {seed}: {fault:?}");
             assert!(fault.kind.fits(&fault.what), "seed {seed}: {fault:?}");
             assert!(fault.when.earliest() + fault.for_ns <= faults_ns, "seed {seed}: {fault:?}");
             *drawn.entry(fault.kind).or_default() += 1;
@@ -54,7 +54,7 @@ fn every_kind_of_a_cluster_is_drawn_and_ends_in_time() {
 }
 
 #[test]
-fn control_planes_lag_lose_answers_and_crash_between_writes_in_every_way() {
+fn all_control_plane_lags_lost_responses_and_crash_points_are_drawn() {
     let hosts = Hosts { nodes: 10, zones: 3, ..STORE };
     let kinds = vec![
         Kind::ApiLag,
@@ -128,7 +128,7 @@ fn each_kind_is_drawn_often_enough_over_200_seeds() {
 }
 
 #[test]
-fn faults_are_of_the_kind_that_they_are_counted_as() {
+fn fault_actions_match_their_kinds() {
     for fault in (0..200).flat_map(|seed| draw(&Swarm::default(), seed, Hosts { members: 5, ..STORE }, MINUTE).faults) {
         let fits = match &fault.what {
             FaultAction::Partition { side, cut } => match (cut, side) {
@@ -166,7 +166,7 @@ fn no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine() {
 }
 
 #[test]
-fn links_stop_one_after_the_other_and_go_in_other_orders() {
+fn links_are_blocked_in_sequence_and_released_in_varying_order() {
     let swarm = Swarm { kinds: vec![Kind::LinkUnclog], on_permille: 1000, most: 1, ..Swarm::default() };
     let mut orders: BTreeSet<Vec<u32>> = BTreeSet::new();
     for seed in 0..200 {
@@ -189,7 +189,7 @@ fn links_stop_one_after_the_other_and_go_in_other_orders() {
 }
 
 #[test]
-fn members_are_replaced_one_after_the_other_and_none_goes_back_once_all_have_come() {
+fn upgrades_are_sequential_with_no_downgrade_after_the_last() {
     let kinds = vec![Kind::RollingUpgrade];
     let swarm = Swarm { kinds, on_permille: 1000, quiet_permille: 0, ..Swarm::default() };
     let mut back = 0;
@@ -213,7 +213,7 @@ fn members_are_replaced_one_after_the_other_and_none_goes_back_once_all_have_com
 }
 
 #[test]
-fn most_attacks_on_primaries_make_two_of_them_first() {
+fn most_primary_partitions_first_create_two_leaders() {
     let kinds = vec![Kind::PartitionPrimaries];
     let swarm = Swarm { kinds, on_permille: 1000, most: 1, quiet_permille: 0, ..Swarm::default() };
     let mut pairs = 0;
@@ -229,7 +229,7 @@ fn most_attacks_on_primaries_make_two_of_them_first() {
 }
 
 #[test]
-fn a_minority_is_frozen_in_as_many_trials_as_are_to_have_one() {
+fn minority_is_frozen_with_the_configured_probability() {
     let freeze =
         |permille, members, seed| crate::freeze(permille, seed, Hosts { members, ..STORE }, MINUTE, 30 * SECOND);
     assert_eq!((0..1000).filter(|seed| freeze(0, 3, *seed).is_some()).count(), 0);
@@ -259,7 +259,7 @@ fn a_minority_is_frozen_in_as_many_trials_as_are_to_have_one() {
 }
 
 #[test]
-fn processes_and_nodes_come_back_at_once_and_again_and_again() {
+fn quick_restarts_and_restart_loops_are_drawn() {
     let hosts = Hosts { nodes: 10, zones: 3, ..STORE };
     for (kind, most_ns) in [(Kind::Kill, 600 * MS), (Kind::NodeKill, 600 * MS), (Kind::NodePowerLoss, 500 * MS)] {
         let swarm = Swarm { kinds: vec![kind], on_permille: 1000, quiet_permille: 0, ..Swarm::default() };
@@ -272,7 +272,7 @@ fn processes_and_nodes_come_back_at_once_and_again_and_again() {
 }
 
 #[test]
-fn now_and_then_the_control_plane_is_cut_off_for_longer_than_it_waits_for_nodes() {
+fn some_control_plane_partitions_outlast_the_node_grace_period() {
     let hosts = Hosts { nodes: 10, zones: 3, ..STORE };
     let swarm = Swarm { kinds: vec![Kind::NodePartition], on_permille: 1000, quiet_permille: 0, ..Swarm::default() };
     let drawn: Vec<Fault> = (0..200).flat_map(|seed| draw(&swarm, seed, hosts, 8 * MINUTE).faults).collect();
@@ -291,7 +291,7 @@ fn now_and_then_the_control_plane_is_cut_off_for_longer_than_it_waits_for_nodes(
 }
 
 #[test]
-fn each_component_hangs_lags_and_crashes_for_moments_and_for_minutes() {
+fn each_component_gets_short_and_long_hangs_lags_and_crashes() {
     let hosts = Hosts { nodes: 10, zones: 3, ..STORE };
     let alone = |kind| Swarm { kinds: vec![kind], on_permille: 1000, quiet_permille: 0, ..Swarm::default() };
     let kinds = [
@@ -330,7 +330,7 @@ fn each_component_hangs_lags_and_crashes_for_moments_and_for_minutes() {
 }
 
 #[test]
-fn schedulers_agents_and_proxies_die_before_and_after_what_they_do() {
+fn schedulers_agents_and_proxies_crash_before_and_after_effects() {
     let hosts = Hosts { nodes: 4, zones: 2, ..STORE };
     for (kind, actor) in [
         (Kind::CrashPoint, Actor::ControlPlane),
@@ -364,7 +364,7 @@ fn a_narrowed_swarm_has_all_kinds_of_the_store_or_none_and_every_kind_for_some_s
 }
 
 #[test]
-fn a_favoured_kind_strikes_often_although_its_family_is_left_out() {
+fn favoured_kind_is_drawn_often_even_if_its_family_is_disabled() {
     let swarm = Swarm { kinds: Vec::new(), ..Swarm::default() }.favouring([Kind::CacheSkew, Kind::CacheSkew]);
     assert_eq!(swarm.kinds, [Kind::CacheSkew]);
     let hosts = Hosts { members: 3, client_hosts: 1, nodes: 2, zones: 1 };
