@@ -8,11 +8,11 @@ use record::{
 };
 
 /// Duration of each operation, and the pause until the next one.
-const TAKES_NS: Ns = 5_000_000;
+const OPERATION_NS: Ns = 5_000_000;
 /// The client that sends the requests.
 const CLIENT: u32 = 1;
 
-/// A history so far. Operations run one at a time, and their ids are their positions.
+/// A history under construction. Operations run one at a time, and their ids are their positions.
 pub(crate) struct HistoryBuilder {
     pub(crate) record: Record,
     model: Model,
@@ -47,7 +47,7 @@ impl HistoryBuilder {
     /// Adds an operation with its outcome, and advances the time. Returns the operation's id.
     pub(crate) fn asks(&mut self, request: Request, outcome: Outcome) -> usize {
         let id = self.record.operations.len();
-        let (invoked_ns, completed_ns) = (self.now_ns, self.now_ns + TAKES_NS);
+        let (invoked_ns, completed_ns) = (self.now_ns, self.now_ns + OPERATION_NS);
         self.record.operations.push(Operation {
             id: id as u64,
             client: CLIENT,
@@ -56,7 +56,7 @@ impl HistoryBuilder {
             request,
             outcome,
         });
-        self.wait(2 * TAKES_NS);
+        self.wait(2 * OPERATION_NS);
         id
     }
 
@@ -108,7 +108,7 @@ impl HistoryBuilder {
 
     /// Grants a lease, which the harness observes.
     pub(crate) fn grant(&mut self, lease: i64, ttl_s: i64) -> usize {
-        let at_ns = self.now_ns + TAKES_NS;
+        let at_ns = self.now_ns + OPERATION_NS;
         self.observe(Observation::LeaseGranted { at_ns, member: 0, lease, ttl_s });
         let answer = self.ok(Reply::Lease { ttl_s });
         self.asks(Request::LeaseGrant { lease, ttl_s }, answer)
@@ -126,7 +126,7 @@ impl HistoryBuilder {
         self.asks(Request::LeaseRevoke { lease }, answer)
     }
 
-    /// Ends a lease now and deletes its keys.
+    /// Expires a lease now and deletes its keys.
     pub(crate) fn gone(&mut self, lease: i64) {
         let bound = self.model.bound_to(lease);
         let events = self.model.apply(&bound);
@@ -165,7 +165,7 @@ impl HistoryBuilder {
     }
 
     pub(crate) fn applied(&mut self, revision: i64, events: Vec<WatchEvent>) {
-        self.observe(Observation::Applied { at_ns: self.now_ns + TAKES_NS, member: 0, revision, events });
+        self.observe(Observation::Applied { at_ns: self.now_ns + OPERATION_NS, member: 0, revision, events });
     }
 
     /// Returns the events of a revision, for a test to change.
@@ -179,7 +179,7 @@ impl HistoryBuilder {
     }
 
     /// Removes a revision from the harness's observations.
-    pub(crate) fn unsee(&mut self, of: i64) {
+    pub(crate) fn remove_observation(&mut self, of: i64) {
         self.record.observations.retain(|o| !matches!(o, Observation::Applied { revision, .. } if *revision == of));
     }
 
@@ -245,7 +245,7 @@ impl HistoryBuilder {
             end: WatchEnd::Closed,
             ended_ns: self.now_ns + 1,
         });
-        self.wait(TAKES_NS);
+        self.wait(OPERATION_NS);
         self.record.watches.len() - 1
     }
 

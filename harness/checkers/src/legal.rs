@@ -1,8 +1,8 @@
 //! Generates legal histories from a seed: concurrent operations on a sequential model.
 //!
-//! Each operation takes effect at one instant between its invocation and its answer, on a model that handles one
-//! operation at a time. An unanswered operation may never take effect. The result is legal by construction, so a
-//! checker that flags it is wrong.
+//! Each operation takes effect at one instant between its invocation and its response, on a model that handles one
+//! operation at a time. An operation without a response may never take effect. The result is legal by construction, so
+//! a checker that flags it is wrong.
 
 use faults::Ns;
 use record::{
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const SECOND_NS: Ns = 1_000_000_000;
 const MEMBERS: u32 = 3;
-/// Time that a leader takes to end a lease that has expired.
+/// Time that a leader takes to remove an expired lease.
 const LEASE_LATE_NS: Ns = 200_000_000;
 
 /// The size of a generated history.
@@ -27,7 +27,7 @@ pub struct HistorySize {
     pub rate: u64,
     /// Number of distinct keys.
     pub keys: u64,
-    /// Share of operations without an answer, per thousand.
+    /// Share of operations without a response, in thousandths.
     pub unknown_permille: u64,
 }
 
@@ -45,7 +45,7 @@ pub fn history(seed: u64, shape: HistorySize) -> Record {
         world.expire(call.effect_ns);
         world.perform(call);
     }
-    // Long enough for every lease to end.
+    // Long enough for every lease to expire.
     let ended_ns = shape.seconds * SECOND_NS + 30 * SECOND_NS;
     while next_sample <= ended_ns {
         world.expire(next_sample);
@@ -200,7 +200,7 @@ impl Draw {
     }
 }
 
-/// The times at which a future operation is invoked, takes effect and is answered.
+/// The times at which a future operation is invoked, takes effect and completes.
 struct Call {
     effect_ns: Ns,
     invoked_ns: Ns,
@@ -254,7 +254,7 @@ impl World {
         }
     }
 
-    /// Adds the start of all processes, a series of leaders, and strikes that do not stop the cluster.
+    /// Adds the start of all processes, a series of leaders, and faults that do not stop the cluster.
     fn lead(&mut self) {
         for member in 0..MEMBERS {
             self.record.observations.push(Observation::Process { at_ns: 0, member, up: true });
@@ -443,7 +443,7 @@ impl World {
         }
     }
 
-    /// Adds what the harness observes at one sample of all members.
+    /// Adds the observations of one sample of all members.
     fn sample(&mut self, at: Ns) {
         let seen_by = self.draw.range(0, u64::from(MEMBERS)) as u32;
         for mut observation in std::mem::take(&mut self.unseen) {

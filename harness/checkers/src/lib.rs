@@ -7,12 +7,12 @@
 //!        -> elections, cluster::pod_outages -> Outage { cause, start, end }
 //! ```
 //!
-//! Each checker is a pure function of the record, in `O(n log n)`. It trusts only what the harness observed itself,
-//! never what a client was told. It counts how often the guarantee could have failed: a verdict without violations is
-//! vacuous if that never happened.
+//! Each checker is a pure function of the record, in `O(n log n)`. It trusts only the harness's own observations, never
+//! the responses that clients received. It counts how often the guarantee could have failed: a verdict without
+//! violations is vacuous if that never happened.
 //!
 //! **Invariant:** a legal history passes every checker (`every_legal_history_passes`), and a single error in it is
-//! flagged by the guarantee that it breaks (`one_wrong_thing_is_flagged`).
+//! flagged by the guarantee that it breaks (`each_planted_error_is_flagged`).
 
 use faults::Ns;
 use record::{ClusterEvent, Outage, Record, Verdict};
@@ -111,7 +111,7 @@ pub fn c9(record: &Record) -> Verdict {
     store::c9_leases_last::check(&History::new(record))
 }
 
-/// Judges the record by C10 only: leases end when nobody keeps them alive.
+/// Judges the record by C10 only: leases expire without keep-alives.
 pub fn c10(record: &Record) -> Verdict {
     store::c10_leases_expire::check(&History::new(record))
 }
@@ -159,7 +159,7 @@ impl<'a> History<'a> {
     }
 }
 
-/// Returns what a strike did, if the schedule has its fault.
+/// Returns the action of an injected fault, if the schedule has it.
 fn action<'a>(record: &'a Record, strike: &record::Strike) -> Option<&'a faults::FaultAction> {
     record.schedule.faults.iter().find(|fault| fault.id == strike.fault).map(|fault| &fault.what)
 }
@@ -168,7 +168,7 @@ fn action<'a>(record: &'a Record, strike: &record::Strike) -> Option<&'a faults:
 mod tests {
     use super::*;
     use crate::legal::{Draw, HistorySize, history};
-    use crate::wrong::{PlantedError, WRONGS};
+    use crate::wrong::{PLANTED_ERRORS, PlantedError};
     use proptest::prelude::*;
     use record::{GUARANTEES, Outcome, Reply, Scope};
 
@@ -202,7 +202,11 @@ mod tests {
         }
 
         #[test]
-        fn one_wrong_thing_is_flagged(seed: u64, shape in shapes(), wrong in prop::sample::select(&WRONGS[..])) {
+        fn each_planted_error_is_flagged(
+            seed: u64,
+            shape in shapes(),
+            wrong in prop::sample::select(&PLANTED_ERRORS[..])
+        ) {
             let mut record = history(seed, shape);
             if (wrong.spoil)(&mut record, &mut Draw(seed)).is_some() {
                 let verdicts = judge(&record);
@@ -212,8 +216,8 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_history_has_something_to_do_every_wrong_thing_to() {
-        for wrong in WRONGS {
+    fn every_planted_error_applies_to_a_busy_history() {
+        for wrong in PLANTED_ERRORS {
             let mut record = history(7, BUSY);
             assert!((wrong.spoil)(&mut record, &mut Draw(7)).is_some(), "{}", wrong.name);
             let verdicts = judge(&record);
@@ -237,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn violations_are_kept_in_order_of_time_and_not_without_end() {
+    fn violations_are_sorted_by_time_and_capped() {
         let mut record = history(1, BUSY);
         for op in &mut record.operations {
             if let Outcome::Ok { reply: Reply::Read(kvs), .. } = &mut op.outcome {

@@ -44,7 +44,7 @@ pub(crate) struct Version<'a> {
 impl Entry<'_> {
     /// Returns whether an orchestrator on the store created this revision. Its keys are paths, and those of clients are
     /// not.
-    pub(crate) fn is_the_orchestrators(&self) -> bool {
+    pub(crate) fn is_from_orchestrator(&self) -> bool {
         self.events.iter().all(|event| key_of(event).starts_with('/'))
     }
 }
@@ -70,7 +70,7 @@ impl<'a> Log<'a> {
         Self { first: FIRST_REVISION, entries, repeats, keys, versions }
     }
 
-    /// Takes the state at `revision` as given: drops the entries that led to it, and keeps the keys.
+    /// Starts the log at `revision`: drops the entries that led to it, and keeps the keys.
     pub(crate) fn begin_at(&mut self, revision: i64) {
         self.entries.drain(..self.after(revision));
         self.first = revision;

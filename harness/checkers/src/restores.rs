@@ -1,12 +1,12 @@
 //! Judges a trial with restores as one record for each cluster.
 //!
 //! ```text
-//! cluster 0   2 ... committed ... (lost, and old members may go on for a while)
+//! cluster 0   2 ... committed ... (lost, and old members may continue for a while)
 //! cluster 1   2 ... committed | a survivor's further entries | gap | revision ...
 //! ```
 //!
-//! Clusters may serve at the same time. An observation belongs to the cluster of its host's directory, and a response to the
-//! cluster of its revision. A request without a revision may have reached any of them.
+//! Clusters may serve at the same time. An observation belongs to the cluster of its host's directory, and a response
+//! to the cluster of its revision. A request without a revision may have reached any of them.
 //!
 //! The orchestrator is judged on the last cluster alone, by the guarantees that a rollback leaves meaningful.
 
@@ -125,7 +125,7 @@ fn raises_revision(old: &Log<'_>, restore: &Restore) -> Verdict {
     findings.verdict()
 }
 
-/// C5: each restore makes a new cluster ID, because it uses terms again.
+/// C5: each restore creates a new cluster ID, because it reuses terms.
 fn ids_are_new(record: &Record) -> Verdict {
     let mut findings = Findings::of(Guarantee::C5);
     let mut numbers = BTreeMap::new();
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cluster_answers_from_its_own_history() {
+    fn each_cluster_serves_its_own_history() {
         let mut history = restored();
         let (a, b) = (written(&mut history, 2), written(&mut history, 3));
         read_restored(&mut history, "a", vec![a]);

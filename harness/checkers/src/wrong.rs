@@ -22,18 +22,18 @@ const fn wrong(name: &'static str, breaks: Guarantee, spoil: fn(&mut Record, &mu
     PlantedError { name, breaks, spoil }
 }
 
-pub(crate) const WRONGS: [PlantedError; 24] = [
+pub(crate) const PLANTED_ERRORS: [PlantedError; 24] = [
     wrong("a read has another value", Guarantee::C1, stale_read),
     wrong("a read has one key less", Guarantee::C1, read_without_a_key),
     wrong("a read is asked later than what it tells", Guarantee::C1, late_read),
     wrong("a revision has another value than was asked for", Guarantee::C1, other_value),
     wrong("a write is applied twice", Guarantee::C1, applied_twice),
     wrong("an acknowledged write is replaced", Guarantee::C2, other_value),
-    wrong("a read has a key's past", Guarantee::C2, past_of_a_key),
+    wrong("a read has a key's past", Guarantee::C2, read_older_version),
     wrong("an older term's entry is committed", Guarantee::C2, older_term_committed),
     wrong("a member has another state", Guarantee::C3, other_hash),
     wrong("a revision is missing", Guarantee::C4, gap_in_revisions),
-    wrong("a write is told another revision", Guarantee::C4, other_revision_told),
+    wrong("a write is told another revision", Guarantee::C4, wrong_response_revision),
     wrong("a term has a second leader", Guarantee::C5, second_leader),
     wrong("nothing commits any more", Guarantee::C6, silence),
     wrong("a watch lacks an event", Guarantee::C7, watch_skips),
@@ -49,7 +49,7 @@ pub(crate) const WRONGS: [PlantedError; 24] = [
     wrong("a compare is ignored", Guarantee::C12, compare_ignored),
 ];
 
-fn some<T>(draw: &mut Draw, of: impl Iterator<Item = T>) -> Option<T> {
+fn pick_random<T>(draw: &mut Draw, of: impl Iterator<Item = T>) -> Option<T> {
     let mut of: Vec<T> = of.collect();
     if of.is_empty() { None } else { Some(of.swap_remove(draw.range(0, of.len() as u64) as usize)) }
 }
@@ -65,14 +65,14 @@ fn found(record: &mut Record) -> impl Iterator<Item = &mut Vec<record::KeyValue>
 }
 
 fn stale_read(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    let kvs = some(draw, found(record))?;
-    let kv = some(draw, kvs.iter_mut())?;
+    let kvs = pick_random(draw, found(record))?;
+    let kv = pick_random(draw, kvs.iter_mut())?;
     kv.value = format!("{}x", kv.value).into();
     Some(())
 }
 
 fn read_without_a_key(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    let kvs = some(draw, found(record))?;
+    let kvs = pick_random(draw, found(record))?;
     let at = draw.range(0, kvs.len() as u64) as usize;
     kvs.remove(at);
     Some(())
@@ -85,14 +85,14 @@ fn late_read(record: &mut Record, draw: &mut Draw) -> Option<()> {
         matches!(op.request, Request::Read { revision: 0, .. })
             && matches!(op.outcome, Outcome::Ok { revision, .. } if revision < newest)
     });
-    let read = some(draw, reads)?;
+    let read = pick_random(draw, reads)?;
     (read.invoked_ns, read.completed_ns) = (last, last + 1);
     Some(())
 }
 
 /// Makes a read return an older version of a key, long after the overwrite was acknowledged.
-fn past_of_a_key(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    let told = acknowledged(record, false).map(|(told, _)| *told).collect::<Vec<i64>>();
+fn read_older_version(record: &mut Record, draw: &mut Draw) -> Option<()> {
+    let revisions = acknowledged(record, false).map(|(revision, _)| *revision).collect::<Vec<i64>>();
     let written = |record: &Record, of: i64| {
         let (at, _) = applied(record).find(|(_, revision)| *revision == of)?;
         match &events(record, at)[0] {
@@ -100,8 +100,8 @@ fn past_of_a_key(record: &mut Record, draw: &mut Draw) -> Option<()> {
             WatchEvent::Delete { .. } => None,
         }
     };
-    let overwritten = told.iter().filter_map(|of| written(record, *of)).filter(|kv| kv.version > 1);
-    let newer = some(draw, overwritten)?;
+    let overwritten = revisions.iter().filter_map(|of| written(record, *of)).filter(|kv| kv.version > 1);
+    let newer = pick_random(draw, overwritten)?;
     let completed_ns = record.operations.iter().find_map(|op| match op.outcome {
         Outcome::Ok { revision, .. } if revision == newer.mod_revision && matches!(op.request, Request::Txn { .. }) => {
             Some(op.completed_ns)
@@ -115,14 +115,14 @@ fn past_of_a_key(record: &mut Record, draw: &mut Draw) -> Option<()> {
         }
         _ => None,
     });
-    some(draw, kvs)?.mod_revision = newer.mod_revision - 1;
+    pick_random(draw, kvs)?.mod_revision = newer.mod_revision - 1;
     Some(())
 }
 
 // Errors of the log.
 
-/// Returns the revision and the result in the answers of successful transactions that start with a put, either all with
-/// compares or all without.
+/// Returns the revision and the result in the responses of successful transactions that start with a put, either all
+/// with compares or all without.
 fn acknowledged(record: &mut Record, with_compares: bool) -> impl Iterator<Item = (&mut i64, &mut bool)> {
     record.operations.iter_mut().filter_map(move |op| match (&op.request, &mut op.outcome) {
         (Request::Txn { compares, success, .. }, Outcome::Ok { revision, reply: Reply::Txn { succeeded }, .. })
@@ -159,8 +159,8 @@ fn events_mut(record: &mut Record, at: usize) -> &mut Vec<WatchEvent> {
 }
 
 fn other_value(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    // Only choose an acknowledged write. One without an answer need not have happened, so nothing would be wrong.
-    let of = *some(draw, acknowledged(record, false))?.0;
+    // Only choose an acknowledged write. One without a response need not have happened, so nothing would be wrong.
+    let of = *pick_random(draw, acknowledged(record, false))?.0;
     let (at, _) = applied(record).find(|(_, revision)| *revision == of)?;
     match &mut events_mut(record, at)[0] {
         WatchEvent::Put(kv) => kv.value = format!("{}x", kv.value).into(),
@@ -171,7 +171,7 @@ fn other_value(record: &mut Record, draw: &mut Draw) -> Option<()> {
 
 fn applied_twice(record: &mut Record, draw: &mut Draw) -> Option<()> {
     let (_, newest) = applied(record).last()?;
-    let (at, _) = some(draw, applied(record))?;
+    let (at, _) = pick_random(draw, applied(record))?;
     let mut again = record.observations[at].clone();
     if let Observation::Applied { revision, at_ns, .. } = &mut again {
         (*revision, *at_ns) = (newest + 1, record.ended_ns);
@@ -183,23 +183,23 @@ fn applied_twice(record: &mut Record, draw: &mut Draw) -> Option<()> {
 
 fn gap_in_revisions(record: &mut Record, draw: &mut Draw) -> Option<()> {
     let (_, newest) = applied(record).last()?;
-    let (at, _) = some(draw, applied(record).filter(|(_, revision)| *revision < newest))?;
+    let (at, _) = pick_random(draw, applied(record).filter(|(_, revision)| *revision < newest))?;
     record.observations.remove(at);
     Some(())
 }
 
-fn other_revision_told(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    *some(draw, acknowledged(record, false))?.0 += 1;
+fn wrong_response_revision(record: &mut Record, draw: &mut Draw) -> Option<()> {
+    *pick_random(draw, acknowledged(record, false))?.0 += 1;
     Some(())
 }
 
 fn failed_but_applied(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    *some(draw, acknowledged(record, true))?.1 = false;
+    *pick_random(draw, acknowledged(record, true))?.1 = false;
     Some(())
 }
 
 fn compare_ignored(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    let of = *some(draw, acknowledged(record, true))?.0;
+    let of = *pick_random(draw, acknowledged(record, true))?.0;
     record.operations.iter_mut().find_map(|op| match (&mut op.request, &op.outcome) {
         (Request::Txn { compares, .. }, Outcome::Ok { revision, reply: Reply::Txn { succeeded: true }, .. })
             if *revision == of =>
@@ -218,7 +218,7 @@ fn older_term_committed(record: &mut Record, draw: &mut Draw) -> Option<()> {
         Observation::Commits { entry_term, .. } => Some(entry_term),
         _ => None,
     });
-    *some(draw, commits)? -= 1;
+    *pick_random(draw, commits)? -= 1;
     Some(())
 }
 
@@ -227,13 +227,13 @@ fn other_hash(record: &mut Record, draw: &mut Draw) -> Option<()> {
         Observation::State { hash, .. } => Some(hash),
         _ => None,
     });
-    *some(draw, states)? ^= 1;
+    *pick_random(draw, states)? ^= 1;
     Some(())
 }
 
 fn second_leader(record: &mut Record, draw: &mut Draw) -> Option<()> {
     let leads = record.observations.iter().filter(|o| matches!(o, Observation::Leads { .. }));
-    let mut second = some(draw, leads)?.clone();
+    let mut second = pick_random(draw, leads)?.clone();
     if let Observation::Leads { at_ns, member, .. } = &mut second {
         (*at_ns, *member) = (record.ended_ns, (*member + 1) % record.config.members);
     }
@@ -255,19 +255,19 @@ fn silence(record: &mut Record, draw: &mut Draw) -> Option<()> {
 
 // Errors of watches.
 
-fn told(record: &mut Record) -> impl Iterator<Item = &mut WatchMessage> {
+fn watch_messages(record: &mut Record) -> impl Iterator<Item = &mut WatchMessage> {
     record.watches.iter_mut().flat_map(|watch| &mut watch.messages).filter(|message| !message.events.is_empty())
 }
 
 fn watch_skips(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    let message = some(draw, told(record))?;
+    let message = pick_random(draw, watch_messages(record))?;
     let at = draw.range(0, message.events.len() as u64) as usize;
     message.events.remove(at);
     Some(())
 }
 
 fn watch_repeats(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    let message = some(draw, told(record))?;
+    let message = pick_random(draw, watch_messages(record))?;
     let at = draw.range(0, message.events.len() as u64) as usize;
     let event = message.events[at].clone();
     message.events.insert(at, event);
@@ -275,8 +275,8 @@ fn watch_repeats(record: &mut Record, draw: &mut Draw) -> Option<()> {
 }
 
 fn other_event_order(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    let several = told(record).filter(|message| message.events.len() > 1);
-    some(draw, several)?.events.reverse();
+    let several = watch_messages(record).filter(|message| message.events.len() > 1);
+    pick_random(draw, several)?.events.reverse();
     Some(())
 }
 
@@ -286,7 +286,7 @@ fn bookmark_too_early(record: &mut Record, draw: &mut Draw) -> Option<()> {
     };
     let watches = record.watches.iter().enumerate();
     let late = watches.flat_map(|(watch, state)| pairs(state).into_iter().map(move |at| (watch, at)));
-    let (watch, at) = some(draw, late)?;
+    let (watch, at) = pick_random(draw, late)?;
     let messages = &mut record.watches[watch].messages;
     messages[at - 1].revision = messages[at].revision;
     Some(())
@@ -294,7 +294,7 @@ fn bookmark_too_early(record: &mut Record, draw: &mut Draw) -> Option<()> {
 
 fn resumed_too_late(record: &mut Record, draw: &mut Draw) -> Option<()> {
     let resumed = record.watches.iter_mut().filter(|watch| watch.start_revision > 2);
-    some(draw, resumed)?.start_revision += 1;
+    pick_random(draw, resumed)?.start_revision += 1;
     Some(())
 }
 
@@ -308,7 +308,7 @@ fn ended_leases(record: &Record) -> Vec<(i64, Operation, i64)> {
     ended.filter_map(|(id, lease)| lease.promises.last().map(|(op, ttl_s)| (*id, (*op).clone(), *ttl_s))).collect()
 }
 
-fn goes(record: &mut Record, id: i64, when: Ns) {
+fn set_lease_removal(record: &mut Record, id: i64, when: Ns) {
     for observation in &mut record.observations {
         if let Observation::LeaseGone { at_ns, lease, .. } = observation
             && *lease == id
@@ -319,24 +319,24 @@ fn goes(record: &mut Record, id: i64, when: Ns) {
 }
 
 fn lease_gone_early(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    let (lease, promise, ttl_s) = some(draw, ended_leases(record).into_iter())?;
+    let (lease, promise, ttl_s) = pick_random(draw, ended_leases(record).into_iter())?;
     let early_ns = draw.range(0, leases::seconds_ns(ttl_s) * 10 / 11 - 1);
-    goes(record, lease, promise.invoked_ns + early_ns);
+    set_lease_removal(record, lease, promise.invoked_ns + early_ns);
     Some(())
 }
 
 fn kept_alive_after_its_end(record: &mut Record, draw: &mut Draw) -> Option<()> {
-    let (lease, promise, _) = some(draw, ended_leases(record).into_iter())?;
+    let (lease, promise, _) = pick_random(draw, ended_leases(record).into_iter())?;
     let (invoked_ns, completed_ns) = (record.ended_ns, record.ended_ns + 1);
     let request = Request::LeaseKeepAlive { lease };
     record.operations.push(Operation { invoked_ns, completed_ns, request, ..promise });
     Some(())
 }
 
-/// Returns a lease, and removes everything that could excuse its late end: strikes and changes of the leader. Makes the
+/// Returns a lease, and removes everything that could excuse its late expiry: faults and leader changes. Makes the
 /// trial four times as long.
 fn forgotten_lease(record: &mut Record, draw: &mut Draw) -> Option<i64> {
-    let (lease, ..) = some(draw, ended_leases(record).into_iter())?;
+    let (lease, ..) = pick_random(draw, ended_leases(record).into_iter())?;
     record.strikes.clear();
     record.observations.retain(|o| !matches!(o, Observation::StepsDown { .. }));
     record.ended_ns *= 4;
@@ -346,7 +346,7 @@ fn forgotten_lease(record: &mut Record, draw: &mut Draw) -> Option<i64> {
 fn lease_gone_late(record: &mut Record, draw: &mut Draw) -> Option<()> {
     let lease = forgotten_lease(record, draw)?;
     let end_ns = record.ended_ns;
-    goes(record, lease, end_ns);
+    set_lease_removal(record, lease, end_ns);
     Some(())
 }
 

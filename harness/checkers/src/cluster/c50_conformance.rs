@@ -1,11 +1,11 @@
-//! C50: conformance tests pass, whatever strikes meanwhile.
+//! C50: conformance tests pass despite concurrent faults.
 
 use super::World;
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 
-/// Judges the tests that ended. One that is still running when the trial ends has neither passed nor failed: what it waits for
-/// is judged by the other guarantees.
+/// Checks the tests that finished. A test that is still running when the trial ends has neither passed nor failed; the
+/// other guarantees cover the condition that it waits for.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C50);
     for test in &world.record.cluster.tests {

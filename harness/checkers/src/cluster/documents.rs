@@ -1,5 +1,5 @@
-//! Objects that checkers read as plain JSON: those that extend the API, those of the clients that use the extensions, those
-//! that pods mount, and the assorted ones.
+//! Objects that checkers read as plain JSON: API extensions, the objects of clients that use them, objects that pods
+//! mount, and the objects of `Habit::AssortedObjects`.
 
 use super::objects::{REGISTRY, unmanaged};
 use super::{Commit, Object};
@@ -22,7 +22,7 @@ pub(crate) struct Document {
 }
 
 impl Document {
-    /// Parses the object at `key` if it is one that is kept whole.
+    /// Parses the object at `key` if it is read as plain JSON.
     pub(crate) fn parse(key: &str, json: &str) -> Option<Self> {
         let extends = key.starts_with(DEFINITIONS) || key.starts_with(ADMISSION) || is_boat(key);
         if !(extends || map_name(key).is_some() || is_source(key) || is_assorted(key)) {
@@ -34,7 +34,7 @@ impl Document {
 }
 
 impl Commit {
-    /// Returns the JSON before and after the change, of an object that is kept whole.
+    /// Returns the JSON before and after the change, for an object that is read as plain JSON.
     pub(crate) fn documents(&self) -> (Option<&Value>, Option<&Value>) {
         (self.old.as_deref().and_then(Object::json), self.new.as_deref().and_then(Object::json))
     }
@@ -67,7 +67,7 @@ pub(crate) fn boats_definition_key() -> String {
     format!("{DEFINITIONS}boats.{CUSTOM_GROUP}")
 }
 
-/// Returns the length of a boat, from the place that its version has for it.
+/// Returns the length of a boat, from the field that its version uses.
 pub(crate) fn length(boat: &Value) -> Option<u64> {
     length_path(text(&boat["apiVersion"])).iter().fold(boat, |value, field| &value[field]).as_u64()
 }

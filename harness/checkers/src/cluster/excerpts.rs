@@ -1,5 +1,5 @@
-//! The few fields that checkers read of StatefulSets, DaemonSets, Jobs, CronJobs, autoscalers, claims and volumes. One type
-//! serves all of these kinds.
+//! The few fields that checkers read from StatefulSets, DaemonSets, Jobs, CronJobs, autoscalers, claims and volumes.
+//! One type serves all of these kinds.
 
 use super::facts::{Timeline, pod_node};
 use super::objects::Parts;
@@ -74,7 +74,7 @@ pub(crate) struct Spec {
 }
 
 impl Spec {
-    /// Returns the number of successes with which a Job may be complete. The policies of trials only count them.
+    /// Returns the number of successes that completes a Job. The success policies in trials only use counts.
     pub(crate) fn successes_needed(&self) -> usize {
         let rules = self.success_policy.iter().flat_map(|policy| &policy.rules);
         let counts = rules.filter_map(|rule| usize::try_from(rule.succeeded_count?).ok());
@@ -135,7 +135,7 @@ impl Commit {
 }
 
 impl<'a> Timeline<'a> {
-    /// Returns the owner of this kind of the object that a commit creates, as it was then.
+    /// Returns the owner of the given kind of the object that a commit creates, as of that commit.
     pub(crate) fn creator(&self, commit: &Commit, kind: &str) -> Option<&'a Parts<Excerpt>> {
         let new = commit.new.as_deref().filter(|_| commit.creates())?;
         let owner = owners_of(new.metadata()).iter().find(|owner| owner.kind == kind)?;

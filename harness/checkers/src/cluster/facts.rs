@@ -1,5 +1,5 @@
-//! Facts about objects, strikes and clocks that several checkers need. They are computed here without the product's
-//! code, for example the resources that a pod requests and the taints that it tolerates.
+//! Facts about objects, faults and clocks that several checkers need, such as the resources that a pod requests and the
+//! taints that it tolerates. They are computed without the product's code.
 
 use super::{Commit, Node, Object, Pod, World};
 use crate::log::Log;
@@ -14,7 +14,7 @@ use std::ops::Bound;
 /// Nanoseconds per second.
 pub(crate) const SECOND_NS: Ns = 1_000_000_000;
 
-/// Time after a node's last heartbeat until it counts as lost, at the most.
+/// Maximum time after a node's last heartbeat until it counts as lost.
 pub(crate) const DETECTION_NS: Ns = 50 * SECOND_NS;
 
 /// Effect of a taint that keeps new pods away.
@@ -99,7 +99,7 @@ pub(crate) fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|ready| ready.status == "True")
 }
 
-/// Returns whether the pod's containers have ended for good.
+/// Returns whether the pod is in a terminal phase.
 pub(crate) fn is_terminal(pod: &Pod) -> bool {
     matches!(pod_phase(pod), "Succeeded" | "Failed")
 }
@@ -109,7 +109,7 @@ pub(crate) fn is_terminating(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_some()
 }
 
-/// Returns whether the pod has neither ended nor is being deleted.
+/// Returns whether the pod is neither terminal nor being deleted.
 pub(crate) fn is_active(pod: &Pod) -> bool {
     !is_terminal(pod) && !is_terminating(pod)
 }
@@ -125,12 +125,12 @@ pub(crate) fn is_sidecar(container: &Container) -> bool {
     container.restart_policy.as_deref() == Some("Always")
 }
 
-/// Returns whether a hollow container is made never to answer.
+/// Returns whether a hollow container is configured never to respond.
 pub(crate) fn hangs(container: &Container) -> bool {
     container.image.as_deref().is_some_and(|image| image.starts_with("hollow/hang"))
 }
 
-/// Returns the memory in MiB that a hollow pod is made to use, if it is one that may fill its node.
+/// Returns the memory in MiB that a hollow pod is configured to use, if the pod may exhaust its node's memory.
 pub(crate) fn hogged_mib(pod: &Pod) -> Option<i128> {
     variable(pod.spec.as_ref()?.containers.first()?, "HOLLOW_MEMORY_MIB")?.parse().ok()
 }
@@ -140,7 +140,7 @@ pub(crate) fn variable<'a>(container: &'a Container, name: &str) -> Option<&'a s
     container.env.iter().flatten().find(|it| it.name == name)?.value.as_deref()
 }
 
-/// Returns whether the postStart hook of a hollow container is made never to succeed.
+/// Returns whether the postStart hook of a hollow container is configured to fail.
 pub(crate) fn fails_hook(container: &Container) -> bool {
     let command = || container.lifecycle.as_ref()?.post_start.as_ref()?.exec.as_ref()?.command.as_ref();
     command().is_some_and(|command| *command == ["false"])
@@ -233,7 +233,7 @@ pub(crate) fn node_name(node: u32) -> String {
     format!("n{}", node + 1)
 }
 
-/// Returns the number of a node, or `None` if the name is not one that the harness gives.
+/// Returns the number of a node, or `None` if the harness did not assign the name.
 pub(crate) fn node_number(name: &str) -> Option<u32> {
     name.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1)
 }
@@ -300,34 +300,36 @@ pub(crate) fn contains(cidr: &str, ip: &str) -> bool {
     bits == ip_bits && base.checked_shr(shift).unwrap_or(0) == ip.checked_shr(shift).unwrap_or(0)
 }
 
-// Strikes and clocks.
+// Faults and clocks.
 
 impl World<'_> {
-    /// Returns what a strike did, if the schedule has its fault.
+    /// Returns the action of an injected fault, if the schedule has it.
     pub(crate) fn action(&self, strike: &Strike) -> Option<&FaultAction> {
         crate::action(self.record, strike)
     }
 
-    /// Returns the strikes on a node that overlap this interval.
+    /// Returns the faults on a node that overlap this interval.
     pub(crate) fn strikes_on_node(&self, node: u32, from_ns: Ns, until_ns: Ns) -> impl Iterator<Item = &Strike> {
         self.strikes_between(from_ns, until_ns).filter(move |strike| strike.nodes.contains(&node))
     }
 
-    /// Returns all strikes that overlap this interval.
+    /// Returns all faults that overlap this interval.
     pub(crate) fn strikes_between(&self, from_ns: Ns, until_ns: Ns) -> impl Iterator<Item = &Strike> {
         self.record.strikes.iter().filter(move |strike| strike.from_ns <= until_ns && strike.until_ns >= from_ns)
     }
 
-    /// Returns whether a node lost its disk in this interval. It then gives the same addresses to other pods.
+    /// Returns whether a node lost its disk in this interval. It then reuses addresses for other pods.
     pub(crate) fn lost_disk(&self, node: u32, from_ns: Ns, until_ns: Ns) -> bool {
         let times = from_ns..=until_ns;
         let wiped = self.record.cluster.sights.iter().any(|sight| {
-            matches!(sight, ClusterEvent::NodeDown { at_ns, node: of, wiped: true } if *of == node && times.contains(at_ns))
+            matches!(sight, ClusterEvent::NodeDown { at_ns, node: of, wiped: true }
+                if *of == node && times.contains(at_ns))
         });
         wiped || self.strikes_on_node(node, from_ns, until_ns).any(|strike| strike.kind == Kind::NodeLost)
     }
 
-    /// Returns whether a node was without power at some time of this interval. In a cloud, no strike names such a node.
+    /// Returns whether a node was without power at some time in this interval. In a cloud, no recorded fault lists such
+    /// a node.
     pub(crate) fn lost_power(&self, node: u32, from_ns: Ns, until_ns: Ns) -> bool {
         let mut earlier = self.record.cluster.sights.iter().rev().filter(|sight| sight.at_ns() <= until_ns);
         let found = earlier.find_map(|sight| match *sight {
@@ -343,7 +345,7 @@ impl World<'_> {
         node_number(pod_node(pod)).filter(|node| *node < self.cluster.nodes)
     }
 
-    /// Returns a node as the trial leaves it, if it is ready and nothing has struck it in the last [`CONVERGE_NS`].
+    /// Returns the final state of a node, if it is ready and had no fault in the last [`CONVERGE_NS`].
     pub(crate) fn settled_node(&self, node: u32) -> Option<&Node> {
         let ended_ns = self.record.ended_ns;
         let calm_ns = self.troubles.longest_calm_ns(Some(node), ended_ns.saturating_sub(CONVERGE_NS), ended_ns);
@@ -358,8 +360,8 @@ impl World<'_> {
     }
 }
 
-/// Returns whether a strike of this kind makes clocks wrong.
-pub(crate) fn is_of_clocks(kind: Kind) -> bool {
+/// Returns whether a fault of this kind affects clocks.
+pub(crate) fn is_clock_fault(kind: Kind) -> bool {
     kind.row().scope == Scope::Clock
 }
 
@@ -397,11 +399,11 @@ fn skew_among(record: &Record, at_ns: Ns, counts: impl Fn(&Strike) -> bool) -> N
             Some(FaultAction::ClockFreeze { .. }) => lasted,
             Some(FaultAction::ClockJump { ahead_ns, .. }) => *ahead_ns,
             Some(_) => 0,
-            // The schedule has no fault for this strike, so the skew is unknown.
+            // The fault is not in the schedule, so the skew is unknown.
             None => Ns::MAX,
         }
     };
-    let strikes = record.strikes.iter().filter(|strike| is_of_clocks(strike.kind) && counts(strike));
+    let strikes = record.strikes.iter().filter(|strike| is_clock_fault(strike.kind) && counts(strike));
     strikes.filter(|strike| strike.from_ns <= at_ns).map(wrong).fold(0, Ns::saturating_add)
 }
 
@@ -438,7 +440,8 @@ impl<'a> Timeline<'a> {
         last(history, history.partition_point(|commit| commit.revision <= revision))
     }
 
-    /// Returns what a list at `revision` shows of each selected object: its key without the prefix, and its last change.
+    /// Returns each selected object of a list at `revision`: its key without the prefix, and the revision of its last
+    /// change.
     pub(crate) fn list(&self, prefix: &str, revision: i64, selects: impl Fn(&Object) -> bool) -> Vec<(String, i64)> {
         let item = |(key, history): (&str, &[&Commit])| {
             let commit = history.iter().rfind(|commit| commit.revision <= revision)?;
@@ -464,7 +467,7 @@ fn last<'a>(history: &[&'a Commit], count: usize) -> Option<&'a Object> {
     history[..count].last().and_then(|commit| commit.new.as_deref())
 }
 
-/// The life of one pod, from the first to the last version with its UID.
+/// The history of one pod, from the first to the last version with its UID.
 pub(crate) struct PodLife<'a> {
     pub(crate) key: &'a str,
     pub(crate) uid: &'a str,
@@ -517,7 +520,7 @@ impl<'a> PodLife<'a> {
     }
 }
 
-/// Returns the lives of all pods, by key and then in order of time.
+/// Returns the histories of all pods, by key and then in order of time.
 pub(crate) fn pod_lives<'a>(timeline: &Timeline<'a>) -> Vec<PodLife<'a>> {
     let mut lives: Vec<PodLife<'a>> = Vec::new();
     for (key, history) in timeline.below(PODS) {
@@ -599,7 +602,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_asks_for_what_it_needs_at_most_at_once() {
+    fn pod_requests_are_its_peak_requests() {
         let cpu = |name: &str, milli: u32, extra: &str| {
             format!(r#"{{"name":"{name}","resources":{{"requests":{{"cpu":"{milli}m"}}}}{extra}}}"#)
         };
@@ -614,7 +617,7 @@ mod tests {
     }
 
     #[test]
-    fn a_toleration_is_of_what_it_names() {
+    fn toleration_matches_on_the_fields_that_it_sets() {
         let taint = |key: &str, value: &str, effect: &str| Taint {
             key: key.into(),
             value: Some(value.into()),

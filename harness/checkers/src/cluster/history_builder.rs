@@ -11,7 +11,7 @@ use record::{
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// A history so far. New events happen at the current time.
+/// A history under construction. New events happen at the current time.
 pub(crate) struct ClusterHistoryBuilder {
     pub(crate) record: Record,
     pub(crate) now_s: u64,
@@ -56,8 +56,8 @@ impl ClusterHistoryBuilder {
         self.put_together(&[(key, json)])
     }
 
-    /// Stores an object of the namespace `default`: `object("core/pods", "a", Some("batch/Job/j"), ..)`. Its UID is its name,
-    /// unless `fields` has another.
+    /// Stores an object of the namespace `default`: `object("core/pods", "a", Some("batch/Job/j"), ..)`. Its UID is its
+    /// name, unless `fields` has another.
     pub(crate) fn object(&mut self, resource: &str, name: &str, owner: Option<&str>, mut fields: Value) -> &mut Self {
         let metadata = &mut fields["metadata"];
         (metadata["name"], metadata["namespace"]) = (name.into(), "default".into());
@@ -65,7 +65,9 @@ impl ClusterHistoryBuilder {
             metadata["uid"] = name.into();
         }
         if let [group, kind, name] = owner.unwrap_or_default().split('/').collect::<Vec<_>>()[..] {
-            let owner = json!({"apiVersion": format!("{group}/v1"), "kind": kind, "name": name, "uid": name, "controller": true});
+            let owner = json!({
+                "apiVersion": format!("{group}/v1"), "kind": kind, "name": name, "uid": name, "controller": true,
+            });
             metadata["ownerReferences"] = json!([owner]);
         }
         self.put(&format!("{resource}/default/{name}"), &fields.to_string())
@@ -132,7 +134,7 @@ impl ClusterHistoryBuilder {
         self
     }
 
-    /// Adds a strike between these seconds. The caller adds its targets.
+    /// Adds a fault between these seconds. The caller adds its targets.
     pub(crate) fn strike(&mut self, kind: Kind, from_s: u64, until_s: u64) -> &mut Strike {
         let fault = self.record.strikes.len() as u32;
         let (from_ns, until_ns) = (seconds(from_s), seconds(until_s));
@@ -151,13 +153,13 @@ impl ClusterHistoryBuilder {
         self.record.strikes.last_mut().expect("it was just struck")
     }
 
-    /// Records that a member starts or ceases to believe that it leads.
+    /// Records that a member starts or stops considering itself leader.
     pub(crate) fn elected(&mut self, member: u32, lease: &str, epoch: i64, leads: bool) -> &mut Self {
         let at_ns = seconds(self.now_s);
         self.saw(ClusterEvent::Elected { at_ns, member, lease: lease.to_owned(), epoch, leads })
     }
 
-    /// Records that an agent's process starts or ends.
+    /// Records that an agent's process starts or exits.
     pub(crate) fn agent(&mut self, node: u32, up: bool) -> &mut Self {
         self.saw(ClusterEvent::Agent { at_ns: seconds(self.now_s), node, up })
     }

@@ -1,30 +1,30 @@
-//! What a host must know: how far the informers of its processes have followed the API for certain.
+//! Lower bounds on the API changes that a host's informers have certainly seen.
 //!
 //! ```text
-//! strike ──▶ 60 s in which everything recovers ──▶ calm: changes older than 5 s are known ──▶ strike: no more is
+//! fault ──▶ 60 s of recovery ──▶ healthy: changes older than 5 s are known ──▶ next fault: no newer ones are
 //! ```
 //!
-//! A cache never goes back in time, so that what was known once stays known.
+//! A cache never goes back in time, so a change that was once known stays known.
 
 use super::World;
 use super::facts::SECOND_NS;
 use faults::Ns;
 use record::{CONVERGE_NS, Strike};
 
-/// Lag of a watch to which nothing happens, of the controllers before it, and of the tables after it. Usually
+/// Maximum combined lag of a healthy watch, the controllers before it, and the tables after it. The usual lag is
 /// milliseconds.
 const LAG_NS: Ns = 5 * SECOND_NS;
 
-/// Time from the start of a trial until every process has listed what it follows: servers elect a leader, and others try
-/// again after up to 10 s.
+/// Time from the start of a trial until every process has completed its initial lists: servers elect a leader, and
+/// other processes retry after up to 10 s.
 const START_NS: Ns = 20 * SECOND_NS;
 
-/// The times at which a host follows the API undisturbed, in order.
+/// The periods in which a host watches the API undisturbed, in order.
 pub(crate) struct Knowledge(Vec<(Ns, Ns)>);
 
 impl Knowledge {
-    /// Returns what a host knows that the strikes in `disturbs` and whatever happens at `restarts` may cut off. Faults
-    /// of members always count, except for a frozen minority, which the others have to do without.
+    /// Computes the periods for a host that is interrupted by the faults selected by `disturbs` and at the times in
+    /// `restarts`. Member faults always count, except for a frozen minority, which the cluster must tolerate.
     pub(crate) fn new(
         world: &World<'_>,
         disturbs: impl Fn(&Strike) -> bool,
@@ -37,7 +37,7 @@ impl Knowledge {
             (strike.from_ns, until_ns + world.record.cluster.vantage.backoff_ns())
         });
         let mut troubles: Vec<(Ns, Ns)> = strikes.chain(restarts.map(|at_ns| (at_ns, at_ns))).collect();
-        // The end of the trial ends the last calm.
+        // The end of the trial closes the last period.
         troubles.push((ended_ns, ended_ns));
         troubles.sort_unstable();
         let mut calm = Vec::new();
@@ -59,8 +59,8 @@ impl Knowledge {
 }
 
 impl World<'_> {
-    /// Returns the revisions at which a host may have been that follows the API, if it knew every change until
-    /// `known_ns` and none after `until_ns`.
+    /// Returns the range of revisions at which a host's caches may be, if it has seen every change until `known_ns` and
+    /// none after `until_ns`.
     pub(crate) fn revisions(&self, known_ns: Ns, until_ns: Ns) -> (i64, i64) {
         let last = |count: usize| self.commits[..count].last().map_or(0, |commit| commit.revision);
         let known = self.commits.partition_point(|commit| commit.at_ns <= known_ns);
@@ -77,7 +77,7 @@ mod tests {
     use record::Kind;
 
     #[test]
-    fn a_host_knows_what_happened_before_and_in_a_calm() {
+    fn host_knows_changes_up_to_its_last_healthy_period() {
         let mut history = ClusterHistoryBuilder::new();
         history.strike(Kind::PartitionOne, 100, 120).members = vec![0];
         history.strike(Kind::NodeLink, 300, 310).nodes = vec![1];

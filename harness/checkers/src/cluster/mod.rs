@@ -1,4 +1,4 @@
-//! Checks the guarantees of an orchestrator against the history of its objects and of the containers that really ran.
+//! Checks the guarantees of an orchestrator against the history of its objects and of the containers that actually ran.
 //!
 //! ```text
 //! Record -> World { commits: typed objects changed by each revision; sights, calls, writes, faults, quiet_ns }
@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
-//! answers that clients received only count where a guarantee is about clients.
+//! responses that clients received are only used where a guarantee is about clients.
 //!
 //! The quiet phase of a trial starts when all faults but frozen members are over and users have stopped writing. Most
 //! liveness guarantees allow [`CONVERGE_NS`](record::CONVERGE_NS) from then on.
@@ -54,9 +54,9 @@ pub(crate) struct World<'a> {
     pub(crate) commits: &'a [Commit],
     /// The same changes, by key.
     pub(crate) timeline: Timeline<'a>,
-    /// The lives of all pods, by key and then in order of time.
+    /// The histories of all pods, by key and then in order of time.
     pub(crate) lives: Vec<PodLife<'a>>,
-    /// The containers that really ran.
+    /// The containers that actually ran.
     pub(crate) runs: runs::Runs<'a>,
     pub(crate) troubles: troubles::Troubles,
     /// All changes of fences, in order of revision.
@@ -103,9 +103,9 @@ impl World<'_> {
     }
 }
 
-/// Guarantees that depend on what users ask for. They are not judged in trials of conformance tests, which do not record that,
-/// and which write statuses and bindings themselves.
-const EXCUSED_BY_USERS: [Guarantee; 13] = {
+/// Guarantees that depend on user requests. They are not judged in trials of conformance tests, which do not record
+/// their requests and which write statuses and bindings themselves.
+const NEED_USER_REQUESTS: [Guarantee; 13] = {
     use Guarantee::*;
     [C13, C25, C29, C31, C42, C53, C55, C66, C68, C69, C70, C71, C72]
 };
@@ -122,8 +122,8 @@ fn outages(world: &World<'_>) -> Vec<Outage> {
     pod_outages::outages(world).into_iter().chain(leaders).chain(traffic).collect()
 }
 
-/// Guarantees that compare only the store's history and the final state, or that allow for restores. The others rely on what
-/// clients and nodes saw, which a restore may have undone.
+/// Guarantees that compare only the store's history and the final state, or that allow for restores. The others rely on
+/// observations of clients and nodes, which a restore may have invalidated.
 const JUDGED_ACROSS_RESTORES: &[Guarantee] = {
     use Guarantee::*;
     &[C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C76, C80, C81]
@@ -142,7 +142,7 @@ fn verdicts(world: &World<'_>) -> Vec<Verdict> {
     let (history, has_tests) = (world.record.cluster.cloud.as_ref(), world.record.config.tests.is_some());
     let vantage = world.record.cluster.vantage;
     // A cloud's load balancers have host names instead of the nodes' addresses, and C95 judges them.
-    let applies = |id| (history.is_none() || id != Guarantee::C45) && !(has_tests && EXCUSED_BY_USERS.contains(&id));
+    let applies = |id| (history.is_none() || id != Guarantee::C45) && !(has_tests && NEED_USER_REQUESTS.contains(&id));
     let verdict = |(id, checker): &(Guarantee, Checker)| match checker {
         Checker::Cluster(check) => applies(*id).then(|| check(world)),
         Checker::Tests(check) => has_tests.then(|| check(world)),

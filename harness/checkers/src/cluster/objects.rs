@@ -264,11 +264,11 @@ impl Endpoints {
     }
 }
 
-/// What checkers ask of a role.
+/// The parts of a role that checkers examine.
 #[derive(Clone, Debug)]
 pub(crate) struct Role {
     metadata: Rc<ObjectMeta>,
-    /// Whether it allows to list ConfigMaps.
+    /// Whether it allows listing ConfigMaps.
     pub(crate) lists_config_maps: bool,
 }
 
@@ -320,7 +320,7 @@ impl RoleBinding {
     }
 }
 
-/// A ResourceQuota, as far as it is about the number of pods.
+/// The pod limit of a ResourceQuota.
 #[derive(Clone, Debug)]
 pub(crate) struct Quota {
     metadata: Rc<ObjectMeta>,

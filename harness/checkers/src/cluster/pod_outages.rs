@@ -1,7 +1,7 @@
-//! Measures how long ReplicaSets take to get back the pods that faults of nodes cost them.
+//! Measures how long ReplicaSets take to recover the pods that they lose to node faults.
 //!
-//! A pod serves while the API calls it ready and its containers really run. The API alone would not do: it calls the pods of a
-//! dead node ready for another 50 s.
+//! A pod serves while the API reports it as ready and its containers actually run. The API alone is not enough, because
+//! it reports the pods of a dead node as ready for another 50 s.
 
 use super::facts::{PodLife, controller_uid, is_active, is_ready};
 use super::nodes::c38_failover::{at, loses_nodes, replica_set_key, wants};
@@ -12,15 +12,15 @@ use record::{Outage, Recovery};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// A time in which a pod served without interruption.
+/// A period in which a pod served without interruption.
 struct Uptime<'a> {
     life: &'a PodLife<'a>,
     times: Range<Ns>,
-    /// True if the exit of a container ended it, and not a status.
+    /// True if it ended with the exit of a container rather than a status change.
     has_exited: bool,
 }
 
-/// Returns an outage for each fault and each ReplicaSet that lost a pod to it. Leaves out ReplicaSets that were scaled or
+/// Returns an outage for each fault and each ReplicaSet that lost a pod to it. Skips ReplicaSets that were scaled or
 /// deleted before they recovered.
 pub(crate) fn outages(world: &World<'_>) -> Vec<Outage> {
     let mut by_owner: BTreeMap<&str, Vec<Uptime<'_>>> = BTreeMap::new();
@@ -116,7 +116,7 @@ mod tests {
         history.object("core/pods", name, Some("apps/ReplicaSet/s"), json!({"spec": spec, "status": status}));
     }
 
-    /// The only pod of a ReplicaSet exits at 50 s, when a fault strikes its node until 200 s.
+    /// The only pod of a ReplicaSet exits at 50 s, when a fault hits its node until 200 s.
     fn history(kind: Kind) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         scale(&mut history, 1);

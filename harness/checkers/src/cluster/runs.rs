@@ -1,4 +1,4 @@
-//! The containers that really ran, as the harness observed them.
+//! The containers that actually ran, as the harness observed them.
 
 use faults::Ns;
 use record::{ClusterEvent, Container, Record};
@@ -10,7 +10,7 @@ pub(crate) struct Run<'a> {
     pub(crate) from_ns: Ns,
     /// End of the container, or of the trial.
     pub(crate) until_ns: Ns,
-    /// Exit code, if it exited by itself or was ended.
+    /// Exit code, if it exited or was stopped.
     pub(crate) code: Option<i32>,
 }
 

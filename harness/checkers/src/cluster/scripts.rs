@@ -1,7 +1,8 @@
 //! The guarantees by which scripts are judged.
 //!
-//! Checkers assume the users of trials, and a script may do anything. So each row lists the actions that its checker does not
-//! allow for. A pattern matches an action that contains all its words, as in `patch Job/web pod.restartPolicy=Never`.
+//! Checkers assume the workloads of trials, but a script may do anything. So each row lists the actions that its
+//! checker does not allow for. A pattern matches an action that contains all its words, as in `patch Job/web
+//! pod.restartPolicy=Never`.
 
 use super::World;
 use crate::log::Log;
@@ -21,7 +22,7 @@ const OWN_POLICY: Patterns = &[
 ];
 /// Probes and hooks that may fail, which stops a container.
 const CHECKS: Patterns = &["livenessProbe", "startupProbe", "postStart"];
-/// Things that a container may wait for without end.
+/// Dependencies that a container may wait for indefinitely.
 const NEEDS: Patterns = &["=missing", "imagePullPolicy", "volume", ".env", "erviceAccount", "delete Namespace"];
 /// Containers that ignore SIGTERM for minutes.
 const LINGERING: Patterns = &["terminationGracePeriodSeconds=600"];

@@ -1,11 +1,11 @@
-//! When a node or the control plane has trouble, so that nothing can be expected of it.
+//! The periods in which a node or the control plane is disrupted, so that nothing can be expected of it.
 
 use faults::Ns;
 use record::{ClusterEvent, Record};
 use std::collections::BTreeMap;
 
-/// The times at which something strikes a node or the control plane, by node, in order. `None` stands for the control
-/// plane alone.
+/// The periods in which a node or the control plane has a fault, by node, in order. `None` stands for the control plane
+/// alone.
 pub(crate) struct Troubles(BTreeMap<Option<u32>, Vec<(Ns, Ns)>>);
 
 impl Troubles {
@@ -15,7 +15,7 @@ impl Troubles {
             let strikes = record.strikes.iter();
             let strikes =
                 strikes.filter(|it| !it.members.is_empty() || node.is_some_and(|node| it.nodes.contains(&node)));
-            // The other members have to do without a frozen minority.
+            // The other members must tolerate a frozen minority.
             let strikes = strikes.map(|it| (it.from_ns, if it.is_frozen(ended_ns) { it.from_ns } else { it.until_ns }));
             let strikes = strikes.map(|(from_ns, until_ns)| (from_ns, until_ns + record.cluster.vantage.backoff_ns()));
             // The history before a restore is incomplete.
@@ -27,7 +27,7 @@ impl Troubles {
         Self((0..nodes).map(Some).chain([None]).map(of).collect())
     }
 
-    /// Returns the longest time without trouble in this interval.
+    /// Returns the longest undisrupted period in this interval.
     pub(crate) fn longest_calm_ns(&self, node: Option<u32>, from_ns: Ns, until_ns: Ns) -> Ns {
         let (mut calm_ns, mut since_ns) = (0, from_ns);
         for (begun_ns, over_ns) in self.0.get(&node).into_iter().flatten() {
@@ -50,7 +50,7 @@ fn outages(record: &Record, of: Option<u32>) -> Vec<(Ns, Ns)> {
             continue;
         }
         match (up, outages.last_mut()) {
-            // A fault has struck a host whose agent had yet to start.
+            // A fault hit a host whose agent had not started yet.
             (false, Some(last)) if last.1 == record.ended_ns => {}
             (false, _) => outages.push((*at_ns, record.ended_ns)),
             (true, Some(last)) => last.1 = *at_ns,
@@ -69,7 +69,7 @@ mod tests {
     use record::Kind;
 
     #[test]
-    fn the_longest_calm_is_between_strikes_and_outages() {
+    fn longest_undisrupted_period_excludes_faults_and_outages() {
         let mut history = ClusterHistoryBuilder::new();
         history.strike(Kind::PartitionOne, 100, 120).members = vec![0];
         history.strike(Kind::NodeLink, 150, 200).nodes = vec![1];

@@ -65,7 +65,7 @@ pub(crate) fn owners_of(metadata: &ObjectMeta) -> &[OwnerReference] {
 }
 
 /// Returns whether an object is being deleted.
-pub(crate) fn is_going(metadata: &ObjectMeta) -> bool {
+pub(crate) fn is_being_deleted(metadata: &ObjectMeta) -> bool {
     metadata.deletion_timestamp.is_some()
 }
 
@@ -238,7 +238,7 @@ fn is_backing_off(pod: &Pod) -> bool {
     status.waiting.iter().any(|reason| reason == "CrashLoopBackOff")
 }
 
-/// Tracks since when a condition holds without interruption.
+/// Tracks the time since which a condition has held without interruption.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Settling {
     /// Start of the current period in which the condition holds.
@@ -264,9 +264,9 @@ impl Settling {
         self.since_ns.map(|since_ns| since_ns.max(self.from_ns))
     }
 
-    /// Judges whether the condition came to hold for good within [`CONVERGE_NS`], counted from the start of the quiet
-    /// phase or, if later, from when it could be expected, plus `extra_ns`. `says` describes the condition. Does not
-    /// count as a test if there is still time left at the end of the trial.
+    /// Checks that the condition became permanently true within [`CONVERGE_NS`] plus `extra_ns`, counted from the start
+    /// of the quiet phase or, if later, from when it could be expected. `says` describes the condition. Does not count
+    /// as a test if there is still time left at the end of the trial.
     pub(crate) fn judge(
         &self,
         world: &World<'_>,
@@ -292,7 +292,7 @@ impl Settling {
 impl World<'_> {
     /// Returns how many requests of users about `object`, with an action in `what`, may have had an effect in this
     /// interval.
-    pub(crate) fn asked_by_users(&self, what: &[&str], object: &str, from_ns: Ns, until_ns: Ns) -> usize {
+    pub(crate) fn count_user_requests(&self, what: &[&str], object: &str, from_ns: Ns, until_ns: Ns) -> usize {
         let writes = self.record.cluster.writes.iter().filter(|write| write.invoked_ns <= until_ns);
         let effective = writes.filter(|write| match &write.outcome {
             Answer::Ok { .. } => write.completed_ns >= from_ns,
@@ -303,7 +303,8 @@ impl World<'_> {
         effective.filter(|write| what.contains(&write.what.as_str()) && write.object == object).count()
     }
 
-    /// Returns whether a user may have deleted or evicted the object that a commit changes, by its name or by one of its labels.
+    /// Returns whether a user may have deleted or evicted the object that a commit changes, by its name or by one of
+    /// its labels.
     pub(crate) fn is_deleted_by_user(&self, commit: &Commit) -> bool {
         let name = users_name(&commit.key);
         let mut history = self.timeline.history(&commit.key).iter();
@@ -326,14 +327,15 @@ impl World<'_> {
     }
 }
 
-/// Returns whether a request can have no effect after this time. A slow one may have been sent twice, and its first attempt may
-/// still be on its way.
+/// Returns whether a request can have no effect after this time. A slow one may have been sent twice, and its first
+/// attempt may still be in flight.
 pub(crate) fn is_spent(write: &UserWrite, at_ns: Ns) -> bool {
     let is_answered = !matches!(write.outcome, Answer::Unknown { .. });
     is_answered && write.completed_ns <= at_ns && write.completed_ns - write.invoked_ns < SECOND_NS
 }
 
-/// Returns the longest time that a ready pod takes to become available. It counts from a time on the clock of the pod's node.
+/// Returns the maximum time that a ready pod takes to become available. It counts from a time on the clock of the pod's
+/// node.
 pub(crate) fn min_ready_ns(world: &World<'_>, min_ready_seconds: Option<i32>) -> Ns {
     match min_ready_seconds.and_then(|seconds| u64::try_from(seconds).ok()) {
         None | Some(0) => 0,
@@ -348,14 +350,15 @@ pub(crate) fn users_name(key: &str) -> String {
 }
 
 /// Returns the registry key of an owner of the object at `key` that is alive at `revision`: it still has the UID in the
-/// reference, and was not deleted in the foreground. Another finalizer can keep it after that one is lifted.
+/// reference, and was not deleted in the foreground. Another finalizer can keep it after the foreground finalizer is
+/// removed.
 pub(crate) fn living_owner(timeline: &Timeline<'_>, key: &str, metadata: &ObjectMeta, revision: i64) -> Option<String> {
     owners_of(metadata).iter().find_map(|owner| {
         let at = owner_key(key, owner)?;
         let found = timeline.at_revision(&at, revision)?;
         let earlier = timeline.history(&at).iter().take_while(|commit| commit.revision <= revision);
         let mut versions = earlier.filter_map(|commit| commit.new.as_deref()).filter(|it| it.uid() == owner.uid);
-        let has_waited = versions.any(|it| is_going(it.metadata()) && has_finalizer(it.metadata(), FOREGROUND));
+        let has_waited = versions.any(|it| is_being_deleted(it.metadata()) && has_finalizer(it.metadata(), FOREGROUND));
         (found.uid() == owner.uid && !has_waited).then_some(at)
     })
 }
@@ -369,7 +372,7 @@ pub(crate) const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
 /// Finalizer of definitions whose objects API servers still have to delete.
 const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 
-/// Returns whether a user has to lift this finalizer, and no controller.
+/// Returns whether this finalizer must be removed by a user rather than a controller.
 pub(crate) fn is_foreign(finalizer: &str) -> bool {
     !matches!(
         finalizer,
@@ -379,7 +382,7 @@ pub(crate) fn is_foreign(finalizer: &str) -> bool {
         .any(|it| finalizer.starts_with(it))
 }
 
-/// Returns whether a user has to lift a finalizer of the object.
+/// Returns whether the object has a finalizer that a user must remove.
 pub(crate) fn has_foreign_finalizer(metadata: &ObjectMeta) -> bool {
     metadata.finalizers.iter().flatten().any(|finalizer| is_foreign(finalizer))
 }
@@ -399,7 +402,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_are_rounded_and_never_both_nothing() {
+    fn bounds_are_rounded_and_never_both_zero() {
         let bounds = |replicas: i32, surge: &str, unavailable: &str| {
             let json = format!(
                 r#"{{"replicas":{replicas},"selector":{{}},"template":{{}},"strategy":{{"rollingUpdate":{{"maxSurge":{surge},"maxUnavailable":{unavailable}}}}}}}"#
@@ -414,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_is_looked_for_where_it_can_be() {
+    fn owner_key_respects_the_owners_scope() {
         let owner = |kind: &str, version: &str| OwnerReference {
             api_version: version.into(),
             kind: kind.into(),

@@ -1,8 +1,8 @@
 //! Checks the guarantees of the scenario `operations` against the administrator's transcript and the surveys between
 //! its commands.
 //!
-//! After each command the servers are surveyed until they are healthy or have had time to settle. Such a series is a
-//! *rest*. Only its last survey counts, and `status` is blamed only for what its last two have in common.
+//! After each command the servers are surveyed until they are healthy or have had time to settle. Only the last survey
+//! of such a series counts, and `status` is blamed only for problems that appear in the last two.
 
 use crate::findings::Findings;
 use faults::Ns;
@@ -11,40 +11,45 @@ use std::collections::BTreeSet;
 
 pub(crate) type Happenings = [(Ns, Happening)];
 
-/// Difference between two clocks from which `status` has to name it.
+/// Minimum clock skew that `status` must report.
 const WRONG_CLOCK_S: u64 = 3600;
 
 /// The commands that make a new cluster from the data of another.
-const SUCCESSIONS: [&str; 2] = ["seaworthy recover", "seaworthy snapshot restore"];
+const RESTORE_COMMANDS: [&str; 2] = ["seaworthy recover", "seaworthy snapshot restore"];
 
 /// A series of surveys without a command between them.
-struct Rest<'a> {
+struct SurveySeries<'a> {
     at_ns: Ns,
     last: &'a Survey,
     previous: Option<&'a Survey>,
-    /// Everything since the last survey of the rest before.
+    /// All events since the last survey of the previous series.
     since: &'a Happenings,
 }
 
-fn rests(happenings: &Happenings) -> Vec<Rest<'_>> {
-    let (mut rests, mut from, mut continues) = (Vec::<Rest<'_>>::new(), 0, false);
+fn survey_series(happenings: &Happenings) -> Vec<SurveySeries<'_>> {
+    let (mut survey_series, mut from, mut continues) = (Vec::<SurveySeries<'_>>::new(), 0, false);
     for (index, (at_ns, happening)) in happenings.iter().enumerate() {
         match happening {
             Happening::Survey(last) => {
-                let previous = rests.pop_if(|_| continues);
+                let previous = survey_series.pop_if(|_| continues);
                 let start = from - previous.as_ref().map_or(0, |rest| rest.since.len());
                 let since = &happenings[start..=index];
-                rests.push(Rest { at_ns: *at_ns, last, previous: previous.map(|rest| rest.last), since });
+                survey_series.push(SurveySeries {
+                    at_ns: *at_ns,
+                    last,
+                    previous: previous.map(|rest| rest.last),
+                    since,
+                });
                 (from, continues) = (index + 1, true);
             }
             Happening::Command(_) | Happening::Repaired { .. } => continues = false,
             Happening::Written { .. } | Happening::Access { .. } => {}
         }
     }
-    rests
+    survey_series
 }
 
-impl Rest<'_> {
+impl SurveySeries<'_> {
     fn effect(&self) -> Effect {
         let effect = |(_, it): &(Ns, Happening)| if let Happening::Command(it) = it { Some(it.effect) } else { None };
         self.since.iter().filter_map(effect).max().unwrap_or(Effect::Harmless)
@@ -54,7 +59,7 @@ impl Rest<'_> {
         record::transcript(self.since, Ns::MAX).pop().unwrap_or_default()
     }
 
-    /// Returns the complaints that `find` has about both of the last two surveys.
+    /// Returns the problems that `find` reports for both of the last two surveys.
     fn lasting(&self, find: impl Fn(&Survey) -> Vec<String>) -> Vec<String> {
         let before = self.previous.map(&find).unwrap_or_default();
         find(self.last).into_iter().filter(|it| before.contains(it)).collect()
@@ -70,10 +75,10 @@ fn writes_of(survey: &Survey, cluster: &BTreeSet<&str>) -> BTreeSet<u32> {
     cluster.iter().flat_map(|host| &survey.servers[*host].writes).copied().collect()
 }
 
-/// C100.
+/// C100: no command loses an acknowledged write or stops a running majority.
 pub(crate) fn commands_do_no_harm(happenings: &Happenings) -> Verdict {
     let mut findings = Findings::of(Guarantee::C100);
-    for pair in rests(happenings).windows(2).filter(|pair| pair[1].effect() == Effect::Harmless) {
+    for pair in survey_series(happenings).windows(2).filter(|pair| pair[1].effect() == Effect::Harmless) {
         let (before, rest) = (pair[0].last, &pair[1]);
         for cluster in before.clusters() {
             findings.tested(1);
@@ -103,10 +108,10 @@ pub(crate) fn commands_do_no_harm(happenings: &Happenings) -> Verdict {
     findings.verdict()
 }
 
-/// C101.
+/// C101: split clusters and mismatched settings are rejected or reported.
 pub(crate) fn splits_are_reported(happenings: &Happenings) -> Verdict {
     let mut findings = Findings::of(Guarantee::C101);
-    for rest in rests(happenings) {
+    for rest in survey_series(happenings) {
         findings.tested(u64::from(rest.last.servers.len() > 1));
         for split in rest.lasting(unreported_splits) {
             findings.violated(rest.at_ns, format!("{split}, and `status` succeeds, after `{}`", rest.last_command()));
@@ -139,23 +144,24 @@ fn unreported_splits(survey: &Survey) -> Vec<String> {
     splits
 }
 
-/// C102.
+/// C102: `status` succeeds only for a healthy cluster.
 pub(crate) fn status_is_honest(happenings: &Happenings) -> Verdict {
     let mut findings = Findings::of(Guarantee::C102);
-    for rest in rests(happenings) {
+    for rest in survey_series(happenings) {
         findings.tested(rest.last.servers.keys().filter(|host| !rest.last.flaws(host).is_empty()).count() as u64);
-        for lie in rest.lasting(|survey| survey.servers.keys().flat_map(|host| lies(survey, host)).collect()) {
+        for lie in rest.lasting(|survey| survey.servers.keys().flat_map(|host| status_errors(survey, host)).collect()) {
             findings.violated(rest.at_ns, format!("{lie}, after `{}`", rest.last_command()));
         }
     }
     findings.verdict()
 }
 
-fn lies(survey: &Survey, host: &str) -> Vec<String> {
+fn status_errors(survey: &Survey, host: &str) -> Vec<String> {
     let own = &survey.servers[host];
-    let mut lies = Vec::new();
+    let mut status_errors = Vec::new();
     if own.status.is_none() {
-        lies.extend(survey.flaws(host).into_iter().map(|flaw| format!("`status` succeeds on {host}, but {flaw}")));
+        status_errors
+            .extend(survey.flaws(host).into_iter().map(|flaw| format!("`status` succeeds on {host}, but {flaw}")));
     }
     let fellows: Vec<_> = own.members.iter().filter_map(|member| survey.servers.get(member)).collect();
     let is_off = |other: &&ServerEvidence| {
@@ -166,28 +172,28 @@ fn lies(survey: &Survey, host: &str) -> Vec<String> {
     if survey.is_connected && !own.is_starting && fellows.iter().any(is_off) {
         let status = own.status.as_deref().unwrap_or_default();
         if !status.contains("clock") {
-            lies.push(format!("`status` on {host} does not name a clock that is wrong"));
+            status_errors.push(format!("`status` on {host} does not name a clock that is wrong"));
         }
         if fellows.len() == own.members.len() && status.contains("seaworthy recover") {
-            lies.push(format!("`status` on {host} advises `recover` for a clock that is wrong"));
+            status_errors.push(format!("`status` on {host} advises `recover` for a clock that is wrong"));
         }
     }
-    lies
+    status_errors
 }
 
-/// C103.
+/// C103: following the printed remedies restores a healthy cluster.
 pub(crate) fn remedies_heal(happenings: &Happenings) -> Verdict {
     let mut findings = Findings::of(Guarantee::C103);
     // The writes of each cluster at the last survey that found any, unless data was destroyed since.
     let mut kept: Vec<BTreeSet<u32>> = Vec::new();
-    // The same when the repair began. Its own commands are no excuse.
+    // The value of `kept` when the repair began. The repair's own commands must not lose writes.
     let (mut wanted, mut last) = (None::<Vec<_>>, None);
     let mut has_new_cluster = false;
     for (at_ns, happening) in happenings {
         match happening {
             Happening::Survey(survey) => {
                 let writes: Vec<_> = survey.clusters().iter().map(|cluster| writes_of(survey, cluster)).collect();
-                // A cluster that was off has returned beside another one, and the administrator may keep either.
+                // A cluster that was down has returned alongside another one, and the administrator may keep either.
                 if let Some(wanted) = wanted.as_mut().filter(|_| writes.len() > 1 && !has_new_cluster) {
                     wanted.extend(writes.clone());
                 }
@@ -197,7 +203,7 @@ pub(crate) fn remedies_heal(happenings: &Happenings) -> Verdict {
             Happening::Command(command) if command.line == record::REPAIR_BEGINS => {
                 (wanted, has_new_cluster) = (Some(kept.clone()), false);
             }
-            Happening::Command(command) if SUCCESSIONS.iter().any(|it| command.line.contains(it)) => {
+            Happening::Command(command) if RESTORE_COMMANDS.iter().any(|it| command.line.contains(it)) => {
                 has_new_cluster = true;
             }
             Happening::Command(command) if command.effect == Effect::Destroys => kept.clear(),
@@ -219,12 +225,12 @@ pub(crate) fn remedies_heal(happenings: &Happenings) -> Verdict {
     findings.verdict()
 }
 
-/// C104.
+/// C104: a credential works until it is retired or expires, and no longer.
 pub(crate) fn credentials_last_and_end(happenings: &Happenings) -> Verdict {
     access(Guarantee::C104, AccessKind::Lifetime, happenings)
 }
 
-/// C105.
+/// C105: no credential grants more than its own permissions.
 pub(crate) fn credentials_yield_no_more(happenings: &Happenings) -> Verdict {
     access(Guarantee::C105, AccessKind::Rights, happenings)
 }

@@ -48,7 +48,7 @@ fn only_a_harmless_command_is_blamed_for_a_loss_or_a_stop() {
 }
 
 #[test]
-fn twins_and_unequal_servers_must_make_status_fail() {
+fn split_clusters_and_mismatched_servers_must_make_status_fail() {
     let twice = |survey: Happening| check(splits_are_reported, &[survey.clone(), survey]);
     let knows = |_: &str, it: &mut ServerEvidence| _ = it.known.insert("s1".into());
     assert!(twice(survey("s1=1|s2=1", knows)).starts_with("s2 and s1 are two clusters with one CA"));
@@ -83,7 +83,7 @@ fn status_must_see_missing_members_and_wrong_clocks() {
 }
 
 #[test]
-fn a_repair_must_heal_and_keep_what_was_left() {
+fn repair_must_heal_and_keep_remaining_writes() {
     let repair = |before: Effect, after: &str, flaws: &[&str]| {
         let (begin, erase) = (command(record::REPAIR_BEGINS, Effect::Harmless), command("rm", Effect::Destroys));
         let end = Happening::Repaired { flaws: flaws.iter().map(|it| (*it).to_owned()).collect() };
@@ -107,7 +107,7 @@ fn either_of_two_clusters_may_be_kept_unless_a_remedy_has_made_one() {
 }
 
 #[test]
-fn access_must_be_as_it_is_due() {
+fn access_must_match_the_expected_result() {
     let access = |kind, is_due, is_granted| Happening::Access {
         credential: "a".into(),
         target: "b".into(),

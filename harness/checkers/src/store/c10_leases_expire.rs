@@ -1,5 +1,5 @@
-//! C10: a lease that nobody keeps alive expires in time. It may live for its TTL, a tenth longer by a slow clock, plus
-//! the time without a leader, plus one checkpoint interval for each leader change, plus [`PROGRESS_NS`].
+//! C10: a lease without keep-alives expires in time. It may live for its TTL, a tenth longer by a slow clock, plus the
+//! time without a leader, plus one checkpoint interval for each leader change, plus [`PROGRESS_NS`].
 
 use super::leases::{Lease, seconds_ns};
 use crate::History;
@@ -7,8 +7,8 @@ use crate::findings::Findings;
 use faults::Ns;
 use record::{Guarantee, Operation, PROGRESS_NS, Record, Verdict};
 
-/// Interval at which a leader tells the other members the remaining time of each lease. A new leader may extend a lease
-/// by this much.
+/// Interval at which a leader replicates the remaining time of each lease. A new leader may extend a lease by this
+/// much.
 const CHECKPOINT_NS: Ns = 5_000_000_000;
 
 pub(crate) fn check(h: &History<'_>) -> Verdict {
@@ -21,13 +21,13 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
         if lease.revoked_ns.is_some_and(|revoked_ns| lease.gone_ns.is_some_and(|gone_ns| revoked_ns <= gone_ns)) {
             continue;
         }
-        let from_ns = last_sign_of_life(h.record, lease, until_ns).max(seen_ns);
+        let from_ns = last_possible_renewal_ns(h.record, lease, until_ns).max(seen_ns);
         // Allow for a clock that is a tenth too slow, for times without a leader, and for checkpoints that a new leader
         // lacks.
         let ttl_ns = seconds_ns(ttl_s);
         let due_ns = ttl_ns
             + ttl_ns / 10
-            + h.timeline.unled_ns(from_ns, until_ns)
+            + h.timeline.leaderless_ns(from_ns, until_ns)
             + CHECKPOINT_NS * h.timeline.leader_changes(from_ns, until_ns);
         let late_ns = until_ns.saturating_sub(from_ns).saturating_sub(due_ns);
         if lease.gone_ns.is_none() && late_ns <= PROGRESS_NS {
@@ -40,7 +40,8 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
             findings.violated(
                 until_ns,
                 format!(
-                    "lease {id} with a TTL of {ttl_s} s, last kept alive at {from_ns} ns, {state} at {until_ns} ns, {late_ns} ns late"
+                    "lease {id} with a TTL of {ttl_s} s, last kept alive at {from_ns} ns, {state} at {until_ns} ns, \
+                     {late_ns} ns late"
                 ),
             );
         }
@@ -49,15 +50,16 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
 }
 
 /// Returns the latest time at which a request invoked before `until_ns` can have renewed the lease.
-fn last_sign_of_life(record: &Record, lease: &Lease<'_>, until_ns: Ns) -> Ns {
+fn last_possible_renewal_ns(record: &Record, lease: &Lease<'_>, until_ns: Ns) -> Ns {
     let promised =
         lease.promises.iter().map(|(op, _)| *op).filter(|op| op.invoked_ns <= until_ns).map(|op| op.completed_ns);
-    let perhaps = lease.perhaps.iter().filter(|op| op.invoked_ns <= until_ns).map(|op| arrives_by(record, op));
-    promised.chain(perhaps).max().unwrap_or(0).min(until_ns)
+    let unknown_renewals =
+        lease.unknown_renewals.iter().filter(|op| op.invoked_ns <= until_ns).map(|op| arrives_by(record, op));
+    promised.chain(unknown_renewals).max().unwrap_or(0).min(until_ns)
 }
 
-/// Returns the latest time at which an unanswered request can arrive. A fault may hold the request until the fault
-/// ends. If the fault lasts until the end of the trial, the request never arrives.
+/// Returns the latest time at which a request without a response can arrive. A fault may hold the request until the
+/// fault ends. If the fault lasts until the end of the trial, the request never arrives.
 fn arrives_by(record: &Record, op: &Operation) -> Ns {
     let heals = record.strikes.iter().filter(|s| !s.is_frozen(record.ended_ns));
     let holds = heals.filter(|s| s.from_ns <= op.completed_ns && op.invoked_ns <= s.until_ns);
@@ -87,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_ends_in_time_passes() {
+    fn timely_expiry_passes() {
         let history = gone_after(kept_alive(), seconds(17));
         history.passes(Guarantee::C10, 1);
         // 17 s, minus 5.005 s for the last keep-alive, minus 11 s for the TTL by a slow clock.
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_ends_late_or_never_is_flagged() {
+    fn late_or_missing_expiry_is_flagged() {
         gone_after(kept_alive(), seconds(37)).flags(
             Guarantee::C10,
             "lease 7 with a TTL of 10 s, last kept alive at 5005000000 ns, expired only at 37000000000 ns",
@@ -109,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_somebody_revokes_is_not_judged() {
+    fn revoked_lease_is_not_judged() {
         let mut history = kept_alive();
         let revoke = history.revoke(7);
         history.op(revoke).invoked_ns = 0;
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn time_without_an_able_leader_is_added() {
+    fn time_without_a_working_leader_is_added() {
         let led = |disabled_until: Ns| {
             let mut history = kept_alive();
             history.disabled(0, seconds(10), disabled_until);
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_of_leader_may_give_back_a_checkpoint() {
+    fn each_leader_change_adds_a_checkpoint_interval() {
         let mut history = kept_alive();
         history.leads(1, seconds(12), 2);
         gone_after(history, seconds(41)).passes(Guarantee::C10, 1);
@@ -147,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_was_granted_without_an_answer_must_end_too() {
+    fn lease_granted_without_a_response_must_expire_too() {
         let mut history = HistoryBuilder::new();
         history.leads(0, 0, 1);
         history.observe(Observation::LeaseGranted { at_ns: seconds(1), member: 2, lease: 9, ttl_s: 2 });

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn preconditions_that_decide_pass() {
+    fn respected_preconditions_pass() {
         good().passes(Guarantee::C12, 3);
         let mut history = HistoryBuilder::new();
         history.put("a", "a1");
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_said_to_have_failed_that_applied_is_flagged() {
+    fn applied_transaction_reported_as_failed_is_flagged() {
         let mut history = good();
         answered(&mut history, 1, false);
         history.flags(
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_precondition_that_held_only_when_it_was_asked_is_flagged() {
+    fn precondition_that_held_only_at_invocation_is_flagged() {
         // The precondition held when it was checked, before revision 3, but not when the transaction was applied.
         let mut history = good();
         let late = history.txn(&[], &[put("a", "late")], &[]);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_never_happened_is_nothing_tested() {
+    fn unapplied_transaction_is_not_a_test() {
         let mut history = good();
         history.unanswered(2);
         history.passes(Guarantee::C12, 2);

@@ -25,12 +25,12 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
 /// Checks that everything is correct in the order of revisions.
 pub(crate) fn by_revisions(h: &History<'_>, findings: &mut Findings) {
     events_follow_from_the_state(h, findings);
-    revisions_have_makers(h, findings);
+    revisions_have_origins(h, findings);
     for op in &h.record.operations {
-        answer_is_right(h, op, findings);
+        check_response(h, op, findings);
     }
     for txn in &h.transactions.all {
-        transaction_is_right(h, txn, findings);
+        check_transaction(h, txn, findings);
     }
     real_time(h, findings);
 }
@@ -53,8 +53,8 @@ fn events_follow_from_the_state(h: &History<'_>, findings: &mut Findings) {
                     entry.at_ns,
                     format!(
                         "revision {revision} has the event {}, which does not follow from the previous state {}",
-                        shown_event(event),
-                        shown(before)
+                        format_event(event),
+                        format_kv(before)
                     ),
                 );
             }
@@ -62,18 +62,18 @@ fn events_follow_from_the_state(h: &History<'_>, findings: &mut Findings) {
     }
 }
 
-/// Checks that each revision contains exactly the changes of one transaction, applied after its invocation, or the end
-/// of a lease.
-fn revisions_have_makers(h: &History<'_>, findings: &mut Findings) {
+/// Checks that each revision contains exactly the changes of one transaction, applied after its invocation, or the
+/// removal of a lease.
+fn revisions_have_origins(h: &History<'_>, findings: &mut Findings) {
     for (entry, origin) in h.log.entries.iter().zip(&h.transactions.origins) {
         let revision = entry.revision;
         match *origin {
             RevisionOrigin::LeaseEnd(_) => {}
             // Other guarantees cover the data that an orchestrator keeps in the store.
-            RevisionOrigin::Nobody if h.record.config.cluster.is_some() && entry.is_the_orchestrators() => {}
+            RevisionOrigin::Nobody if h.record.config.cluster.is_some() && entry.is_from_orchestrator() => {}
             RevisionOrigin::Nobody => findings.violated(
                 entry.at_ns,
-                format!("revision {revision} contains {}, which no client requested", shown_events(entry.events)),
+                format!("revision {revision} contains {}, which no client requested", format_events(entry.events)),
             ),
             RevisionOrigin::Txn(position) => {
                 let op = h.transactions.all[position].op;
@@ -91,8 +91,8 @@ fn revisions_have_makers(h: &History<'_>, findings: &mut Findings) {
     }
 }
 
-/// Checks the answers that do not depend on the origin of revisions: reads, revocations and refusals.
-fn answer_is_right(h: &History<'_>, op: &Operation, findings: &mut Findings) {
+/// Checks the responses that do not depend on the origin of revisions: reads, revocations and errors.
+fn check_response(h: &History<'_>, op: &Operation, findings: &mut Findings) {
     match (&op.request, &op.outcome) {
         (Request::Read { range, revision }, Outcome::Ok { revision: told, reply: Reply::Read(kvs), .. }) => {
             findings.tested(1);
@@ -101,7 +101,8 @@ fn answer_is_right(h: &History<'_>, op: &Operation, findings: &mut Findings) {
                 findings.violated(
                     op.completed_ns,
                     format!(
-                        "operation {} of client {} read at revision {of} (response has revision {told}), but the log ends at {}",
+                        "operation {} of client {} read at revision {of} (response has revision {told}), but the log \
+                         ends at {}",
                         op.id,
                         op.client,
                         h.log.last()
@@ -119,7 +120,8 @@ fn answer_is_right(h: &History<'_>, op: &Operation, findings: &mut Findings) {
                 findings.violated(
                     op.completed_ns,
                     format!(
-                        "operation {} of client {} was told that revision {revision} is compacted and {first} is the first left, which is wrong",
+                        "operation {} of client {} was told that revision {revision} is compacted and {first} is the \
+                         first left, which is wrong",
                         op.id, op.client
                     ),
                 );
@@ -130,7 +132,11 @@ fn answer_is_right(h: &History<'_>, op: &Operation, findings: &mut Findings) {
             if let Some(key) = h.log.bound_to(*lease, *revision).next() {
                 findings.violated(
                     op.completed_ns,
-                    format!("operation {} of client {} revoked lease {lease} at revision {revision}, but {key} is still attached to it", op.id, op.client),
+                    format!(
+                        "operation {} of client {} revoked lease {lease} at revision {revision}, but {key} is still \
+                         attached to it",
+                        op.id, op.client
+                    ),
                 );
             }
         }
@@ -147,8 +153,8 @@ fn answer_is_right(h: &History<'_>, op: &Operation, findings: &mut Findings) {
     }
 }
 
-/// Checks that a transaction's answer and changes agree with the log.
-fn transaction_is_right(h: &History<'_>, txn: &Txn<'_>, findings: &mut Findings) {
+/// Checks that a transaction's response and changes agree with the log.
+fn check_transaction(h: &History<'_>, txn: &Txn<'_>, findings: &mut Findings) {
     let (op, log) = (txn.op, &h.log);
     let at_ns = op.completed_ns;
     let name = format!("operation {} of client {}", op.id, op.client);
@@ -206,13 +212,14 @@ fn transaction_is_right(h: &History<'_>, txn: &Txn<'_>, findings: &mut Findings)
         findings.violated(
             at_ns,
             format!(
-                "{name} {told} at revision {revision}, which contradicts its compares on the state of revision {before}"
+                "{name} {told} at revision {revision}, which contradicts its compares on the state of revision \
+                 {before}"
             ),
         );
     }
 }
 
-/// Checks that no operation falls behind what was answered or seen applied before its invocation.
+/// Checks that no operation is older than a revision that was returned or seen applied before its invocation.
 fn real_time(h: &History<'_>, findings: &mut Findings) {
     let reads = h.record.operations.iter().filter_map(|op| match (&op.request, &op.outcome) {
         (Request::Read { revision: 0, .. }, Outcome::Ok { revision, .. }) => {
@@ -245,13 +252,13 @@ fn differs(h: &History<'_>, range: &KeyRange, revision: i64, read: &[KeyValue]) 
     for expected in h.log.range_at(range, revision) {
         let got = read.next();
         if got != Some(expected) {
-            return Some(format!("got {}, expected {}", shown(got), shown(Some(expected))));
+            return Some(format!("got {}, expected {}", format_kv(got), format_kv(Some(expected))));
         }
     }
-    read.next().map(|surplus| format!("got {}, expected no more keys", shown(Some(surplus))))
+    read.next().map(|surplus| format!("got {}, expected no more keys", format_kv(Some(surplus))))
 }
 
-fn shown(kv: Option<&KeyValue>) -> String {
+fn format_kv(kv: Option<&KeyValue>) -> String {
     match kv {
         None => "nothing".to_owned(),
         Some(kv) => format!(
@@ -261,16 +268,16 @@ fn shown(kv: Option<&KeyValue>) -> String {
     }
 }
 
-fn shown_event(event: &WatchEvent) -> String {
+fn format_event(event: &WatchEvent) -> String {
     match event {
-        WatchEvent::Put(kv) => shown(Some(kv)),
+        WatchEvent::Put(kv) => format_kv(Some(kv)),
         WatchEvent::Delete { key, mod_revision } => format!("deletion of {key} at {mod_revision}"),
     }
 }
 
-fn shown_events(events: &[WatchEvent]) -> String {
-    let shown: Vec<String> = events.iter().map(shown_event).collect();
-    if shown.is_empty() { "no changes".to_owned() } else { shown.join(", ") }
+fn format_events(events: &[WatchEvent]) -> String {
+    let formatted: Vec<String> = events.iter().map(format_event).collect();
+    if formatted.is_empty() { "no changes".to_owned() } else { formatted.join(", ") }
 }
 
 #[cfg(test)]
@@ -309,12 +316,12 @@ mod tests {
     }
 
     #[test]
-    fn what_one_store_would_have_done_passes() {
+    fn sequential_history_passes() {
         good().passes(Guarantee::C1, 9);
     }
 
     #[test]
-    fn nothing_asked_is_nothing_tested() {
+    fn empty_history_tests_nothing() {
         HistoryBuilder::new().passes(Guarantee::C1, 0);
     }
 
@@ -341,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_of_the_past_must_be_of_that_past() {
+    fn historical_read_must_match_its_revision() {
         let mut history = good();
         let read = history.read_range(KeyRange::key("a"), 3);
         kvs(history.op(read))[0].value = "a2".into();
@@ -349,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consistent_read_of_an_old_state_is_flagged_though_that_state_was_once_right() {
+    fn stale_consistent_read_is_flagged() {
         let mut history = good();
         let read = history.read("a");
         *answer(history.op(read)).0 = 2;
@@ -362,14 +369,14 @@ mod tests {
             lease: 0,
         }];
         history.flags(Guarantee::C1, "operation 9 of client 1 returned revision 2, but was invoked after");
-        // If the read is invoked before anything else is answered, the same answer is correct.
+        // If the read is invoked before any other operation completes, the same response is correct.
         let begin = history.record.operations[0].invoked_ns;
         history.op(read).invoked_ns = begin;
         history.passes(Guarantee::C1, 10);
     }
 
     #[test]
-    fn a_read_that_misses_what_the_harness_has_seen_applied_is_flagged_though_nobody_was_told() {
+    fn read_that_misses_an_applied_unacknowledged_write_is_flagged() {
         let mut history = HistoryBuilder::new();
         let write = history.put("a", "a1");
         let read = history.read("a");
@@ -390,7 +397,7 @@ mod tests {
         );
         let mut history = good();
         let lost = history.put("a", "a3");
-        history.unsee(6);
+        history.remove_observation(6);
         history.flags(
             Guarantee::C1,
             &format!("operation {lost} of client 1 was acknowledged at revision 6, which does not contain"),
@@ -401,7 +408,7 @@ mod tests {
     fn an_acknowledged_delete_must_have_deleted() {
         let mut history = good();
         history.delete("c");
-        history.unsee(6);
+        history.remove_observation(6);
         history.flags(Guarantee::C1, "was acknowledged at revision 6, which does not contain its changes");
     }
 
@@ -420,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_without_an_answer_may_be_there_or_not_but_not_twice() {
+    fn write_without_a_response_applies_at_most_once() {
         let mut history = HistoryBuilder::new();
         let write = history.put("a", "a1");
         history.unanswered(write);
@@ -431,13 +438,13 @@ mod tests {
         history.events(3).extend(first);
         history.unanswered(again);
         history.flags(Guarantee::C1, "operation 0 of client 1 was applied more than once, at revisions [2, 3]");
-        history.unsee(2);
-        history.unsee(3);
+        history.remove_observation(2);
+        history.remove_observation(3);
         history.passes(Guarantee::C1, 0);
     }
 
     #[test]
-    fn a_delete_without_an_answer_explains_a_deletion_once() {
+    fn delete_without_a_response_explains_one_deletion() {
         let mut history = HistoryBuilder::new();
         history.put("a", "a1");
         let delete = history.delete("a");
@@ -448,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn two_deletes_at_one_revision_are_one_that_did_it_and_one_that_had_nothing_to_do() {
+    fn second_delete_at_the_same_revision_is_a_no_op() {
         let mut history = HistoryBuilder::new();
         history.put("a", "a1");
         history.delete("a");
@@ -457,8 +464,8 @@ mod tests {
     }
 
     #[test]
-    fn the_delete_that_cannot_have_found_it_done_is_the_one_that_did_it() {
-        // Both deletes are told revision 3. The plain delete was invoked first, but only the other one proves that it
+    fn revision_is_assigned_to_the_delete_that_cannot_be_a_no_op() {
+        // Both deletes return revision 3. The plain delete was invoked first, but only the other one proves that it
         // found the key at revision 2.
         let mut history = HistoryBuilder::new();
         history.put("a", "a1");
@@ -474,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn unanswered_deletes_explain_as_much_as_they_can_together() {
+    fn deletes_without_responses_are_matched_optimally() {
         // The transaction was invoked after the plain delete but deleted `a` first, because only it requires the first
         // version of `a`.
         let mut history = HistoryBuilder::new();
@@ -503,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_that_nobody_asked_for_is_flagged() {
+    fn revision_without_a_request_is_flagged() {
         let mut history = good();
         history.record.operations.remove(2);
         history.flags(Guarantee::C1, "revision 3 contains b=b1");
@@ -513,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_seen_before_it_was_asked_for_is_flagged() {
+    fn revision_seen_before_its_request_is_flagged() {
         let mut history = good();
         let late = history.now();
         let op = history.op(2);
@@ -522,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn events_must_count_on_from_the_state_before_them() {
+    fn events_must_continue_from_the_previous_state() {
         let tamper = |change: fn(&mut KeyValue)| {
             let mut history = good();
             for event in history.events(4) {
@@ -538,14 +545,18 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_must_have_taken_the_branch_that_its_compares_say() {
+    fn transaction_branch_must_match_its_compares() {
         let mut history = good();
         let compares = |history: &mut HistoryBuilder, id: usize, new: Vec<Compare>| match &mut history.op(id).request {
             Request::Txn { compares, .. } => *compares = new,
             _ => panic!("it was a transaction"),
         };
         compares(&mut history, 3, vec![changed_at("a", 3)]);
-        history.flags(Guarantee::C1, "operation 3 of client 1 succeeded at revision 4, which contradicts its compares on the state of revision 3");
+        history.flags(
+            Guarantee::C1,
+            "operation 3 of client 1 succeeded at revision 4, which contradicts its compares on the state of revision \
+             3",
+        );
         let mut history = good();
         compares(&mut history, 5, vec![changed_at("a", 4)]);
         history.flags(
@@ -581,7 +592,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_compacted_may_be_refused_as_compacted() {
+    fn compacted_error_requires_a_compacted_revision() {
         let mut history = good();
         history.compact(4);
         let refused = Outcome::Refused { why: Refusal::Compacted(4) };

@@ -1,9 +1,8 @@
 //! C2: an acknowledged write is in every later consistent read unless overwritten.
 //!
-//! Checked at both ends: the answers that clients received and the values that they read back, and the way in which
-//! leaders counted writes as committed. A leader that commits an older term's entry by counting replicas loses
-//! acknowledged writes only if another failure comes at the right moment, but the wrong count shows at once (Raft,
-//! section 5.4.2).
+//! Checked at both ends: the responses that clients received and the values that they read back, and how leaders
+//! counted writes as committed. A leader that commits an older term's entry by counting replicas loses acknowledged
+//! writes only if another failure comes at the right moment, but the wrong count shows at once (Raft, section 5.4.2).
 
 use super::transactions::{LoggedEffect, RevisionOrigin};
 use crate::History;
@@ -13,8 +12,8 @@ use record::{Guarantee, KeyValue, Observation, Operation, Outcome, Reply, Reques
 pub(crate) fn check(h: &History<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C2);
     acknowledged_writes_are_in_the_log(h, &mut findings);
-    reads_have_what_was_acknowledged(h, &mut findings);
-    leaders_commit_what_lasts(h, &mut findings);
+    reads_include_acknowledged_writes(h, &mut findings);
+    check_commit_rule(h, &mut findings);
     super::identities::ids_belong_to_disks(h.record, &mut findings);
     findings.verdict()
 }
@@ -46,7 +45,7 @@ fn acknowledged_writes_are_in_the_log(h: &History<'_>, findings: &mut Findings) 
 type Acknowledged<'a> = Option<(i64, &'a Operation)>;
 
 /// Compares each read with the newest write of each key that was acknowledged before the read was invoked.
-fn reads_have_what_was_acknowledged(h: &History<'_>, findings: &mut Findings) {
+fn reads_include_acknowledged_writes(h: &History<'_>, findings: &mut Findings) {
     let mut reads: Vec<&Operation> =
         h.record.operations.iter().filter(|op| matches!(op.request, Request::Read { revision: 0, .. })).collect();
     reads.sort_by_key(|op| op.invoked_ns);
@@ -73,11 +72,11 @@ fn reads_have_what_was_acknowledged(h: &History<'_>, findings: &mut Findings) {
                 }
             }
         }
-        read_has(h, read, &newest, findings);
+        check_read(h, read, &newest, findings);
     }
 }
 
-fn read_has(h: &History<'_>, read: &Operation, newest: &[Acknowledged<'_>], findings: &mut Findings) {
+fn check_read(h: &History<'_>, read: &Operation, newest: &[Acknowledged<'_>], findings: &mut Findings) {
     let (Request::Read { range, .. }, Outcome::Ok { revision, reply: Reply::Read(kvs), .. }) =
         (&read.request, &read.outcome)
     else {
@@ -96,7 +95,8 @@ fn read_has(h: &History<'_>, read: &Operation, newest: &[Acknowledged<'_>], find
             findings.violated(
                 read.completed_ns,
                 format!(
-                    "operation {} of client {} read {got} for {key}, but operation {} had already been acknowledged to write it at revision {needed}",
+                    "operation {} of client {} read {got} for {key}, but operation {} had already been acknowledged \
+                     to write it at revision {needed}",
                     read.id, read.client, write.id
                 ),
             );
@@ -114,7 +114,7 @@ fn is_no_older(h: &History<'_>, key: &str, got: Option<&KeyValue>, revision: i64
 
 /// Checks that leaders count replicas only of entries of their own term, and never commit two entries at the same
 /// index.
-fn leaders_commit_what_lasts(h: &History<'_>, findings: &mut Findings) {
+fn check_commit_rule(h: &History<'_>, findings: &mut Findings) {
     let mut committed = Vec::new();
     for observation in &h.record.observations {
         if let Observation::Commits { at_ns, member, term, index, entry_term } = observation {
@@ -122,7 +122,10 @@ fn leaders_commit_what_lasts(h: &History<'_>, findings: &mut Findings) {
             if entry_term != term {
                 findings.violated(
                     *at_ns,
-                    format!("member {member}, leading in term {term}, committed index {index} of term {entry_term} by counting replicas"),
+                    format!(
+                        "member {member}, leading in term {term}, committed index {index} of term {entry_term} by \
+                         counting replicas"
+                    ),
                 );
             }
             committed.push((*index, *at_ns, *member, *entry_term));
@@ -138,7 +141,8 @@ fn leaders_commit_what_lasts(h: &History<'_>, findings: &mut Findings) {
             findings.violated(
                 at_ns,
                 format!(
-                    "member {member} committed index {index} of term {entry_term}, but member {next_member} index {next_index} of term {next_term}"
+                    "member {member} committed index {index} of term {entry_term}, but member {next_member} index \
+                     {next_index} of term {next_term}"
                 ),
             );
         }
@@ -173,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_and_read_back_passes() {
+    fn acknowledged_writes_that_are_read_back_pass() {
         // Four writes, two keys read back, three commits.
         good().passes(Guarantee::C2, 9);
         HistoryBuilder::new().passes(Guarantee::C2, 0);
@@ -183,7 +187,7 @@ mod tests {
     fn an_acknowledged_write_that_is_not_in_the_log_is_flagged() {
         let mut history = good();
         history.put("c", "c1");
-        history.unsee(6);
+        history.remove_observation(6);
         history.flags(Guarantee::C2, "operation 5 of client 1 was acknowledged at revision 6, but its write is lost");
     }
 
@@ -207,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_of_what_was_overwritten_before_it_was_asked_is_flagged() {
+    fn read_of_a_previously_overwritten_value_is_flagged() {
         let mut history = good();
         let old = match &history.events(2)[0] {
             WatchEvent::Put(kv) => kv.clone(),
@@ -253,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_below_an_older_terms_is_flagged() {
+    fn decreasing_terms_in_committed_entries_are_flagged() {
         let mut history = good();
         history.commits(1, 9, 5, 3, 5);
         history.flags(Guarantee::C2, "member 1 committed index 3 of term 5, but member 0 index 4 of term 1");

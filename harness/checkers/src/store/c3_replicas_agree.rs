@@ -62,8 +62,15 @@ fn states_agree(h: &History<'_>, findings: &mut Findings) {
                 findings.violated(
                     other.at_ns,
                     format!(
-                        "at index {} member {} has revision {} and hash {:016x}, but member {} revision {} and hash {:016x}",
-                        first.applied, first.member, first.revision, first.hash, other.member, other.revision, other.hash
+                        "at index {} member {} has revision {} and hash {:016x}, but member {} revision {} and hash \
+                         {:016x}",
+                        first.applied,
+                        first.member,
+                        first.revision,
+                        first.hash,
+                        other.member,
+                        other.revision,
+                        other.hash
                     ),
                 );
             }
@@ -97,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn one_member_alone_is_nothing_tested() {
+    fn single_member_tests_nothing() {
         let mut history = HistoryBuilder::new();
         history.state(0, 1, 1, 0xa);
         history.state(0, 1, 1, 0xa);

@@ -11,8 +11,8 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C4);
     revisions_have_no_gap(h, &mut findings);
     transactions_have_their_own_revision(h, &mut findings);
-    answers_never_fall(h, &mut findings);
-    members_never_fall(h, &mut findings);
+    response_revisions_never_decrease(h, &mut findings);
+    member_revisions_never_decrease(h, &mut findings);
     findings.verdict()
 }
 
@@ -27,7 +27,7 @@ fn revisions_have_no_gap(h: &History<'_>, findings: &mut Findings) {
     }
 }
 
-/// Checks that all changes of a transaction have one revision, and that its client was told this revision.
+/// Checks that all changes of a transaction have one revision, and that its response has this revision.
 fn transactions_have_their_own_revision(h: &History<'_>, findings: &mut Findings) {
     for txn in &h.transactions.all {
         let (op, at_ns) = (txn.op, txn.op.completed_ns);
@@ -37,11 +37,11 @@ fn transactions_have_their_own_revision(h: &History<'_>, findings: &mut Findings
                 at_ns,
                 format!("operation {} of client {} created more than one revision: {revisions:?}", op.id, op.client),
             );
-        } else if let (Some((told, _)), Some(LoggedEffect::Elsewhere)) = (txn.answer(), txn.logged_effect(&h.log)) {
+        } else if let (Some((returned, _)), Some(LoggedEffect::Elsewhere)) = (txn.answer(), txn.logged_effect(&h.log)) {
             findings.violated(
                 at_ns,
                 format!(
-                    "operation {} of client {} returned revision {told}, but created {}",
+                    "operation {} of client {} returned revision {returned}, but created {}",
                     op.id, op.client, revisions[0]
                 ),
             );
@@ -49,8 +49,8 @@ fn transactions_have_their_own_revision(h: &History<'_>, findings: &mut Findings
     }
 }
 
-/// Checks that no answer has an older revision than an answer given before its request, across all clients.
-fn answers_never_fall(h: &History<'_>, findings: &mut Findings) {
+/// Checks that no response has an older revision than one that arrived before its request, across all clients.
+fn response_revisions_never_decrease(h: &History<'_>, findings: &mut Findings) {
     let mut positions: Vec<SerialPosition<'_>> = h.record.operations.iter().filter_map(position).collect();
     findings.tested(positions.len() as u64);
     for stale in stale_operations(&mut positions, std::iter::empty()) {
@@ -58,7 +58,7 @@ fn answers_never_fall(h: &History<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns the position of an answer that went through the log. Reads at an old revision are excluded, and so are
+/// Returns the position of a response that went through the log. Reads at an old revision are excluded, and so are
 /// keep-alives and queries of leases, which do not use the log.
 fn position(op: &Operation) -> Option<SerialPosition<'_>> {
     let Outcome::Ok { revision, .. } = op.outcome else {
@@ -76,7 +76,7 @@ fn position(op: &Operation) -> Option<SerialPosition<'_>> {
 
 /// Checks that a member's revision never decreases while its process runs. After a restart, it applies its log again
 /// from the last snapshot.
-fn members_never_fall(h: &History<'_>, findings: &mut Findings) {
+fn member_revisions_never_decrease(h: &History<'_>, findings: &mut Findings) {
     let mut newest: BTreeMap<u32, i64> = BTreeMap::new();
     for observation in &h.record.observations {
         match observation {
@@ -118,7 +118,7 @@ mod tests {
         history
     }
 
-    fn told(history: &mut HistoryBuilder, id: usize) -> &mut i64 {
+    fn response_revision(history: &mut HistoryBuilder, id: usize) -> &mut i64 {
         match &mut history.op(id).outcome {
             Outcome::Ok { revision, .. } => revision,
             Outcome::Refused { .. } | Outcome::Unknown { .. } => panic!("it was answered"),
@@ -126,8 +126,8 @@ mod tests {
     }
 
     #[test]
-    fn one_revision_for_each_change_and_none_for_what_changes_nothing_passes() {
-        // Two revisions, five answers.
+    fn one_revision_per_change_and_none_for_no_ops_passes() {
+        // Two revisions, five responses.
         good().passes(Guarantee::C4, 7);
         HistoryBuilder::new().passes(Guarantee::C4, 0);
     }
@@ -136,10 +136,10 @@ mod tests {
     fn a_gap_in_the_revisions_is_flagged() {
         let mut history = good();
         history.put("c", "c1");
-        history.unsee(3);
+        history.remove_observation(3);
         history.flags(Guarantee::C4, "found revision 4, expected revision 3");
         let mut history = good();
-        history.unsee(2);
+        history.remove_observation(2);
         history.flags(Guarantee::C4, "found revision 3, expected revision 2");
     }
 
@@ -153,39 +153,39 @@ mod tests {
     }
 
     #[test]
-    fn a_write_told_another_revision_than_its_own_is_flagged() {
+    fn wrong_revision_in_a_write_response_is_flagged() {
         let mut history = good();
-        *told(&mut history, 0) = 1;
+        *response_revision(&mut history, 0) = 1;
         history.flags(Guarantee::C4, "operation 0 of client 1 returned revision 1, but created 2");
     }
 
     #[test]
-    fn an_answer_older_than_one_before_it_is_flagged() {
+    fn response_older_than_an_earlier_one_is_flagged() {
         let mut history = good();
-        *told(&mut history, 4) = 2;
+        *response_revision(&mut history, 4) = 2;
         history.flags(
             Guarantee::C4,
             "operation 4 of client 1 returned revision 2, but was invoked after operation 1 returned revision 3",
         );
         let mut history = good();
         let grant = history.grant(7, 5);
-        *told(&mut history, grant) = 1;
+        *response_revision(&mut history, grant) = 1;
         history.flags(Guarantee::C4, "operation 5 of client 1 returned revision 1");
         // Some APIs return no revision for a lease.
-        *told(&mut history, grant) = 0;
+        *response_revision(&mut history, grant) = 0;
         history.passes(Guarantee::C4, 7);
     }
 
     #[test]
-    fn answers_that_cross_may_come_in_any_order() {
+    fn concurrent_responses_may_arrive_in_any_order() {
         let mut history = good();
-        *told(&mut history, 4) = 2;
+        *response_revision(&mut history, 4) = 2;
         history.op(4).invoked_ns = history.record.operations[1].completed_ns;
         history.passes(Guarantee::C4, 7);
     }
 
     #[test]
-    fn a_member_that_falls_while_it_lives_is_flagged_but_not_one_that_starts_anew() {
+    fn member_revision_may_decrease_only_after_a_restart() {
         let mut history = good();
         history.state(1, 2, 3, 0xa);
         history.process(1, history.now(), false);

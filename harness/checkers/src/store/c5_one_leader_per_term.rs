@@ -37,7 +37,7 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that no member leads for long after the election of a successor, unless its process or its clock was struck.
+/// Checks that no member leads for long after the election of a successor, unless its process or its clock had a fault.
 fn lingering_leaders(h: &History<'_>, findings: &mut Findings) {
     let mut elections: BTreeMap<u64, Ns> = BTreeMap::new();
     let mut leading: BTreeMap<u32, u64> = BTreeMap::new();
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_in_anothers_term_is_flagged() {
+    fn commit_in_another_leaders_term_is_flagged() {
         let mut history = good();
         history.commits(1, 99, 3, 3, 3);
         history.flags(Guarantee::C5, "member 1 commits in term 3, whose leader is member 2");

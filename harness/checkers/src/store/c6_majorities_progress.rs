@@ -1,5 +1,5 @@
-//! C6: while a majority of members is connected, with disks that answer and clocks that drift within bounds, writes
-//! commit in time. After the faults, every member catches up and votes.
+//! C6: while a majority of members is connected, with working disks and bounded clock drift, writes commit in time.
+//! After the faults, every member catches up and votes.
 //!
 //! This needs a constant load. The harness has a client that sends requests to every member several times per second,
 //! and nothing is judged before the first operation or after the last.
@@ -18,7 +18,7 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C6);
     catching_up(h.record, &mut findings);
     super::identities::all_become_voters(h.record, &mut findings);
-    let Some((begin_ns, end_ns)) = at_work(h.record) else {
+    let Some((begin_ns, end_ns)) = load_interval(h.record) else {
         return findings.verdict();
     };
     let commits = commits(h.record);
@@ -60,8 +60,8 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that each member applies in time what any member had applied when the faults ended. Writes commit without a member
-/// that stays behind, but the next fault would stop them.
+/// Checks that each member applies in time all entries that any member had applied when the faults ended. Writes commit
+/// without a lagging member, but the next fault would stop them.
 fn catching_up(record: &Record, findings: &mut Findings) {
     let healed_ns = record.last_healed_ns();
     let due_ns = healed_ns.saturating_add(PROGRESS_NS);
@@ -89,7 +89,7 @@ fn catching_up(record: &Record, findings: &mut Findings) {
 }
 
 /// Returns the times of the first and the last invocation.
-fn at_work(record: &Record) -> Option<(Ns, Ns)> {
+fn load_interval(record: &Record) -> Option<(Ns, Ns)> {
     let asked = record.operations.iter().map(|op| op.invoked_ns);
     Some((asked.clone().min()?, asked.max()?))
 }
@@ -116,8 +116,8 @@ fn commits(record: &Record) -> Vec<Ns> {
     commits
 }
 
-/// Returns the gaps within a stretch: from its start to the first commit, between commits, and from the last commit to
-/// its end.
+/// Returns the gaps within an interval: from its start to the first commit, between commits, and from the last commit
+/// to its end.
 fn gaps_of(stretch: WorkingMajority, commits: &[Ns]) -> impl Iterator<Item = WorkingMajority> {
     let first = commits.partition_point(|at_ns| *at_ns <= stretch.from_ns);
     let end = commits.partition_point(|at_ns| *at_ns < stretch.until_ns);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_of_an_able_majority_is_flagged() {
+    fn stall_of_a_working_majority_is_flagged() {
         committing(1, 30).flags(
             Guarantee::C6,
             "members 0, 1 were up and connected, but committed nothing from 29000000000 ns to 61000000000 ns",
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_nothing_while_no_majority_is_able_for_long_enough() {
+    fn stall_without_a_stable_majority_passes() {
         let mut history = committing(1, 20);
         history.disabled(0, seconds(20), seconds(40));
         history.severed(2, 1, seconds(22), seconds(42));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_that_hears_each_other_must_commit_although_the_leader_is_deaf() {
+    fn connected_majority_must_commit_although_the_leader_cannot_receive() {
         let mut history = committing(1, 20);
         history.severed(1, 0, seconds(20), seconds(61));
         history.severed(2, 0, seconds(20), seconds(61));
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn elections_without_end_are_no_progress() {
+    fn endless_elections_are_not_progress() {
         let mut history = committing(1, 20);
         for term in 2..40 {
             history.commits(term as u32 % 3, seconds(20 + term), term, 100 + term, term);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_judged_while_nobody_asks() {
+    fn nothing_is_judged_without_requests() {
         let mut history = HistoryBuilder::new();
         history.end(seconds(60));
         history.passes(Guarantee::C6, 0);

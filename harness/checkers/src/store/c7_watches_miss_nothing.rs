@@ -1,5 +1,5 @@
-//! C7: a watch is ordered, unique, reliable, atomic, resumable and bookmarkable. If its start is compacted it says so,
-//! instead of leaving a gap.
+//! C7: a watch is ordered, unique, reliable, atomic, resumable and bookmarkable. If its start is compacted it reports
+//! that, instead of leaving a gap.
 //!
 //! All properties but the last reduce to one comparison: the events between two positions of a watch are exactly those
 //! that the log has there, in the same order. A message with only a part of a revision lacks the rest.
@@ -21,7 +21,7 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
             resumes_where_it_ended(watch, *position, &mut findings);
         }
         if watch.start_revision == 0 {
-            starts_in_the_present(h, watch, &mut findings);
+            check_start_from_now(h, watch, &mut findings);
         }
         came_to.insert(line, follow(h, watch, &mut findings));
     }
@@ -40,18 +40,18 @@ fn resumes_where_it_ended(watch: &Watch, position: Position, findings: &mut Find
     if watch.start_revision != position + 1 {
         findings.violated(
             watch.opened_ns,
-            format!("{} was opened after a watch that had reached revision {position}", named(watch)),
+            format!("{} was opened after a watch that had reached revision {position}", describe_watch(watch)),
         );
     }
 }
 
 /// Checks that a watch without a first revision gets no change that a member had applied before it was opened.
-fn starts_in_the_present(h: &History<'_>, watch: &Watch, findings: &mut Findings) {
+fn check_start_from_now(h: &History<'_>, watch: &Watch, findings: &mut Findings) {
     let Some(first) = watch.messages.iter().find_map(|message| message.events.first()) else { return };
     if h.log.slot(revision_of(first)).is_some_and(|slot| h.log.entries[slot].at_ns < watch.opened_ns) {
         findings.violated(
             watch.opened_ns,
-            format!("{} received {}, which is older than the watch", named(watch), shown(first)),
+            format!("{} received {}, which is older than the watch", describe_watch(watch), format_event(first)),
         );
     }
 }
@@ -63,8 +63,8 @@ fn follow(h: &History<'_>, watch: &Watch, findings: &mut Findings) -> Position {
         findings.tested(1);
         let began = position.or_else(|| message.events.first().map(|first| revision_of(first) - 1));
         position = Some(message.revision.max(began.unwrap_or(message.revision)));
-        if let Some(wrong) = began.and_then(|began| wrong_with(h, &watch.range, began, message)) {
-            findings.violated(message.at_ns, format!("{} received {wrong}", named(watch)));
+        if let Some(wrong) = began.and_then(|began| message_error(h, &watch.range, began, message)) {
+            findings.violated(message.at_ns, format!("{} received {wrong}", describe_watch(watch)));
             return position;
         }
     }
@@ -76,14 +76,18 @@ fn follow(h: &History<'_>, watch: &Watch, findings: &mut Findings) -> Position {
     if !too_old || !h.compacted_by(first, watch.ended_ns) {
         findings.violated(
             watch.ended_ns,
-            format!("{} was told that {first} is the first revision left after a compaction, which is wrong (it had reached {position:?})", named(watch)),
+            format!(
+                "{} was told that {first} is the first revision left after a compaction, which is wrong (it had \
+                 reached {position:?})",
+                describe_watch(watch)
+            ),
         );
     }
     Some(first - 1)
 }
 
 /// Describes the error in a message that continues a watch from `position`, if there is one.
-fn wrong_with(h: &History<'_>, range: &KeyRange, position: i64, message: &WatchMessage) -> Option<String> {
+fn message_error(h: &History<'_>, range: &KeyRange, position: i64, message: &WatchMessage) -> Option<String> {
     let until = message.revision;
     if until < position {
         return Some(format!("revision {until}, but had already reached {position}"));
@@ -99,11 +103,14 @@ fn wrong_with(h: &History<'_>, range: &KeyRange, position: i64, message: &WatchM
             (None, None) => return None,
             (Some(expected), Some(sent)) if expected == sent => {}
             (Some(expected), sent) => {
-                let sent = sent.map_or("nothing more".to_owned(), shown);
-                return Some(format!("{sent} instead of {}, up to revision {until}", shown(expected)));
+                let sent = sent.map_or("nothing more".to_owned(), format_event);
+                return Some(format!("{sent} instead of {}, up to revision {until}", format_event(expected)));
             }
             (None, Some(sent)) => {
-                return Some(format!("{} in addition to all changes from revision {position} to {until}", shown(sent)));
+                return Some(format!(
+                    "{} in addition to all changes from revision {position} to {until}",
+                    format_event(sent)
+                ));
             }
         }
     }
@@ -113,7 +120,7 @@ fn in_range<'a>(range: &KeyRange, entry: &Entry<'a>) -> impl Iterator<Item = &'a
     entry.events.iter().filter(move |event| range.contains(key_of(event)))
 }
 
-fn named(watch: &Watch) -> String {
+fn describe_watch(watch: &Watch) -> String {
     let Watch { client, range, start_revision, opened_ns, .. } = watch;
     let until = range.until.as_deref().map_or(String::new(), |until| format!("..{until}"));
     format!(
@@ -122,7 +129,7 @@ fn named(watch: &Watch) -> String {
     )
 }
 
-fn shown(event: &WatchEvent) -> String {
+fn format_event(event: &WatchEvent) -> String {
     match event {
         WatchEvent::Put(kv) => format!("{}={} of revision {}", kv.key, kv.value, kv.mod_revision),
         WatchEvent::Delete { key, mod_revision } => {
@@ -154,13 +161,13 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_that_is_told_everything_in_order_passes() {
+    fn complete_ordered_watch_passes() {
         good().passes(Guarantee::C7, 6);
         HistoryBuilder::new().passes(Guarantee::C7, 0);
     }
 
     #[test]
-    fn a_watch_is_told_only_what_is_in_its_range() {
+    fn watch_receives_only_events_in_its_range() {
         let mut history = good();
         watch(&mut history).range = KeyRange { from: "b".into(), until: Some("d".into()) };
         history.flags(Guarantee::C7, "client 1's watch of b..d from revision 2");
@@ -196,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_of_before_the_start_is_flagged() {
+    fn event_from_before_the_start_is_flagged() {
         let mut history = good();
         watch(&mut history).start_revision = 3;
         history.flags(Guarantee::C7, "received a=a1 of revision 2 in addition to all changes from revision 2 to 2");
@@ -220,12 +227,12 @@ mod tests {
         }
         history.flags(Guarantee::C7, "received a=other of revision 6 instead of a=a3 of revision 6");
         let mut history = good();
-        history.unsee(6);
+        history.remove_observation(6);
         history.flags(Guarantee::C7, "received revision 6, but the log ends at 5");
     }
 
     #[test]
-    fn a_bookmark_that_promises_too_much_is_flagged() {
+    fn bookmark_ahead_of_the_events_is_flagged() {
         let mut history = good();
         let bookmark = WatchMessage { at_ns: 0, revision: 4, events: vec![] };
         watch(&mut history).messages.insert(1, bookmark);
@@ -272,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_from_now_on_must_be_whole_from_its_first_event() {
+    fn watch_from_now_must_be_complete_from_its_first_event() {
         let from_now = || {
             let mut history = good();
             watch(&mut history).start_revision = 0;

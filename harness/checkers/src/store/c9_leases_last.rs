@@ -1,5 +1,5 @@
-//! C9: no lease is revoked before its last acknowledged keep-alive plus TTL, and a keep-alive answered with OK means
-//! that the lease exists.
+//! C9: no lease is revoked before its last acknowledged keep-alive plus TTL, and a successful keep-alive means that the
+//! lease exists.
 //!
 //! A leader may measure the TTL with a clock that is a tenth too fast, so a lease lives for at least `TTL / 1.1`. A
 //! clock that is slow, frozen or moves in steps only prolongs it.
@@ -29,7 +29,10 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
                 findings.tested(1);
                 findings.violated(
                     op.completed_ns,
-                    format!("{} of lease {id} succeeded, but the lease had expired by {gone_ns} ns", named(op)),
+                    format!(
+                        "{} of lease {id} succeeded, but the lease had expired by {gone_ns} ns",
+                        describe_operation(op)
+                    ),
                 );
                 continue;
             }
@@ -46,8 +49,9 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
                 findings.violated(
                     gone_ns,
                     format!(
-                        "lease {id} had expired by {gone_ns} ns, although {} at {} ns was acknowledged with a TTL of {ttl_s} s",
-                        named(op),
+                        "lease {id} had expired by {gone_ns} ns, although {} at {} ns was acknowledged with a TTL of \
+                         {ttl_s} s",
+                        describe_operation(op),
                         op.invoked_ns
                     ),
                 );
@@ -58,7 +62,7 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that the answer to a query leaves a lease the time that was promised before.
+/// Checks that a time-to-live query returns at least the time that was promised before.
 fn time_left(h: &History<'_>, query: &Operation, too_fast: &[(Ns, Ns)], findings: &mut Findings) {
     let Request::LeaseTimeToLive { lease } = query.request else { return };
     let Outcome::Ok { reply: Reply::Lease { ttl_s: left_s }, .. } = query.outcome else { return };
@@ -69,14 +73,18 @@ fn time_left(h: &History<'_>, query: &Operation, too_fast: &[(Ns, Ns)], findings
     }
     findings.tested(1);
     let used_ns = (query.completed_ns - promise.invoked_ns) * FASTEST_PERMILLE / TRUE_PERMILLE;
-    // The answer is rounded down.
+    // The response is rounded down.
     if used_ns + seconds_ns(left_s + 1) < seconds_ns(*ttl_s) {
-        let text = format!("{} left lease {lease} only {left_s} s, too soon after {}", named(query), named(promise));
+        let text = format!(
+            "{} left lease {lease} only {left_s} s, too soon after {}",
+            describe_operation(query),
+            describe_operation(promise)
+        );
         findings.violated(query.completed_ns, text);
     }
 }
 
-fn named(op: &Operation) -> String {
+fn describe_operation(op: &Operation) -> String {
     let what = match op.request {
         Request::LeaseKeepAlive { .. } => "keep-alive",
         Request::LeaseGrant { .. } => "grant",
@@ -161,7 +169,11 @@ mod tests {
         gone_at(&mut history, seconds(16));
         history.passes(Guarantee::C9, 2);
         gone_at(&mut history, seconds(16) - 1);
-        history.flags(Guarantee::C9, "lease 7 had expired by 15999999999 ns, although keep-alive 1 of client 1 at 6000000000 ns was acknowledged with a TTL of 11 s");
+        history.flags(
+            Guarantee::C9,
+            "lease 7 had expired by 15999999999 ns, although keep-alive 1 of client 1 at 6000000000 ns was \
+             acknowledged with a TTL of 11 s",
+        );
     }
 
     #[test]
@@ -182,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_may_be_revoked_at_any_time_but_then_only_by_who_asked() {
+    fn lease_may_end_early_only_after_a_revoke_request() {
         let mut history = HistoryBuilder::new();
         history.grant(7, 11);
         let revoke = history.revoke(7);
@@ -194,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keep_alive_answered_after_the_end_is_flagged() {
+    fn successful_keep_alive_after_expiry_is_flagged() {
         let mut history = good();
         history.wait(1);
         history.keep_alive(7, 11);
@@ -217,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_jumps_takes_the_time_from_the_leases_that_it_finds() {
+    fn clock_jump_may_shorten_existing_leases() {
         let mut history = good();
         gone_at(&mut history, seconds(13));
         history.strike(Kind::ClockJump, seconds(8), seconds(13)).members = vec![0];
@@ -260,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_leaves_a_lease_the_time_that_was_promised() {
+    fn query_returns_at_least_the_promised_time() {
         let answered = |ttl_s| {
             let mut history = HistoryBuilder::new();
             history.grant(7, 11);

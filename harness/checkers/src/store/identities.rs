@@ -3,8 +3,9 @@
 use crate::findings::Findings;
 use record::{Identity, PROGRESS_NS, Record};
 
-/// C2: a member gives up its ID, and with it the writes that it acknowledged, only if the harness touched its directory.
-/// Otherwise rejoining would hide a bug that damages the log. An empty directory never gets an ID that has voted before.
+/// C2: a member gives up its ID, and with it the writes that it acknowledged, only if the harness touched its
+/// directory. Otherwise rejoining would hide a bug that damages the log. An empty directory never gets an ID that has
+/// voted before.
 pub(crate) fn ids_belong_to_disks(record: &Record, findings: &mut Findings) {
     let identities = &record.membership.identities;
     for (place, &Identity { at_ns, member, raft_id, .. }) in identities.iter().enumerate() {
@@ -93,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn the_roster_comes_to_equal_the_hosts() {
+    fn membership_converges_to_the_hosts() {
         with_voters(&[0, 1, 2], 0).passes(C6, 1);
         with_voters(&[0, 1], 0).flags(C6, "members {0, 1} vote");
         with_voters(&[0, 1, 2], 1).flags(C6, "1 lost");
     }
 
     #[test]
-    fn majorities_follow_the_roster() {
+    fn majorities_follow_the_membership() {
         let stalled = |mut history: HistoryBuilder| {
             history.disabled(1, 0, seconds(100));
             history.read("a");

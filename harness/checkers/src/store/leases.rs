@@ -1,4 +1,4 @@
-//! The life of each lease: its grant, keep-alives, revocation and end.
+//! The history of each lease: its grant, keep-alives, revocation and removal.
 
 use faults::Ns;
 use record::{Observation, Operation, Outcome, Record, Reply, Request};
@@ -14,7 +14,7 @@ pub(crate) struct Lease<'a> {
     /// Acknowledged grants and keep-alives in order of invocation, with the promised time to live in seconds.
     pub(crate) promises: Vec<(&'a Operation, i64)>,
     /// Grants and keep-alives with an unknown outcome.
-    pub(crate) perhaps: Vec<&'a Operation>,
+    pub(crate) unknown_renewals: Vec<&'a Operation>,
     /// Time of the first revocation that may have taken effect.
     pub(crate) revoked_ns: Option<Ns>,
 }
@@ -53,7 +53,7 @@ pub(crate) fn leases(record: &Record) -> BTreeMap<i64, Lease<'_>> {
                 let revoked_ns = &mut leases.entry(lease).or_default().revoked_ns;
                 *revoked_ns = Some(revoked_ns.map_or(op.invoked_ns, |first: Ns| first.min(op.invoked_ns)));
             }
-            Outcome::Unknown { .. } => leases.entry(lease).or_default().perhaps.push(op),
+            Outcome::Unknown { .. } => leases.entry(lease).or_default().unknown_renewals.push(op),
             Outcome::Ok { .. } | Outcome::Refused { .. } => {}
         }
     }

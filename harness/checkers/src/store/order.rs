@@ -8,7 +8,7 @@ use record::Operation;
 pub(crate) struct SerialPosition<'a> {
     pub(crate) op: &'a Operation,
     pub(crate) revision: i64,
-    /// True if the client received the answer, so that later operations have to respect it.
+    /// True if the client received the response, so that later operations have to respect it.
     pub(crate) answered: bool,
     /// True if the operation created its revision. Then it must be newer than every revision known before, not just as
     /// new.
@@ -20,12 +20,12 @@ pub(crate) struct StaleOperation<'a> {
     pub(crate) position: SerialPosition<'a>,
     /// Newest revision known when the operation was invoked.
     pub(crate) known: i64,
-    /// Operation whose answer contained that revision, or `None` if the harness saw it.
+    /// Operation whose response contained that revision, or `None` if the harness saw it.
     pub(crate) by: Option<&'a Operation>,
 }
 
-/// Returns the operations that fall behind what was known when they were invoked, from earlier answers or from the
-/// harness (`seen`: time and revision). Answers at the same instant count as concurrent. Takes `O(n log n)`.
+/// Returns the operations that are older than a revision known at their invocation, from earlier responses or from the
+/// harness (`seen`: time and revision). Responses at the same instant count as concurrent. Takes `O(n log n)`.
 pub(crate) fn stale_operations<'a>(
     positions: &mut [SerialPosition<'a>],
     seen: impl Iterator<Item = (Ns, i64)>,

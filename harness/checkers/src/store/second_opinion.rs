@@ -1,11 +1,11 @@
-//! A second opinion on C1: searches for any order of operations that explains the answers of clients.
+//! An independent check of C1: searches for any order of operations that explains the responses of clients.
 //!
-//! The main checker of C1 takes the revisions as the order, and only checks each answer at its place. This one does not
-//! trust the revisions. In windows of the history it searches for an order of the operations that respects real time
-//! and explains every answer, with the algorithm of Wing, Gong and Lowe ("Testing for linearizability", 2017).
+//! The main checker of C1 takes the revisions as the order, and only checks each response at its place. This one does
+//! not trust the revisions. In windows of the history it searches for an order of the operations that respects real
+//! time and explains every response, with the algorithm of Wing, Gong and Lowe ("Testing for linearizability", 2017).
 //! Revisions only determine the operations in a window and the state before it. Every violation found here contradicts
-//! the revisions too (`what_no_order_explains_the_revisions_contradict`). If this checker ever reports one alone, the
-//! main checker has a gap.
+//! the revisions too (`main_checker_flags_every_violation_found_by_search`). If this checker ever reports one alone,
+//! the main checker has a gap.
 //!
 //! The search can take exponential time. So there are few windows, they are small, and a window with too many states
 //! stays undecided.
@@ -38,7 +38,7 @@ const NEVER: u32 = u32::MAX;
 /// An operation, or the end of a lease, in the form that the search needs.
 struct Call {
     invoked_ns: Ns,
-    /// Time of the answer, or `None` if the operation need not have taken effect.
+    /// Time of the response, or `None` if the operation need not have taken effect.
     completed_ns: Option<Ns>,
     does: CallEffect,
 }
@@ -46,7 +46,7 @@ struct Call {
 enum CallEffect {
     /// Keys and the values that were read.
     Read(Vec<(usize, u32)>),
-    /// The accepted values of each compared key, the branch that the client was told, and the changes of both branches.
+    /// The accepted values of each compared key, the branch reported to the client, and the changes of both branches.
     Txn {
         compares: Vec<(usize, Vec<u32>)>,
         told: Option<Branch>,
@@ -63,7 +63,7 @@ pub(crate) fn check(h: &History<'_>, findings: &mut Findings) {
     for window in windows.into_iter().step_by(step) {
         let (first, last) = (window[0].revision, window[window.len() - 1].revision);
         let (start, calls) = calls(&h.log, window);
-        if explained(&calls, start, MAX_STATES) == Some(false) {
+        if is_linearizable(&calls, start, MAX_STATES) == Some(false) {
             let ids: Vec<u64> = window.iter().filter_map(|point| Some(point.op?.id)).collect();
             findings.violated(
                 calls.iter().filter_map(|call| call.completed_ns).max().unwrap_or(0),
@@ -93,7 +93,7 @@ fn points<'a>(h: &'a History<'a>) -> Vec<RevisionPoint<'a>> {
     for (entry, origin) in h.log.entries.iter().zip(&h.transactions.origins) {
         let txn = match origin {
             RevisionOrigin::Txn(position) => Some(&h.transactions.all[*position]),
-            RevisionOrigin::LeaseEnd(_) | RevisionOrigin::Nobody if entry.is_the_orchestrators() => continue,
+            RevisionOrigin::LeaseEnd(_) | RevisionOrigin::Nobody if entry.is_from_orchestrator() => continue,
             RevisionOrigin::LeaseEnd(_) | RevisionOrigin::Nobody => None,
         };
         // A transaction that is in the log twice took effect once, at most.
@@ -263,14 +263,14 @@ fn range(op: &Operation) -> Option<&KeyRange> {
     }
 }
 
-/// Returns whether some order explains all answers, or `None` if the search reaches too many states.
-fn explained(calls: &[Call], start: State, max_states: usize) -> Option<bool> {
+/// Returns whether some order explains all responses, or `None` if the search reaches too many states.
+fn is_linearizable(calls: &[Call], start: State, max_states: usize) -> Option<bool> {
     let mut seen = BTreeSet::new();
     let mut left = vec![(0_u64, start)];
     while let Some((done, state)) = left.pop() {
         let waiting = |at: &usize| done & (1 << at) == 0;
         let open = (0..calls.len()).filter(waiting);
-        // An operation that was answered before another was invoked comes before it.
+        // An operation that completed before another was invoked comes before it.
         let Some(horizon_ns) = open.clone().filter_map(|at| calls[at].completed_ns).min() else { return Some(true) };
         // The last one pushed is tried first. So push in reverse, to start with the order of revisions.
         for at in open.rev().filter(|at| calls[*at].invoked_ns <= horizon_ns) {
@@ -289,7 +289,7 @@ fn explained(calls: &[Call], start: State, max_states: usize) -> Option<bool> {
 }
 
 impl CallEffect {
-    /// Returns the state after the operation, or `None` if its answer contradicts `state`.
+    /// Returns the state after the operation, or `None` if its response contradicts `state`.
     fn to(&self, state: &State) -> Option<State> {
         match self {
             CallEffect::Read(held) => held.iter().all(|(key, value)| state[*key] == *value).then(|| state.clone()),
@@ -314,10 +314,10 @@ mod tests {
     use super::*;
     use crate::history_builder::{HistoryBuilder, changed_at, delete, put};
     use crate::legal::{Draw, HistorySize, history};
-    use crate::wrong::WRONGS;
+    use crate::wrong::PLANTED_ERRORS;
     use record::{Guarantee, Record};
 
-    fn says(record: &Record) -> Vec<String> {
+    fn violations_of(record: &Record) -> Vec<String> {
         let mut findings = Findings::of(Guarantee::C1);
         check(&History::new(record), &mut findings);
         findings.verdict().violations.into_iter().map(|violation| violation.text).collect()
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_store_would_have_done_is_explained() {
+    fn sequential_history_is_linearizable() {
         let mut builder = HistoryBuilder::new();
         builder.read("a");
         builder.put("a", "a1");
@@ -344,23 +344,23 @@ mod tests {
         builder.txn(&[changed_at("a", 2)], &[put("a", "a2"), delete("b")], &[]);
         builder.txn(&[changed_at("a", 2)], &[put("a", "never")], &[put("c", "else")]);
         builder.read_range(KeyRange { from: "a".into(), until: Some("z".into()) }, 0);
-        assert_eq!(says(&builder.record), Vec::<String>::new());
+        assert_eq!(violations_of(&builder.record), Vec::<String>::new());
     }
 
     #[test]
-    fn whoever_asks_after_an_answer_must_see_it() {
+    fn later_operations_must_see_completed_writes() {
         let stale = [call(0, Some(1), set(1)), call(2, Some(3), set(2)), call(4, Some(5), saw(1))];
-        assert_eq!(explained(&stale, vec![0], 100), Some(false));
+        assert_eq!(is_linearizable(&stale, vec![0], 100), Some(false));
         let at_once = [call(0, Some(1), set(1)), call(2, Some(4), set(2)), call(4, Some(5), saw(1))];
-        assert_eq!(explained(&at_once, vec![0], 100), Some(true));
+        assert_eq!(is_linearizable(&at_once, vec![0], 100), Some(true));
     }
 
     #[test]
-    fn what_was_not_answered_has_happened_or_not_but_only_once() {
+    fn operation_without_a_response_applies_at_most_once() {
         let lost = |seen: [u32; 3]| {
             let mut calls = vec![call(0, None, set(1)), call(1, Some(2), set(2))];
             calls.extend((0..).zip(seen).map(|(at, value)| call(3 + 2 * at, Some(4 + 2 * at), saw(value))));
-            explained(&calls, vec![0], 100)
+            is_linearizable(&calls, vec![0], 100)
         };
         assert_eq!(lost([2, 2, 2]), Some(true));
         assert_eq!(lost([2, 1, 1]), Some(true));
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_takes_the_branch_that_it_was_told() {
+    fn transaction_takes_the_reported_branch() {
         let swap = |told| CallEffect::Txn {
             compares: vec![(0, vec![1])],
             told: Some(told),
@@ -383,26 +383,26 @@ mod tests {
             (Branch::Failure, 1, 3, false),
         ] {
             let calls = [call(0, Some(1), swap(told)), call(2, Some(3), saw(seen))];
-            assert_eq!(explained(&calls, vec![start], 100), Some(right), "{told:?} from {start}");
+            assert_eq!(is_linearizable(&calls, vec![start], 100), Some(right), "{told:?} from {start}");
         }
     }
 
     #[test]
-    fn what_is_too_tangled_stays_undecided() {
+    fn search_with_too_many_states_is_undecided() {
         let calls: Vec<Call> =
             (1..=12).map(|value| call(0, Some(9), set(value))).chain([call(10, Some(11), saw(77))]).collect();
-        assert_eq!(explained(&calls, vec![0], 1_000), None);
+        assert_eq!(is_linearizable(&calls, vec![0], 1_000), None);
     }
 
     #[test]
-    fn what_no_order_explains_the_revisions_contradict() {
+    fn main_checker_flags_every_violation_found_by_search() {
         let shape = HistorySize { clients: 6, seconds: 60, rate: 30, keys: 8, unknown_permille: 30 };
         let mut spoken: BTreeMap<&str, u32> = BTreeMap::new();
         for seed in 0..4 {
-            assert_eq!(says(&history(seed, shape)), Vec::<String>::new());
-            for wrong in WRONGS {
+            assert_eq!(violations_of(&history(seed, shape)), Vec::<String>::new());
+            for wrong in PLANTED_ERRORS {
                 let mut record = history(seed, shape);
-                if (wrong.spoil)(&mut record, &mut Draw(seed)).is_some() && !says(&record).is_empty() {
+                if (wrong.spoil)(&mut record, &mut Draw(seed)).is_some() && !violations_of(&record).is_empty() {
                     *spoken.entry(wrong.name).or_default() += 1;
                     let mut findings = Findings::of(Guarantee::C1);
                     crate::store::c1_strict_serializability::by_revisions(&History::new(&record), &mut findings);

@@ -1,7 +1,7 @@
 //! The times at which a majority of members was able to work, and at which a leader had such a majority.
 //!
-//! Only faults count as an excuse. A member whose process ends by itself counts as able to work, because every time
-//! bound leaves room for a restart.
+//! Only faults make a member unable to work. A member whose process exits on its own counts as able to work, because
+//! every time bound leaves room for a restart.
 
 use faults::Ns;
 use record::{Observation, Quorum, Record, Strike};
@@ -32,7 +32,7 @@ struct Segment {
     /// True if the newest leader belongs to a majority that is able to work, whether or not clients reach it.
     led: bool,
     /// Total time before this segment without such a leader.
-    unled_before_ns: Ns,
+    leaderless_before_ns: Ns,
 }
 
 /// An interval during which a majority was able to work and reachable by clients.
@@ -49,7 +49,7 @@ impl Timeline {
         changes.sort_by_key(|(at_ns, _)| *at_ns);
         let mut state = State::new(record);
         let mut segments: Vec<Segment> = Vec::with_capacity(changes.len() + 1);
-        let mut unled_before_ns = 0;
+        let mut leaderless_before_ns = 0;
         let mut changes = changes.into_iter().peekable();
         let mut from_ns = 0;
         while from_ns < record.ended_ns {
@@ -57,10 +57,17 @@ impl Timeline {
                 state.apply(change);
             }
             let until_ns = changes.peek().map_or(record.ended_ns, |(at_ns, _)| *at_ns).min(record.ended_ns);
-            let able = state.able();
-            let led = state.leader().is_some_and(|leader| able.iter().any(|majority| majority & leader != 0));
-            segments.push(Segment { from_ns, until_ns, served: state.served(able), led, unled_before_ns });
-            unled_before_ns += if led { 0 } else { until_ns - from_ns };
+            let working_majorities = state.working_majorities();
+            let led =
+                state.leader().is_some_and(|leader| working_majorities.iter().any(|majority| majority & leader != 0));
+            segments.push(Segment {
+                from_ns,
+                until_ns,
+                served: state.served(working_majorities),
+                led,
+                leaderless_before_ns,
+            });
+            leaderless_before_ns += if led { 0 } else { until_ns - from_ns };
             from_ns = until_ns;
         }
         let leads = record.observations.iter().filter_map(|observation| match observation {
@@ -100,8 +107,8 @@ impl Timeline {
     }
 
     /// Returns the part of an interval without a leader in a majority that is able to work.
-    pub(crate) fn unled_ns(&self, from_ns: Ns, until_ns: Ns) -> Ns {
-        self.unled_until(until_ns).saturating_sub(self.unled_until(from_ns))
+    pub(crate) fn leaderless_ns(&self, from_ns: Ns, until_ns: Ns) -> Ns {
+        self.leaderless_until(until_ns).saturating_sub(self.leaderless_until(from_ns))
     }
 
     /// Returns how many times a member started to lead after `from_ns` and up to `until_ns`.
@@ -111,13 +118,13 @@ impl Timeline {
         until.saturating_sub(from) as u64
     }
 
-    fn unled_until(&self, at_ns: Ns) -> Ns {
+    fn leaderless_until(&self, at_ns: Ns) -> Ns {
         let begun = self.segments.partition_point(|segment| segment.from_ns < at_ns);
         let Some(segment) = begun.checked_sub(1).map(|last| &self.segments[last]) else {
             return 0;
         };
         let within = if segment.led { 0 } else { at_ns.min(segment.until_ns) - segment.from_ns };
-        segment.unled_before_ns + within
+        segment.leaderless_before_ns + within
     }
 }
 
@@ -138,7 +145,7 @@ enum Change<'a> {
         to: u32,
         begins: bool,
     },
-    /// A strike on all links between its targets and the others.
+    /// A fault on all links between its targets and the other hosts.
     Around {
         strike: &'a Strike,
         begins: bool,
@@ -187,7 +194,7 @@ fn changes(record: &Record) -> Vec<(Ns, Change<'_>)> {
     changes
 }
 
-/// Returns the majorities that have no member to spare.
+/// Returns the minimal majorities.
 fn majorities(members: u32, is_majority: impl Fn(Members) -> bool) -> Vec<Members> {
     if members > MAX_MEMBERS {
         return Vec::new();
@@ -199,13 +206,13 @@ fn majorities(members: u32, is_majority: impl Fn(Members) -> bool) -> Vec<Member
 /// The conditions at one instant.
 struct State<'a> {
     majorities: Vec<Members>,
-    /// Number of strikes that disable each member.
+    /// Number of faults that disable each member.
     disabled: Vec<u32>,
-    /// Term in which each member believes to lead.
+    /// Term in which each member considers itself leader.
     leads: Vec<Option<u64>>,
-    /// Number of strikes that sever each directed link.
+    /// Number of faults that sever each directed link.
     severed: BTreeMap<(u32, u32), u32>,
-    /// Active strikes on all links between their targets and the others.
+    /// Active faults on all links between their targets and the other hosts.
     around: Vec<&'a Strike>,
     clients: u32,
 }
@@ -259,7 +266,7 @@ impl<'a> State<'a> {
     }
 
     /// Returns the majorities whose members are not disabled and can reach each other.
-    fn able(&self) -> Vec<Members> {
+    fn working_majorities(&self) -> Vec<Members> {
         let mut well: Members = 0;
         for (member, strikes) in self.disabled.iter().enumerate().take(MAX_MEMBERS as usize) {
             if *strikes == 0 {
@@ -272,8 +279,8 @@ impl<'a> State<'a> {
             .filter(|(_, strikes)| **strikes > 0)
             .map(|((from, to), _)| 1 << from | 1 << to)
             .collect();
-        let able = |set: &Members| set & !well == 0 && deaf.iter().all(|pair| set & pair != *pair);
-        self.majorities.iter().copied().filter(able).collect()
+        let is_working = |set: &Members| set & !well == 0 && deaf.iter().all(|pair| set & pair != *pair);
+        self.majorities.iter().copied().filter(is_working).collect()
     }
 
     /// Keeps the majorities that have a member which at least one client can reach.
@@ -285,7 +292,7 @@ impl<'a> State<'a> {
         majorities
     }
 
-    /// Returns the members that some client can reach: in every active strike, both are on the same side.
+    /// Returns the members that some client can reach: in every active fault, both are on the same side.
     fn reached(&self) -> Members {
         let together = |member: u32, client: u32| {
             let same_side = |s: &&Strike| s.members.contains(&member) == s.clients.contains(&client);
@@ -297,8 +304,7 @@ impl<'a> State<'a> {
             .fold(0, |reached, member| reached | 1 << member)
     }
 
-    /// Returns the member that leads in the newest term. Another member that still believes to lead can no longer
-    /// commit.
+    /// Returns the member that leads in the newest term. A stale leader can no longer commit.
     fn leader(&self) -> Option<Members> {
         let leading = self.leads.iter().enumerate().filter_map(|(member, term)| Some(((*term)?, member)));
         let (_, member) = leading.max()?;
@@ -332,14 +338,14 @@ mod tests {
     }
 
     #[test]
-    fn all_majorities_are_able_while_nothing_strikes() {
+    fn all_majorities_work_without_faults() {
         let mut history = HistoryBuilder::new();
         history.end(seconds(30));
         assert_eq!(stretches(&history), found(&[(0, 30, "0, 1"), (0, 30, "0, 2"), (0, 30, "1, 2")]));
     }
 
     #[test]
-    fn a_strike_disables_the_majorities_it_touches_until_the_last_one_ends() {
+    fn majority_is_disabled_until_its_last_fault_ends() {
         let mut history = HistoryBuilder::new();
         history.disabled(0, seconds(5), seconds(12));
         history.disabled(0, seconds(10), seconds(20));
@@ -359,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_whose_process_ends_by_itself_is_no_excuse() {
+    fn member_that_exits_on_its_own_counts_as_working() {
         let mut history = HistoryBuilder::new();
         history.process(0, seconds(1), true);
         history.process(2, seconds(20), false);
@@ -368,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_that_no_client_reaches_serves_nobody() {
+    fn majority_unreachable_by_clients_is_not_serving() {
         let mut history = HistoryBuilder::new();
         // At first both client hosts are separated from members 0 and 1, then only one of them is. In the end neither
         // is, because the other one is cut off together with these members.
@@ -384,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn time_counts_as_unled_while_the_newest_leader_lacks_a_majority() {
+    fn time_is_leaderless_while_the_newest_leader_lacks_a_majority() {
         let mut history = HistoryBuilder::new();
         history.leads(0, seconds(2), 1);
         history.severed(0, 1, seconds(10), seconds(20));
@@ -395,7 +401,7 @@ mod tests {
         history.disabled(1, seconds(25), seconds(26));
         history.end(seconds(30));
         let timeline = Timeline::new(&history.record);
-        let unled = |from: u64, until: u64| timeline.unled_ns(seconds(from), seconds(until)) / seconds(1);
+        let unled = |from: u64, until: u64| timeline.leaderless_ns(seconds(from), seconds(until)) / seconds(1);
         assert_eq!(unled(0, 2), 2);
         assert_eq!(unled(0, 12), 2);
         assert_eq!(unled(2, 15), 3);
@@ -407,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_said_of_clusters_too_large_to_enumerate() {
+    fn clusters_too_large_to_enumerate_have_no_majorities() {
         let of = |members| majorities(members, |set| set.count_ones() > members / 2);
         assert_eq!(of(5).len(), 10);
         assert_eq!(of(9).len(), 126);

@@ -1,8 +1,8 @@
 //! Finds the transaction that created each revision.
 //!
-//! The answer to an acknowledged transaction contains its revision. A transaction with an unknown outcome is found by
+//! The response to an acknowledged transaction contains its revision. A transaction with an unknown outcome is found by
 //! its values, because each value is written once in a trial. If it only deletes, it is found by the keys that it
-//! deletes. A revision that no transaction created is the end of a lease, or has no origin. If several transactions
+//! deletes. A revision that no transaction created is the removal of a lease, or has no origin. If several transactions
 //! could have created a revision, they are assigned so that the fewest revisions remain without an origin.
 
 use crate::log::{Entry, Log};
@@ -25,7 +25,7 @@ pub(crate) struct Transactions<'a> {
 pub(crate) enum RevisionOrigin {
     /// The transaction at this position.
     Txn(usize),
-    /// The end of this lease.
+    /// The expiry or revocation of this lease.
     LeaseEnd(i64),
     /// No known request.
     Nobody,
@@ -62,15 +62,16 @@ pub(crate) enum Branch {
 /// The effect of an acknowledged transaction, according to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LoggedEffect {
-    /// It created the revision in its answer.
+    /// It created the revision in its response.
     Made,
-    /// It is in the revision in its answer, but with more or less than its changes.
+    /// It is in the revision in its response, but with missing or extra changes.
     Torn,
     /// It had nothing to change, and changed nothing.
     Nothing,
     /// It should have changed something, but is not in the log.
     Lost,
-    /// It created another revision than the one in its answer, several revisions, or a revision with the other branch.
+    /// It created another revision than the one in its response, several revisions, or a revision with the other
+    /// branch.
     Elsewhere,
 }
 
@@ -86,7 +87,7 @@ impl<'a> Transactions<'a> {
         transactions
     }
 
-    /// Assigns revisions to acknowledged transactions whose answers name them and whose changes match. A transaction
+    /// Assigns revisions to acknowledged transactions whose responses name them and whose changes match. A transaction
     /// that only deletes may name a revision in which another one had already deleted its keys, so such claims are not
     /// decided here but returned: by position in the log, in order of invocation.
     fn place_acknowledged(&mut self, log: &Log<'a>) -> BTreeMap<usize, Vec<usize>> {
@@ -116,7 +117,7 @@ impl<'a> Transactions<'a> {
     fn place_by_value(&mut self, log: &Log<'a>) {
         let mut left: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (slot, entry) in log.entries.iter().enumerate() {
-            if self.origins[slot] == RevisionOrigin::Nobody && !entry.is_the_orchestrators() {
+            if self.origins[slot] == RevisionOrigin::Nobody && !entry.is_from_orchestrator() {
                 for kv in puts(entry) {
                     left.entry(kv.value.as_str()).or_default().push(slot);
                 }
@@ -141,7 +142,7 @@ impl<'a> Transactions<'a> {
             txn.in_log.sort_unstable();
             txn.in_log.dedup();
         }
-        // If nobody wrote one of its values, a revision has no origin, whatever else it contains.
+        // A revision with a value that no transaction wrote has no origin, regardless of its other content.
         for (slot, known) in found {
             if known < puts(&log.entries[slot]).count() as u64 {
                 self.origins[slot] = RevisionOrigin::Nobody;
@@ -207,7 +208,7 @@ impl<'a> Transactions<'a> {
         claims.iter().find(made_it).or_else(|| claims.iter().find(in_time)).copied()
     }
 
-    /// Returns all transactions without an answer that have the entry's effect and were invoked in time, in order of
+    /// Returns all transactions without a response that have the entry's effect and were invoked in time, in order of
     /// invocation.
     fn may_have_deleted(&self, log: &Log<'a>, entry: &Entry<'a>, news: &RevisionTimes) -> Vec<usize> {
         let unplaced = |txn: &Txn<'_>| matches!(txn.op.outcome, Outcome::Unknown { .. }) && txn.in_log.is_empty();
@@ -222,8 +223,8 @@ impl<'a> Transactions<'a> {
 
 /// The time at which each revision became known. An operation invoked later cannot have created it.
 struct RevisionTimes {
-    /// Revisions in answers, ascending, each with the time of the first answer that contained it or a newer one.
-    told: Vec<(i64, Ns)>,
+    /// Revisions in responses, ascending, each with the time of the first response that contained it or a newer one.
+    returned: Vec<(i64, Ns)>,
 }
 
 impl RevisionTimes {
@@ -234,29 +235,28 @@ impl RevisionTimes {
             }
             _ => None,
         });
-        let mut told: Vec<(i64, Ns)> = answers.collect();
-        told.sort_unstable();
+        let mut returned: Vec<(i64, Ns)> = answers.collect();
+        returned.sort_unstable();
         let mut first = Ns::MAX;
-        for (_, at_ns) in told.iter_mut().rev() {
+        for (_, at_ns) in returned.iter_mut().rev() {
             first = first.min(*at_ns);
             *at_ns = first;
         }
-        Self { told }
+        Self { returned }
     }
 
-    /// Returns the time at which `entry` or a newer revision was first in an answer or observed.
+    /// Returns the time at which `entry` or a newer revision was first returned or observed.
     fn of(&self, entry: &Entry<'_>) -> Ns {
-        let first = self.told.partition_point(|(revision, _)| *revision < entry.revision);
-        self.told.get(first).map_or(entry.at_ns, |(_, at_ns)| entry.at_ns.min(*at_ns))
+        let first = self.returned.partition_point(|(revision, _)| *revision < entry.revision);
+        self.returned.get(first).map_or(entry.at_ns, |(_, at_ns)| entry.at_ns.min(*at_ns))
     }
 }
 
-/// Gives as many askers as possible one of their candidates, and no candidate to two askers. Uses Kuhn's algorithm with
-/// augmenting paths.
+/// Computes a maximum bipartite matching between slots and their candidates, with Kuhn's augmenting path algorithm.
 fn matching(candidates: &[&[usize]]) -> Vec<Option<usize>> {
     let mut holders: BTreeMap<usize, usize> = BTreeMap::new();
     for asker in 0..candidates.len() {
-        give(asker, candidates, &mut holders, &mut BTreeSet::new());
+        augment(asker, candidates, &mut holders, &mut BTreeSet::new());
     }
     let mut given = vec![None; candidates.len()];
     for (candidate, holder) in holders {
@@ -265,9 +265,8 @@ fn matching(candidates: &[&[usize]]) -> Vec<Option<usize>> {
     given
 }
 
-/// Gives `asker` a candidate, if necessary by giving that candidate's holder another one. Returns whether this
-/// succeeded.
-fn give(
+/// Assigns a candidate to `asker`, if necessary by reassigning that candidate's holder. Returns whether this succeeded.
+fn augment(
     asker: usize,
     candidates: &[&[usize]],
     holders: &mut BTreeMap<usize, usize>,
@@ -276,7 +275,7 @@ fn give(
     for &candidate in candidates[asker] {
         if tried.insert(candidate) {
             let holder = holders.get(&candidate).copied();
-            if holder.is_none_or(|holder| give(holder, candidates, holders, tried)) {
+            if holder.is_none_or(|holder| augment(holder, candidates, holders, tried)) {
                 holders.insert(candidate, asker);
                 return true;
             }
@@ -307,7 +306,7 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// Returns the revision and branch in the client's answer. `None` if there was no answer or the request was
+    /// Returns the revision and branch in the client's response. `None` if there was no response or the request was
     /// refused.
     pub(crate) fn answer(&self) -> Option<(i64, Branch)> {
         match self.op.outcome {
@@ -351,14 +350,15 @@ pub(crate) fn is_effect(log: &Log<'_>, entry: &Entry<'_>, changes: &[Change]) ->
     let mut expected = 0;
     for change in changes {
         let found = match change {
-            Change::Put { key, value, lease } => entry.events.iter().any(
-                |event| matches!(event, WatchEvent::Put(kv) if kv.key == *key && kv.value == *value && kv.lease == *lease),
-            ),
+            Change::Put { key, value, lease } => entry.events.iter().any(|event| {
+                matches!(event, WatchEvent::Put(kv)
+                    if kv.key == *key && kv.value == *value && kv.lease == *lease)
+            }),
             Change::Delete { key } => {
                 if log.at(key, entry.revision - 1).is_none() {
                     continue;
                 }
-                entry.events.iter().any(|event| matches!(event, WatchEvent::Delete { key: deleted, .. } if deleted == key))
+                entry.events.iter().any(|event| matches!(event, WatchEvent::Delete { key: it, .. } if it == key))
             }
         };
         if !found {

@@ -1,4 +1,4 @@
-//! C2 in real trials, where the store has no clients: the writes that the API acknowledged stay.
+//! C2 in real trials, where the store has no clients: writes that the API acknowledged are durable.
 
 use crate::cluster::workload_facts::users_name;
 use crate::cluster::{Commit, World};
@@ -18,11 +18,13 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         _ => None,
     });
     let lists: Vec<&ApiRead> = lists.collect();
-    // The deletion of a collection has a selector in place of a name, and is answered with the revision of a list.
+    // A collection delete has a selector in place of a name, and its response has the revision of a list.
     for write in world.record.cluster.writes.iter().filter(|write| !write.object.contains('=')) {
         let Answer::Ok { resource_version: revision @ 1.. } = write.outcome else { continue };
         findings.tested(1);
-        if let Some(how) = loss(write, revision, changes.get(&write.object).map_or(&[], Vec::as_slice), &lists) {
+        if let Some(how) =
+            describe_lost_write(write, revision, changes.get(&write.object).map_or(&[], Vec::as_slice), &lists)
+        {
             let text = format!("{} {} was acknowledged with revision {revision}, but {how}", write.what, write.object);
             findings.violated(write.completed_ns, text);
         }
@@ -30,7 +32,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-fn loss(write: &UserWrite, revision: i64, changes: &[&Commit], lists: &[&ApiRead]) -> Option<String> {
+fn describe_lost_write(write: &UserWrite, revision: i64, changes: &[&Commit], lists: &[&ApiRead]) -> Option<String> {
     let Some(at) = changes.iter().position(|commit| commit.revision == revision) else {
         return Some("no watch showed it".to_owned());
     };

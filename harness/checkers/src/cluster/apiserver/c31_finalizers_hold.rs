@@ -1,8 +1,10 @@
-//! C31: finalizers hold; a namespace is empty when it is removed; nothing is created in a terminating namespace.
+//! C31: finalizers block removal; a namespace is empty when it is removed; nothing is created in a terminating
+//! namespace.
 
 use crate::cluster::facts::Timeline;
 use crate::cluster::workload_facts::{
-    FOREGROUND, NAMESPACES, ORPHAN, has_foreign_finalizer, is_foreign, is_going, namespace_of, owners_of, users_name,
+    FOREGROUND, NAMESPACES, ORPHAN, has_foreign_finalizer, is_being_deleted, is_foreign, namespace_of, owners_of,
+    users_name,
 };
 use crate::cluster::{Commit, Object, World};
 use crate::findings::Findings;
@@ -10,19 +12,19 @@ use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Namespaces that cannot be deleted, so that a creation in them tests nothing.
-const LASTING: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
+const PERMANENT_NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
 
 /// Tests each removal of an object with finalizers, each removal of a namespace, and each creation in a namespace that
 /// can be deleted.
 ///
 /// The write that removes an object's last finalizer also removes the object, so its last stored version still has this
 /// finalizer. A removal is certainly wrong
-/// - if nobody had asked for the deletion, or if several parties held the object, because no write may remove the
-///   finalizers of both;
-/// - if a user held the object, and no user was lifting a finalizer at the time;
-/// - if the garbage collector held the object for a dependent that still blocks or is not orphaned yet, and that did so
-///   already before the object's last version. A user who deletes the object while it is being deleted may change the policy for
-///   its dependents, and is assumed to have done so.
+/// - if no deletion was requested, or if the object had finalizers of several parties, because no single write may
+///   remove them all;
+/// - if the object had a user's finalizer, and no user was removing a finalizer at the time;
+/// - if the garbage collector held the object for a dependent that still blocks or is not orphaned yet, and that
+///   already did so before the object's last version. A user who deletes the object again may change the propagation
+///   policy, and is assumed to have done so.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C31);
     let timeline = &world.timeline;
@@ -92,12 +94,12 @@ fn removal(
         return;
     }
     findings.tested(1);
-    // The finalizer in the spec of a namespace is lifted by its controller.
+    // The finalizer in the spec of a namespace is removed by its controller.
     let is_lifted = !has_foreign_finalizer(old.metadata())
-        || world.asked_by_users(&["lift"], &users_name(key), commit.since_ns, commit.at_ns) > 0;
-    let is_released = is_going(old.metadata()) && holders.len() == 1 && is_lifted;
+        || world.count_user_requests(&["lift"], &users_name(key), commit.since_ns, commit.at_ns) > 0;
+    let is_released = is_being_deleted(old.metadata()) && holders.len() == 1 && is_lifted;
     if holders.iter().any(|holder| is_foreign(holder)) && !is_released {
-        let asked = if is_going(old.metadata()) { "" } else { " and its deletion had not been requested" };
+        let asked = if is_being_deleted(old.metadata()) { "" } else { " and its deletion had not been requested" };
         let text = format!("{key} was removed at revision {revision} while it had the finalizers {holders:?}{asked}");
         findings.violated(commit.at_ns, text);
     } else if let Some(dependent) = dependent(timeline, places, commit, old, &holders) {
@@ -105,7 +107,8 @@ fn removal(
             return;
         }
         let text = format!(
-            "{key} was removed at revision {revision} while it had the finalizers {holders:?} and the dependent {dependent}"
+            "{key} was removed at revision {revision} while it had the finalizers {holders:?} and the dependent \
+             {dependent}"
         );
         findings.violated(commit.at_ns, text);
     }
@@ -116,9 +119,9 @@ fn is_deleted_again(world: &World<'_>, removal: &Commit) -> bool {
     let earlier =
         || world.timeline.history(&removal.key).iter().rev().filter(|other| other.revision < removal.revision);
     let born_ns = earlier().find(|other| other.creates()).map_or(0, |born| born.since_ns);
-    let is_marked = |other: &&&Commit| other.new.as_deref().is_some_and(|new| is_going(new.metadata()));
+    let is_marked = |other: &&&Commit| other.new.as_deref().is_some_and(|new| is_being_deleted(new.metadata()));
     let marked_ns = earlier().take_while(is_marked).last().map_or(removal.at_ns, |first| first.at_ns);
-    let asked = |until_ns| world.asked_by_users(&["delete"], &users_name(&removal.key), born_ns, until_ns);
+    let asked = |until_ns| world.count_user_requests(&["delete"], &users_name(&removal.key), born_ns, until_ns);
     let job = removal.old.as_deref().and_then(Object::excerpt).filter(|job| job.is_finished());
     let may_have_expired = job.and_then(|job| job.spec.as_ref()?.ttl_seconds_after_finished).is_some();
     asked(removal.at_ns) > if may_have_expired { 0 } else { asked(marked_ns).min(1) }
@@ -160,13 +163,13 @@ fn finalizers(object: &Object) -> Vec<&str> {
 }
 
 fn creation(timeline: &Timeline<'_>, commit: &Commit, findings: &mut Findings) {
-    let Some(name) = namespace_of(&commit.key).filter(|name| !LASTING.contains(name)) else { return };
+    let Some(name) = namespace_of(&commit.key).filter(|name| !PERMANENT_NAMESPACES.contains(name)) else { return };
     findings.tested(1);
     // A namespace and its default service account are created in the same revision.
     let namespace = timeline.at_revision(&format!("{NAMESPACES}{name}"), commit.revision);
     let why = match namespace {
         None => "does not exist",
-        Some(namespace) if is_going(namespace.metadata()) => "is terminating",
+        Some(namespace) if is_being_deleted(namespace.metadata()) => "is terminating",
         Some(_) => return,
     };
     let text = format!("{} was created at revision {} in a namespace that {why}", commit.key, commit.revision);
@@ -184,7 +187,7 @@ mod tests {
         format!(r#"{{"metadata":{{"name":"x","uid":"{uid}"{more}}}}}"#)
     }
 
-    const GOING: &str = r#","deletionTimestamp":"2025-01-01T00:00:00Z""#;
+    const TERMINATING: &str = r#","deletionTimestamp":"2025-01-01T00:00:00Z""#;
 
     fn namespace(more: &str, finalizers: &str) -> String {
         format!(r#"{{"metadata":{{"name":"team","uid":"uid-team"{more}}},"spec":{{"finalizers":[{finalizers}]}}}}"#)
@@ -200,32 +203,32 @@ mod tests {
     }
 
     fn held(finalizers: &str) -> String {
-        object("uid-o", &format!(r#"{GOING},"finalizers":[{finalizers}]"#))
+        object("uid-o", &format!(r#"{TERMINATING},"finalizers":[{finalizers}]"#))
     }
 
     #[test]
-    fn an_attacher_lifts_its_own_finalizer() {
+    fn attacher_removes_its_own_finalizer() {
         let (mut builder, key) = (ClusterHistoryBuilder::new(), "storage.k8s.io/volumeattachments/x");
         builder.put(key, &held(r#""external-attacher/disks""#)).delete(key).passes(check, Guarantee::C31, 1);
     }
 
     #[test]
-    fn an_orderly_end_passes() {
+    fn orderly_deletion_passes() {
         let mut builder = ClusterHistoryBuilder::new();
         builder.put("core/namespaces/team", &namespace("", r#""kubernetes""#));
         builder.put("core/configmaps/team/x", &held(r#""mine""#)).delete("core/configmaps/team/x");
         builder.flags(check, r#"while it had the finalizers ["mine"]"#);
         builder.asks("lift", "configmaps team/x");
-        builder.put("core/namespaces/team", &namespace(GOING, r#""kubernetes""#)).delete("core/namespaces/team");
+        builder.put("core/namespaces/team", &namespace(TERMINATING, r#""kubernetes""#)).delete("core/namespaces/team");
         // A creation in the default namespace tests nothing, but the removal of an object with a finalizer does.
         builder.put("core/configmaps/default/x", &held(r#""foregroundDeletion""#));
-        // The dependent is created too late for the collector to know it.
+        // The dependent is created too late for the collector to see it.
         builder.put("core/secrets/default/d", &owned(true)).delete("core/configmaps/default/x");
         builder.passes(check, Guarantee::C31, 5);
     }
 
     #[test]
-    fn what_is_removed_though_held_is_flagged() {
+    fn removal_despite_finalizers_is_flagged() {
         let mut builder = ClusterHistoryBuilder::new();
         builder.put("core/configmaps/default/x", &object("uid-x", r#","finalizers":["mine"]"#));
         builder.delete("core/configmaps/default/x");
@@ -239,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_removed_before_its_dependents_is_flagged() {
+    fn removal_before_dependents_is_flagged() {
         for (finalizer, blocks, wrong) in [(FOREGROUND, true, true), (FOREGROUND, false, false), (ORPHAN, false, true)]
         {
             let mut builder = ClusterHistoryBuilder::new();
@@ -255,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_who_deletes_again_is_believed_to_have_changed_the_policy() {
+    fn second_deletion_is_assumed_to_change_the_policy() {
         let mut builder = ClusterHistoryBuilder::new();
         builder.put("core/secrets/default/d", &owned(true));
         builder.at(5).put("core/configmaps/default/x", &held(r#""foregroundDeletion""#)).at(9);
@@ -271,15 +274,15 @@ mod tests {
         builder.flags(check, "and the dependent");
         builder.record.cluster.writes = vec![write("delete", 4), write("delete", 4)];
         builder.passes(check, Guarantee::C31, 1);
-        // A controller was the first to delete it, as it does with a Job whose time to live is over.
+        // A controller deleted it first, as happens to a Job whose time to live has expired.
         builder.record.cluster.writes = vec![write("delete", 8)];
         builder.passes(check, Guarantee::C31, 1);
     }
 
     #[test]
-    fn a_namespace_that_goes_with_something_in_it_is_flagged() {
+    fn removal_of_non_empty_namespace_is_flagged() {
         let mut builder = ClusterHistoryBuilder::new();
-        builder.put("core/namespaces/team", &namespace(GOING, r#""kubernetes""#));
+        builder.put("core/namespaces/team", &namespace(TERMINATING, r#""kubernetes""#));
         builder.put("core/configmaps/team/x", &object("uid-x", "")).delete("core/namespaces/team");
         builder.flags(
             check,
@@ -289,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_create_in_no_namespace_is_flagged() {
+    fn create_in_missing_namespace_is_flagged() {
         let mut builder = ClusterHistoryBuilder::new();
         builder.put("core/configmaps/team/x", &object("uid-x", ""));
         builder.flags(check, "configmaps/team/x was created at revision 2 in a namespace that does not exist");

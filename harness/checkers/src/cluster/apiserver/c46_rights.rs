@@ -1,4 +1,4 @@
-//! C46: a right counts once it is given, and no longer soon after it is taken away. Nobody does what they may not.
+//! C46: a permission takes effect as soon as it is granted, and stops working soon after it is revoked.
 
 use crate::cluster::facts::{SECOND_NS, Timeline};
 use crate::cluster::{Object, World};
@@ -10,14 +10,14 @@ use std::collections::BTreeSet;
 /// Registry prefix of roles and bindings.
 const GROUP: &str = "/registry/rbac.authorization.k8s.io/";
 
-/// Time for which a server may still act on a right that was taken away. A server that hears from no leader notices it
-/// within two election timeouts.
+/// Time for which a server may still honour a revoked permission. A server detects the loss of its leader within two
+/// election timeouts.
 const LAG_NS: Ns = 10 * SECOND_NS;
 
-/// Judges all questions of guests:
-/// - A guest who was allowed to read must have had the right at some time from [`LAG_NS`] before the question to the answer.
-///   A server that stood still, or whose disk did, may lag for longer.
-/// - A guest who was refused must have lacked the right at some time from the question to the answer.
+/// Checks all requests of guest users:
+/// - If a read was allowed, the guest must have had the permission at some time between [`LAG_NS`] before the request
+///   and the response. A server that was paused, or whose disk stalled, may lag for longer.
+/// - If a read was denied, the guest must have lacked the permission at some time between request and response.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C46);
     let timeline = &world.timeline;
@@ -52,7 +52,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns the newest revision that any user was told of by this time. The store is only sampled, and may show it later.
+/// Returns the newest revision acknowledged to any user by this time. The store is only sampled, and may show it later.
 fn acknowledged(world: &World<'_>, at_ns: Ns) -> i64 {
     let answered = world.record.cluster.writes.iter().filter(|write| write.completed_ns <= at_ns);
     let revisions = answered.filter_map(|write| match write.outcome {
@@ -69,7 +69,7 @@ struct Rights<'a> {
 }
 
 impl Rights<'_> {
-    /// Returns whether the guest had the right to read, at each revision between two that changed something about it.
+    /// Returns whether the guest had permission to read, at each relevant revision from `first` to `last`.
     fn over(&self, first: i64, last: i64) -> impl Iterator<Item = bool> {
         let changes = self.timeline.below(GROUP).flat_map(|(_, history)| history).map(|commit| commit.revision);
         let mut revisions: BTreeSet<i64> = changes.filter(|revision| (first..=last).contains(revision)).collect();
@@ -87,7 +87,7 @@ impl Rights<'_> {
                 _ => format!("{GROUP}roles/{}/{}", self.namespace, binding.role_name),
             };
             binding.users.iter().any(|user| user == self.guest)
-                && matches!(self.timeline.at_revision(&role, revision), Some(Object::Role(role)) if role.lists_config_maps)
+                && matches!(self.timeline.at_revision(&role, revision), Some(Object::Role(it)) if it.lists_config_maps)
         })
     }
 }
@@ -111,7 +111,7 @@ mod tests {
         );
     }
 
-    /// A guest who gets the right to read after 100 seconds and loses it after 200.
+    /// A guest who is granted read access after 100 seconds and loses it after 200.
     fn history() -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         role(&mut history, "configmaps");
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_a_right_is_allowed_and_who_has_none_is_refused() {
+    fn decisions_that_match_permissions_pass() {
         let mut history = history();
         for (at_s, allowed) in [(50, false), (150, true), (205, true), (205, false), (250, false)] {
             ask(&mut history, at_s, allowed);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_too_early_or_too_late_and_a_refusal_in_spite_of_it_are_flagged() {
+    fn early_or_late_access_and_wrong_denials_are_flagged() {
         for (at_s, allowed) in [(50, true), (250, true), (150, false)] {
             let mut history = history();
             ask(&mut history, at_s, allowed);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_stood_still_may_lag_and_one_that_was_cut_off_may_not() {
+    fn paused_server_may_lag_but_partitioned_server_may_not() {
         let mut history = history();
         history.strike(Kind::Pause, 195, 249).members = vec![1];
         ask(&mut history, 250, true);

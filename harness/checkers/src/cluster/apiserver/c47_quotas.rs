@@ -6,9 +6,9 @@ use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Counts the pods of each namespace with a quota for pods, revision by revision. A quota whose limit falls below what exists
-/// is no violation; the next creation is. A pod that is being deleted gives up its place once its grace period has passed on
-/// the clock of whoever counts, even if its node is away, so it does not count here.
+/// Counts the pods of each namespace with a pod quota, revision by revision. Lowering a quota below the current usage
+/// is not a violation, but the next creation is. Terminating pods are not counted, because they release their quota
+/// once their grace period has passed on the counting component's clock, even if their node is unreachable.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C47);
     let mut pods: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quota_is_about_pods_that_still_run() {
+    fn quota_counts_only_active_pods() {
         let mut history = ClusterHistoryBuilder::new();
         pod(&mut history, "early", "Running");
         quota(&mut history, 2);
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_a_lost_node_keeps_takes_no_place() {
+    fn terminating_pod_on_lost_node_uses_no_quota() {
         let mut history = ClusterHistoryBuilder::new();
         quota(&mut history, 1);
         let leaving = r#"{"metadata":{"name":"x","namespace":"a","deletionTimestamp":"2030-01-01T00:00:00Z"}}"#;

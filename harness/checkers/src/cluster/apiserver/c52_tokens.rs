@@ -1,5 +1,5 @@
-//! C52: a token of a service account counts until it ends, and no longer. It ends with its time, and with the pod or the
-//! account that it is for.
+//! C52: a service account token is valid until it expires or the pod or account that it is bound to is deleted, and no
+//! longer.
 
 use crate::cluster::facts::{SECOND_NS, Timeline, skew_ns};
 use crate::cluster::{Object, World};
@@ -7,17 +7,17 @@ use crate::findings::Findings;
 use faults::{Ns, Scope};
 use record::{Callee, Guarantee, IssuedToken, TOKEN_LEEWAY_SECONDS, Verdict};
 
-/// Time for which a server may still accept a token whose object is gone. A server that hears from no leader notices it
+/// Time for which a server may still accept a token whose object is gone. A server detects the loss of its leader
 /// within two election timeouts.
 const LAG_NS: Ns = 10 * SECOND_NS;
 
-/// Time for which a token may count after its end, because clocks may differ.
+/// Time for which an expired token may still be accepted, to allow for clock skew.
 const LEEWAY_NS: Ns = TOKEN_LEEWAY_SECONDS as Ns * SECOND_NS;
 
-/// Judges all uses of tokens, except those at servers that stood still, or whose disk did:
-/// - A token that was accepted must not have ended, by time or with its object, long before the request.
-/// - A token that was refused must have ended before the response. An object that is being deleted still counts during its
-///   grace period.
+/// Checks all uses of tokens, except at servers that were paused or whose disk stalled:
+/// - An accepted token must not have expired or lost its object long before the request.
+/// - A rejected token must have become invalid before the response. A terminating object keeps its tokens valid during
+///   its grace period.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C52);
     let timeline = &world.timeline;
@@ -27,11 +27,11 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         if strikes.any(|strike| strike.members.contains(member) && !matches!(strike.kind.row().scope, Scope::Link)) {
             continue;
         }
-        // The token has times of the clock of the server that issued it.
+        // The token's timestamps come from the clock of the server that issued it.
         let skews = [token.asked_ns, token.received_ns, call.completed_ns].map(|at_ns| skew_ns(world.record, at_ns));
         let skew_ns = SECOND_NS.saturating_add(skews.into_iter().fold(0, Ns::saturating_add));
         let life_ns = Ns::from(token.seconds) * SECOND_NS;
-        let end = End::of(timeline, token);
+        let end = Deletion::of(timeline, token);
         let wrong = if call.answer.is_ok() {
             let by_time_ns = (token.received_ns + life_ns + LEEWAY_NS).saturating_add(skew_ns);
             let with_object_ns = end.gone_ns.map_or(Ns::MAX, |(_, at_ns)| at_ns + LAG_NS);
@@ -59,16 +59,16 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// The end of the object that a token is for.
+/// The deletion of the object that a token is bound to.
 #[derive(Default)]
-struct End {
-    /// Start of its deletion and its grace period, added up.
+struct Deletion {
+    /// Time at which its grace period ends.
     grace_ns: Option<Ns>,
     /// Interval in which it was removed.
     gone_ns: Option<(Ns, Ns)>,
 }
 
-impl End {
+impl Deletion {
     fn of(timeline: &Timeline<'_>, token: &IssuedToken) -> Self {
         let mut end = Self::default();
         let (mut is_there, mut deleted_ns) = (false, None);
@@ -111,8 +111,8 @@ mod tests {
         history
     }
 
-    /// Shows a token that was issued after `issued_s` seconds for `lasts_s`.
-    fn show(history: &mut ClusterHistoryBuilder, issued_s: u64, lasts_s: u32, at_s: u64, accepted: bool) {
+    /// Presents a token that was issued at `issued_s` with a lifetime of `lasts_s`.
+    fn use_token(history: &mut ClusterHistoryBuilder, issued_s: u64, lasts_s: u32, at_s: u64, accepted: bool) {
         let (object, uid, asked_ns) = ("pods/default/p".to_owned(), "u".to_owned(), seconds(issued_s));
         let token = IssuedToken { object, uid, asked_ns, received_ns: asked_ns, seconds: lasts_s };
         let answer = if accepted { Ok(String::new()) } else { Err("unauthorized".to_owned()) };
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_may_count_a_little_longer_than_it_lasts() {
+    fn token_may_be_accepted_shortly_after_expiry() {
         let mut history = history();
         for (lasts_s, at_s, accepted) in [
             (10, 55, true),
@@ -132,16 +132,16 @@ mod tests {
             (90, 115, true),
             (90, 115, false),
         ] {
-            show(&mut history, 50, lasts_s, at_s, accepted);
+            use_token(&mut history, 50, lasts_s, at_s, accepted);
         }
         history.passes(check, Guarantee::C52, 7);
     }
 
     #[test]
-    fn a_token_that_ended_and_a_refusal_before_are_flagged() {
+    fn late_acceptance_and_early_rejection_are_flagged() {
         for (lasts_s, at_s, accepted) in [(10, 70, true), (90, 125, true), (10, 55, false), (90, 105, false)] {
             let mut history = history();
-            show(&mut history, 50, lasts_s, at_s, accepted);
+            use_token(&mut history, 50, lasts_s, at_s, accepted);
             history.flags(check, if accepted { "had ended" } else { "was valid" });
         }
     }
@@ -154,16 +154,16 @@ mod tests {
                 format!(r#""deletionTimestamp":"1970-01-01T00:02:10Z","deletionGracePeriodSeconds":{grace_s}"#);
             history.at(at_s).put(POD, &format!(r#"{{"metadata":{{"name":"p","uid":"u",{deletion}}}}}"#));
         }
-        show(&mut history, 50, 90, 110, false);
+        use_token(&mut history, 50, 90, 110, false);
         history.passes(check, Guarantee::C52, 1);
     }
 
     #[test]
-    fn servers_that_stood_still_are_not_judged_and_those_that_were_cut_off_are() {
+    fn paused_servers_are_skipped_but_partitioned_ones_are_checked() {
         for (kind, tests) in [(Kind::Pause, 0), (Kind::PartitionOne, 1)] {
             let mut history = history();
             history.strike(kind, 50, 60).members = vec![1];
-            show(&mut history, 50, 10, 55, true);
+            use_token(&mut history, 50, 10, 55, true);
             history.passes(check, Guarantee::C52, tests);
         }
     }

@@ -1,5 +1,5 @@
-//! C57: a field has the owners that `managedFields` names. An apply without force changes no field of another manager, and
-//! a field goes when its last applier gives it up.
+//! C57: a field has the owners that `managedFields` lists. An apply without force changes no field of another manager,
+//! and a field is removed when its last applier omits it.
 
 use crate::cluster::World;
 use crate::cluster::documents::{data, map_name};
@@ -30,8 +30,8 @@ fn contested_replicas(world: &World<'_>, findings: &mut Findings) {
     }
 }
 
-/// Replays the writes of the contested ConfigMap in the order of the store, and compares each result with the stored data and
-/// with the owners in the answer. Stops at the first difference, because all later ones follow from it.
+/// Replays the writes of the contested ConfigMap in store order, and compares each result with the stored data and with
+/// the owners in the response. Stops at the first difference, because all later ones follow from it.
 fn contested_map(world: &World<'_>, findings: &mut Findings) {
     let mut sent: BTreeMap<(&str, &str), &ManagedWrite> = BTreeMap::new();
     for exchange in &world.record.cluster.exchanges {
@@ -55,7 +55,7 @@ fn contested_map(world: &World<'_>, findings: &mut Findings) {
     }
 }
 
-/// The ConfigMap as the rules of server-side apply have it.
+/// The expected state of the ConfigMap under the rules of server-side apply.
 #[derive(Default)]
 struct Model {
     data: MapData,
@@ -111,8 +111,8 @@ mod tests {
         text.split(' ').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.into(), value.into())).collect()
     }
 
-    /// Returns the history of writes, each with the data that was sent and stored, and the owners in the answer, if any.
-    /// The first key that is sent names the manager.
+    /// Returns a history of writes, each with the data that was sent and stored, and the owners in the response, if
+    /// any. The first key that is sent names the manager.
     fn history(writes: &[(WriteMode, &str, &str, &str)]) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         for (mode, sent, stored, owners) in writes {

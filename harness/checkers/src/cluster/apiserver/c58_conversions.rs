@@ -1,5 +1,5 @@
-//! C58: a conversion loses nothing. A boat has the length that its writer gave it, in the store and in the version that a
-//! client asks for.
+//! C58: conversions are lossless. A boat has the length that its writer set, both in the store and in the version that
+//! a client requests.
 
 use crate::cluster::World;
 use crate::cluster::documents::{is_boat, length, text};
@@ -8,7 +8,7 @@ use record::{CUSTOM_GROUP, Exchanged, Guarantee, SENT_LENGTH, Verdict};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Checks each boat that is stored, and each that the API answers with.
+/// Checks each boat that is stored or returned by the API.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C58);
     let mut stored = BTreeMap::new();
@@ -16,7 +16,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let Some(boat) = commit.documents().1 else { continue };
         stored.insert(commit.revision.to_string(), length(boat));
         findings.tested(1);
-        if let Some(loss) = loss(boat) {
+        if let Some(loss) = describe_loss(boat) {
             findings
                 .violated(commit.at_ns, format!("{} was stored at revision {} {loss}", commit.key, commit.revision));
         }
@@ -30,7 +30,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let other_length = stored.get(text(&boat["metadata"]["resourceVersion"])).filter(|it| **it != length(&boat));
         let other_length =
             other_length.map(|it| format!("with the spec {}; the store has the length {it:?}", boat["spec"]));
-        if let Some(wrong) = other_version.or_else(|| loss(&boat)).or(other_length) {
+        if let Some(wrong) = other_version.or_else(|| describe_loss(&boat)).or(other_length) {
             findings.violated(exchange.at_ns, format!("a request in {version} was answered with {name} {wrong}"));
         }
     }
@@ -38,7 +38,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 }
 
 /// Describes a boat that does not have the length that was sent.
-fn loss(boat: &Value) -> Option<String> {
+fn describe_loss(boat: &Value) -> Option<String> {
     let sent = text(&boat["metadata"]["annotations"][SENT_LENGTH]);
     let is_kept = length(boat).is_some_and(|length| length.to_string() == sent);
     (!is_kept)

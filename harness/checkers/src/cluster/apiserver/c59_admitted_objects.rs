@@ -7,8 +7,8 @@ use record::{Exchanged, Guarantee, MapData, REVIEWED_LABEL, Verdict, length_path
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks each stored state of a reviewed ConfigMap against each webhook that may not be ignored, and each new length of a boat
-/// against the schema. A length that stays may exceed a new maximum, because validation ratchets.
+/// Checks each stored state of a reviewed ConfigMap against each webhook that may not be ignored, and each new length
+/// of a boat against the schema. An unchanged length may exceed a new maximum, because validation ratchets.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C59);
     let mut admitted: BTreeSet<(&str, &str, &MapData)> = BTreeSet::new();
@@ -22,7 +22,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     for commit in world.commits {
         let (key, revision, (old, new)) = (&*commit.key, commit.revision, commit.documents());
         if key.starts_with(ADMISSION) {
-            webhooks.insert(key, new.map(binding_paths).unwrap_or_default());
+            webhooks.insert(key, new.map(mandatory_webhook_paths).unwrap_or_default());
         } else if key == boats {
             maximum = new.and_then(maximum_length);
         } else if is_boat(key) {
@@ -52,7 +52,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 }
 
 /// Returns the paths in the URLs of a configuration's webhooks, without those whose failure is ignored.
-fn binding_paths(configuration: &Value) -> Vec<&str> {
+fn mandatory_webhook_paths(configuration: &Value) -> Vec<&str> {
     let binding = items(&configuration["webhooks"]).iter().filter(|webhook| webhook["failurePolicy"] != "Ignore");
     let addresses = binding.filter_map(|webhook| text(&webhook["clientConfig"]["url"]).strip_prefix("https://"));
     addresses.filter_map(|address| address.get(address.find('/')?..)).collect()
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_webhook_in_force_must_have_admitted_the_very_data() {
+    fn current_webhook_must_have_admitted_the_stored_data() {
         stores("5", "/1", "Fail").passes(check, Guarantee::C59, 1);
         stores("6", "/1", "Ignore").passes(check, Guarantee::C59, 0);
         stores("6", "/1", "Fail").flags(check, "which the webhook /1 never admitted");

@@ -9,8 +9,8 @@ use record::{Guarantee, Verdict};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Tests each creation of a custom object, each change of a definition, and each removal of a namespace that has had custom
-/// objects.
+/// Tests each creation of a custom object, each change of a definition, and each removal of a namespace that has had
+/// custom objects.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C60);
     let mut state = State::default();
@@ -33,7 +33,7 @@ struct State<'a> {
 }
 
 impl<'a> State<'a> {
-    /// Takes in a change. Returns `None` if it does not put the guarantee to the test.
+    /// Applies a commit. Returns `None` if it does not test the guarantee.
     fn apply(&mut self, commit: &'a Commit) -> Option<Result<(), String>> {
         let key = &*commit.key;
         let outlived = |left: Option<&&str>| left.map_or(Ok(()), |left| Err(format!("was removed before {left}")));
@@ -72,7 +72,7 @@ impl<'a> State<'a> {
     }
 }
 
-/// Returns the names that a definition serves, each with its sort. Names of different sorts do not collide.
+/// Returns the names that a definition serves, each with its category. Names of different categories do not collide.
 fn accepted_names(definition: &Value) -> BTreeSet<(&'static str, &str)> {
     let names = &definition["status"]["acceptedNames"];
     let resources = items(&names["shortNames"]).iter().chain([&names["plural"], &names["singular"]]);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_go_before_their_definition_and_their_namespace() {
+    fn objects_are_removed_before_their_definition_and_namespace() {
         with_a_boat().delete(BOAT).delete(BOATS).delete(MARINA).passes(check, Guarantee::C60, 4);
         with_a_boat().delete(BOATS).flags(check, "example.com was removed before /registry/sea.example.com/boats/");
         with_a_boat().delete(MARINA).flags(check, "marina was removed before /registry/sea.example.com/boats/");

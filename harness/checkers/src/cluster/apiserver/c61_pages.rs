@@ -5,7 +5,7 @@ use crate::cluster::facts::Timeline;
 use crate::findings::Findings;
 use record::{Exchanged, Guarantee, ListEnd, PagedList, Verdict};
 
-/// Compares each list that needed a continue token with the objects that the store had at the revision of its first page.
+/// Compares each list that needed a continue token with the objects in the store at the revision of its first page.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C61);
     for exchange in &world.record.cluster.exchanges {
@@ -48,7 +48,8 @@ mod tests {
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use record::ListPage;
 
-    /// Returns a history in which `a` is written at revision 2, and `b` at 3 and 4. Each page has its revision and one object.
+    /// Returns a history in which `a` is written at revision 2, and `b` at 3 and 4. Each page has its revision and one
+    /// object.
     fn lists(pages: &[(i64, &str, i64)], end: ListEnd) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         history.put("core/secrets/a", "{}").put("core/secrets/b", "{}").put("core/secrets/b", "{}");

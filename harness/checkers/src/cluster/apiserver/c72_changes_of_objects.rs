@@ -1,10 +1,10 @@
-//! C72: what users have written changes only when they write, and what only grows never goes back.
+//! C72: user-owned fields change only when users write them, and monotonic fields never decrease.
 //!
 //! A component that writes from a stale copy of an object breaks one of the two.
 
 use crate::cluster::documents::account_of_token;
 use crate::cluster::facts::{is_cordoned, taints};
-use crate::cluster::workload_facts::{is_foreign, is_going, is_spent, namespace_of, owners_of, users_name};
+use crate::cluster::workload_facts::{is_being_deleted, is_foreign, is_spent, namespace_of, owners_of, users_name};
 use crate::cluster::{Commit, Node, Object, Pod, World};
 use crate::findings::Findings;
 use api::ObjectMeta;
@@ -13,7 +13,7 @@ use record::{Answer, Guarantee, Verdict};
 /// Prefix of the labels and taints that users give to nodes.
 const USERS_PREFIX: &str = "example.com/";
 
-/// Resources whose objects go by themselves: by eviction, a time to live or a reclaim policy.
+/// Resources whose objects are deleted automatically: by eviction, a time to live or a reclaim policy.
 const SHORT_LIVED: [&str; 3] = ["pods", "jobs", "persistentvolumes"];
 
 /// Checks each update and removal of an object.
@@ -28,7 +28,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let (Some(old), Some(new)) = (commit.old.as_deref(), commit.new.as_deref()) else { continue };
         findings.tested(1);
         let is_edited = is_edited(&commit.key, old, new);
-        let wrong = if is_edited && !is_asked_for(world, commit) {
+        let wrong = if is_edited && !is_requested(world, commit) {
             Some("changed what only users write, and no user asked for that")
         } else if is_edited && old.node().is_none() && new.metadata().generation <= old.metadata().generation {
             Some("has a new spec, but no new generation")
@@ -42,8 +42,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns whether a user has created the removed object, it never had an owner, and nobody asked to delete it, its namespace or,
-/// for Endpoints, its Service. Custom objects go with their definition, and are left to C60. A token goes with its account.
+/// Returns whether the removed object was created by a user, never had an owner, and no deletion was requested for it,
+/// its namespace or, for Endpoints, its Service. Custom objects are deleted with their definition and are left to C60.
+/// A token is deleted with its account.
 fn is_removal_unwanted(world: &World<'_>, commit: &Commit) -> bool {
     let object = users_name(&commit.key);
     let Some((resource, name)) = object.split_once(' ') else { return false };
@@ -74,7 +75,7 @@ fn is_removal_unwanted(world: &World<'_>, commit: &Commit) -> bool {
     let Some(create) = writes().find(|it| it.what == "create" && it.object == object && it.outcome == created) else {
         return false;
     };
-    // The deletion of a predecessor excuses nothing.
+    // Ignore deletions of an earlier object with the same name.
     let mut deletions = writes().filter(|it| it.what == "delete" && it.invoked_ns <= commit.at_ns);
     !deletions.any(|it| (it.object == object && !is_spent(it, create.invoked_ns)) || causes.contains(&it.object))
 }
@@ -101,13 +102,13 @@ fn written_by_users(node: &Node) -> impl PartialEq {
     (is_cordoned(node), labels, taints.map(|taint| (&taint.key, &taint.effect)).collect::<Vec<_>>())
 }
 
-/// Returns whether a user's request was answered with this revision, or may have taken effect without an answer.
-fn is_asked_for(world: &World<'_>, commit: &Commit) -> bool {
+/// Returns whether a user's request returned this revision, or may have taken effect without a response.
+fn is_requested(world: &World<'_>, commit: &Commit) -> bool {
     let object = users_name(&commit.key);
     let mut writes =
         world.record.cluster.writes.iter().filter(|it| it.object == object && it.invoked_ns <= commit.at_ns);
     writes.any(|write| match write.outcome {
-        // If the client sent it twice, the answer to the second attempt may have a later revision.
+        // If the client sent it twice, the response to the second attempt may have a later revision.
         Answer::Ok { resource_version } => resource_version >= commit.revision,
         Answer::Refused { .. } => false,
         Answer::Unknown { .. } => true,
@@ -123,12 +124,12 @@ fn wrong_metadata(old: &ObjectMeta, new: &ObjectMeta) -> Option<&'static str> {
         Some("has another UID or time of creation")
     } else if new.generation < old.generation {
         Some("has a lower generation")
-    } else if is_going(old) && !is_going(new) {
+    } else if is_being_deleted(old) && !is_being_deleted(new) {
         Some("is no longer being deleted")
-    } else if is_going(old) && grace(new) > grace(old) {
+    } else if is_being_deleted(old) && grace(new) > grace(old) {
         Some("has a longer grace period")
     } else {
-        (is_going(old) && new.finalizers.iter().flatten().any(is_added))
+        (is_being_deleted(old) && new.finalizers.iter().flatten().any(is_added))
             .then_some("got a finalizer during its deletion")
     }
 }
@@ -181,7 +182,12 @@ mod tests {
 
     #[test]
     fn a_spec_changes_only_at_a_users_request_and_with_its_generation() {
-        let job = |generation: u32, suspend: bool| json!({"metadata": {"generation": generation}, "spec": {"suspend": suspend}});
+        let job = |generation: u32, suspend: bool| {
+            json!({
+                "metadata": {"generation": generation},
+                "spec": {"suspend": suspend},
+            })
+        };
         let asked = |generation| {
             let mut history = updated("batch/jobs", job(1, true), job(generation, false));
             history.asks("change", "jobs default/a");
@@ -194,13 +200,17 @@ mod tests {
 
     #[test]
     fn a_missing_grace_period_counts_as_zero() {
-        let deleted = |grace: Option<u32>| json!({"metadata": {"deletionTimestamp": "2025-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace}});
+        let deleted = |grace: Option<u32>| {
+            json!({
+                "metadata": {"deletionTimestamp": "2025-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace},
+            })
+        };
         updated("core/pods", deleted(None), deleted(Some(0))).passes(check, Guarantee::C72, 1);
         updated("core/pods", deleted(None), deleted(Some(1))).flags(check, "longer grace period");
     }
 
     #[test]
-    fn nothing_goes_back() {
+    fn monotonic_fields_never_decrease() {
         let deleted = json!({"metadata": {"deletionTimestamp": "2025-01-01T00:00:00Z"}});
         let restarted = |times: u32| json!({"status": {"containerStatuses": [{"name": "c", "restartCount": times}]}});
         let observed = |it: u32| json!({"metadata": {"generation": 2}, "status": {"observedGeneration": it}});
@@ -216,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_user_has_created_stays_until_somebody_deletes_it() {
+    fn user_objects_remain_until_deleted() {
         let removed = |deleted: &str| {
             let mut history = ClusterHistoryBuilder::new();
             history.asks("delete", "endpoints default/a");

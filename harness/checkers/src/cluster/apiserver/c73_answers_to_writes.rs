@@ -1,7 +1,7 @@
-//! C73: the answer to a write shows an object that is at least as new as the request.
+//! C73: the response to a write shows an object that is at least as new as the request.
 //!
-//! A server that decides by an old copy, without asking the store, acknowledges a write that never takes effect, or refuses
-//! one for an object that has come or gone since.
+//! A server that decides from a stale copy, without consulting the store, may acknowledge a write that never takes
+//! effect, or reject one for an object that has since been created or deleted.
 
 use crate::cluster::workload_facts::users_name;
 use crate::cluster::{Commit, World};
@@ -9,7 +9,7 @@ use crate::findings::Findings;
 use record::{Answer, Guarantee, UserWrite, Verdict};
 use std::collections::BTreeMap;
 
-/// Checks the answer to each write of a user against the last change of its object that was observed before the request.
+/// Checks the response to each user write against the last change of its object that was observed before the request.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C73);
     let mut changes: BTreeMap<String, Vec<&Commit>> = BTreeMap::new();
@@ -26,7 +26,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns `None` if the answer says nothing about the object.
+/// Returns `None` if the response has no information about the object.
 fn judge(write: &UserWrite, changes: &[&Commit]) -> Option<Result<(), String>> {
     let (before, after) = changes.split_at(changes.partition_point(|commit| commit.at_ns < write.invoked_ns));
     let mut during = after.iter().take_while(|commit| commit.since_ns <= write.completed_ns);
@@ -67,14 +67,14 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_may_not_show_what_was_replaced_before_the_request() {
+    fn response_must_not_show_a_superseded_version() {
         answered(7, 2).passes(check, Guarantee::C73, 1);
         answered(12, 3).passes(check, Guarantee::C73, 1);
         answered(12, 2).flags(check, "answered with revision 2, but 3 had replaced that");
     }
 
     #[test]
-    fn a_refusal_is_right_about_whether_the_object_exists() {
+    fn errors_must_match_whether_the_object_exists() {
         let refused = |at_s, object, code, reason: &str| {
             let mut history = ClusterHistoryBuilder::new();
             history.at(5).object("core/pods", "a", None, json!({})).at(10).delete("core/pods/default/a");

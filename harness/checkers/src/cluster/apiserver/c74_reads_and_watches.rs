@@ -1,6 +1,7 @@
-//! C74: gets, lists and watches of the API show the history of the store, whatever they select and whichever server answers.
+//! C74: gets, lists and watches of the API show the history of the store, for any selector and on any server.
 //!
-//! Informers forgive a duplicate, a wrong type of event and most gaps, so C8 sees few such errors. Other clients do not.
+//! Informers tolerate duplicates, wrong event types and most gaps, so C8 detects few such errors. Other clients are
+//! less tolerant.
 
 use crate::cluster::facts::{SECOND_NS, pod_node, pod_phase};
 use crate::cluster::{Commit, Object, World};
@@ -11,11 +12,12 @@ use record::{
     Strike, Verdict,
 };
 
-/// Longest time for which a server sends bookmarks while it withholds a change: longer than it takes to miss its leader.
+/// Maximum time for which a server may send bookmarks while it withholds a change. Longer than it takes to detect the
+/// loss of its leader.
 const STALE_NS: Ns = 6 * SECOND_NS;
 
-/// Checks that each read shows one revision that is new enough, and that each watch has every change of its selection once and
-/// in order, up to its last event or bookmark.
+/// Checks that each read shows one revision that is new enough, and that each watch has every change of its selection
+/// once and in order, up to its last event or bookmark.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C74);
     for exchange in &world.record.cluster.exchanges {
@@ -73,7 +75,8 @@ fn judge_watch(world: &World<'_>, watch: &ApiWatch) -> Result<(), String> {
     watch.bookmarks.iter().try_for_each(|bookmark| judge_bookmark(world, &watch.selection, bookmark))
 }
 
-/// Checks that a watch that has fallen behind does not pretend to be alive. Its client would never go elsewhere.
+/// Checks that a watch that has fallen behind stops sending bookmarks. Otherwise its client would never reconnect
+/// elsewhere.
 fn judge_bookmark(world: &World<'_>, selection: &Selection, bookmark: &record::Bookmark) -> Result<(), String> {
     let Some(next) = changes(world, selection, bookmark.revision).next() else { return Ok(()) };
     let stored_ns = world.commits[world.commits.partition_point(|commit| commit.revision < next.revision)].at_ns;
@@ -89,7 +92,7 @@ fn judge_bookmark(world: &World<'_>, selection: &Selection, bookmark: &record::B
     ))
 }
 
-/// Returns whether a fault may delay a watch without its server knowing at that time.
+/// Returns whether a fault may delay a watch at this time without its server noticing.
 fn may_delay(world: &World<'_>, strike: &Strike, at_ns: Ns) -> bool {
     let mut faults = world.record.schedule.faults.iter().filter(|fault| fault.id == strike.fault);
     let is_noticed = at_ns < strike.until_ns
@@ -135,7 +138,8 @@ mod tests {
     use record::ListPage;
     use serde_json::json;
 
-    /// Returns a history in which a pod is red at revisions 2 and 3, and green at 4. Revision `n` is seen after `n` seconds.
+    /// Returns a history in which a pod is red at revisions 2 and 3, and green at 4. Revision `n` is seen after `n`
+    /// seconds.
     fn history(content: impl FnOnce(Selection) -> Exchanged) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         for (at_s, colour) in (2..).zip(["red", "red", "green"]) {

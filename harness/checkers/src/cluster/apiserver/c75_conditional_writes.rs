@@ -1,11 +1,12 @@
-//! C75: an update or deletion with a precondition applies only to the object that it names, and no write undoes a concurrent patch.
+//! C75: an update or deletion with a precondition applies only to the object that it names, and no write undoes a
+//! concurrent patch.
 
 use crate::cluster::{Object, World};
 use crate::findings::Findings;
 use record::{BASED_ON, COUNTERS, Exchanged, Guarantee, STAMP, Verdict};
 
-/// Checks each change of the ConfigMaps that conditional writers share. Updates carry their precondition in an annotation, and
-/// deletions are announced.
+/// Checks each change of the ConfigMaps that conditional writers share. Updates carry their precondition in an
+/// annotation, and deletions are recorded in advance.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C75);
     for (key, history) in world.timeline.below(&format!("/registry/core/configmaps/{COUNTERS}/")) {

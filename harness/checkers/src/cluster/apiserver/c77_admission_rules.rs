@@ -8,8 +8,9 @@ use crate::cluster::workload_facts::{NAMESPACES, users_name};
 use crate::findings::Findings;
 use record::{AdmissionRule, Answer, ENFORCE_LABEL, GUARDED, Guarantee, Verdict};
 
-/// Checks the pods of [`record::Habit::AdmissionRules`]. The rule that a pod breaks is not in force at the revision of its
-/// creation, and was in force at some time during each request that is refused as forbidden.
+/// Checks the pods of [`record::Habit::AdmissionRules`]. The rule that a pod breaks must not be in force at the
+/// revision of its creation, and must have been in force at some time during each request that is rejected as
+/// forbidden.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C77);
     let timeline = &world.timeline;
@@ -79,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lifted_rule_refuses_nothing() {
+    fn removed_rule_rejects_nothing() {
         let forbidden = || Answer::Refused { code: 403, reason: "Forbidden".to_owned() };
         let mut history = stores(&[RANGE]);
         history.at(10).asks("create", "pods guarded/oversized").outcome = forbidden();

@@ -1,6 +1,6 @@
-//! The waits that a cloud adds to other guarantees, since its machines come and go after the faults too.
+//! Delays that a cloud adds to other guarantees, since machines are launched and terminated after the faults too.
 //!
-//! Each such wait has a bound of its own in C94 or C95. Without a cloud, nothing is excused.
+//! Each such delay has its own bound in C94 or C95. Without a cloud, none applies.
 
 use crate::cluster::excerpts::CLAIMS;
 use crate::cluster::facts::{NODES, is_active, pod_node, taints};
@@ -9,7 +9,7 @@ use api::ObjectMeta;
 use faults::Ns;
 
 impl World<'_> {
-    /// Returns true if an active pod has to leave its node, because a cloud drains it or has turned it off.
+    /// Returns true if an active pod has to leave its node, because the node is being drained or was shut down.
     pub(crate) fn is_displaced(&self, pod: &Pod, at_ns: Ns) -> bool {
         let Some(node) = self.node_of(pod).filter(|_| self.record.cluster.cloud.is_some() && is_active(pod)) else {
             return false;
@@ -38,7 +38,7 @@ pub(super) fn is_draining(node: &Node) -> bool {
     taints(node).iter().any(|taint| taint.key == "seaworthy.dev/draining")
 }
 
-/// Returns true if an object waits for a cloud's resources to go.
+/// Returns true if an object waits for the deletion of cloud resources.
 pub(crate) fn has_cloud_finalizer(metadata: &ObjectMeta) -> bool {
     let mut finalizers = metadata.finalizers.iter().flatten();
     finalizers.any(|it| it.starts_with("ebs.seaworthy.dev/") || it == "seaworthy.dev/load-balancer")

@@ -11,7 +11,7 @@ use record::{CLOUD_NS, CONVERGE_NS, CloudHistory, CloudKind, ELASTIC_LABEL, Volu
 /// Longest time from the decision to terminate an unready node until the request arrives.
 pub(super) const LATE_NS: Ns = 30 * SECOND_NS;
 
-/// C93: a Node is deleted or declared out of service only after its instance has ended.
+/// C93: a Node is deleted or declared out of service only after its instance has terminated.
 pub(crate) fn living_nodes_stay(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for (id, instance) in of_kind(cloud, CloudKind::Instance) {
         let removal = world.timeline.history(&format!("{NODES}{}", instance.owner)).iter().find(|commit| {
@@ -28,9 +28,9 @@ pub(crate) fn living_nodes_stay(world: &World<'_>, cloud: &CloudHistory, finding
     }
 }
 
-/// C94: each pod really runs, with its volume, within the bound.
+/// C94: each pod actually runs, with its volume, within the bound.
 pub(crate) fn pods_run(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
-    for (life, runs) in elastic(world) {
+    for (life, runs) in elastic_pods(world) {
         let withdrawn_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
         let since_ns = life.born().at_ns.max(world.quiet_ns);
         let run = runs.iter().find(|run| run.until_ns > since_ns);
@@ -88,11 +88,11 @@ pub(crate) fn idle_nodes_go(world: &World<'_>, cloud: &CloudHistory, findings: &
 /// C96: the cluster terminates a ready node only when no pod runs there.
 pub(crate) fn drains_come_first(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for &(at_ns, node) in &cloud.terminations {
-        // After a spot notice, the group lets the machine run for as long as the cloud does.
+        // After a spot notice, the group leaves the machine running until the cloud reclaims it.
         if was_ready(world, node, at_ns, LATE_NS) && cloud.noticed.get(&node).is_none_or(|since_ns| *since_ns > at_ns) {
             findings.tested(1);
             let is_hit = |run: &Run<'_>| run.container.node == node && (run.from_ns..run.until_ns).contains(&at_ns);
-            for (life, _) in elastic(world).filter(|(_, runs)| runs.iter().any(is_hit)) {
+            for (life, _) in elastic_pods(world).filter(|(_, runs)| runs.iter().any(is_hit)) {
                 findings.violated(at_ns, format!("{} was terminated while {} ran there", node_name(node), life.key));
             }
         }
@@ -106,7 +106,7 @@ pub(super) fn was_ready(world: &World<'_>, node: u32, at_ns: Ns, before_ns: Ns) 
     is_ready(at_ns) && is_ready(at_ns.saturating_sub(before_ns))
 }
 
-fn elastic<'b, 'a>(world: &'b World<'a>) -> impl Iterator<Item = (&'b PodLife<'a>, &'b [Run<'a>])> {
+fn elastic_pods<'b, 'a>(world: &'b World<'a>) -> impl Iterator<Item = (&'b PodLife<'a>, &'b [Run<'a>])> {
     let has_label =
         |life: &&PodLife<'_>| life.born().pod.metadata.labels.iter().any(|it| it.contains_key(ELASTIC_LABEL));
     world.lives.iter().filter(has_label).map(|life| (life, instances(&world.runs, life.uid, "main")))

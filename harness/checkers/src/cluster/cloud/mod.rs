@@ -1,4 +1,4 @@
-//! C90 to C98: compares the cloud's own ledger with the store's history and with the containers that really ran.
+//! C90 to C98: compares the cloud's own records with the store's history and with the containers that actually ran.
 
 pub(crate) mod excuses;
 pub(crate) mod machines;
@@ -25,7 +25,7 @@ fn of_kind(cloud: &CloudHistory, kind: CloudKind) -> impl Iterator<Item = (&Stri
 }
 
 impl World<'_> {
-    /// Returns the time without faults and users between an instant and the trial's end.
+    /// Returns the time without faults or user writes between `at_ns` and the end of the trial.
     fn calm_since(&self, at_ns: Ns) -> Ns {
         self.record.ended_ns.saturating_sub(at_ns.max(self.quiet_ns))
     }

@@ -36,11 +36,11 @@ pub(crate) fn upgrades_end(world: &World<'_>, cloud: &CloudHistory, findings: &m
     findings.violated(world.record.ended_ns, text);
 }
 
-/// Returns true if the quota is used up, and no outdated node can go first and leave its vCPUs to its successor.
+/// Returns true if the quota is used up, and no outdated node can be removed first to free vCPUs for its replacement.
 fn lacks_room(world: &World<'_>, cloud: &CloudHistory) -> bool {
     let living = world.lives.iter().filter(|life| life.gone.is_none()).map(|life| life.last().pod);
     let pods: Vec<&Pod> = living.filter(|pod| is_active(pod)).collect();
-    // A budget lets only one pod of an owner wait.
+    // A disruption budget allows only one pending pod per owner.
     let has_two_of_a_kind = |node: &u32| {
         let mut owners = BTreeSet::new();
         pods.iter().filter(|pod| pod_node(pod) == node_name(*node)).any(|pod| !owners.insert(controller_uid(pod)))
@@ -51,7 +51,8 @@ fn lacks_room(world: &World<'_>, cloud: &CloudHistory) -> bool {
             || cloud.outdated.iter().all(has_two_of_a_kind))
 }
 
-/// C98: no load balancer sends to a ready node at its planned end, nor that of its group long after a spot notice.
+/// C98: no load balancer sends traffic to a ready node at its planned termination, and its group's load balancer stops
+/// soon after a spot notice.
 pub(crate) fn connections_are_kept(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     findings.tested(cloud.terminations.len() as u64);
     for LostConnections { at_ns, node, sender } in &cloud.lost_connections {

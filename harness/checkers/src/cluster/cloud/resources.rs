@@ -3,7 +3,7 @@
 use super::of_kind;
 use crate::cluster::excerpts::{CLAIMS, Spec, VOLUMES};
 use crate::cluster::facts::{NODES, node_number, taints};
-use crate::cluster::workload_facts::is_going;
+use crate::cluster::workload_facts::is_being_deleted;
 use crate::cluster::{Commit, Object, Service, World};
 use crate::findings::Findings;
 use api::core::v1::ServiceSpec;
@@ -50,13 +50,13 @@ pub(crate) fn volumes_are_unique(_: &World<'_>, cloud: &CloudHistory, findings: 
     }
 }
 
-/// C91: in the end, each resource has an object that needs it.
+/// C91: at the end of the trial, each resource has an object that needs it.
 pub(crate) fn nothing_leaks(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     let mut needed = BTreeMap::new();
     for (_, claim) in world.final_objects(CLAIMS).filter(|(_, it)| it.metadata().deletion_timestamp.is_none()) {
         needed.insert((CloudKind::Volume, claim.metadata().uid.as_ref()), 1);
     }
-    for (_, service, spec) in balanced(world) {
+    for (_, service, spec) in load_balanced_services(world) {
         let ports = spec.ports.iter().flatten().count();
         let parts = [(CloudKind::Balancer, 1), (CloudKind::SecurityGroup, 1), (CloudKind::TargetGroup, ports)];
         needed.extend(parts.map(|(kind, count)| ((kind, service.metadata.uid.as_ref()), count)));
@@ -84,7 +84,7 @@ pub(crate) fn strangers_are_spared(_: &World<'_>, cloud: &CloudHistory, findings
     }
 }
 
-/// C95: the host name of a Service leads from its sources and ports to the nodes.
+/// C95: the load balancer of a Service forwards its source ranges and ports to the nodes.
 pub(crate) fn balancers_match(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     let ended_ns = world.record.ended_ns;
     let is_untainted = |key: &str, at_ns| {
@@ -100,7 +100,7 @@ pub(crate) fn balancers_match(world: &World<'_>, cloud: &CloudHistory, findings:
         history.iter().all(|commit| is_untainted(key, commit.at_ns.max(since_ns))) && is_untainted(key, since_ns)
     });
     let steady: BTreeSet<u32> = steady.filter_map(|(key, _)| node_number(key.strip_prefix(NODES)?)).collect();
-    for (key, service, spec) in balanced(world).filter(|_| world.cloud_has_settled()) {
+    for (key, service, spec) in load_balanced_services(world).filter(|_| world.cloud_has_settled()) {
         let mut annotations = service.metadata.annotations.iter().flatten();
         let internal = annotations.any(|(key, _)| key.ends_with("-internal"));
         let preserves_clients = !internal && spec.external_traffic_policy.as_deref() == Some("Local");
@@ -115,7 +115,7 @@ pub(crate) fn balancers_match(world: &World<'_>, cloud: &CloudHistory, findings:
         let ports = wanted.listeners.len();
         let quota = cloud.max_targets.filter(|quota| nodes * ports >= *quota);
         for (_, targets) in found.iter_mut().flat_map(|balancer| balancer.listeners.values_mut()) {
-            // At the quota, half of its share will do for a port. New targets wait until old ones are gone.
+            // At the quota, a port needs only half of its share. New targets wait until old ones are gone.
             if quota.is_some_and(|quota| 2 * targets.len() * ports >= quota || nodes > steady.len()) {
                 targets.clone_from(&steady);
             }
@@ -148,9 +148,9 @@ pub(crate) fn claims_match(world: &World<'_>, cloud: &CloudHistory, findings: &m
     }
 }
 
-/// C95: no finalizer keeps a Service, claim, volume or attachment.
+/// C95: no Service, claim, volume or attachment is stuck on a finalizer.
 pub(crate) fn deletions_end(world: &World<'_>, _: &CloudHistory, findings: &mut Findings) {
-    let is_deleted = |commit: &&&Commit| commit.new.as_deref().is_some_and(|it| is_going(it.metadata()));
+    let is_deleted = |commit: &&&Commit| commit.new.as_deref().is_some_and(|it| is_being_deleted(it.metadata()));
     for (key, history) in [SERVICES, CLAIMS, VOLUMES, ATTACHMENTS].into_iter().flat_map(|it| world.timeline.below(it)) {
         let deletion = history.iter().rev().take_while(is_deleted).last();
         if deletion.is_some_and(|it| world.calm_since(it.at_ns) > 2 * CONVERGE_NS) && world.cloud_has_settled() {
@@ -159,8 +159,8 @@ pub(crate) fn deletions_end(world: &World<'_>, _: &CloudHistory, findings: &mut 
     }
 }
 
-/// Returns the Services that want a load balancer in the end.
-fn balanced<'b>(world: &'b World<'_>) -> impl Iterator<Item = (&'b str, &'b Service, &'b ServiceSpec)> {
+/// Returns the Services that need a load balancer at the end of the trial.
+fn load_balanced_services<'b>(world: &'b World<'_>) -> impl Iterator<Item = (&'b str, &'b Service, &'b ServiceSpec)> {
     world.final_objects(SERVICES).filter_map(|(key, object)| {
         let Object::Service(service) = object else { return None };
         let spec = service.spec.as_deref().filter(|spec| spec.type_.as_deref() == Some("LoadBalancer"))?;

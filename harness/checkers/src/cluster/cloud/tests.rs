@@ -77,7 +77,7 @@ fn lost_leaked_and_wrong_resources_are_flagged() {
 }
 
 #[test]
-fn machines_that_go_too_early_or_too_late_are_flagged() {
+fn early_and_late_machine_removals_are_flagged() {
     flags("C91: n1 has had no pod", |history, _| _ = history.delete("core/pods/default/a"));
     flags("C93: n1 was taken out of service", |history, _| _ = history.delete("core/nodes/n1"));
     flags("C94: /registry/core/pods/default/a did not run", |history, _| _ = history.exits(0, "a", "main", "1", 0));
@@ -86,7 +86,7 @@ fn machines_that_go_too_early_or_too_late_are_flagged() {
 }
 
 #[test]
-fn a_silent_suspension_and_an_upgrade_that_stands_still_are_flagged() {
+fn unreported_suspension_and_stalled_upgrade_are_flagged() {
     flags("C94: the group z1 is suspended", |_, cloud| cloud.suspended = ["z1".to_owned()].into());
     let waits = |cloud: &mut CloudHistory, is_undersized: bool, is_told: bool| {
         (cloud.outdated, cloud.quota_refusals) = ([0].into(), vec![seconds(590)]);

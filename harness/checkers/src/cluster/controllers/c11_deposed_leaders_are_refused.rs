@@ -33,9 +33,9 @@ fn leases(world: &World<'_>, findings: &mut Findings) {
     let mut holders: BTreeMap<(&str, i32), &str> = BTreeMap::new();
     for commit in world.commits.iter().filter(|commit| commit.key.starts_with(LEASES)) {
         let Some(Object::Lease(new)) = commit.new.as_deref() else { continue };
-        let (uid, now) = (new.metadata.uid.as_deref().unwrap_or_default(), holding(new));
+        let (uid, now) = (new.metadata.uid.as_deref().unwrap_or_default(), holder_and_epoch(new));
         if let Some(Object::Lease(old)) = commit.old.as_deref().filter(|old| old.uid() == uid) {
-            let before = holding(old);
+            let before = holder_and_epoch(old);
             findings.tested(u64::from(before != now));
             if now.1 < before.1 {
                 let text = format!(
@@ -61,7 +61,7 @@ fn leases(world: &World<'_>, findings: &mut Findings) {
 }
 
 /// Returns the holder and epoch of a Lease.
-fn holding(lease: &Lease) -> (&str, i32) {
+fn holder_and_epoch(lease: &Lease) -> (&str, i32) {
     let Some(spec) = &lease.spec else { return ("", 0) };
     (spec.holder_identity.as_deref().unwrap_or_default(), spec.lease_transitions.unwrap_or_default())
 }
@@ -122,7 +122,10 @@ fn election_revision(world: &World<'_>, audit: &Audit, component: &str) -> Optio
         let ClusterEvent::Elected { at_ns, member, lease, epoch, leads: true } = sight else { return None };
         (*at_ns <= audit.at_ns && *member == audit.member && lease.ends_with(component)).then_some(*epoch)
     })?;
-    let has_epoch = |commit: &&&Commit| matches!(commit.new.as_deref(), Some(Object::Lease(it)) if i64::from(holding(it).1) == epoch);
+    let has_epoch = |commit: &&&Commit| {
+        matches!(commit.new.as_deref(), Some(Object::Lease(it))
+            if i64::from(holder_and_epoch(it).1) == epoch)
+    };
     Some(world.timeline.history(&format!("{LEASES}{component}")).iter().find(has_epoch)?.revision)
 }
 
@@ -160,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn epochs_that_rise_pass() {
+    fn increasing_epochs_pass() {
         // Two changes of the holder, two elections, two changes of the fence.
         history().passes(check, Guarantee::C11, 6);
     }
@@ -178,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leases_of_nodes_are_nobodys_epochs() {
+    fn node_leases_are_ignored() {
         let mut history = ClusterHistoryBuilder::new();
         for holder in ["n1", "n2"] {
             let json = format!(r#"{{"metadata":{{"uid":"u"}},"spec":{{"holderIdentity":"{holder}"}}}}"#);
@@ -188,14 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_changes_hands_within_an_epoch_is_flagged() {
+    fn holder_change_within_an_epoch_is_flagged() {
         let mut history = history();
         lease(&mut history, "s3", 1);
         history.flags(check, "was acquired by \"s3\" at revision 8 in epoch 1, which belongs to \"s2\"");
     }
 
     #[test]
-    fn a_lease_whose_epoch_falls_is_flagged() {
+    fn decreasing_epoch_is_flagged() {
         let mut history = history();
         lease(&mut history, "s3", 0);
         history.flags(check, "went back from epoch 1 to 0 at revision 8");
@@ -210,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_that_falls_or_is_none_is_flagged() {
+    fn decreasing_or_invalid_fence_is_flagged() {
         let mut fallen = history();
         fence(&mut fallen, "0");
         fallen.flags(

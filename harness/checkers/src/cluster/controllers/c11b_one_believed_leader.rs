@@ -1,5 +1,5 @@
-//! C11b: the intervals in which processes believe that they lead never overlap if clock rates are within 10 % and the
-//! first leader's server is in touch with the store's, and a process that lost its leadership starts no writes.
+//! C11b: the intervals in which processes consider themselves leader never overlap, if clock rates are within 10 % and
+//! the first leader's server can reach the store's leader. A process that lost its leadership starts no writes.
 
 use crate::cluster::World;
 use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS};
@@ -9,50 +9,56 @@ use record::{ClusterEvent, Guarantee, Strike, Verdict};
 use std::collections::BTreeMap;
 
 /// Controller name of the scheduler's writes.
-const OF_SCHEDULER: &str = "scheduler";
+const SCHEDULER_CONTROLLER: &str = "scheduler";
 
 /// Largest deviation of a clock's rate, in thousandths.
-const RATES_PERMILLE: u32 = 100;
+const MAX_DRIFT_PERMILLE: u32 = 100;
 
-/// Time in which tasks of a former leader may take a last step before they stop. The step has no effect, because only a
-/// process that believes to lead sends anything. On a busy machine, the record's slack is added.
+/// Time in which tasks of a former leader may take a last step before they stop. The step has no effect, because a
+/// process sends requests only while it considers itself leader. On a busy machine, the record's slack is added.
 const LAST_STEP_NS: Ns = 10_000_000;
 
-/// Longest belief after the last renewal: 10 s, on a clock that is 10 % slow.
-const BELIEF_NS: Ns = 11_200_000_000;
+/// Maximum time for which a process considers itself leader after its last renewal: 10 s on a clock that is 10 % slow.
+const MAX_LEADERSHIP_NS: Ns = 11_200_000_000;
 
-/// Time after which a past fault no longer affects a belief. An election takes a quarter of it.
-const AFTERMATH_NS: Ns = 60 * SECOND_NS;
+/// Time after which a past fault no longer affects leadership. An election takes a quarter of it.
+const FAULT_RECOVERY_NS: Ns = 60 * SECOND_NS;
 
-/// Checks for each Lease that each belief starts after all others have ended, and that a member only starts writes of a
-/// controller while it believes that it leads the controller's group.
+/// Checks for each Lease that each leadership starts after all others have ended, and that a member only starts writes
+/// of a controller while it considers itself leader of the controller's group.
 ///
-/// Overlaps are excused if one of the members could not know better: up to a minute before the overlap its clock ran
-/// too fast or too slow, stood still or jumped, its process was paused, or its election hung. A paused process does not
-/// act on its belief, and the writes that it sent before are refused by then, which C11 checks. If an election hangs,
-/// the belief still expires and nothing more is sent, but the process cannot report it.
+/// An overlap is allowed if, up to a minute before it, one of the members had a clock that ran too fast or too slow,
+/// froze or jumped, or if its process was paused or its election hung. A paused process does not act as leader, and the
+/// writes that it sent before are rejected by then, which C11 checks. If an election hangs, the leadership still
+/// expires and nothing more is sent, but the process cannot report that.
 ///
-/// The Leases of the controllers and the scheduler are fenced, and so may also be taken from a server that has fallen silent.
-/// Its belief still has to end by itself.
+/// The Leases of the controllers and the scheduler are fenced, and so may also be taken from an unresponsive server.
+/// Its leadership must still expire locally.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C11B);
-    for (lease, beliefs) in beliefs(world) {
-        // The belief so far that ends last.
-        let mut longest: Option<&Belief> = None;
-        for belief in &beliefs {
+    for (lease, leaderships) in leaderships(world) {
+        // The leadership so far that ends last.
+        let mut longest: Option<&Leadership> = None;
+        for belief in &leaderships {
             if let Some(before) = longest {
                 let overlap_ns = before.until_ns.saturating_sub(belief.from_ns);
                 let is_taken_over = [CONTROLLERS, SCHEDULER].contains(&lease)
-                    && overlap_ns <= BELIEF_NS
+                    && overlap_ns <= MAX_LEADERSHIP_NS
                     && may_be_silent(world, belief.from_ns);
                 let excused = is_taken_over
                     || [before.member, belief.member].iter().any(|member| {
-                        misled(world, *member, belief.from_ns.saturating_sub(AFTERMATH_NS), belief.from_ns)
+                        has_timing_fault(
+                            world,
+                            *member,
+                            belief.from_ns.saturating_sub(FAULT_RECOVERY_NS),
+                            belief.from_ns,
+                        )
                     });
                 findings.tested(u64::from(!excused || overlap_ns == 0));
                 if overlap_ns > 0 && !excused {
                     let text = format!(
-                        "member {} became leader of {lease} in epoch {}, while member {} led it in epoch {} for another {} ms",
+                        "member {} became leader of {lease} in epoch {}, while member {} led it in epoch {} for \
+                         another {} ms",
                         belief.member,
                         belief.epoch,
                         before.member,
@@ -71,8 +77,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that leaders start all writes. Beliefs and writes are observed exactly and in order, so clocks do not matter
-/// here.
+/// Checks that only leaders start writes. Leadership and writes are observed exactly and in order, so clocks do not
+/// matter here.
 fn effects(world: &World<'_>, findings: &mut Findings) {
     // End of each member's leadership, by Lease.
     let mut leads: BTreeMap<(u32, &str), Ns> = BTreeMap::new();
@@ -84,7 +90,7 @@ fn effects(world: &World<'_>, findings: &mut Findings) {
             }
             ClusterEvent::Effect { at_ns, member, controller, key } => {
                 let lease = match controller.as_str() {
-                    OF_SCHEDULER => SCHEDULER,
+                    SCHEDULER_CONTROLLER => SCHEDULER,
                     name if name.starts_with("cloud-") => "kube-system/seaworthy-cloud-controllers",
                     _ => CONTROLLERS,
                 };
@@ -106,40 +112,40 @@ fn effects(world: &World<'_>, findings: &mut Findings) {
     }
 }
 
-/// An interval in which a process believed that it led.
-struct Belief {
+/// An interval in which a process considered itself leader.
+struct Leadership {
     member: u32,
     epoch: i64,
     from_ns: Ns,
     until_ns: Ns,
 }
 
-/// Returns all beliefs by Lease, in order of their start.
-fn beliefs<'a>(world: &World<'a>) -> BTreeMap<&'a str, Vec<Belief>> {
-    let mut beliefs: BTreeMap<&str, Vec<Belief>> = BTreeMap::new();
+/// Returns all leaderships by Lease, in order of their start.
+fn leaderships<'a>(world: &World<'a>) -> BTreeMap<&'a str, Vec<Leadership>> {
+    let mut leaderships: BTreeMap<&str, Vec<Leadership>> = BTreeMap::new();
     for sight in &world.record.cluster.sights {
         let ClusterEvent::Elected { at_ns, member, lease, epoch, leads } = sight else { continue };
-        let of_lease = beliefs.entry(lease).or_default();
+        let of_lease = leaderships.entry(lease).or_default();
         if *leads {
             let (from_ns, until_ns) = (*at_ns, Ns::MAX);
-            of_lease.push(Belief { member: *member, epoch: *epoch, from_ns, until_ns });
+            of_lease.push(Leadership { member: *member, epoch: *epoch, from_ns, until_ns });
         } else {
-            let same = |belief: &&mut Belief| (belief.member, belief.epoch) == (*member, *epoch);
+            let same = |belief: &&mut Leadership| (belief.member, belief.epoch) == (*member, *epoch);
             if let Some(belief) = of_lease.iter_mut().rev().find(same) {
                 belief.until_ns = *at_ns;
             }
         }
     }
-    for of_lease in beliefs.values_mut() {
+    for of_lease in leaderships.values_mut() {
         of_lease.iter_mut().for_each(|belief| belief.until_ns = belief.until_ns.min(world.record.ended_ns));
         of_lease.sort_by_key(|belief| (belief.from_ns, belief.epoch, belief.member));
     }
-    beliefs
+    leaderships
 }
 
-/// Returns whether a fault may have kept the store's leader from hearing a member. C111 says which faults must not.
+/// Returns whether a fault may have disconnected a member from the store's leader. C111 lists the faults that must not.
 fn may_be_silent(world: &World<'_>, at_ns: Ns) -> bool {
-    world.strikes_between(at_ns.saturating_sub(AFTERMATH_NS), at_ns).any(|strike| {
+    world.strikes_between(at_ns.saturating_sub(FAULT_RECOVERY_NS), at_ns).any(|strike| {
         let is_on_the_way = matches!(strike.kind.row().scope, Scope::Link | Scope::Disk | Scope::Host);
         let of_store = matches!(
             world.action(strike),
@@ -152,13 +158,13 @@ fn may_be_silent(world: &World<'_>, at_ns: Ns) -> bool {
     })
 }
 
-/// Returns whether a fault kept a member from knowing better in this interval.
-fn misled(world: &World<'_>, member: u32, from_ns: Ns, until_ns: Ns) -> bool {
+/// Returns whether a fault kept a member from noticing its loss of leadership in this interval.
+fn has_timing_fault(world: &World<'_>, member: u32, from_ns: Ns, until_ns: Ns) -> bool {
     let misleads = |strike: &Strike| match strike.kind {
         Kind::Pause | Kind::ClockFreeze | Kind::ClockJump => true,
         Kind::ClockDrift | Kind::ComponentHang | Kind::Election | Kind::Scheduler | Kind::Frozen => {
             match world.action(strike) {
-                Some(FaultAction::ClockDrift { permille, .. }) => permille.abs_diff(1000) > RATES_PERMILLE,
+                Some(FaultAction::ClockDrift { permille, .. }) => permille.abs_diff(1000) > MAX_DRIFT_PERMILLE,
                 Some(FaultAction::Hang { component, .. }) => {
                     matches!(component, Component::Election | Component::Scheduler)
                 }
@@ -189,7 +195,7 @@ mod tests {
         history
     }
 
-    /// Member 2 believes that it leads while member 0 still does.
+    /// Member 2 considers itself leader while member 0 still does.
     fn overlap() -> ClusterHistoryBuilder {
         let mut history = history();
         history.at(50).elected(2, LEASE, 3, true).at(52).elected(0, LEASE, 2, false);
@@ -197,20 +203,21 @@ mod tests {
     }
 
     #[test]
-    fn one_after_the_other_passes() {
+    fn consecutive_leaders_pass() {
         history().passes(check, Guarantee::C11B, 2);
     }
 
     #[test]
-    fn two_at_once_are_flagged() {
+    fn concurrent_leaders_are_flagged() {
         overlap().flags(
             check,
-            "member 2 became leader of kube-system/kube-scheduler in epoch 3, while member 0 led it in epoch 2 for another 2000 ms",
+            "member 2 became leader of kube-system/kube-scheduler in epoch 3, while member 0 led it in epoch 2 for \
+             another 2000 ms",
         );
     }
 
     #[test]
-    fn a_belief_that_spans_several_others_is_flagged() {
+    fn leadership_that_spans_several_others_is_flagged() {
         let mut history = history();
         history.at(50).elected(2, LEASE, 3, true).at(51).elected(2, LEASE, 3, false).at(55).elected(1, LEASE, 4, true);
         history.flags(check, "member 1 became leader of kube-system/kube-scheduler in epoch 4, while member 0");
@@ -227,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn each_writes_for_the_group_that_it_leads() {
+    fn writes_by_the_groups_leader_pass() {
         let mut history = history();
         effect(&mut history, 0, "scheduler");
         effect(&mut history, 1, "replicaset-controller");
@@ -239,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_leads_another_group_or_none_writes_nothing() {
+    fn writes_by_non_leaders_are_flagged() {
         for (member, controller, lease) in [
             // Ten seconds after its leadership ended.
             (1, "scheduler", "kube-system/kube-scheduler"),
@@ -265,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_paused_or_frozen_is_not_judged() {
+    fn paused_or_frozen_members_are_not_judged() {
         for kind in [Kind::Pause, Kind::ClockFreeze, Kind::ClockJump] {
             let mut history = overlap();
             history.strike(kind, 45, 52).members = vec![0];
@@ -289,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_that_hangs_cannot_say_that_it_is_over() {
+    fn hung_election_excuses_an_overlap() {
         for (component, excused) in [(Component::Election, true), (Component::Informers, false)] {
             let what = FaultAction::Hang { target: Target::Member(0), component };
             judge(Kind::ComponentHang, 0, 52, what, excused);
@@ -312,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_drifts_within_bounds_excuses_nobody() {
+    fn drift_within_bounds_does_not_excuse_an_overlap() {
         for (permille, excused) in [(1_100, false), (1_101, true), (700, true)] {
             let what = FaultAction::ClockDrift { target: Target::Member(2), permille };
             judge(Kind::ClockDrift, 2, 48, what, excused);

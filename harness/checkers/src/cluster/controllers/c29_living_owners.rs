@@ -1,8 +1,8 @@
-//! C29: garbage collection never deletes an object with a living owner, or one that its owner had to leave behind.
+//! C29: garbage collection never deletes an object with a live owner, or one that its owner had to orphan.
 
 use crate::cluster::facts::{SECOND_NS, Timeline};
 use crate::cluster::workload_facts::{
-    ORPHAN, has_finalizer, is_going, key_of, living_owner, owner_key, owners_of, uid_of, users_name,
+    ORPHAN, has_finalizer, is_being_deleted, key_of, living_owner, owner_key, owners_of, uid_of, users_name,
 };
 use crate::cluster::{Commit, Object, World};
 use crate::findings::Findings;
@@ -19,16 +19,19 @@ const COLLECTOR: &str = "garbage-collector-controller";
 const EFFECT_NS: Ns = 5 * SECOND_NS;
 
 /// Checks each deletion (a removal, or a mark for deletion) soon after the collector started to write the object: none
-/// of the object's owners may be alive at the deletion and shortly after it. It does not matter when exactly the collector
-/// looked, because an owner that is missing never comes back. "Shortly after" means the last revision that was seen
-/// together with the deletion. The collector may have started only then, after somebody else, such as the owner's
-/// controller, had deleted the object. By then, an owner that waited for its dependents may wait only for its containers.
+/// of the object's owners may be alive at the deletion and shortly after it. The exact time of the collector's check
+/// does not matter, because a missing owner never comes back. "Shortly after" means the last revision that was seen
+/// together with the deletion. The collector may have started only then, after another client, such as the owner's
+/// controller, had deleted the object. By then, an owner that waited for its dependents may wait only for its
+/// containers.
 ///
-/// The collector may also have written only the object's metadata, while somebody else deleted the object. So a
+/// The collector may also have written only the object's metadata, while another client deleted the object. So a
 /// deletion is not attributed to the collector if the object lost owners or was adopted in between, or if a user
-/// asked for the deletion. An object that was already being deleted is not judged, because others decided that.
+/// requested the deletion. An object that was already being deleted is not judged, because the collector did not decide
+/// that.
 ///
-/// A second deletion of an owner may replace the policy `Orphan` of the first, so the dependents of such an owner may go.
+/// A second deletion of an owner may replace the policy `Orphan` of the first, so the dependents of such an owner may
+/// be deleted.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C29);
     let timeline = &world.timeline;
@@ -36,8 +39,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     for commit in world.commits {
         adoption(world, commit, &mut findings);
         let Some(old) = commit.old.as_deref() else { continue };
-        let deletes = commit.removes() || commit.new.as_deref().is_some_and(|new| is_going(new.metadata()));
-        if !deletes || is_going(old.metadata()) || !is_collected(world, commit, &effects) {
+        let deletes = commit.removes() || commit.new.as_deref().is_some_and(|new| is_being_deleted(new.metadata()));
+        if !deletes || is_being_deleted(old.metadata()) || !is_collected(world, commit, &effects) {
             continue;
         }
         if world.is_deleted_by_user(commit) {
@@ -56,7 +59,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             );
             findings.violated(commit.at_ns, text);
         } else if let Some(owner) = orphaning(timeline, commit, old.metadata())
-            && world.asked_by_users(&["delete"], &users_name(&owner.key), owner.since_ns, commit.at_ns) <= 1
+            && world.count_user_requests(&["delete"], &users_name(&owner.key), owner.since_ns, commit.at_ns) <= 1
         {
             let (key, revision) = (&commit.key, commit.revision);
             let text =
@@ -67,8 +70,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that a pod is not adopted, and so doomed, by an owner that was deleted before the pod became an orphan. A controller
-/// that has seen the orphan can find out that its owner is gone.
+/// Checks that a pod is not adopted, and then collected, by an owner that was deleted before the pod became an orphan.
+/// A controller that has seen the orphan can find out that its owner is gone.
 fn adoption(world: &World<'_>, commit: &Commit, findings: &mut Findings) {
     let timeline = &world.timeline;
     let (Some(old), Some(new)) = commit.pods() else { return };
@@ -79,11 +82,11 @@ fn adoption(world: &World<'_>, commit: &Commit, findings: &mut Findings) {
     let (Some(orphaned), Some(key)) = (earlier.take_while(is_orphan).last(), owner_key(&commit.key, owner)) else {
         return;
     };
-    if is_handed_over(world, commit) {
+    if is_being_reparented(world, commit) {
         return;
     }
     findings.tested(1);
-    let is_owner = |it: Option<&Object>| it.is_some_and(|it| it.uid() == owner.uid && !is_going(it.metadata()));
+    let is_owner = |it: Option<&Object>| it.is_some_and(|it| it.uid() == owner.uid && !is_being_deleted(it.metadata()));
     let deletion = timeline.history(&key).iter().find(|it| is_owner(it.old.as_deref()) && !is_owner(it.new.as_deref()));
     if let Some(deletion) = deletion.filter(|it| it.revision < orphaned.revision) {
         let (pod, revision) = (&commit.key, commit.revision);
@@ -93,15 +96,15 @@ fn adoption(world: &World<'_>, commit: &Commit, findings: &mut Findings) {
     }
 }
 
-/// Returns whether a user was giving the object to another owner at the time of the commit.
-fn is_handed_over(world: &World<'_>, commit: &Commit) -> bool {
-    world.asked_by_users(&["hand over"], &users_name(&commit.key), commit.since_ns, commit.at_ns) > 0
+/// Returns whether a user was transferring the object to another owner at the time of the commit.
+fn is_being_reparented(world: &World<'_>, commit: &Commit) -> bool {
+    world.count_user_requests(&["hand over"], &users_name(&commit.key), commit.since_ns, commit.at_ns) > 0
 }
 
-/// Returns the deletion of an object's only owner, if that left its dependents behind, and the object was one of them.
+/// Returns the deletion of an object's only owner, if that orphaned its dependents and the object was one of them.
 fn orphaning<'a>(timeline: &Timeline<'a>, commit: &Commit, metadata: &ObjectMeta) -> Option<&'a Commit> {
     let [owner] = owners_of(metadata) else { return None };
-    let is_deleted = |it: &Object| it.uid() == owner.uid && is_going(it.metadata());
+    let is_deleted = |it: &Object| it.uid() == owner.uid && is_being_deleted(it.metadata());
     let history = timeline.history(&owner_key(&commit.key, owner)?);
     let deletion = *history.iter().find(|it| it.new.as_deref().is_some_and(is_deleted))?;
     let then = timeline.at_revision(&commit.key, deletion.revision)?;
@@ -151,7 +154,7 @@ fn is_collected(world: &World<'_>, commit: &Commit, effects: &BTreeMap<String, V
         (Some(old), Some(new)) => {
             let (before, after) = (owners_of(old.metadata()), owners_of(new.metadata()));
             let adds_one = after.iter().any(|owner| before.iter().all(|it| it.uid != owner.uid));
-            (before != after && !(adds_one && is_handed_over(world, other))) || old.uid() != new.uid()
+            (before != after && !(adds_one && is_being_reparented(world, other))) || old.uid() != new.uid()
         }
         _ => true,
     })
@@ -165,7 +168,7 @@ mod tests {
     use record::Answer;
 
     const OWNER: &str = "apps/replicasets/default/r";
-    const GOING: &str = r#","deletionTimestamp":"2025-01-01T00:00:00Z""#;
+    const TERMINATING: &str = r#","deletionTimestamp":"2025-01-01T00:00:00Z""#;
 
     fn owner(uid: &str, more: &str) -> String {
         format!(r#"{{"metadata":{{"name":"r","namespace":"default","uid":"{uid}"{more}}}}}"#)
@@ -194,24 +197,24 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_living_owner_is_collected() {
+    fn collecting_object_without_live_owner_passes() {
         for owner in [
             None,
             Some(owner("uid-other", "")),
-            Some(owner("uid-r", &format!(r#"{GOING},"finalizers":["foregroundDeletion"]"#))),
+            Some(owner("uid-r", &format!(r#"{TERMINATING},"finalizers":["foregroundDeletion"]"#))),
         ] {
             let mut history = history(owner);
-            history.put("core/pods/default/a", &pod("uid-r", GOING)).at(12).delete("core/pods/default/a");
+            history.put("core/pods/default/a", &pod("uid-r", TERMINATING)).at(12).delete("core/pods/default/a");
             history.passes(check, Guarantee::C29, 1);
         }
     }
 
     #[test]
-    fn what_has_a_living_owner_is_flagged() {
+    fn collecting_object_with_live_owner_is_flagged() {
         for marked in [true, false] {
-            let mut history = history(Some(owner("uid-r", GOING)));
+            let mut history = history(Some(owner("uid-r", TERMINATING)));
             if marked {
-                history.put("core/pods/default/a", &pod("uid-r", GOING));
+                history.put("core/pods/default/a", &pod("uid-r", TERMINATING));
             } else {
                 history.delete("core/pods/default/a");
             }
@@ -229,8 +232,8 @@ mod tests {
     }
 
     #[test]
-    fn what_its_owner_had_to_orphan_is_flagged_unless_it_came_later() {
-        let orphaning = owner("uid-r", &format!(r#"{GOING},"finalizers":["orphan"]"#));
+    fn collecting_an_orphan_is_flagged_unless_it_was_created_later() {
+        let orphaning = owner("uid-r", &format!(r#"{TERMINATING},"finalizers":["orphan"]"#));
         let mut earlier = history(Some(owner("uid-r", "")));
         earlier.put(OWNER, &orphaning).delete(OWNER).delete("core/pods/default/a");
         earlier.flags(check, "had to orphan it");
@@ -251,22 +254,22 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_that_waited_for_it_may_go_on_to_terminate() {
-        let waits = owner("uid-r", &format!(r#"{GOING},"finalizers":["foregroundDeletion"]"#));
+    fn foreground_owner_may_still_be_terminating() {
+        let waits = owner("uid-r", &format!(r#"{TERMINATING},"finalizers":["foregroundDeletion"]"#));
         let mut held = history(Some(waits.clone()));
-        held.put(OWNER, &owner("uid-r", GOING)).delete("core/pods/default/a").passes(check, Guarantee::C29, 1);
+        held.put(OWNER, &owner("uid-r", TERMINATING)).delete("core/pods/default/a").passes(check, Guarantee::C29, 1);
         let mut history = history(Some(waits));
-        history.delete("core/pods/default/a").put(OWNER, &owner("uid-r", GOING));
+        history.delete("core/pods/default/a").put(OWNER, &owner("uid-r", TERMINATING));
         history.passes(check, Guarantee::C29, 1);
     }
 
     #[test]
-    fn others_may_delete_what_has_an_owner() {
+    fn other_clients_may_delete_owned_objects() {
         // The owner's controller deleted the pod, at the same moment as the owner was deleted and the collector noticed
         // it.
         let mut together = history(Some(owner("uid-r", "")));
-        together.put("core/pods/default/a", &pod("uid-r", GOING));
-        together.put(OWNER, &owner("uid-r", &format!(r#"{GOING},"finalizers":["foregroundDeletion"]"#)));
+        together.put("core/pods/default/a", &pod("uid-r", TERMINATING));
+        together.put(OWNER, &owner("uid-r", &format!(r#"{TERMINATING},"finalizers":["foregroundDeletion"]"#)));
         together.passes(check, Guarantee::C29, 1);
         // The deletion comes long after the collector's write.
         let mut late = history(Some(owner("uid-r", "")));

@@ -3,7 +3,7 @@
 
 use crate::cluster::World;
 use crate::cluster::documents::boats_definition_key;
-use crate::cluster::workload_facts::{BOAT, is_going, owner_key, owners_of};
+use crate::cluster::workload_facts::{BOAT, is_being_deleted, owner_key, owners_of};
 use crate::findings::Findings;
 use api::ObjectMeta;
 use faults::Ns;
@@ -13,15 +13,15 @@ use std::collections::BTreeMap;
 /// Judges each object whose owners are all gone: the time in the quiet phase until it is deleted.
 ///
 /// The time ends when the object is gone or marked for deletion. From then on a finalizer holds it or, if it is a pod,
-/// its node (see C36). The time also ends when its owners change, because somebody adopted or released it. An owner of
-/// a kind that is not served may exist elsewhere, and a namespaced owner of a cluster-scoped object is a user's
-/// mistake. Neither counts as missing.
+/// its node (see C36). The time also ends when its owners change, because it was adopted or released. An owner of a
+/// kind that is not served may exist elsewhere, and a namespaced owner of a cluster-scoped object is a user's mistake.
+/// Neither counts as missing.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C30);
     let timeline = &world.timeline;
     let (ends, boats_served_ns) = (ends(world), boats_served_since(world));
     for (key, history) in timeline.below(crate::cluster::objects::REGISTRY) {
-        // Time since when the object has these owners.
+        // Time since which the object has had these owners.
         let mut since_ns: Ns = 0;
         for (place, commit) in history.iter().enumerate() {
             let Some(new) = commit.new.as_deref() else { continue };
@@ -31,12 +31,14 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 since_ns = commit.at_ns;
             }
             let missing_ns = missing_since(key, new.metadata(), &ends, boats_served_ns);
-            let Some(missing_ns) = missing_ns.filter(|_| !is_going(new.metadata())) else { continue };
+            let Some(missing_ns) = missing_ns.filter(|_| !is_being_deleted(new.metadata())) else { continue };
             let next = history.get(place + 1);
             let after = next.map(|next| next.new.as_deref().filter(|after| after.uid() == uid));
             let (over, until_ns) = match (next, after) {
                 // The next version of the object is judged instead.
-                (_, Some(Some(after))) if !is_going(after.metadata()) && owners_of(after.metadata()) == owners => {
+                (_, Some(Some(after)))
+                    if !is_being_deleted(after.metadata()) && owners_of(after.metadata()) == owners =>
+                {
                     continue;
                 }
                 (Some(next), _) => (true, next.at_ns),
@@ -67,7 +69,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns the time at which each UID was gone, or `None` while it exists.
+/// Returns the removal time of each UID, or `None` if it still exists.
 fn ends<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Option<Ns>> {
     let mut ends = BTreeMap::new();
     for commit in world.commits {
@@ -81,14 +83,14 @@ fn ends<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Option<Ns>> {
     ends
 }
 
-/// Returns the time of the last change of the definition of boats, unless that is deleted in the end.
+/// Returns the time of the last change of the definition of boats, unless it is deleted at the end.
 fn boats_served_since(world: &World<'_>) -> Option<Ns> {
     let last = world.timeline.history(&boats_definition_key()).last()?;
-    (!is_going(last.new.as_deref()?.metadata())).then_some(last.at_ns)
+    (!is_being_deleted(last.new.as_deref()?.metadata())).then_some(last.at_ns)
 }
 
-/// Returns the time since when all owners of an object are missing, or 0 if none of them ever existed. `None` if one
-/// may exist.
+/// Returns the time since which all owners of an object have been missing, or 0 if none of them ever existed. `None` if
+/// one may exist.
 fn missing_since(
     key: &str,
     metadata: &ObjectMeta,
@@ -112,7 +114,7 @@ mod tests {
 
     const OWNER: &str = "apps/replicasets/default/r";
     const POD: &str = "core/pods/default/a";
-    const GOING: &str = r#","deletionTimestamp":"2025-01-01T00:00:00Z""#;
+    const TERMINATING: &str = r#","deletionTimestamp":"2025-01-01T00:00:00Z""#;
 
     fn pod(owner: &str, more: &str) -> String {
         format!(
@@ -129,8 +131,8 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_is_adopted_or_let_go_in_time_passes() {
-        for next in [pod("uid-r", GOING), pod("uid-other", ""), r#"{"metadata":{"uid":"uid-a"}}"#.to_owned()] {
+    fn timely_deletion_adoption_or_release_passes() {
+        for next in [pod("uid-r", TERMINATING), pod("uid-other", ""), r#"{"metadata":{"uid":"uid-a"}}"#.to_owned()] {
             let mut builder = builder();
             builder.put("apps/replicasets/default/o", r#"{"metadata":{"name":"o","uid":"uid-other"}}"#);
             builder.at(260).put(POD, &next);
@@ -142,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_an_owner_or_may_yet_go_is_not_judged() {
+    fn owned_objects_and_pending_deadlines_are_not_judged() {
         let mut builder = builder();
         builder.record.ended_ns = crate::history_builder::seconds(260);
         builder.passes(check, Guarantee::C30, 0);
@@ -153,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_or_goes_late_is_flagged() {
+    fn missing_or_late_deletion_is_flagged() {
         builder()
             .flags(check, "core/pods/default/a (uid-a), without owners since 200000000000 ns, is still not deleted");
         let mut late = builder();

@@ -11,16 +11,18 @@ const WINDOW_S: usize = 20;
 /// Time from one window to the next, in seconds.
 const STEP_S: usize = 5;
 
-/// Requests per second that are allowed for each server and each node: several times what their leases and watches need.
+/// Allowed requests per second for each server and each node: several times the rate that their leases and watches
+/// need.
 const SERVER_RATE: u32 = 15;
 const NODE_RATE: u32 = 3;
 
-/// Most writes of one object in a window. A whole rollout of a large Deployment, delayed by a back-off, needs fewer.
-const MOST_REWRITES: usize = 100;
+/// Maximum number of writes of one object in a window. A whole rollout of a large Deployment, delayed by a backoff,
+/// needs fewer.
+const MAX_REWRITES: usize = 100;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// Checks in each window, from [`CONVERGE_NS`] after the start of the quiet phase, that the API servers answer no more
+/// Checks in each window, from [`CONVERGE_NS`] after the start of the quiet phase, that the API servers serve no more
 /// requests than a cluster of this size needs.
 ///
 /// The reported time is that from the start of the quiet phase to the end of the last window above the limit.
@@ -55,13 +57,13 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that no object is rewritten again and again at the end.
+/// Checks that no object is rewritten continuously at the end of the trial.
 fn judge_rewrites(world: &World<'_>, findings: &mut Findings) {
     let ended_ns = world.record.ended_ns;
     let from_ns = ended_ns.saturating_sub(WINDOW_S as u64 * SECOND_NS).max(world.quiet_ns + CONVERGE_NS);
     for (key, history) in world.timeline.below(REGISTRY) {
         let writes = history.iter().rev().take_while(|commit| commit.at_ns > from_ns).count();
-        if writes > MOST_REWRITES {
+        if writes > MAX_REWRITES {
             findings.violated(ended_ns, format!("{key} was written {writes} times in the last {WINDOW_S} s"));
         }
     }
@@ -83,20 +85,20 @@ mod tests {
     }
 
     #[test]
-    fn a_rush_that_settles_in_time_passes() {
+    fn burst_that_settles_in_time_passes() {
         // The faults end at 100 s, and requests are judged from 160 s on.
         builder(|second| if second < 150 { 400 } else { 10 }).passes(check, Guarantee::C40, 25);
     }
 
     #[test]
-    fn a_rush_that_lasts_is_flagged() {
+    fn sustained_high_rate_is_flagged() {
         builder(|_| 130).flags(check, "130 API requests per second from 160 s on");
     }
 
     #[test]
-    fn an_object_that_is_rewritten_without_end_is_flagged() {
+    fn continuously_rewritten_object_is_flagged() {
         let mut builder = builder(|_| 10);
-        for _ in 0..=MOST_REWRITES {
+        for _ in 0..=MAX_REWRITES {
             builder.at(590).put("core/secrets/default/a", "{}");
         }
         builder.flags(check, "was written 101 times");

@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 
 /// Number of keys that a queue may hold in addition to one for each object that ever existed. Some controllers have
 /// other keys, such as one for all objects of a kind.
-const OWN_KEYS: u64 = 10_000;
+const MAX_EXTRA_KEYS: u64 = 10_000;
 
 /// Checks the largest length of each queue, and the longest time that its first key had been due. Both were sampled
 /// every few seconds during the whole trial.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C41);
     let objects: BTreeSet<&str> = world.commits.iter().map(|commit| &*commit.key).collect();
-    let most = OWN_KEYS + objects.len() as u64;
+    let most = MAX_EXTRA_KEYS + objects.len() as u64;
     let ended_ns = world.record.ended_ns;
     for (queue, (length, oldest_ns)) in &world.record.cluster.end.queues {
         findings.tested(1);

@@ -1,4 +1,4 @@
-//! C42: a controller creates at most as many pods as were asked for and lost.
+//! C42: a controller creates at most as many pods as were requested or lost.
 
 use crate::cluster::facts::{condition, controller_uid};
 use crate::cluster::workload_facts::{namespace_of, set_of, set_size, uid_of};
@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks at each creation of a pod for a ReplicaSet that the pods created for it so far are at most its first size,
 /// plus all increases since, plus the pods that it lost, plus the creations that repeated the name of an earlier pod. A
-/// create without an answer is sent again with the same name, and succeeds a second time if the first pod was deleted
-/// in the meantime.
+/// create without a response is retried with the same name, and succeeds a second time if the first pod was deleted in
+/// the meantime.
 ///
-/// A pod is lost if it ended, was released, or if somebody other than its controller asked for its deletion or that of
-/// its namespace: a user, or a component that announced it by the condition DisruptionTarget. Other deletions are the
-/// controller's own, because it had one pod too many. They are no reason to create another one, so a controller that
-/// creates and deletes pods in turns is detected.
+/// A pod is lost if it terminated, was released, or if a client other than its controller requested its deletion or
+/// that of its namespace: a user, or a component that set the condition DisruptionTarget. Other deletions are the
+/// controller's own, because it had one pod too many. They do not justify another creation, so a controller that
+/// alternately creates and deletes pods is detected.
 ///
 /// Each ReplicaSet with a creation is a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -79,7 +79,7 @@ fn is_lost(world: &World<'_>, commit: &Commit, old: Option<&Pod>, new: Option<&P
         || is_disrupted(old)
         || new.is_some_and(is_disrupted)
         || world.is_deleted_by_user(commit)
-        || world.asked_by_users(&["delete"], &namespace, 0, commit.at_ns) > 0
+        || world.count_user_requests(&["delete"], &namespace, 0, commit.at_ns) > 0
 }
 
 #[cfg(test)]
@@ -155,12 +155,12 @@ mod tests {
     }
 
     #[test]
-    fn as_many_as_asked_for_and_lost_pass() {
+    fn creations_for_requested_and_lost_pods_pass() {
         history().passes(check, Guarantee::C42, 1);
     }
 
     #[test]
-    fn one_more_is_flagged() {
+    fn extra_creation_is_flagged() {
         let mut history = history();
         pod(&mut history, "h", "", "");
         let text = "core/pods/default/h was created for set uid-r at revision 18 as its pod number 8, but only 4 were \
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_creates_and_deletes_in_turns_is_flagged() {
+    fn alternating_creates_and_deletes_are_flagged() {
         let mut history = ClusterHistoryBuilder::new();
         sized(&mut history, 1);
         for name in ["a", "b"] {

@@ -1,26 +1,27 @@
-//! C49: what is being deleted goes away in time, whatever its kind.
+//! C49: terminating objects of every kind are removed in time.
 
 use crate::cluster::cloud::excuses::has_cloud_finalizer;
 use crate::cluster::excerpts::CLAIMS;
 use crate::cluster::facts::{SECOND_NS, deletion_grace_ns, grace_ns, is_active};
 use crate::cluster::objects::REGISTRY;
-use crate::cluster::workload_facts::{NAMESPACES, has_foreign_finalizer, is_going, namespace_of};
+use crate::cluster::workload_facts::{NAMESPACES, has_foreign_finalizer, is_being_deleted, namespace_of};
 use crate::cluster::{Commit, World};
 use crate::findings::Findings;
 use faults::Ns;
 use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
-/// Judges, for each object that is being deleted in the quiet phase, the time until it is gone, counted from the last of:
-/// the start of the quiet phase, its deletion, and the moment from which no user's finalizer holds anything in its namespace.
-/// A namespace waits for what is in it, an owner may wait for its dependents, and a claim waits for the pods that run with it.
+/// Checks, for each object that is being deleted in the quiet phase, the time until it is gone. The time counts from
+/// the latest of: the start of the quiet phase, its deletion, and the removal of the last user finalizer in its
+/// namespace. A namespace waits for its contents, an owner may wait for its dependents, and a claim waits for the pods
+/// that use it.
 ///
-/// Pods may take their grace period, and so may whatever waits for them: the longest one in the namespace counts. C36
-/// judges the pods themselves, and C95 what waits for a cloud.
+/// Pods, and objects that wait for them, may take their grace period: the longest one in the namespace applies. C36
+/// checks the pods themselves, and C95 the objects that wait for a cloud.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C49);
     let timeline = &world.timeline;
-    let held = Held::new(world);
+    let held = DeletionBlockers::new(world);
     for (key, history) in timeline.below(REGISTRY) {
         let mut deleted: Option<&Commit> = None;
         for commit in history {
@@ -29,7 +30,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             {
                 judge(world, key, deleted, commit.at_ns, &held, &mut findings);
             }
-            if commit.new.as_deref().is_some_and(|new| is_going(new.metadata()) && new.pod().is_none()) {
+            if commit.new.as_deref().is_some_and(|new| is_being_deleted(new.metadata()) && new.pod().is_none()) {
                 deleted = deleted.or(Some(commit));
             }
         }
@@ -40,7 +41,14 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-fn judge(world: &World<'_>, key: &str, deleted: &Commit, until_ns: Ns, held: &Held<'_>, findings: &mut Findings) {
+fn judge(
+    world: &World<'_>,
+    key: &str,
+    deleted: &Commit,
+    until_ns: Ns,
+    held: &DeletionBlockers<'_>,
+    findings: &mut Findings,
+) {
     if deleted.new.as_deref().is_some_and(|it| has_cloud_finalizer(it.metadata())) {
         return;
     }
@@ -61,22 +69,23 @@ fn judge(world: &World<'_>, key: &str, deleted: &Commit, until_ns: Ns, held: &He
     }
 }
 
-/// Returns the namespace that an object is, or is in.
+/// Returns an object's namespace, or its name if it is a namespace.
 fn scope(key: &str) -> Option<&str> {
     key.strip_prefix(NAMESPACES).or_else(|| namespace_of(key))
 }
 
-/// The things that may delay deletions in each namespace.
-struct Held<'a> {
+/// The causes that may delay deletions in each namespace.
+struct DeletionBlockers<'a> {
     /// Time from which no object has a user's finalizer.
     until_ns: BTreeMap<&'a str, Ns>,
     /// Longest grace period of a pod.
     grace_ns: BTreeMap<&'a str, Ns>,
-    /// For the key of each claim, the pods that name it: the revision of their creation, and the time until which they are active.
+    /// For the key of each claim, the pods that use it: the revision of their creation, and the time until which they
+    /// are active.
     users: BTreeMap<String, Vec<(i64, Ns)>>,
 }
 
-impl<'a> Held<'a> {
+impl<'a> DeletionBlockers<'a> {
     fn new(world: &World<'a>) -> Self {
         let mut held = Self { until_ns: BTreeMap::new(), grace_ns: BTreeMap::new(), users: BTreeMap::new() };
         for (key, history) in world.timeline.below(REGISTRY) {
@@ -106,7 +115,8 @@ impl<'a> Held<'a> {
         held
     }
 
-    /// Returns the time until which a deleted claim has an active pod that is older than the deletion; 0 for other objects.
+    /// Returns the time until which a deleted claim has an active pod that is older than the deletion; 0 for other
+    /// objects.
     fn in_use_until_ns(&self, key: &str, deleted: &Commit) -> Ns {
         let older = self.users.get(key).into_iter().flatten().filter(|(born, _)| *born < deleted.revision);
         older.map(|(_, until_ns)| *until_ns).max().unwrap_or(0)
@@ -135,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_that_goes_once_nothing_holds_it_passes() {
+    fn namespace_removed_after_its_last_finalizer_passes() {
         history(130, Some(189)).passes(check, Guarantee::C49, 1);
         history(300, Some(340)).passes(check, Guarantee::C49, 1);
         history(570, None).passes(check, Guarantee::C49, 0);

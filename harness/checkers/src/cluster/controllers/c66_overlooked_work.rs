@@ -1,28 +1,29 @@
 //! C66: a controller or scheduler has queued everything that a newly elected one would do at once.
 //!
-//! Other guarantees see a missed wake-up only if no later change makes up for it. An audit sees it as long as it lasts.
+//! Other guarantees detect a missed wake-up only if no later change masks it. An audit detects it for as long as it
+//! lasts.
 
 use crate::cluster::World;
-use crate::cluster::facts::{SECOND_NS, is_of_clocks};
+use crate::cluster::facts::{SECOND_NS, is_clock_fault};
 use crate::findings::Findings;
 use faults::Ns;
 use record::{Guarantee, Overlooked, Verdict};
 
-/// Longest time by which a timer may be late for its work. Periodic controllers look this often.
-const LATE_NS: Ns = 15 * SECOND_NS;
+/// Maximum delay of a timer after its work is due. This is the interval of periodic controllers.
+const MAX_TIMER_DELAY_NS: Ns = 15 * SECOND_NS;
 
-/// Checks that audits found no work, except for work that a timer brings up soon. Audits after a wrong clock are left out,
-/// because a step of the wall clock changes what is due and wakes nobody.
+/// Checks that audits found no work, except for work that a timer requeues soon. Skips audits after a clock fault,
+/// because a step of the wall clock changes which work is due without waking any controller.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C66);
     let has_true_clocks =
-        |at_ns| world.strikes_between(0, at_ns).all(|it| it.members.is_empty() || !is_of_clocks(it.kind));
+        |at_ns| world.strikes_between(0, at_ns).all(|it| it.members.is_empty() || !is_clock_fault(it.kind));
     for audit in world.record.cluster.audits.iter().filter(|audit| has_true_clocks(audit.at_ns)) {
         findings.tested(1);
         for found in audit.overlooked.iter().filter(|found| !is_outdated(world, found, audit.at_ns)) {
             let timer = match found.due_in_ns {
                 None => "has not queued it".to_owned(),
-                Some(ns) if ns <= LATE_NS => continue,
+                Some(ns) if ns <= MAX_TIMER_DELAY_NS => continue,
                 Some(ns) => format!("looks at it only in {} s", ns / SECOND_NS),
             };
             let (component, member, key, work) = (&found.component, audit.member + 1, &found.key, &found.work);
@@ -32,8 +33,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns whether the object to write has a change that the leader does not know yet. The write would conflict, and the change
-/// may still wake the leader. A pod and its quota's charge, for example, reach the caches separately.
+/// Returns whether the object to write has a change that the leader has not seen yet. The write would conflict, and the
+/// change may still wake the leader. A pod and its quota's charge, for example, reach the caches separately.
 fn is_outdated(world: &World<'_>, found: &Overlooked, at_ns: Ns) -> bool {
     let Some((key, known)) = &found.target else { return false };
     world.timeline.history(key).iter().any(|commit| commit.revision > *known && commit.since_ns <= at_ns)
@@ -62,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_would_conflict_is_no_work() {
+    fn conflicting_write_is_not_missed_work() {
         let audited = |at_s, known| {
             let mut history = found(None);
             let audit = &mut history.record.cluster.audits[0];

@@ -1,9 +1,9 @@
-//! C76: what the small controllers derive from other objects comes to match them.
+//! C76: the objects that the small controllers derive from other objects converge to match their sources.
 
 use crate::cluster::documents::{account_of_token, is_assorted, items, text};
 use crate::cluster::facts::{controller_uid, is_active, is_terminal};
 use crate::cluster::objects::REGISTRY;
-use crate::cluster::workload_facts::{NAMESPACES, is_going};
+use crate::cluster::workload_facts::{NAMESPACES, is_being_deleted};
 use crate::cluster::{Object, Pod, World};
 use crate::findings::Findings;
 use record::{ASSORTED, CONVERGE_NS, Guarantee, Verdict};
@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Time for which no pod must have changed. It is longer than any `minReadySeconds` of trials.
-const STILL_NS: faults::Ns = 10_000_000_000;
+const STABLE_NS: faults::Ns = 10_000_000_000;
 
 /// Checks the objects of [`record::Habit::AssortedObjects`] at the end of a trial, if the quiet phase has lasted for
 /// [`CONVERGE_NS`]: those that every namespace has, aggregated roles, tokens, ReplicationControllers and quotas.
@@ -25,13 +25,13 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         return findings.verdict();
     }
     let keys = timeline.below(REGISTRY).map(|(key, _)| key).filter(|key| is_assorted(key));
-    let end = End(keys.filter_map(|key| Some((key, timeline.at_end(key)?))).collect());
+    let end = FinalObjects(keys.filter_map(|key| Some((key, timeline.at_end(key)?))).collect());
     for (resource, name) in [("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt")] {
         if timeline.at_end(&format!("{REGISTRY}core/{resource}/{ASSORTED}/{name}")).is_none() {
             findings.violated(ended_ns, format!("the namespace {ASSORTED} lacks {resource}/{name}"));
         }
     }
-    for (key, object) in end.0.iter().filter(|(_, object)| !is_going(object.metadata())) {
+    for (key, object) in end.0.iter().filter(|(_, object)| !is_being_deleted(object.metadata())) {
         let Some(json) = object.json() else { continue };
         let wrong = match resource_of(key) {
             "clusterroles" => end.wrong_role(json),
@@ -67,9 +67,9 @@ fn wrong_token(secret: &Value, account: Option<&Object>) -> Option<String> {
 }
 
 /// The assorted objects at the end of a trial, with their keys.
-struct End<'a>(Vec<(&'a str, &'a Object)>);
+struct FinalObjects<'a>(Vec<(&'a str, &'a Object)>);
 
-impl End<'_> {
+impl FinalObjects<'_> {
     fn all(&self, resource: &str) -> impl Iterator<Item = &Object> {
         self.0.iter().filter(move |(key, _)| resource_of(key) == resource).map(|(_, object)| *object)
     }
@@ -78,7 +78,7 @@ impl End<'_> {
         self.all("pods").filter_map(Object::pod)
     }
 
-    /// The selectors of trials name all labels of what they select.
+    /// Relies on the selectors in trials listing all labels of the objects that they select.
     fn wrong_role(&self, role: &Value) -> Option<String> {
         let selector = role["aggregationRule"]["clusterRoleSelectors"][0].get("matchLabels")?;
         let rules = |role: &Value| items(&role["rules"]).iter().map(Value::to_string).collect::<BTreeSet<_>>();
@@ -127,7 +127,7 @@ impl End<'_> {
 }
 
 fn pods_have_just_changed(world: &World<'_>) -> bool {
-    let recent = world.commits.iter().rev().take_while(|commit| commit.at_ns + STILL_NS > world.record.ended_ns);
+    let recent = world.commits.iter().rev().take_while(|commit| commit.at_ns + STABLE_NS > world.record.ended_ns);
     recent.filter_map(|it| it.pods().1.or(it.pods().0)).any(|pod| pod.namespace() == ASSORTED)
 }
 
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_derived_must_follow_its_source() {
+    fn derived_objects_must_follow_their_source() {
         settled().passes(check, Guarantee::C76, 6);
         for (deleted, words) in [
             (AUTHORITY, "lacks configmaps/kube-root-ca.crt"),

@@ -1,4 +1,4 @@
-//! C8: the cache of each informer becomes equal to the store.
+//! C8: the cache of each informer converges to the store.
 
 use crate::cluster::facts::SECOND_NS;
 use crate::cluster::{Commit, World};
@@ -7,12 +7,12 @@ use faults::Ns;
 use record::{CONVERGE_NS, Cached, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
-/// Time by which a watch may lag behind. The last writes of a trial are still on their way.
-const BEHIND_NS: Ns = 5 * SECOND_NS;
+/// Maximum lag of a watch. The last writes of a trial may still be in flight.
+const MAX_LAG_NS: Ns = 5 * SECOND_NS;
 
 /// Checks the caches at the end of the trial. Each must contain all objects of its kinds in the store and no others, in
-/// versions that were current within the last [`BEHIND_NS`]. Judges nothing if the trial ends before [`CONVERGE_NS`] of
-/// the quiet phase have passed.
+/// versions that were current within the last [`MAX_LAG_NS`]. Judges nothing if the trial ends before [`CONVERGE_NS`]
+/// of the quiet phase have passed.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C8);
     if world.record.ended_ns < world.quiet_ns.saturating_add(CONVERGE_NS) {
@@ -44,7 +44,7 @@ fn compare(world: &World<'_>, process: &str, cached: &Cached, findings: &mut Fin
             };
             let lag_ns = superseded_ns.map_or(0, |at_ns| ended_ns.saturating_sub(at_ns));
             findings.took(lag_ns);
-            if lag_ns > BEHIND_NS {
+            if lag_ns > MAX_LAG_NS {
                 findings.violated(ended_ns, format!("{process} {knows}, which has been out of date for {lag_ns} ns"));
             }
         }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_member_that_nobody_heals_nothing_is_expected_and_of_the_others_no_less() {
+    fn frozen_member_is_exempt_but_others_are_not() {
         let mut builder = builder(&[]);
         let x = builder.record.cluster.end.caches["s1/x"].clone();
         builder.record.cluster.end.caches.insert("s10/x".into(), Cached { objects: [(A.to_owned(), 3)].into(), ..x });
@@ -117,14 +117,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_over_is_not_judged() {
+    fn short_quiet_phase_is_not_judged() {
         let mut builder = builder(&[]);
         builder.record.healed_ns = builder.record.ended_ns;
         builder.passes(check, Guarantee::C8, 0);
     }
 
     #[test]
-    fn what_is_missing_old_left_over_or_made_up_is_flagged() {
+    fn missing_stale_deleted_and_unknown_objects_are_flagged() {
         builder(&[]).flags(check, &format!("s1/x does not cache {A}, which has been out of date for 599000000000 ns"));
         builder(&[(A, 2)]).flags(check, &format!("s1/x caches {A} at version 2, which has been out of date"));
         let mut late = builder(&[(A, 3), (B, 4)]);

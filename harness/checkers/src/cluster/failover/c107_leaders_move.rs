@@ -6,8 +6,9 @@ use crate::findings::Findings;
 use faults::{Cut, FaultAction, Ns};
 use record::{ClusterEvent, Guarantee, Habit, Outage, PROGRESS_NS, Recovery, Strike, TAKEOVER_NS, Verdict};
 
-/// Judges each fault that kills, pauses or cuts off the server of a leader, while the other servers have none. The time counts
-/// from the fault, or from the store's election that follows it: C6 bounds that. With an external etcd, a Lease has to expire.
+/// Checks each fault that kills, pauses or partitions the server of a leader while the other servers are healthy. The
+/// time counts from the fault, or from the store's election that follows it, which C6 bounds. With an external etcd, a
+/// Lease has to expire.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C107);
     let has_etcd = world.record.config.habits.as_ref().is_some_and(|habits| habits.contains(&Habit::Etcd));
@@ -56,7 +57,8 @@ pub(crate) fn outages(world: &World<'_>) -> impl Iterator<Item = Outage> {
     all.into_iter()
 }
 
-/// Returns the member that led when a fault struck it, and the time of the next election; `Ns::MAX` if there is none.
+/// Returns the member that was leader when a fault hit it, and the time of the next election; `Ns::MAX` if there is
+/// none.
 fn succession(world: &World<'_>, strike: &Strike, of: &str) -> Option<(u32, Ns)> {
     let mut leader = None;
     for sight in &world.record.cluster.sights {

@@ -1,4 +1,4 @@
-//! C108: the kernels of other nodes stop leading to a lost node within [`TRAFFIC_NS`].
+//! C108: the kernels of other nodes stop routing to a lost node within [`TRAFFIC_NS`].
 
 use super::CALM_BEFORE_NS;
 use crate::cluster::World;
@@ -7,17 +7,17 @@ use crate::findings::Findings;
 use faults::Ns;
 use record::{Guarantee, Outage, Recovery, Strike, TRAFFIC_NS, Verdict};
 
-/// Time for which a proxy must have known of a node's pods, so that the node has answered a probe.
+/// Time for which a proxy must have known of a node's pods, so that the node has responded to a probe.
 const KNOWN_NS: Ns = 3 * SECOND_NS;
 
 /// Largest cluster in which a proxy checks each other node every second.
-const MOST_NODES: u32 = 21;
+const MAX_NODES: u32 = 21;
 
 /// Judges each node that loses its power or its network while no other host has a fault, once for each other node whose
 /// kernel divided a Service's connections between it and others.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C108);
-    for strike in world.losses().filter(|strike| strike.members.is_empty() && world.cluster.nodes <= MOST_NODES) {
+    for strike in world.losses().filter(|strike| strike.members.is_empty() && world.cluster.nodes <= MAX_NODES) {
         let ([lost], deadline_ns) = (&strike.nodes[..], strike.from_ns + TRAFFIC_NS) else { continue };
         let since_ns = strike.from_ns.saturating_sub(CALM_BEFORE_NS);
         let node = world.timeline.history(&format!("{NODES}{}", node_name(*lost)));
@@ -26,7 +26,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         if was_removed || !world.is_alone(strike, deadline_ns, matters) {
             continue;
         }
-        for (from, left_ns) in departures(world, strike, *lost) {
+        for (from, left_ns) in reroute_times(world, strike, *lost) {
             if world.troubles.longest_calm_ns(Some(from), since_ns, deadline_ns) < deadline_ns - since_ns {
                 continue;
             }
@@ -46,18 +46,19 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns an outage for each fault during which all other nodes stopped leading to the nodes that it took away.
+/// Returns an outage for each fault during which all other nodes stopped routing to the lost nodes.
 pub(crate) fn outages(world: &World<'_>) -> impl Iterator<Item = Outage> {
     world.losses().filter_map(|strike| {
-        let left = strike.nodes.iter().flat_map(|lost| departures(world, strike, *lost));
+        let left = strike.nodes.iter().flat_map(|lost| reroute_times(world, strike, *lost));
         let last_ns = left.map(|(_, left_ns)| left_ns.unwrap_or(Ns::MAX)).max().filter(|ns| *ns <= strike.until_ns)?;
         let index = world.record.strikes.iter().position(|it| std::ptr::eq(it, strike))?;
         Some(Outage { strike: index, recovery: Recovery::Traffic, from_ns: strike.from_ns, until_ns: Some(last_ns) })
     })
 }
 
-/// Returns the spared nodes that had been leading to `lost` when a fault struck, each with the time at which it stopped.
-fn departures(world: &World<'_>, strike: &Strike, lost: u32) -> Vec<(u32, Option<Ns>)> {
+/// Returns the unaffected nodes that were routing to `lost` when a fault started, each with the time at which it
+/// stopped.
+fn reroute_times(world: &World<'_>, strike: &Strike, lost: u32) -> Vec<(u32, Option<Ns>)> {
     let of = |from: u32| {
         let routes = world.record.cluster.routes.iter().filter(|it| it.node == from);
         let leads =

@@ -1,4 +1,4 @@
-//! C109: a silent API server delays no node's heartbeat beyond [`LEAVE_NS`] after it fell silent.
+//! C109: an unresponsive API server delays no node's heartbeat beyond [`LEAVE_NS`] after it stopped responding.
 
 use super::CALM_BEFORE_NS;
 use crate::cluster::World;
@@ -10,9 +10,9 @@ use record::{Guarantee, LEAVE_NS, PROGRESS_NS, Strike, Verdict};
 /// Time for a renewal at another server: a backoff, a read and a write, and the sample that sees it.
 const RENEWAL_NS: Ns = SECOND_NS;
 
-/// Judges each fault that pauses one server or takes its host away while the others have none, once for each node without a
-/// fault. The first renewal of the node's Lease after the fault comes when it is due, or else as soon as the node has had the
-/// time to leave and the store has a leader.
+/// Checks each fault that pauses one server or takes its host down while the others are healthy, once for each healthy
+/// node. The first renewal of the node's Lease after the fault must come when it is due, or else as soon as the node
+/// has had time to switch servers and the store has a leader.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C109);
     let pauses = world.record.strikes.iter().filter(|it| matches!(world.action(it), Some(FaultAction::Pause { .. })));
@@ -37,7 +37,8 @@ fn judge(world: &World<'_>, strike: &Strike, node: u32, findings: &mut Findings)
     let deadline_ns = due_ns.max(led_ns).max(strike.from_ns + LEAVE_NS) + RENEWAL_NS;
     let matters = |other: &Strike| !other.members.is_empty() || other.nodes.contains(&node);
     let restarts = world.record.cluster.sights.iter().any(|sight| {
-        matches!(sight, record::ClusterEvent::Agent { at_ns, node: of, .. } if *of == node && (since_ns..=deadline_ns).contains(at_ns))
+        matches!(sight, record::ClusterEvent::Agent { at_ns, node: of, .. }
+            if *of == node && (since_ns..=deadline_ns).contains(at_ns))
     });
     if restarts || strike.nodes.contains(&node) || !world.is_alone(strike, deadline_ns, matters) {
         return;

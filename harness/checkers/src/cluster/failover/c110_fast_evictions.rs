@@ -11,8 +11,8 @@ use record::{FAST_EVICTION_NS, Guarantee, Strike, Verdict};
 /// The preset's toleration.
 const TOLERATED_NS: Ns = 4 * SECOND_NS;
 
-/// Judges each node that loses its power or its network while no other host has a fault and all nodes are ready, once for each
-/// of its pods that tolerates this no longer than the preset. C38 judges their replacement.
+/// Checks each node that loses its power or its network while no other host has a fault and all nodes are ready, once
+/// for each of its pods whose toleration is no longer than the preset's. C38 checks their replacement.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C110);
     for strike in world.losses().filter(|strike| strike.members.is_empty() && world.cluster.fast_failover) {
@@ -46,8 +46,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns whether all nodes were ready in the calm before a fault, and the spared ones until `until_ns`. Otherwise C33 may delay
-/// evictions. There must be a spared one.
+/// Returns whether all nodes were ready in the fault-free period before a fault, and the unaffected ones until
+/// `until_ns`. Otherwise C33 may delay evictions. Requires at least one unaffected node.
 fn are_others_ready(world: &World<'_>, strike: &Strike, until_ns: Ns) -> bool {
     let since_ns = strike.from_ns.saturating_sub(CALM_BEFORE_NS);
     let is_ready = |node: u32| {

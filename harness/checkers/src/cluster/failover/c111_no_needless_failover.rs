@@ -1,4 +1,4 @@
-//! C111: mild faults move no leader, no traffic and no pod.
+//! C111: mild faults cause no failover of leaders, traffic or pods.
 
 use crate::cluster::facts::{CONTROLLERS, NODES, SCHEDULER, SECOND_NS, node_condition, node_is_ready, node_name};
 use crate::cluster::{Object, World};
@@ -12,9 +12,9 @@ const DELAY_NS: Ns = 200_000_000;
 const STALL_NS: Ns = 500_000_000;
 const DISK_SLOWDOWN: u32 = 50;
 
-/// Flags a Lease that is taken from its holder, a node that another avoids, and a ready node that is called silent, unless a
-/// fault that could cause it was active in the [`CONVERGE_NS`] before. Mild faults excuse nothing, unless they overlap. Each mild
-/// fault without such an excuse is a test.
+/// Flags a Lease that is taken from its holder, a node that another avoids, and a ready node that is marked
+/// unreachable, unless a fault that could cause it was active in the preceding [`CONVERGE_NS`]. Mild faults count as a
+/// cause only if they overlap. Each mild fault without such a cause is a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C111);
     let of_servers = |strike: &Strike| !strike.members.is_empty();
@@ -49,7 +49,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             let (Some(old), Some(new)) = commit.nodes() else { continue };
             let is_silent = node_is_ready(old) && node_condition(new, "Ready").is_some_and(|it| it.status == "Unknown");
             let counts = |it: &Strike| of_servers(it) || it.nodes.contains(&node);
-            // Cloud instances come and go without faults.
+            // Cloud instances are launched and terminated without faults.
             if is_silent && !world.record.config.has_cloud() && !is_excused(world, commit.at_ns, &counts) {
                 let at_s = commit.at_ns / SECOND_NS;
                 findings.violated(commit.at_ns, format!("{name} counted as silent at {at_s} s without a grave fault"));
@@ -64,7 +64,8 @@ fn holder(object: Option<&Object>) -> &str {
     lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default()
 }
 
-/// Returns whether, of the strikes that `counts`, a grave one was active shortly before `at_ns`, or two mild ones at once.
+/// Returns whether, among the faults selected by `counts`, a severe one or two overlapping mild ones were active
+/// shortly before `at_ns`.
 fn is_excused(world: &World<'_>, at_ns: Ns, counts: &dyn Fn(&Strike) -> bool) -> bool {
     let near: Vec<_> =
         world.strikes_between(at_ns.saturating_sub(CONVERGE_NS), at_ns).filter(|it| counts(it)).collect();

@@ -1,7 +1,7 @@
-//! The bounds of failover, and its price: that mild faults cause none.
+//! Checks the time bounds of failover, and that mild faults cause no failover.
 //!
-//! A bound is judged for a fault that strikes one host of a cluster that has been calm. During several faults at once, only the
-//! longer bounds of the quiet phase apply.
+//! A bound is checked for a fault that hits one host of an otherwise healthy cluster. During several concurrent faults,
+//! only the longer bounds of the quiet phase apply.
 
 pub(crate) mod c107_leaders_move;
 pub(crate) mod c108_traffic_moves;
@@ -14,18 +14,18 @@ use super::facts::SECOND_NS;
 use faults::{Cut, FaultAction, Ns};
 use record::{Observation, Strike};
 
-/// Time without other faults before one whose bounds are judged. It outlasts the backoff of a watch.
+/// Fault-free time required before a fault whose bounds are checked. Longer than the backoff of a watch.
 const CALM_BEFORE_NS: Ns = 15 * SECOND_NS;
 
 impl World<'_> {
-    /// Returns whether no strike but this one `matters`, from [`CALM_BEFORE_NS`] before it until `until_ns`, and it lasts until
-    /// then.
+    /// Returns whether this fault lasts until `until_ns`, and no other fault selected by `matters` occurs between
+    /// [`CALM_BEFORE_NS`] before it and then.
     fn is_alone(&self, strike: &Strike, until_ns: Ns, matters: impl Fn(&Strike) -> bool) -> bool {
         let mut near = self.strikes_between(strike.from_ns.saturating_sub(CALM_BEFORE_NS), until_ns);
         strike.until_ns >= until_ns && near.all(|other| std::ptr::eq(other, strike) || !matters(other))
     }
 
-    /// Returns the strikes that take the whole host away, so that it answers nothing.
+    /// Returns the faults that make a whole host unreachable.
     fn losses(&self) -> impl Iterator<Item = &Strike> {
         self.record.strikes.iter().filter(|strike| {
             use FaultAction::{Lost, Partition, PowerLoss};
@@ -33,7 +33,8 @@ impl World<'_> {
         })
     }
 
-    /// Returns the time from which the store had its leader after a fault at `from_ns`, if it chose one within `within_ns`.
+    /// Returns the time from which the store had a leader after a fault at `from_ns`, if it elected one within
+    /// `within_ns`.
     fn store_led_ns(&self, from_ns: Ns, within_ns: Ns) -> Ns {
         let observations = &self.record.observations;
         let later = observations[observations.partition_point(|it| it.at_ns() < from_ns)..].iter();

@@ -109,7 +109,7 @@ fn the_preset_evicts_in_time() {
 }
 
 #[test]
-fn only_a_grave_fault_excuses_a_failover() {
+fn only_a_severe_fault_excuses_a_failover() {
     type FailOver = fn(&mut ClusterHistoryBuilder);
     let failovers: [(FailOver, &str); 3] = [
         (|history| lease(history, 150, CONTROLLERS, "s2"), "s2 took kube-system/kube-controller-manager from s1"),

@@ -1,7 +1,7 @@
 //! C106: an address belongs to the pod that runs with it.
 //!
-//! Policies, proxies, DNS and endpoints all take a pod's address from its status, and C32, C43, C44 and C63 judge that they
-//! follow it. This compares the statuses with the addresses that containers really had.
+//! Policies, proxies, DNS and endpoints all take a pod's address from its status, and C32, C43, C44 and C63 check that
+//! they follow it. This compares the statuses with the addresses that containers actually had.
 
 use super::c28_unique_addresses::pod_ips;
 use crate::cluster::World;
@@ -13,8 +13,8 @@ use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Judges each container's start, and each container that runs at the end. A test is a start with an address that another
-/// pod ever had, or a container that has run on a settled node for [`CONVERGE_NS`].
+/// Checks each container's start, and each container that runs at the end. A test is a start with an address that
+/// another pod ever had, or a container that has run on a settled node for [`CONVERGE_NS`].
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C106);
     let claims = claims(world);
@@ -23,7 +23,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let (Some(address), Some(life)) = (run.container.address, lives.get(&*run.container.pod_uid)) else { continue };
         let address = address.to_string();
         let others = || claims.get(&*address).into_iter().flatten().filter(|(other, _)| other.uid != life.uid);
-        // A node that is cut off cannot know that its pods and their range were taken from it.
+        // A partitioned node cannot know that its pods and their address range were reassigned.
         if others().next().is_some() && run.from_ns + world.sample_ns() < life.until_ns(world) {
             findings.tested(1);
             if let Some((other, _)) = others().find(|(_, during)| during.contains(&run.from_ns)) {
@@ -83,8 +83,8 @@ mod tests {
         history.put(&format!("core/pods/default/{name}"), &pod(name, name, r#""nodeName":"n1""#, &status));
     }
 
-    /// Returns a history in which `old` has the address at first, has `phase` and `ip` from second 10 on, and `new` starts
-    /// with the address at second 20.
+    /// Returns a history in which `old` has the address at first, has `phase` and `ip` from second 10 on, and `new`
+    /// starts with the address at second 20.
     fn reused(phase: &str, ip: &str) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         history.ready_node("1Gi");
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_with_the_address_of_a_stuck_pod_is_flagged_even_if_that_is_mended_later() {
+    fn reusing_a_stuck_pods_address_is_flagged_even_if_fixed_later() {
         let mut history = reused("Running", ADDRESS);
         shows(history.at(30), "old", "Running", "");
         history.flags(check, "new started with 10.244.0.2, which the API showed for /registry/core/pods/default/old");

@@ -1,5 +1,5 @@
 //! C28: pod IPs, cluster IPs, pod CIDRs and node ports are unique among live holders, and a CIDR is not reused before
-//! its old machine is known to be dead. A cluster IP is free again when its Service lets go of it.
+//! its old machine is known to be dead. A cluster IP is freed when its Service releases it.
 
 use crate::cluster::facts::{contains, is_terminal, node_number, pod_node};
 use crate::cluster::{Node, Object, Pod, Service, World};
@@ -13,10 +13,10 @@ const IP_ADDRESSES: &str = "/registry/networking.k8s.io/ipaddresses/";
 
 /// Checks that an object that receives one of these is its only holder at that revision.
 ///
-/// A pod holds its addresses while it is stored and has not ended for good. With `hostNetwork` it holds none, and it
-/// loses them when its machine loses its disk, because nothing answers at these addresses any more. A Service holds its
-/// cluster IPs and node ports, and a node its CIDRs, while it is stored. Pods also hold the CIDR of their node, by its
-/// name, against all other nodes.
+/// A pod holds its addresses while it is stored and not terminal. With `hostNetwork` it holds none, and it loses them
+/// when its machine loses its disk, because nothing responds at these addresses any more. A Service holds its cluster
+/// IPs and node ports, and a node its CIDRs, while it is stored. Pods also reserve their node's CIDR for that node
+/// name.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C28);
     let (timeline, mut holders) = (&world.timeline, Holders::default());
@@ -39,11 +39,11 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             let node = commit.pods().1.map(|pod| pod_node(pod).to_owned());
             let holder = Holder { since_ns: commit.at_ns, node };
             let rivals = holders.take(what, key, holder);
-            if let Some(rival) = rivals.iter().find(|(_, rival)| !died(world, rival, commit.at_ns)) {
+            if let Some(rival) = rivals.iter().find(|(_, rival)| !has_lost_disk(world, rival, commit.at_ns)) {
                 let text = format!("{what} of {} was assigned to {key} at revision {}", rival.0, commit.revision);
                 findings.violated(commit.at_ns, text);
             }
-            if let Some((pod, ip)) = squatter(what, key, &holders) {
+            if let Some((pod, ip)) = pod_using_cidr(what, key, &holders) {
                 let text = format!(
                     "{what} was assigned to {key} at revision {}, although {pod} still has {ip}",
                     commit.revision
@@ -134,12 +134,12 @@ fn of_service(service: &Service) -> BTreeSet<String> {
 }
 
 /// Returns whether a pod's machine lost its disk after the pod received its address.
-fn died(world: &World<'_>, holder: &Holder, at_ns: Ns) -> bool {
+fn has_lost_disk(world: &World<'_>, holder: &Holder, at_ns: Ns) -> bool {
     holder.node.as_deref().and_then(node_number).is_some_and(|node| world.lost_disk(node, holder.since_ns, at_ns))
 }
 
 /// Returns a pod of another node that still has an address in this CIDR.
-fn squatter<'a>(what: &str, node_key: &str, holders: &Holders<'a>) -> Option<(&'a str, String)> {
+fn pod_using_cidr<'a>(what: &str, node_key: &str, holders: &Holders<'a>) -> Option<(&'a str, String)> {
     let cidr = what.strip_prefix("pod CIDR ")?;
     let name = node_key.rsplit('/').next().unwrap_or_default();
     holders.0.iter().find_map(|(what, holders)| {
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_takes_what_is_free_passes() {
+    fn reusing_released_addresses_passes() {
         let mut history = history();
         // Two CIDRs, two pod IPs, one cluster IP and two node ports so far.
         history.passes(check, Guarantee::C28, 7);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_ip_a_node_port_and_a_cidr_of_two_are_flagged() {
+    fn duplicate_cluster_ip_node_port_and_cidr_are_flagged() {
         let mut history = history();
         history.put("core/services/default/c", &service("10.96.0.1", 30000, "TCP"));
         history.put("core/nodes/n3", &node("10.244.1.0/24"));
@@ -250,9 +250,13 @@ mod tests {
     }
 
     #[test]
-    fn a_cidr_whose_pods_are_left_is_not_another_nodes() {
+    fn cidr_with_remaining_pods_cannot_be_reassigned() {
         let mut history = history();
         history.delete("core/nodes/n1").put("core/nodes/n3", &node("10.244.0.0/24"));
-        history.flags(check, "pod CIDR 10.244.0.0/24 was assigned to /registry/core/nodes/n3 at revision 10, although /registry/core/pods/default/a still has 10.244.0.2");
+        history.flags(
+            check,
+            "pod CIDR 10.244.0.0/24 was assigned to /registry/core/nodes/n3 at revision 10, although \
+             /registry/core/pods/default/a still has 10.244.0.2",
+        );
     }
 }

@@ -1,10 +1,10 @@
-//! C32: in the quiet phase, the ready endpoints of a Service and the proxy tables of all nodes become equal to the
-//! ready pods that it selects.
+//! C32: in the quiet phase, the ready endpoints of a Service and the proxy tables of all nodes converge to the ready
+//! pods that it selects.
 
 use super::mirrors;
 use crate::cluster::facts::{Timeline, is_ready, is_terminal, is_terminating, node_name, pod_node};
 use crate::cluster::objects::Slice;
-use crate::cluster::workload_facts::{NAMESPACES, SERVICES, Settling, is_going, namespace_of};
+use crate::cluster::workload_facts::{NAMESPACES, SERVICES, Settling, is_being_deleted, namespace_of};
 use crate::cluster::{Commit, Object, Pod, Service, World};
 use crate::findings::Findings;
 use api::IntOrString;
@@ -30,7 +30,7 @@ pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// end each node redirects the Service's cluster IPs to exactly these pods, or to terminating pods that still serve if
 /// there are no others, and that no node redirects an address that belongs to no Service.
 ///
-/// A Service without a selector leads to the ready addresses of its Endpoints: see [`mirrors`].
+/// A Service without a selector routes to the ready addresses of its Endpoints: see [`mirrors`].
 ///
 /// Changes within the last [`CONVERGE_NS`] of the trial are not judged, nor is the proxy of an agent that does not run.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -71,23 +71,23 @@ pub(crate) fn addresses(spec: &ServiceSpec) -> impl Iterator<Item = SocketAddr> 
 fn is_judged(timeline: &Timeline<'_>, key: &str, service: &Service, spec: &ServiceSpec) -> bool {
     let namespace = namespace_of(key).and_then(|name| timeline.at_end(&format!("{NAMESPACES}{name}")));
     spec.type_.as_deref() != Some("ExternalName")
-        && !is_going(&service.metadata)
-        && !namespace.is_some_and(|namespace| is_going(namespace.metadata()))
+        && !is_being_deleted(&service.metadata)
+        && !namespace.is_some_and(|namespace| is_being_deleted(namespace.metadata()))
 }
 
 fn selects(spec: &ServiceSpec) -> bool {
     spec.selector.as_ref().is_some_and(|selector| !selector.is_empty())
 }
 
-/// The way in which a pod serves.
+/// The serving state of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ServingState {
     Ready,
-    /// The pod is being deleted but still answers.
+    /// The pod is being deleted but still serves.
     Terminating,
 }
 
-/// A Service and the pods that it has to lead to at the end of the trial.
+/// A Service and the pods that it must route to at the end of the trial.
 struct ExpectedEndpoints<'a> {
     key: &'a str,
     spec: &'a ServiceSpec,
@@ -137,7 +137,7 @@ impl<'a> ExpectedEndpoints<'a> {
         if self.since_ns + CONVERGE_NS < world.record.ended_ns {
             self.judge_endpoints(world, findings);
         }
-        // A proxy cannot know earlier.
+        // A proxy cannot converge before the slices do.
         let since_ns = self.since_ns.max(settling.settled_ns().unwrap_or(0));
         let over = world.record.ended_ns.saturating_sub(since_ns) > CONVERGE_NS;
         for node in 0..world.cluster.nodes {
@@ -152,7 +152,8 @@ impl<'a> ExpectedEndpoints<'a> {
         }
     }
 
-    /// Checks the Endpoints of the Service, which older clients read instead of its slices. They lack pods that have none of its ports.
+    /// Checks the Endpoints of the Service, which older clients read instead of its slices. They omit pods that have
+    /// none of its ports.
     fn judge_endpoints(&self, world: &World<'_>, findings: &mut Findings) {
         let key = self.key.replacen(SERVICES, mirrors::ENDPOINTS, 1);
         let has_port =
@@ -222,8 +223,8 @@ impl<'a> ExpectedEndpoints<'a> {
     }
 }
 
-/// Returns since when the slices of a Service have exactly the addresses `ready` as ready, which can be expected from
-/// `from_ns` on; and the ready addresses at the end of the trial.
+/// Returns the time since which the slices of a Service have had exactly the addresses `ready` as ready, which can be
+/// expected from `from_ns` on; and the ready addresses at the end of the trial.
 pub(crate) fn published(
     timeline: &Timeline<'_>,
     service: &str,
@@ -262,8 +263,8 @@ fn changes_spec(commit: &Commit) -> bool {
     }
 }
 
-/// Returns the way in which a pod serves a Service. `None` if the Service does not select the pod, or if the pod has
-/// ended or has no address yet.
+/// Returns a pod's serving state for a Service. `None` if the Service does not select the pod, or if the pod is
+/// terminal or has no address yet.
 fn serves(spec: &ServiceSpec, pod: &Pod) -> Option<ServingState> {
     let selector = spec.selector.as_ref()?;
     let labels = pod.metadata.labels.as_ref();
@@ -283,7 +284,7 @@ fn addresses_of(pod: &Pod) -> Vec<IpAddr> {
     all.into_iter().collect()
 }
 
-/// Returns the port of a pod to which a Service's port leads.
+/// Returns the target port on a pod for a Service's port.
 fn target(pod: &Pod, port: &ServicePort) -> Option<i32> {
     let name = match &port.target_port {
         None | Some(IntOrString::Int(0)) => return Some(port.port),
@@ -312,7 +313,8 @@ fn address(ip: IpAddr, port: i32) -> Option<SocketAddr> {
 
 pub(crate) fn is_slice_of(slice: &Slice, service: &str) -> bool {
     let labels = slice.metadata.labels.as_ref();
-    !is_going(&slice.metadata) && labels.and_then(|labels| labels.get(SERVICE_NAME)).is_some_and(|name| name == service)
+    !is_being_deleted(&slice.metadata)
+        && labels.and_then(|labels| labels.get(SERVICE_NAME)).is_some_and(|name| name == service)
 }
 
 /// Returns whether an endpoint is ready. A missing condition means that it is.
@@ -321,7 +323,7 @@ pub(crate) fn is_ready_endpoint(endpoint: &Endpoint) -> bool {
     conditions.and_then(|conditions| conditions.ready).unwrap_or(true)
 }
 
-/// Returns whether an endpoint terminates and still answers. Connections go to it if no endpoint is ready.
+/// Returns whether an endpoint is terminating and still serving. It gets connections if no endpoint is ready.
 pub(crate) fn is_draining_endpoint(endpoint: &Endpoint) -> bool {
     endpoint.conditions.as_ref().is_some_and(|it| it.terminating == Some(true) && it.serving != Some(false))
 }
@@ -385,12 +387,12 @@ mod tests {
     }
 
     #[test]
-    fn endpoints_and_tables_that_lead_to_the_ready_pod_pass() {
+    fn endpoints_and_tables_with_the_ready_pod_pass() {
         builder().passes(check, Guarantee::C32, 3);
     }
 
     #[test]
-    fn without_ready_pods_those_that_terminate_serve() {
+    fn terminating_pods_serve_if_none_is_ready() {
         let mut builder = builder();
         builder.at(200);
         pod(&mut builder, "a", "10.1.0.2", true, r#","deletionTimestamp":"2025-01-01T00:00:00Z""#);
@@ -418,7 +420,8 @@ mod tests {
         slice(&mut late, &[("10.1.0.2", true)]);
         late.flags(
             check,
-            "services/default/w: its EndpointSlices have {10.1.0.2} as ready, and its ready pods are {10.1.0.2}: converged only",
+            "services/default/w: its EndpointSlices have {10.1.0.2} as ready, and its ready pods are {10.1.0.2}: \
+             converged only",
         );
         let mut wrong = builder();
         slice(&mut wrong, &[("10.1.0.2", true), ("10.1.0.3", true)]);
@@ -442,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changed_just_now_is_not_judged() {
+    fn recent_changes_are_not_judged() {
         let mut builder = builder();
         builder.at(545);
         pod(&mut builder, "b", "10.1.0.3", true, "");

@@ -9,14 +9,14 @@ use crate::findings::Findings;
 use record::{Callee, Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Judges all calls to Services by name. The pod that answers must have been an endpoint, ready or terminating, at some
-/// time between the last one up to which the client's host knew every change and the end of the call: see [`Knowledge`].
-/// Thus a host that is cut off may use an endpoint that is gone, but never reaches another pod at its address, because
-/// addresses rest before they are used again.
+/// Checks all calls to Services by name. The pod that responds must have been an endpoint, ready or terminating, at
+/// some time between the last time up to which the client's host knew every change and the end of the call: see
+/// [`Knowledge`]. Thus a partitioned host may use an endpoint that is gone, but never reaches another pod at its
+/// address, because addresses are quarantined before reuse.
 ///
-/// Calls by cluster IP are left out, because clients remember the addresses of Services that are gone. So are answers of
-/// pods on a node that lost its disk meanwhile, and with it the memory of its addresses. A call is a test if the Service
-/// had an endpoint before that it must not lead to any more.
+/// Calls by cluster IP are skipped, because clients remember the addresses of deleted Services. So are responses from
+/// pods on a node that has since lost its disk, and with it its address allocations. A call is a test if the Service
+/// has a former endpoint that it must no longer route to.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C43);
     let timeline = &world.timeline;
@@ -76,8 +76,7 @@ fn slices_of_services<'a>(timeline: &Timeline<'a>) -> BTreeMap<String, BTreeSet<
     services
 }
 
-/// Returns the UIDs of the pods in a slice to which connections may go. Those that terminate serve if there are no
-/// others.
+/// Returns the UIDs of the pods in a slice that may get connections. Terminating pods serve if there are no others.
 fn serving(slice: &Slice) -> impl Iterator<Item = &str> {
     slice
         .endpoints
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn endpoints_of_the_present_and_of_a_moment_ago_pass() {
+    fn current_and_recent_endpoints_pass() {
         let mut history = history();
         call(&mut history, 150, Ok("a"));
         call(&mut history, 203, Ok("a"));
@@ -138,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_terminates_may_serve() {
+    fn terminating_endpoint_may_serve() {
         let mut history = history();
         history.at(220);
         slice(&mut history, &[("b", r#""ready":false,"serving":true,"terminating":true"#)]);
@@ -147,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_of_the_past_or_of_nobody_is_flagged() {
+    fn stale_or_unknown_endpoint_is_flagged() {
         let mut past = history();
         call(&mut past, 210, Ok("a"));
         past.flags(check, r#"default/w led client host 0 to pod a, and had the endpoints {"b"}"#);
@@ -157,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_was_cut_off_cannot_know() {
+    fn partitioned_host_may_use_stale_endpoints() {
         let mut history = history();
         history.strike(Kind::PartitionMinority, 199, 230).clients = vec![0];
         call(&mut history, 280, Ok("a"));

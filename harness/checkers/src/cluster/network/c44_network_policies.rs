@@ -1,4 +1,4 @@
-//! C44: no connection comes about that NetworkPolicies forbid, not even for a moment.
+//! C44: no connection that NetworkPolicies forbid is established, even briefly.
 
 use super::policies::{POLICIES, Peer, is_forbidden};
 use crate::cluster::facts::{PodLife, Timeline, node_number, pod_node};
@@ -10,14 +10,14 @@ use record::{Call, Callee, ClusterEvent, Guarantee, Verdict, client_address};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// Judges all calls of which it is known to which pod they led. An answer is wrong if every state of the policies and of
-/// the pod's labels forbids the connection that the pod's node may have followed meanwhile. The oldest of these states
-/// is the later one of:
-/// - that in which the pod was created, because a pod must not start before its node knows the policies that are older.
-///   Whatever strikes the node changes nothing about that.
-/// - that up to which the node knew every change: see [`Knowledge`].
+/// Checks all calls whose destination pod is known. A response is a violation if the connection is forbidden in every
+/// state of the policies and the pod's labels that the pod's node may have had. The oldest of these states is the later
+/// of:
+/// - the state at the pod's creation, because a pod must not start before its node has seen all older policies,
+///   regardless of faults on the node;
+/// - the state up to which the node had seen every change: see [`Knowledge`].
 ///
-/// A forbidden call to a pod that runs is a test, whether or not it is answered.
+/// A forbidden call to a running pod is a test, whether or not it gets a response.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C44);
     let timeline = &world.timeline;
@@ -63,7 +63,7 @@ fn knowledge_of_nodes(world: &World<'_>) -> Vec<Knowledge> {
     (0..world.cluster.nodes).map(of_node).collect()
 }
 
-/// The times at which the containers of each pod started and ended.
+/// The times at which the containers of each pod started and exited.
 struct Running<'a>(BTreeMap<&'a str, (Ns, Ns)>);
 
 impl<'a> Running<'a> {
@@ -86,13 +86,13 @@ impl<'a> Running<'a> {
         Self(running)
     }
 
-    /// Returns whether a pod ran all the time, and no container of it had ended yet.
+    /// Returns whether a pod ran during the whole call, with none of its containers having exited yet.
     fn during(&self, uid: &str, call: &Call) -> bool {
         self.0.get(uid).is_some_and(|(from_ns, until_ns)| *from_ns <= call.invoked_ns && call.completed_ns < *until_ns)
     }
 }
 
-/// What is asked of the policies about one connection.
+/// A policy query for one connection.
 struct Rules<'a> {
     timeline: &'a Timeline<'a>,
     life: &'a PodLife<'a>,
@@ -100,8 +100,8 @@ struct Rules<'a> {
 }
 
 impl Rules<'_> {
-    /// Returns whether every state between two revisions forbids the connection. A node follows policies and pods on
-    /// their own, so that any of these policies may meet any of these labels.
+    /// Returns whether every state between two revisions forbids the connection. A node watches policies and pods
+    /// independently, so any of these policies may be combined with any of these labels.
     fn forbid(&self, first: i64, last: i64) -> bool {
         let prefix = format!("{POLICIES}{}/", self.life.born().pod.namespace());
         let keys: Vec<&str> = self.timeline.below(&prefix).map(|(key, _)| key).collect();
@@ -154,7 +154,7 @@ mod tests {
 
     const BACK: &str = r#""podSelector":{"matchLabels":{"side":"back"}}"#;
 
-    /// A policy that closes the pods at the back, and a younger pod there.
+    /// A policy that isolates the pods labelled `back`, and such a pod that is created later.
     fn closed() -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         policy(&mut history, "p", BACK);
@@ -182,14 +182,14 @@ mod tests {
     #[test]
     fn a_pod_that_is_open_although_the_policy_is_older_is_flagged() {
         let mut history = closed();
-        // Not even a node that is cut off may start it.
+        // Even a partitioned node must not start it unprotected.
         history.strike(Kind::NodePartition, 0, 100).nodes = vec![0];
         call(&mut history, 2, true);
         history.flags(check, "client host 0 reached pod /registry/core/pods/default/a (uid-a), which policies forbade");
     }
 
     #[test]
-    fn a_younger_policy_and_new_labels_count_once_the_node_must_know() {
+    fn later_policies_and_labels_apply_once_the_node_has_seen_them() {
         let mut history = ClusterHistoryBuilder::new();
         pod(&mut history, "front");
         policy(&mut history, "p", BACK);

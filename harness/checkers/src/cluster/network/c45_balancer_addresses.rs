@@ -1,8 +1,8 @@
-//! C45: in the quiet phase, the status of a Service of type LoadBalancer comes to list the addresses of the nodes that
-//! are ready, unless its port has another owner. The Services of trials have one port each.
+//! C45: in the quiet phase, the status of a Service of type LoadBalancer converges to the addresses of the ready nodes,
+//! unless its port has another owner. The Services of trials have one port each.
 
 use crate::cluster::facts::{NODES, node_is_ready};
-use crate::cluster::workload_facts::{SERVICES, Settling, is_going};
+use crate::cluster::workload_facts::{SERVICES, Settling, is_being_deleted};
 use crate::cluster::{Commit, Node, Object, Service, World};
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
@@ -13,9 +13,10 @@ const HTTP: i32 = 80;
 const INGRESSES: &str = "/registry/networking.k8s.io/ingresses/";
 const INGRESS_CLASS: &str = "/registry/networking.k8s.io/ingressclasses/seaworthy";
 
-/// Judges, for each Service that exists at the end of the trial and ever was of this type, the time until its status has
-/// exactly these addresses, or none if it has another type now. The time counts from the start of the quiet phase, or
-/// from the last change of the Service's spec, of the ready nodes or of a rival for its port, if that is later.
+/// Checks, for each Service that exists at the end of the trial and ever was of this type, the time until its status
+/// has exactly these addresses, or none if it has another type now. The time counts from the start of the quiet phase,
+/// or from the last change of the Service's spec, of the ready nodes or of another Service with its port, if that is
+/// later.
 ///
 /// With `externalTrafficPolicy: Local`, the addresses depend on the endpoints too, and are not judged.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -34,7 +35,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     for (key, history) in timeline.below(SERVICES) {
         let Some(Object::Service(last)) = timeline.at_end(key) else { continue };
         let is_local = last.spec.as_ref().is_some_and(|spec| spec.external_traffic_policy.as_deref() == Some("Local"));
-        if is_local || is_going(&last.metadata) || !history.iter().filter_map(|it| service(it)).any(is_balanced) {
+        if is_local || is_being_deleted(&last.metadata) || !history.iter().filter_map(|it| service(it)).any(is_balanced)
+        {
             continue;
         }
         // Records lack the statuses of Ingresses.
@@ -91,7 +93,7 @@ fn is_balanced(service: &Service) -> bool {
 fn address(node: &Node) -> Option<String> {
     let addresses = node.status.as_ref()?.addresses.as_deref()?;
     let internal = addresses.iter().find(|address| address.type_ == "InternalIP")?;
-    (node_is_ready(node) && !is_going(&node.metadata)).then(|| internal.address.clone())
+    (node_is_ready(node) && !is_being_deleted(&node.metadata)).then(|| internal.address.clone())
 }
 
 fn listed(service: &Service) -> BTreeSet<String> {
@@ -125,7 +127,7 @@ mod tests {
         history.put(&format!("core/services/default/{name}"), &json);
     }
 
-    /// Two nodes, of which the second ceases to be ready at 200 s.
+    /// Two nodes, of which the second becomes unready at 200 s.
     fn history() -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         node(&mut history, 1, "True");

@@ -7,8 +7,8 @@ use record::{Guarantee, Verdict};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// Checks that each rule which a node removes is for an address that a Service has given up before. The node may be late, so
-/// it does not matter whether the address is in use again.
+/// Checks that each rule that a node removes is for an address that a Service has released. The node may lag, so it
+/// does not matter whether the address is in use again.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C62);
     let mut first_given_up: BTreeMap<SocketAddr, &Commit> = BTreeMap::new();
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_goes_after_its_service_and_not_before() {
+    fn rule_is_removed_only_after_its_service() {
         history(21).passes(check, Guarantee::C62, 1);
         history(10).flags(check, "n1 removed its rule for 10.96.0.7:80");
     }

@@ -1,4 +1,4 @@
-//! C63: the filters of nodes come to refuse exactly those connections between pods that NetworkPolicies forbid.
+//! C63: the filters of nodes eventually reject exactly those connections between pods that NetworkPolicies forbid.
 
 use super::policies::{POLICIES, Peer, is_forbidden};
 use crate::cluster::facts::{PODS, is_terminating, pod_phase};
@@ -9,8 +9,8 @@ use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Compares the filters at the end of a trial with the policies, for each pair of probed pods that run and have not changed for
-/// [`CONVERGE_NS`]. A pair is a test if the filter or the policies keep its pods apart.
+/// Compares the filters at the end of a trial with the policies, for each pair of probed pods that run and have not
+/// changed for [`CONVERGE_NS`]. A pair is a test if the filter or the policies block its connection.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C63);
     let (end, ended_ns) = (&world.record.cluster.end, world.record.ended_ns);
@@ -42,7 +42,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns the probed pods that run and have not changed for long, with their addresses.
+/// Returns the probed pods that run and have not changed recently, with their addresses.
 fn settled_pods<'a>(world: &World<'a>) -> Vec<(IpAddr, &'a Pod)> {
     let last = world.timeline.below(PODS).filter_map(|(_, history)| history.last().copied());
     let settled = last.filter(|commit| commit.at_ns + CONVERGE_NS <= world.record.ended_ns);
@@ -58,8 +58,8 @@ mod tests {
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use serde_json::json;
 
-    /// Returns a history in which the pod `db` accepts connections from trusted namespaces, and the pod `web` is in a namespace
-    /// with this trust.
+    /// Returns a history in which the pod `db` accepts connections from trusted namespaces, and the pod `web` is in a
+    /// namespace with this trust label.
     fn history(trust: &str, is_refused: bool) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         let namespace = json!({"metadata": {"name": "shop", "labels": {"trust": trust}}});

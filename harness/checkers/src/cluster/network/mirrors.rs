@@ -1,11 +1,11 @@
-//! A part of C32: the Endpoints that users write for a Service without a selector are mirrored to its EndpointSlices, and
-//! proxies follow these slices, whoever wrote them.
+//! A part of C32: the Endpoints that users write for a Service without a selector are mirrored to its EndpointSlices,
+//! and proxies follow these slices regardless of their writer.
 
 use super::c32_endpoints_converge::{
     SLICES, addresses, is_draining_endpoint, is_ready_endpoint, is_slice_of, published,
 };
 use crate::cluster::facts::node_name;
-use crate::cluster::workload_facts::{SERVICES, is_going};
+use crate::cluster::workload_facts::{SERVICES, is_being_deleted};
 use crate::cluster::{Object, World};
 use crate::findings::Findings;
 use api::core::v1::ServiceSpec;
@@ -21,7 +21,7 @@ pub(crate) const ENDPOINTS: &str = "/registry/core/endpoints/";
 pub(crate) fn judge(world: &World<'_>, service: &str, findings: &mut Findings) {
     let key = service.replacen(SERVICES, ENDPOINTS, 1);
     let Some(Object::Endpoints(endpoints)) = world.timeline.at_end(&key) else { return };
-    if is_going(&endpoints.metadata) {
+    if is_being_deleted(&endpoints.metadata) {
         return;
     }
     let changes = world.timeline.history(&key).iter().chain(world.timeline.history(service));
@@ -33,7 +33,8 @@ pub(crate) fn judge(world: &World<'_>, service: &str, findings: &mut Findings) {
     settling.judge(world, 0, findings, says);
 }
 
-/// Checks that at the end each node redirects the Service to its ready endpoints, or to the draining ones if none is ready.
+/// Checks that at the end each node redirects the Service to its ready endpoints, or to the draining ones if none is
+/// ready.
 pub(crate) fn judge_proxies(world: &World<'_>, service: &str, spec: &ServiceSpec, findings: &mut Findings) {
     let Some((namespace, name)) = service.trim_start_matches(SERVICES).split_once('/') else { return };
     let mut changed_ns = world.timeline.history(service).last().map_or(0, |last| last.at_ns).max(world.quiet_ns);

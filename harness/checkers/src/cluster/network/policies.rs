@@ -15,7 +15,7 @@ pub(crate) const POLICIES: &str = "/registry/networking.k8s.io/networkpolicies/"
 /// The origin of a connection.
 #[derive(Clone, Copy)]
 pub(crate) enum Peer<'a> {
-    /// A host that is no pod, so that only its address counts.
+    /// A host that is not a pod, so only its address is matched.
     Outside(IpAddr),
     Pod {
         address: IpAddr,
@@ -39,13 +39,13 @@ pub(crate) fn is_forbidden(policies: &[&NetworkPolicy], from: Peer<'_>, to: &Pod
 fn allows(policy: &NetworkPolicy, from: Peer<'_>, to: &Pod) -> bool {
     policy.spec.iter().flat_map(|spec| spec.ingress.iter().flatten()).any(|rule| {
         let (peers, ports) = (rule.from.as_deref().unwrap_or_default(), rule.ports.as_deref().unwrap_or_default());
-        (peers.is_empty() || peers.iter().any(|peers| is_among(from, peers, to.namespace())))
-            && (ports.is_empty() || ports.iter().any(|port| is_at(port, to)))
+        (peers.is_empty() || peers.iter().any(|peers| matches_peer(from, peers, to.namespace())))
+            && (ports.is_empty() || ports.iter().any(|port| matches_port(port, to)))
     })
 }
 
-/// Returns whether a peer is among those that a policy of `namespace` names.
-fn is_among(peer: Peer<'_>, peers: &NetworkPolicyPeer, namespace: &str) -> bool {
+/// Returns whether a peer matches a peer selector of a policy in `namespace`.
+fn matches_peer(peer: Peer<'_>, peers: &NetworkPolicyPeer, namespace: &str) -> bool {
     match (peer, &peers.ip_block) {
         (Peer::Outside(address) | Peer::Pod { address, .. }, Some(block)) => {
             let address = address.to_string();
@@ -60,8 +60,8 @@ fn is_among(peer: Peer<'_>, peers: &NetworkPolicyPeer, namespace: &str) -> bool 
     }
 }
 
-/// Returns whether a rule about this port is about the one at which a pod serves.
-fn is_at(port: &NetworkPolicyPort, pod: &Pod) -> bool {
+/// Returns whether a rule's port matches the port at which a pod serves.
+fn matches_port(port: &NetworkPolicyPort, pod: &Pod) -> bool {
     let serving = i32::from(POD_PORT);
     let is_number = match &port.port {
         None => true,

@@ -5,7 +5,7 @@ use crate::findings::Findings;
 use record::{ClusterEvent, Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks that each regular container of a pod without restarts really started at most once, on any node.
+/// Checks that each regular container of a pod without restarts actually started at most once, on any node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C14);
     // The restart policy never changes, so the first version of the pod is enough.
@@ -28,7 +28,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         findings.tested(1);
         if let Some(first) = started.insert((uid, name), &container.id) {
             let text = format!(
-                "container {name} of pod {uid} started again as {} on node {}, after {first}, although its restart policy is Never",
+                "container {name} of pod {uid} started again as {} on node {}, after {first}, although its restart \
+                 policy is Never",
                 container.id, container.node
             );
             findings.violated(container.at_ns, text);
@@ -56,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn each_container_once_passes_and_others_may_restart() {
+    fn single_starts_pass_and_other_policies_may_restart() {
         history().passes(check, Guarantee::C14, 2);
     }
 

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_comes_back_to_life_is_flagged() {
+    fn leaving_a_final_phase_is_flagged() {
         for phase in ["Succeeded", "Running"] {
             let mut history = history();
             history.put("core/pods/default/a", &pod("a", "uid-a", "", &format!(r#""phase":"{phase}""#)));

@@ -13,7 +13,7 @@ pub(crate) const INTERVAL_NS: Ns = 10 * SECOND_NS;
 const SECONDARY_NS: Ns = 100 * SECOND_NS;
 /// Largest number of nodes in a small zone. While such a zone is partly down, none of its nodes are tainted.
 const SMALL_ZONE: usize = 50;
-/// Number and percentage of unready nodes from which on a zone is partly down.
+/// Minimum number and percentage of unready nodes for a zone to be partly down.
 const PARTIAL_UNREADY: usize = 3;
 const PARTIAL_PERCENT: usize = 55;
 /// Label of a node that does not count for its zone.
@@ -21,24 +21,25 @@ const EXCLUDED: &str = "node.kubernetes.io/exclude-disruption";
 
 /// Time by which the controller's view and its writes may lag behind the store: first while the control plane is
 /// undisturbed, then during a fault or up to a minute after it.
-const BEHIND_NS: (Ns, Ns) = (15 * SECOND_NS, 75 * SECOND_NS);
-/// Time by which two writes may be closer together than the controller's turns for them, in the same two cases.
+const MAX_LAG_NS: (Ns, Ns) = (15 * SECOND_NS, 75 * SECOND_NS);
+/// Time by which two writes may be closer together than the controller scheduled them, in the same two cases.
 const JITTER_NS: (Ns, Ns) = (2 * SECOND_NS, 30 * SECOND_NS);
-const AFTERMATH_NS: Ns = 60 * SECOND_NS;
+const FAULT_RECOVERY_NS: Ns = 60 * SECOND_NS;
 
 /// Judges the taints with key `not-ready` or `unreachable` and effect NoExecute:
 /// - There are none while all nodes of all zones are down, or while a small zone is partly down, once the controller
 ///   knows it.
-/// - Otherwise there is at most one per zone and interval. Writes may be delayed and so come closer together, and each
-///   new leader may start with a taint at once. So may a zone that has lost all its nodes: upstream forgets it too.
+/// - Otherwise there is at most one per zone and interval. Delayed writes may land closer together, and each new leader
+///   may add a taint immediately. So may a zone that has lost all its nodes, because upstream also drops its rate
+///   limiter.
 ///
 /// The state of a zone is taken from its nodes in the store. Every taint is a test, and so is every period in which a
 /// node waits for a taint that it must not get. Intervals are not judged while clocks of members run at a wrong rate.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C33);
-    let restraints = restraints(world);
-    let held = |restraint: &&SlowdownPeriod| restraint.until_ns - restraint.from_ns > BEHIND_NS.0;
-    let never = restraints.iter().filter(|restraint| restraint.pace == TaintRate::Never);
+    let slowdown_periods = slowdown_periods(world);
+    let held = |restraint: &&SlowdownPeriod| restraint.until_ns - restraint.from_ns > MAX_LAG_NS.0;
+    let never = slowdown_periods.iter().filter(|restraint| restraint.pace == TaintRate::Never);
     findings.tested(never.filter(|restraint| restraint.waiting).filter(held).count() as u64);
     let mut given: BTreeMap<String, Vec<Ns>> = BTreeMap::new();
     let mut zones: BTreeMap<&str, String> = BTreeMap::new();
@@ -57,9 +58,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
         findings.tested(1);
         let zone = zone_of(old);
-        let struck = members_struck(world, commit.at_ns.saturating_sub(AFTERMATH_NS), commit.at_ns, |_| true);
-        let behind_ns = if struck { BEHIND_NS.1 } else { BEHIND_NS.0 };
-        let restrained = restraints
+        let struck = has_member_fault(world, commit.at_ns.saturating_sub(FAULT_RECOVERY_NS), commit.at_ns, |_| true);
+        let behind_ns = if struck { MAX_LAG_NS.1 } else { MAX_LAG_NS.0 };
+        let restrained = slowdown_periods
             .iter()
             .find(|it| it.zone == zone && it.from_ns + behind_ns < commit.at_ns && commit.at_ns <= it.until_ns);
         if let Some(restraint) = restrained.filter(|restraint| restraint.pace == TaintRate::Never) {
@@ -84,18 +85,19 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 fn pace(world: &World<'_>, commit: &Commit, times: &[Ns], (interval_ns, from_ns): (Ns, Ns), findings: &mut Findings) {
     let rates = |kind| matches!(kind, Kind::ClockDrift | Kind::ClockFreeze | Kind::ClockJump);
     for (before, first_ns) in times.iter().enumerate().rev().skip(1).take_while(|(_, at_ns)| **at_ns >= from_ns) {
-        let (span_ns, near_ns) = (commit.at_ns - first_ns, first_ns.saturating_sub(AFTERMATH_NS));
-        if members_struck(world, near_ns, commit.at_ns, rates) {
+        let (span_ns, near_ns) = (commit.at_ns - first_ns, first_ns.saturating_sub(FAULT_RECOVERY_NS));
+        if has_member_fault(world, near_ns, commit.at_ns, rates) {
             return;
         }
-        let struck = members_struck(world, near_ns, commit.at_ns, |_| true);
+        let struck = has_member_fault(world, near_ns, commit.at_ns, |_| true);
         let jitter_ns = if struck { JITTER_NS.1 } else { JITTER_NS.0 };
         let given = times.len() - before;
         let leaders = world.elections_between(CONTROLLERS, first_ns.saturating_sub(jitter_ns), commit.at_ns);
         let most = 1 + leaders + usize::try_from((span_ns + jitter_ns) / interval_ns).unwrap_or(usize::MAX);
         if given > most {
             let text = format!(
-                "{} was tainted for eviction at revision {}: {given} nodes of its zone in {} ms, but at most {most} may be tainted",
+                "{} was tainted for eviction at revision {}: {given} nodes of its zone in {} ms, but at most {most} \
+                 may be tainted",
                 commit.key,
                 commit.revision,
                 span_ns / 1_000_000
@@ -106,7 +108,7 @@ fn pace(world: &World<'_>, commit: &Commit, times: &[Ns], (interval_ns, from_ns)
     }
 }
 
-fn members_struck(world: &World<'_>, from_ns: Ns, until_ns: Ns, kinds: impl Fn(Kind) -> bool) -> bool {
+fn has_member_fault(world: &World<'_>, from_ns: Ns, until_ns: Ns, kinds: impl Fn(Kind) -> bool) -> bool {
     world.strikes_between(from_ns, until_ns).any(|strike| !strike.members.is_empty() && kinds(strike.kind))
 }
 
@@ -129,8 +131,8 @@ pub(crate) struct SlowdownPeriod {
     what: &'static str,
 }
 
-/// Returns all restraints, in order of their end.
-pub(crate) fn restraints(world: &World<'_>) -> Vec<SlowdownPeriod> {
+/// Returns all slowdown periods, in order of their end.
+pub(crate) fn slowdown_periods(world: &World<'_>) -> Vec<SlowdownPeriod> {
     let mut nodes: BTreeMap<&str, &Node> = BTreeMap::new();
     let mut open: BTreeMap<String, SlowdownPeriod> = BTreeMap::new();
     let mut over: Vec<SlowdownPeriod> = Vec::new();
@@ -140,7 +142,7 @@ pub(crate) fn restraints(world: &World<'_>) -> Vec<SlowdownPeriod> {
             (_, Some(node)) => drop(nodes.insert(&commit.key, node)),
             (Some(_), None) => drop(nodes.remove(&*commit.key)),
         }
-        let zones = Zone::census(&nodes);
+        let zones = Zone::count_by_zone(&nodes);
         let all_down = !zones.is_empty() && zones.values().all(|zone| zone.ready == 0 && zone.unready > 0);
         let now = |zone: &Zone| match zone.pace() {
             _ if all_down => Some((TaintRate::Never, "all zones")),
@@ -185,7 +187,7 @@ struct Zone {
 
 impl Zone {
     /// Returns all zones. A node that never reported whether it is ready does not count.
-    fn census(nodes: &BTreeMap<&str, &Node>) -> BTreeMap<String, Zone> {
+    fn count_by_zone(nodes: &BTreeMap<&str, &Node>) -> BTreeMap<String, Zone> {
         let mut zones: BTreeMap<String, Zone> = BTreeMap::new();
         for node in nodes.values().filter(|node| node_condition(node, "Ready").is_some()) {
             let zone = zones.entry(zone_of(node)).or_default();
@@ -275,11 +277,15 @@ mod tests {
         zone(&mut history, "a", 6, 3);
         taint(&mut history, 10, "a", 0);
         taint(&mut history, 17, "a", 1);
-        history.flags(check, "/registry/core/nodes/an1 was tainted for eviction at revision 9: 2 nodes of its zone in 7000 ms, but at most 1 may be");
+        history.flags(
+            check,
+            "/registry/core/nodes/an1 was tainted for eviction at revision 9: 2 nodes of its zone in 7000 ms, but at \
+             most 1 may be",
+        );
     }
 
     #[test]
-    fn a_zone_starts_anew_once_it_has_had_no_node() {
+    fn rate_limit_resets_after_a_zone_was_empty() {
         let registered_again = |nodes| {
             let mut history = ClusterHistoryBuilder::new();
             zone(&mut history, "a", nodes, 1);
@@ -295,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_has_a_turn_of_its_own() {
+    fn new_leader_may_taint_immediately() {
         let mut history = ClusterHistoryBuilder::new();
         zone(&mut history, "a", 6, 3);
         taint(&mut history, 10, "a", 0);
@@ -307,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_that_a_fault_held_up_may_come_together() {
+    fn writes_delayed_by_a_fault_may_land_together() {
         let mut history = ClusterHistoryBuilder::new();
         zone(&mut history, "a", 6, 3);
         taint(&mut history, 10, "a", 0);
@@ -326,7 +332,7 @@ mod tests {
             history
         };
         down().passes(check, Guarantee::C33, 2);
-        // The controller may take a moment to know.
+        // The controller may take a moment to notice.
         let mut soon = down();
         taint(&mut soon, 5, "a", 0);
         soon.passes(check, Guarantee::C33, 3);
@@ -334,7 +340,8 @@ mod tests {
         taint(&mut late, 30, "a", 0);
         late.flags(
             check,
-            "/registry/core/nodes/an0 was tainted for eviction at revision 5, 29 s after too many nodes of all zones were down",
+            "/registry/core/nodes/an0 was tainted for eviction at revision 5, 29 s after too many nodes of all zones \
+             were down",
         );
     }
 

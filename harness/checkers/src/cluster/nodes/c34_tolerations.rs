@@ -1,5 +1,5 @@
-//! C34: a taint evicts a pod when the pod's toleration ends, counted from `timeAdded`, only if the taint still exists,
-//! and only the pod with this UID.
+//! C34: a taint evicts a pod when the pod's toleration expires, counted from `timeAdded`, only if the taint still
+//! exists, and only the pod with this UID.
 
 use crate::cluster::facts::{
     NO_EXECUTE, NODES, PodLife, SECOND_NS, Timeline, Version, condition, is_active, largest_skew_ns, pod_node, skew_ns,
@@ -16,17 +16,17 @@ use record::{CONVERGE_NS, Guarantee, Verdict};
 const ROUNDING_NS: Ns = 2 * SECOND_NS;
 
 /// Time by which the evicting controller may lag behind the store in the absence of faults.
-const BEHIND_NS: Ns = 5 * SECOND_NS;
+const MAX_LAG_NS: Ns = 5 * SECOND_NS;
 
-/// Time for which a past strike may still delay a controller's view.
-const AFTERMATH_NS: Ns = 60 * SECOND_NS;
+/// Time for which a past fault may still delay a controller's view.
+const FAULT_RECOVERY_NS: Ns = 60 * SECOND_NS;
 
 /// Checks two things:
-/// - A pod that is evicted because of a taint is so after its toleration of some NoExecute taint of its node has ended,
-///   counted from when the taint was stored, and never because of taints that it tolerates forever. That taint still
-///   exists, or did a moment before, or did when a recent fault started.
-/// - In the quiet phase, a pod is being deleted within [`CONVERGE_NS`] after the end of its toleration of a taint that
-///   exists for that long. Before that phase, only time counts in which nothing strikes the control plane.
+/// - A taint evicts a pod only after the pod's toleration of some NoExecute taint of its node has expired, counted from
+///   when the taint was stored, and never if the pod tolerates the taint forever. That taint still exists, or did a
+///   moment before, or did when a recent fault started.
+/// - In the quiet phase, a pod is being deleted within [`CONVERGE_NS`] after its toleration expires, if the taint
+///   exists for that long. Before that phase, only time without control plane faults counts.
 ///
 /// The limits allow for the possible skew between the members' wall clocks, and for the time that the taint took to be
 /// stored. The condition that marks the eviction is on the pod itself, so each UID is judged separately.
@@ -40,7 +40,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// A NoExecute taint of a node, with the time of its existence.
+/// A NoExecute taint of a node, with the period in which it existed.
 struct TaintPeriod<'a> {
     taint: &'a Taint,
     from_ns: Ns,
@@ -76,30 +76,30 @@ fn tolerated_ns(pod: &Pod, taint: &Taint) -> Option<Ns> {
     }
 }
 
-fn is_condemned(pod: &Pod) -> bool {
+fn is_marked_for_eviction(pod: &Pod) -> bool {
     let target = condition(pod, "DisruptionTarget").filter(|target| target.status == "True");
     target.is_some_and(|target| target.reason.as_deref() == Some("DeletionByTaintManager"))
 }
 
 /// Returns the time from the taint's `timeAdded` to the pod's eviction, according to the objects themselves.
-fn meant_ns(pod: &Pod, taint: &Taint) -> Ns {
+fn recorded_delay_ns(pod: &Pod, taint: &Taint) -> Ns {
     let condemned = condition(pod, "DisruptionTarget").and_then(|target| target.last_transition_time.as_ref());
     let (Some(condemned), Some(added)) = (condemned, &taint.time_added) else { return 0 };
     u64::try_from(condemned.0.duration_since(added.0).as_nanos()).unwrap_or(0)
 }
 
 fn too_early(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
-    let Some(Version { at_ns, revision, pod }) = life.first(is_condemned) else { return };
+    let Some(Version { at_ns, revision, pod }) = life.first(is_marked_for_eviction) else { return };
     let node = pod_node(pod);
     let slack_ns = ROUNDING_NS.saturating_add(skew_ns(world.record, at_ns));
     // The controller's view may be as old as the start of the first recent fault.
-    let near = world.strikes_between(at_ns.saturating_sub(AFTERMATH_NS), at_ns);
-    let behind_ns = BEHIND_NS + near.map(|strike| at_ns.saturating_sub(strike.from_ns)).max().unwrap_or(0);
+    let near = world.strikes_between(at_ns.saturating_sub(FAULT_RECOVERY_NS), at_ns);
+    let behind_ns = MAX_LAG_NS + near.map(|strike| at_ns.saturating_sub(strike.from_ns)).max().unwrap_or(0);
     let all = standing(&world.timeline, node, world.record.ended_ns);
     let over = |standing: &&TaintPeriod<'_>| {
         let Some(tolerated_ns) = tolerated_ns(pod, standing.taint) else { return false };
         // The taint may have taken a while to be stored. `timeAdded` is the intended time.
-        let stood_ns = at_ns.saturating_sub(standing.from_ns).max(meant_ns(pod, standing.taint));
+        let stood_ns = at_ns.saturating_sub(standing.from_ns).max(recorded_delay_ns(pod, standing.taint));
         standing.from_ns <= at_ns && tolerated_ns <= stood_ns.saturating_add(slack_ns)
     };
     findings.tested(1);
@@ -123,7 +123,7 @@ fn too_early(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     }
 }
 
-/// `allowed_ns` is the longest calm time that a pod may outstay its toleration before the quiet phase.
+/// `allowed_ns` is the maximum fault-free time for which a pod may outlast its toleration before the quiet phase.
 fn too_late(world: &World<'_>, life: &PodLife<'_>, allowed_ns: Ns, findings: &mut Findings) {
     let Some(bound) = life.first(|pod| !pod_node(pod).is_empty()) else { return };
     let going_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_goes_when_its_toleration_ends_passes() {
+    fn eviction_at_toleration_expiry_passes() {
         history(S30, UNREACHABLE, 40).delete("core/pods/default/a").passes(check, Guarantee::C34, 1);
         // A taint that the pod does not tolerate evicts it at once.
         history(S30, "other", 10).delete("core/pods/default/a").passes(check, Guarantee::C34, 1);
@@ -224,25 +224,26 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_goes_too_early_is_flagged() {
+    fn early_eviction_is_flagged() {
         history(S30, UNREACHABLE, 35).flags(
             check,
-            "pods/default/a (ua) was evicted by a taint of n1 at revision 5, whose taint node.kubernetes.io/unreachable it tolerates for 30 s, after 25 s",
+            "pods/default/a (ua) was evicted by a taint of n1 at revision 5, whose taint \
+             node.kubernetes.io/unreachable it tolerates for 30 s, after 25 s",
         );
     }
 
     #[test]
-    fn a_pod_that_goes_from_what_it_tolerates_for_ever_is_flagged() {
+    fn eviction_despite_unlimited_toleration_is_flagged() {
         history("", UNREACHABLE, 500).flags(check, "it tolerates forever");
     }
 
     #[test]
-    fn a_pod_that_goes_from_an_untainted_node_is_flagged() {
+    fn eviction_from_untainted_node_is_flagged() {
         history(S30, "", 40).flags(check, "which has no taint");
     }
 
     #[test]
-    fn a_pod_that_goes_after_its_taint_is_flagged_unless_a_fault_is_near() {
+    fn eviction_after_taint_removal_needs_a_recent_fault() {
         let gone = || {
             let mut history = ClusterHistoryBuilder::new();
             pod(&mut history, S30, false);
@@ -260,14 +261,14 @@ mod tests {
     }
 
     #[test]
-    fn clocks_that_are_apart_are_allowed_for() {
+    fn clock_skew_is_tolerated() {
         let mut early = history(S30, UNREACHABLE, 35);
         early.strike(Kind::ClockFreeze, 20, 26).members = vec![0];
         early.delete("core/pods/default/a").passes(check, Guarantee::C34, 1);
     }
 
     #[test]
-    fn a_taint_that_took_long_to_be_stored_counts_from_when_it_was_meant() {
+    fn slowly_stored_taint_counts_from_time_added() {
         let condemned_at = |second: u32| {
             let mut history = history(S30, UNREACHABLE, 33);
             let json = format!(
@@ -284,15 +285,19 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_stays_is_flagged() {
+    fn missing_eviction_is_flagged() {
         let mut history = ClusterHistoryBuilder::new();
         pod(&mut history, S30, false);
         node(&mut history, UNREACHABLE);
-        history.flags(check, "pods/default/a (ua) was not terminating at 162 s, revision 2, although its toleration of node.kubernetes.io/unreachable on n1 had ended");
+        history.flags(
+            check,
+            "pods/default/a (ua) was not terminating at 162 s, revision 2, although its toleration of \
+             node.kubernetes.io/unreachable on n1 had ended",
+        );
     }
 
     #[test]
-    fn a_pod_whose_time_is_not_over_is_not_judged() {
+    fn unexpired_toleration_is_not_judged() {
         let mut history = ClusterHistoryBuilder::new();
         pod(&mut history, r#","tolerationSeconds":590"#, false);
         node(&mut history, UNREACHABLE);
@@ -300,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_may_stay_during_the_faults_only_while_the_control_plane_is_struck() {
+    fn only_control_plane_faults_may_delay_eviction() {
         let mut late = history(S30, "other", 90);
         late.delete("core/pods/default/a").flags(check, "outstayed its toleration of other");
         late.strike(Kind::Kill, 40, 50).members = vec![0];

@@ -14,14 +14,14 @@ use std::collections::BTreeMap;
 /// Images of hollow nodes whose programs fail without a fault.
 const FAULTY_IMAGES: [&str; 3] = ["hollow/crash", "hollow/fail", "hollow/hang"];
 
-/// Judges each time that an agent is down or its runtime does not answer, for less than [`DETECTION_NS`]. From
-/// [`CONVERGE_NS`] before until [`CONVERGE_NS`] after, the node must have no fault that ends containers. Then:
-/// - The node's running containers continue: none ends, and no second instance starts, until [`CONVERGE_NS`] after.
-///   Pods that are being deleted or were changed, or are made to end, are excluded. An init container may complete.
-/// - No pod on the node ceases to be ready, if only the agent was down, the Node is the same all the time, the node has
-///   no other fault, and the agent is back in time for the node's next heartbeat. As long as the node stays ready, only
+/// Checks each outage of an agent or its runtime that is shorter than [`DETECTION_NS`]. From [`CONVERGE_NS`] before
+/// until [`CONVERGE_NS`] after, the node must have no fault that stops containers. Then:
+/// - The node's running containers continue: none exits, and no second instance starts, until [`CONVERGE_NS`] after.
+///   Pods that are being deleted, were changed, or are configured to exit are excluded. An init container may complete.
+/// - No pod on the node becomes unready, if only the agent was down, the Node is the same all the time, the node has no
+///   other fault, and the agent is back in time for the node's next heartbeat. As long as the node stays ready, only
 ///   its agent can change this, so faults elsewhere do not matter.
-/// - The node does not cease to be ready, if all other faults in this time strike only other nodes.
+/// - The node does not become unready, if all other faults in this time hit only other nodes.
 ///
 /// Each container that ran is a test of the first point. For the others, each outage is at most one test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -49,7 +49,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         if !is_agent_alone || outage.up_ns - outage.down_ns + 2 * world.renewal_interval_ns() > world.detection_ns() {
             continue;
         }
-        if is_registered_anew(timeline, outage.node, from_ns, until_ns) {
+        if is_reregistered(timeline, outage.node, from_ns, until_ns) {
             continue;
         }
         let spares_servers = |strike: &record::Strike| strike.members.is_empty() && !strike.nodes.is_empty();
@@ -66,15 +66,15 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns whether somebody removed the node in this interval, or its agent registered it again.
-fn is_registered_anew(timeline: &Timeline<'_>, node: u32, from_ns: Ns, until_ns: Ns) -> bool {
+/// Returns whether the node was removed in this interval, or its agent registered it again.
+fn is_reregistered(timeline: &Timeline<'_>, node: u32, from_ns: Ns, until_ns: Ns) -> bool {
     let history = timeline.history(&format!("{NODES}{}", node_name(node)));
     let mut near = history.iter().skip(1).filter(|commit| (from_ns..=until_ns).contains(&commit.at_ns));
     near.any(|commit| commit.removes() || commit.creates())
 }
 
-/// Returns whether a fault of a node, other than the death of its agent, gives a running container no reason to end.
-/// Pods that are evicted from a node that was cut off are deleted, and so excluded anyway.
+/// Returns whether a node fault, other than the death of its agent, should leave running containers alone. Pods that
+/// are evicted from a partitioned node are deleted, and so excluded anyway.
 fn leaves_containers(kind: Kind) -> bool {
     matches!(
         kind,
@@ -88,7 +88,7 @@ enum Part {
     Runtime,
 }
 
-/// A time in which an agent was down, or its runtime did not answer.
+/// A period in which an agent was down, or its runtime did not respond.
 struct Outage {
     node: u32,
     of: Part,
@@ -101,7 +101,7 @@ impl Outage {
         self.up_ns + CONVERGE_NS
     }
 
-    fn says(&self) -> String {
+    fn describe(&self) -> String {
         let ms = (self.up_ns - self.down_ns) / 1_000_000;
         let (part, was) = match self.of {
             Part::Agent => ("agent", "down"),
@@ -130,8 +130,9 @@ fn outages(world: &World<'_>) -> Vec<Outage> {
     outages
 }
 
-/// Returns the containers that ran on the node when the outage started, by id. A real runtime starts a program before it answers
-/// the agent, and kills it again if the agent dies in between. So starts within the trial's slack do not count.
+/// Returns the containers that ran on the node when the outage started, by id. A real runtime starts a program before
+/// it responds to the agent, and kills it again if the agent dies in between. So starts within the trial's slack do not
+/// count.
 fn running<'a>(world: &World<'a>, outage: &Outage) -> BTreeMap<&'a str, &'a Container> {
     let mut running: BTreeMap<&str, &Container> = BTreeMap::new();
     for sight in world.record.cluster.sights.iter().filter(|sight| sight.at_ns() < outage.down_ns) {
@@ -168,7 +169,7 @@ fn containers(
         let (container, what) = match sight {
             ClusterEvent::Exited { container, code } => {
                 let life = lives.get(container.pod_uid.as_str());
-                let has_completed = *code == 0 && life.is_some_and(|life| ends_by_itself(world, life, container));
+                let has_completed = *code == 0 && life.is_some_and(|life| exits_on_its_own(world, life, container));
                 if running.remove(container.id.as_str()).is_none() || has_completed {
                     continue;
                 }
@@ -195,19 +196,20 @@ fn containers(
             continue;
         }
         let Container { name, id, pod_uid, at_ns, .. } = container;
-        let text = format!("{}, and container {name} ({id}) of {}, pod {pod_uid}, {what}", outage.says(), life.key);
+        let text = format!("{}, and container {name} ({id}) of {}, pod {pod_uid}, {what}", outage.describe(), life.key);
         findings.violated(*at_ns, text);
     }
 }
 
-/// Returns whether a restarted kubelet of Kubernetes has rejected a pod that no longer suits its node. C70 checks the reason.
+/// Returns whether a restarted Kubernetes kubelet has rejected a pod that no longer fits its node. C70 checks the
+/// reason.
 fn is_rejected(world: &World<'_>, life: &PodLife<'_>) -> bool {
     let mut reasons = life.versions.iter().filter_map(|it| it.pod.status.as_ref()?.reason.as_deref());
     world.is_weaker(Guarantee::C35) && reasons.any(|reason| matches!(reason, "TaintToleration" | "NodeAffinity"))
 }
 
 /// Returns whether a container is an ephemeral one, or an init container other than a sidecar, and was sent no signal.
-fn ends_by_itself(world: &World<'_>, life: &PodLife<'_>, ended: &Container) -> bool {
+fn exits_on_its_own(world: &World<'_>, life: &PodLife<'_>, ended: &Container) -> bool {
     let Some(spec) = life.born().pod.spec.as_deref() else { return false };
     let sidecars = spec.init_containers.iter().flatten().filter(|it| it.restart_policy.is_some());
     let signals =
@@ -216,7 +218,7 @@ fn ends_by_itself(world: &World<'_>, life: &PodLife<'_>, ended: &Container) -> b
         && !world.record.cluster.sights.iter().any(signals)
 }
 
-/// Returns whether a pod is made to run for ever, and to stay ready.
+/// Returns whether a pod is configured to run forever and stay ready.
 fn is_steady(pod: &Pod) -> bool {
     let Some(spec) = pod.spec.as_deref() else { return true };
     let all = spec.containers.iter().chain(spec.init_containers.iter().flatten());
@@ -236,7 +238,7 @@ fn stays(life: &PodLife<'_>, outage: &Outage, known_ns: Ns) -> bool {
     let versions = || life.versions.iter().filter(|version| version.at_ns <= known_ns);
     let before = versions().take_while(|version| version.at_ns <= outage.down_ns).last();
     let containers = |pod: &Pod| pod.spec.as_ref().map(|spec| spec.containers.clone());
-    // A final phase alone is no excuse, because the agent that ends the containers reports it too.
+    // A final phase alone is not enough, because an agent that wrongly stops the containers reports it too.
     let is_disrupted =
         |pod: &Pod| is_terminating(pod) || (!is_active(pod) && condition(pod, "DisruptionTarget").is_some());
     life.gone.is_none_or(|(gone_ns, _)| gone_ns > known_ns)
@@ -254,7 +256,7 @@ fn node_readiness(outage: &Outage, timeline: &Timeline<'_>, findings: &mut Findi
             && node_is_ready(old)
             && !node_is_ready(new)
         {
-            let text = format!("{}, and the node became unready at revision {}", outage.says(), commit.revision);
+            let text = format!("{}, and the node became unready at revision {}", outage.describe(), commit.revision);
             findings.violated(commit.at_ns, text);
         }
     }
@@ -283,7 +285,8 @@ fn pod_readiness(world: &World<'_>, outage: &Outage, findings: &mut Findings) {
                 && !is_ready(new.pod)
                 && stays(life, outage, new.at_ns + 2 * world.sample_ns())
             {
-                let text = format!("{}, and {} became unready at revision {}", outage.says(), life.key, new.revision);
+                let text =
+                    format!("{}, and {} became unready at revision {}", outage.describe(), life.key, new.revision);
                 findings.violated(new.at_ns, text);
             }
         }
@@ -320,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_that_nobody_notices_passes() {
+    fn restart_without_side_effects_passes() {
         let mut builder = builder();
         builder.at(210).exits(1, "ub", "web", "c2", 1);
         // Later events have other reasons.
@@ -341,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_real_runtime_may_undo_a_start_that_the_agent_did_not_see_to_its_end() {
+    fn real_runtime_may_undo_an_interrupted_start() {
         let mut builder = ClusterHistoryBuilder::new();
         put_pod(&mut builder, false);
         builder.agent(0, true).starts(0, "ub", "web", "c0").at(199).starts(0, "ua", "web", "c1");
@@ -352,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_elsewhere_leave_the_containers_to_be_judged_and_readiness_while_the_node_has_it() {
+    fn faults_elsewhere_excuse_only_pod_readiness_on_an_unready_node() {
         let mut struck = builder();
         struck.strike(Kind::PartitionOne, 180, 190).members = vec![0];
         struck.passes(check, Guarantee::C35, 2);
@@ -367,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_the_agent_calls_failed_must_keep_running_unless_it_was_disrupted() {
+    fn failed_phase_excuses_an_exit_only_after_a_disruption() {
         let failed = |conditions: &str| {
             let mut builder = builder();
             let status = format!(r#""phase":"Failed","conditions":[{{"type":"Ready","status":"True"}}{conditions}]"#);
@@ -408,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_found_lost_shortly_before_may_have_its_pods_marked_yet() {
+    fn pods_of_a_recently_lost_node_may_still_be_marked_unready() {
         let mut builder = ClusterHistoryBuilder::new();
         put_node(&mut builder, true);
         builder.at(130);
@@ -436,10 +439,14 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_ends_is_flagged_unless_its_pod_goes() {
+    fn container_exit_is_flagged_unless_its_pod_is_deleted() {
         let mut ended = builder();
         ended.at(204).exits(0, "ua", "web", "c1", 137);
-        ended.flags(check, "the agent of n1 was down at 200 s for 3000 ms, and container web (c1) of /registry/core/pods/default/a, pod ua, ended with 137");
+        ended.flags(
+            check,
+            "the agent of n1 was down at 200 s for 3000 ms, and container web (c1) of /registry/core/pods/default/a, \
+             pod ua, ended with 137",
+        );
         let mut deleted = builder();
         let json = pod("a", "ua", r#""nodeName":"n1""#, &condition(false));
         deleted.put(
@@ -451,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runtime_that_does_not_answer_leaves_containers_and_not_readiness() {
+    fn runtime_outage_may_change_readiness_but_not_containers() {
         let mut builder = ClusterHistoryBuilder::new();
         put_node(&mut builder, true);
         put_pod(&mut builder, true);
@@ -463,11 +470,15 @@ mod tests {
         both.strike(Kind::ContainerRuntime, 190, 220).nodes = vec![0];
         both.at(210).passes(check, Guarantee::C35, 2);
         both.starts(0, "ua", "web", "c9");
-        both.flags(check, "the container runtime of n1 was struck at 190 s for 30000 ms, and container web (c9) of /registry/core/pods/default/a, pod ua, was started in addition to c1");
+        both.flags(
+            check,
+            "the container runtime of n1 was struck at 190 s for 30000 ms, and container web (c9) of \
+             /registry/core/pods/default/a, pod ua, was started in addition to c1",
+        );
     }
 
     #[test]
-    fn a_container_that_starts_beside_itself_is_flagged() {
+    fn duplicate_container_instance_is_flagged() {
         let mut builder = builder();
         builder.starts(0, "ua", "web", "c9");
         builder
@@ -475,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_ends_by_itself_ceases_to_be_ready_and_passes() {
+    fn program_that_exits_on_its_own_may_become_unready() {
         let once = |ready| pod("a", "ua", r#""nodeName":"n1","restartPolicy":"Never""#, &condition(ready));
         let mut builder = ClusterHistoryBuilder::new();
         put_node(&mut builder, true);
@@ -486,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_or_a_pod_that_ceases_to_be_ready_is_flagged() {
+    fn node_or_pod_that_becomes_unready_is_flagged() {
         let mut node = builder();
         put_node(&mut node, false);
         node.flags(check, "the node became unready at revision 4");

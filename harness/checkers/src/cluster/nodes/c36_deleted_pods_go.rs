@@ -43,7 +43,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         findings.took((until_ns - from_ns).saturating_sub(grace_ns));
         if until_ns > deadline_ns {
             let text = format!(
-                "{} ({}) on node {node:?} still exists at revision {}, {} s after its deletion could proceed, with a grace period of {} s",
+                "{} ({}) on node {node:?} still exists at revision {}, {} s after its deletion could proceed, with a \
+                 grace period of {} s",
                 life.key,
                 life.uid,
                 life.last().revision,
@@ -56,7 +57,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns the time in the quiet phase since which a pod that nobody has deleted is bound to a missing node.
+/// Returns the time in the quiet phase since which a pod that is not being deleted has been bound to a missing node.
 fn stranded_since(world: &World<'_>, life: &PodLife<'_>) -> Option<Ns> {
     if life.gone.is_some() || is_terminating(life.last().pod) {
         return None;
@@ -67,7 +68,7 @@ fn stranded_since(world: &World<'_>, life: &PodLife<'_>) -> Option<Ns> {
     Some(removed_ns.max(bound.at_ns).max(world.quiet_ns))
 }
 
-/// Returns the time from which only its containers hold a pod that is being deleted, until its end.
+/// Returns the time from which only its containers block the removal of a terminating pod.
 fn free_since(life: &PodLife<'_>) -> Option<Ns> {
     let held = |pod: &Pod| pod.metadata.finalizers.iter().flatten().any(|finalizer| finalizer != JOB_TRACKING);
     let free = life.versions.iter().rev().take_while(|version| is_terminating(version.pod) && !held(version.pod));
@@ -114,13 +115,13 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_goes_in_time_passes() {
+    fn timely_removal_passes() {
         history(50, false).at(169).delete("core/pods/default/a").passes(check, Guarantee::C36, 1);
         history(150, false).at(219).delete("core/pods/default/a").passes(check, Guarantee::C36, 1);
     }
 
     #[test]
-    fn what_goes_before_the_quiet_is_held_or_is_on_a_dead_node_is_not_judged() {
+    fn early_removals_finalizers_and_dead_nodes_are_not_judged() {
         history(50, false).at(99).delete("core/pods/default/a").passes(check, Guarantee::C36, 0);
         history(50, true).passes(check, Guarantee::C36, 0);
         history(50, false).at(99).agent(0, false).passes(check, Guarantee::C36, 0);
@@ -129,13 +130,13 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_stays_or_goes_late_is_flagged() {
+    fn missing_or_late_removal_is_flagged() {
         history(50, false).flags(check, "/registry/core/pods/default/a (ua) on node \"n1\" still exists at revision 4");
         history(150, false).at(221).delete("core/pods/default/a").flags(check, "71 s after its deletion could proceed");
     }
 
     #[test]
-    fn a_finalizer_that_goes_lets_the_time_begin() {
+    fn time_limit_starts_when_the_finalizer_is_removed() {
         let mut history = history(50, true);
         history.at(300);
         put(&mut history, "n1", true, false);

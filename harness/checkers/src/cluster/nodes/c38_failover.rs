@@ -1,7 +1,7 @@
-//! C38: controlled pods of a node that is lost for good run elsewhere in time, if they have default tolerations or
-//! shorter ones and other nodes have room. C33 may delay this.
+//! C38: controlled pods of a permanently lost node run elsewhere in time, if they have default tolerations or shorter
+//! ones and other nodes have room. C33 may delay this.
 
-use super::c33_taint_rate::{INTERVAL_NS, is_tainted, restraints, zone_of};
+use super::c33_taint_rate::{INTERVAL_NS, is_tainted, slowdown_periods, zone_of};
 use crate::cluster::facts::{
     CONTROLLERS, DETECTION_NS, NO_EXECUTE, NODES, PodLife, SCHEDULER, SECOND_NS, Timeline, controller_uid, is_active,
     is_ready, node_name, pod_node, skew_ns, tolerates, tolerations,
@@ -15,21 +15,21 @@ use record::{CONVERGE_NS, FAILOVER_NS, Guarantee, Strike, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Default time for which pods tolerate the loss of their node. Pods with longer tolerations are not judged.
-const DEFAULT_NS: Ns = 300 * SECOND_NS;
+const DEFAULT_TOLERATION_NS: Ns = 300 * SECOND_NS;
 
 /// Duration of a leader election.
 const ELECTION_NS: Ns = 25 * SECOND_NS;
 
 /// Delay for each new leader of the controllers. It counts every node as alive when it starts, so it finds a lost node
 /// that much later.
-const LEADER_NS: Ns = DETECTION_NS + ELECTION_NS;
+const LEADER_CHANGE_DELAY_NS: Ns = DETECTION_NS + ELECTION_NS;
 
 /// Allowance for the interval between checks of nodes, and for a late last heartbeat.
-const LOOKS_NS: Ns = 15 * SECOND_NS;
+const MONITOR_SLACK_NS: Ns = 15 * SECOND_NS;
 
-/// Longest restraint of a zone that is ignored. Nodes that are lost together are found one by one, so their zone
-/// briefly counts as partly down.
-const PASSING_NS: Ns = 5 * SECOND_NS;
+/// Maximum slowdown period of a zone that is ignored. Nodes that are lost together are detected one by one, so their
+/// zone briefly counts as partly down.
+const MAX_TRANSIENT_SLOWDOWN_NS: Ns = 5 * SECOND_NS;
 
 /// Judges each ReplicaSet that has a pod on a lost node and as many ready pods as it wants. Within [`FAILOVER_NS`] it
 /// must have as many on other nodes. The node must be lost for longer than detection and eviction take.
@@ -41,9 +41,9 @@ const PASSING_NS: Ns = 5 * SECOND_NS;
 ///   new leader of the scheduler;
 /// - by the skew of the clocks that determine the time of the taint.
 ///
-/// Not judged are losses during which nodes of the zone must not be tainted, and ReplicaSets that are scaled or deleted
-/// in the meantime. If the pods are not replaced in time, ReplicaSets are also excused if shortly before the deadline
-/// faults struck or some of their pods elsewhere were deleted, or if a pod fits on no node.
+/// Skips losses during which nodes of the zone must not be tainted, and ReplicaSets that are scaled or deleted in the
+/// meantime. A missed deadline is also excused if, shortly before it, there were faults or some of the ReplicaSet's
+/// other pods were deleted, or if a pod fits on no node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C38);
     let timeline = &world.timeline;
@@ -54,14 +54,14 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             by_owner.entry(owner).or_default().push(life);
         }
     }
-    let mut restrained = restraints(world);
-    restrained.retain(|restraint| restraint.until_ns - restraint.from_ns > PASSING_NS);
+    let mut restrained = slowdown_periods(world);
+    restrained.retain(|restraint| restraint.until_ns - restraint.from_ns > MAX_TRANSIENT_SLOWDOWN_NS);
     for lost in lost(world) {
         let mut by_tolerated: BTreeMap<Ns, TimedLoss<'_>> = BTreeMap::new();
         for (uid, pods) in &by_owner {
             let Some(tolerated_ns) = tolerated(pods, &lost) else { continue };
             let loss = by_tolerated.entry(tolerated_ns).or_insert_with(|| TimedLoss {
-                late_ns: lost.line_ns + late_ns(world, &lost, tolerated_ns),
+                late_ns: lost.taint_wait_ns + late_ns(world, &lost, tolerated_ns),
                 tolerated_ns,
                 lost: &lost,
             });
@@ -85,7 +85,7 @@ struct LostNode<'a> {
     from_ns: Ns,
     until_ns: Ns,
     /// Time for which the node may wait for its taint if others of its zone are lost too.
-    line_ns: Ns,
+    taint_wait_ns: Ns,
     strike: &'a Strike,
 }
 
@@ -99,14 +99,14 @@ impl LostNode<'_> {
 struct TimedLoss<'a> {
     lost: &'a LostNode<'a>,
     tolerated_ns: Ns,
-    /// Time by which the eviction may be late for good reasons.
+    /// Allowed delay of the eviction.
     late_ns: Ns,
 }
 
 impl TimedLoss<'_> {
-    /// Returns the time at which the pods' tolerations have ended.
+    /// Returns the time at which the pods' tolerations have expired.
     fn evicted_ns(&self) -> Ns {
-        (self.lost.from_ns + DETECTION_NS + self.tolerated_ns + LOOKS_NS).saturating_add(self.late_ns)
+        (self.lost.from_ns + DETECTION_NS + self.tolerated_ns + MONITOR_SLACK_NS).saturating_add(self.late_ns)
     }
 
     fn deadline_ns(&self) -> Ns {
@@ -117,10 +117,10 @@ impl TimedLoss<'_> {
 /// Returns the time limit for pods that tolerate the loss for `tolerated_ns`: [`FAILOVER_NS`], adjusted for a shorter
 /// toleration.
 fn time_ns(tolerated_ns: Ns) -> Ns {
-    FAILOVER_NS - DEFAULT_NS + tolerated_ns
+    FAILOVER_NS - DEFAULT_TOLERATION_NS + tolerated_ns
 }
 
-/// Returns whether a fault of this kind takes its nodes away from the cluster.
+/// Returns whether a fault of this kind makes its nodes unavailable.
 pub(crate) fn loses_nodes(kind: Kind) -> bool {
     matches!(kind, Kind::NodePartition | Kind::NodePowerLoss | Kind::NodeLost | Kind::ZoneLost | Kind::NodePause)
 }
@@ -141,7 +141,7 @@ fn lost<'a>(world: &World<'a>) -> Vec<LostNode<'a>> {
                 zone: own,
                 from_ns: strike.from_ns,
                 until_ns: strike.until_ns,
-                line_ns: INTERVAL_NS * others as Ns,
+                taint_wait_ns: INTERVAL_NS * others as Ns,
                 strike,
             });
         }
@@ -152,32 +152,33 @@ fn lost<'a>(world: &World<'a>) -> Vec<LostNode<'a>> {
 /// Returns the time for which components that handle the loss may have been delayed.
 fn late_ns(world: &World<'_>, lost: &LostNode<'_>, tolerated_ns: Ns) -> Ns {
     let from_ns = lost.from_ns;
-    let until_ns = from_ns + time_ns(tolerated_ns) + lost.line_ns;
+    let until_ns = from_ns + time_ns(tolerated_ns) + lost.taint_wait_ns;
     let tainted = world.timeline.history(&format!("{NODES}{}", lost.node)).iter().filter(|commit| {
         let (old, new) = commit.nodes();
         let comes = new.is_some_and(is_tainted) && !old.is_some_and(is_tainted);
         comes && (from_ns..=until_ns).contains(&commit.at_ns)
     });
-    let [tainted] = tainted.collect::<Vec<_>>()[..] else { return held_up_ns(world, from_ns, until_ns) };
+    let [tainted] = tainted.collect::<Vec<_>>()[..] else { return control_plane_delay_ns(world, from_ns, until_ns) };
     let due_ns = tainted.at_ns + tolerated_ns;
-    let found_ns = held_up_ns(world, from_ns, tainted.at_ns);
+    let found_ns = control_plane_delay_ns(world, from_ns, tainted.at_ns);
     // A leader elected while the tolerations last has nothing to do for the lost node's pods until they end.
-    let acted_ns = held_up_ns(world, due_ns.saturating_sub(LEADER_NS).max(tainted.at_ns + 1), until_ns);
+    let acted_ns =
+        control_plane_delay_ns(world, due_ns.saturating_sub(LEADER_CHANGE_DELAY_NS).max(tainted.at_ns + 1), until_ns);
     (found_ns + acted_ns).saturating_add(skew_ns(world.record, tainted.at_ns))
 }
 
 /// Returns the time for which the control plane may have been delayed in this interval.
-fn held_up_ns(world: &World<'_>, from_ns: Ns, until_ns: Ns) -> Ns {
+fn control_plane_delay_ns(world: &World<'_>, from_ns: Ns, until_ns: Ns) -> Ns {
     let of_members = world.strikes_between(from_ns, until_ns).filter(|strike| !strike.members.is_empty());
     let struck_ns: Ns =
         of_members.map(|strike| strike.until_ns.min(until_ns).saturating_sub(strike.from_ns.max(from_ns))).sum();
     let elections = |lease| world.elections_between(lease, from_ns, until_ns) as Ns;
-    struck_ns + LEADER_NS * elections(CONTROLLERS) + ELECTION_NS * elections(SCHEDULER)
+    struck_ns + LEADER_CHANGE_DELAY_NS * elections(CONTROLLERS) + ELECTION_NS * elections(SCHEDULER)
 }
 
 struct Owner<'a> {
     pods: &'a [&'a PodLife<'a>],
-    /// Number of pods that it wants all the time.
+    /// Desired number of pods, which is constant during the loss.
     wanted: usize,
 }
 
@@ -206,7 +207,7 @@ fn tolerated(pods: &[&PodLife<'_>], lost: &LostNode<'_>) -> Option<Ns> {
     let here = pods.iter().filter_map(|life| at(life, lost.from_ns));
     let here = here.filter(|pod| is_active(pod) && pod_node(pod) == lost.node);
     let all = here.map(stays_ns).collect::<Option<Vec<Ns>>>()?;
-    all.into_iter().max().filter(|longest| *longest <= DEFAULT_NS)
+    all.into_iter().max().filter(|longest| *longest <= DEFAULT_TOLERATION_NS)
 }
 
 /// Returns the number of pods that the owner wants from the loss until the deadline. `None` if it is not a ReplicaSet,
@@ -271,7 +272,7 @@ fn judge(world: &World<'_>, owner: &Owner<'_>, loss: &TimedLoss<'_>, findings: &
         findings.tested(1);
         // Report the time as if the pods had default tolerations, for which the guarantee's bound is defined.
         let took_ns = (at_ns - from_ns).saturating_sub(loss.late_ns);
-        findings.took(took_ns + (DEFAULT_NS - loss.tolerated_ns));
+        findings.took(took_ns + (DEFAULT_TOLERATION_NS - loss.tolerated_ns));
         return;
     }
     if is_excused(world, owner, loss) {
@@ -283,7 +284,8 @@ fn judge(world: &World<'_>, owner: &Owner<'_>, loss: &TimedLoss<'_>, findings: &
     let first = owner.pods.first().map_or("", |life| life.key);
     let set = owner.pods.first().and_then(|life| life.born().pod.metadata.owner_references.as_ref()?.first());
     let text = format!(
-        "{} was lost at {} s, and {} s later ReplicaSet {} has {has} of {} ready pods on other nodes (one of its pods is {first})",
+        "{} was lost at {} s, and {} s later ReplicaSet {} has {has} of {} ready pods on other nodes (one of its pods \
+         is {first})",
         loss.lost.node,
         from_ns / SECOND_NS,
         (deadline_ns - from_ns) / SECOND_NS,
@@ -300,7 +302,7 @@ fn is_excused(world: &World<'_>, owner: &Owner<'_>, loss: &TimedLoss<'_>) -> boo
     let struck = world.strikes_between(near_ns, deadline_ns).any(|strike| {
         !std::ptr::eq(strike, loss.lost.strike) && (!strike.nodes.is_empty() || !strike.members.is_empty())
     });
-    // Somebody deleted a pod that was not on a lost node.
+    // A pod that was not on a lost node was deleted.
     let deleted = owner.pods.iter().any(|life| {
         let going = life.first(|pod| !is_active(pod)).map(|version| version.at_ns).or(life.gone.map(|gone| gone.0));
         going.is_some_and(|at_ns| (near_ns..=deadline_ns).contains(&at_ns))
@@ -353,11 +355,11 @@ mod tests {
 
     /// Two pods on two nodes, of which the first is lost at 50 s. A third node has room.
     fn history() -> ClusterHistoryBuilder {
-        tale_of(300)
+        history_with_toleration(300)
     }
 
-    /// The same with pods that tolerate the loss for `tolerated_s` seconds.
-    fn tale_of(tolerated_s: u32) -> ClusterHistoryBuilder {
+    /// Like `history`, with pods that tolerate the loss for `tolerated_s` seconds.
+    fn history_with_toleration(tolerated_s: u32) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         for (name, zone) in [("n1", "a"), ("n2", "b"), ("n3", "b")] {
             node(&mut history, name, zone, true);
@@ -383,7 +385,7 @@ mod tests {
 
     #[test]
     fn pods_that_tolerate_less_are_replaced_sooner() {
-        let mut short = tale_of(20);
+        let mut short = history_with_toleration(20);
         short.record.strikes[0].until_ns = seconds(140);
         short.at(175);
         short.flags(check, "n1 was lost at 50 s, and 130 s later ReplicaSet s has 1 of 2 ready pods on other nodes");
@@ -407,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn short_losses_and_owners_that_change_their_mind_are_not_judged() {
+    fn short_losses_and_changed_owners_are_not_judged() {
         let mut short = history();
         short.record.strikes[0].until_ns = seconds(414);
         short.passes(check, Guarantee::C38, 0);
@@ -419,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_fits_nowhere_or_is_struck_elsewhere_is_not_judged() {
+    fn unschedulable_pods_and_later_faults_are_not_judged() {
         let mut full = history();
         full.at(300);
         node(&mut full, "n3", "b", false);
@@ -431,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_of_everything_is_not_judged() {
+    fn loss_of_all_nodes_is_not_judged() {
         let mut history = history();
         for name in ["n2", "n3"] {
             node(&mut history, name, "b", false);
@@ -440,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_makes_it_later() {
+    fn new_leader_extends_the_deadline() {
         let mut history = history();
         history.record.strikes[0].until_ns = seconds(520);
         history.at(110).elected(1, "kube-system/kube-controller-manager", 1, true).at(500);
@@ -450,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_of_the_scheduler_makes_it_later_by_an_election_alone() {
+    fn new_scheduler_leader_extends_the_deadline_by_one_election() {
         for (by_s, fits) in [(20, true), (30, false)] {
             let mut history = history();
             history.record.strikes[0].until_ns = seconds(520);
@@ -465,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_makes_nothing_later_while_tolerations_run() {
+    fn new_leader_during_tolerations_does_not_extend_the_deadline() {
         let mut history = history();
         history.record.strikes[0].until_ns = seconds(520);
         history.put(

@@ -11,19 +11,19 @@ use record::{ClusterEvent, Container, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
 /// Minimum grace period of a container, even if less of the pod's grace period is left. Upstream's value.
-const LEAST_GRACE_NS: Ns = 2 * SECOND_NS;
+const MIN_GRACE_NS: Ns = 2 * SECOND_NS;
 
 /// Allowance for the observation of signals. They are observed on their way to the container, so two of them may appear
 /// this much closer together. On a busy machine, the record's slack is added.
 const SLACK_NS: Ns = 50_000_000;
 
-/// Checks that a container that is killed was asked to end at least a grace period before. The grace period is the
-/// shortest of that in the pod's spec, that of the pod's deletion, and those of the container's own probes. A container
-/// that is asked after its pod has begun to end, such as a sidecar, gets the rest of the time since then, but at least
-/// two seconds. A pod that its node may evict gets only those.
+/// Checks that a killed container got SIGTERM at least a grace period before. The grace period is the shortest of that
+/// in the pod's spec, that of the pod's deletion, and those of the container's own probes. A container that is
+/// signalled after its pod has begun to terminate, such as a sidecar, gets the remaining time, but at least two
+/// seconds. A pod that its node may evict gets only the two seconds.
 ///
-/// Not judged are containers whose pod is gone from the store, because its deletion was forced, and containers whose
-/// node's clock was wrong between the signals. A container that ends by a crash or a power failure was not killed.
+/// Skips containers whose pod is gone from the store because its deletion was forced, and containers whose node's clock
+/// was wrong between the signals. A crash or a power failure does not count as a kill.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C39);
     let lives = &world.lives;
@@ -65,8 +65,8 @@ struct Signals<'a> {
     killed: Option<&'a Container>,
 }
 
-/// Returns the time from which the pod's grace period runs for one of its containers: that of the deletion or, for a sidecar of a
-/// pod that ends for another reason, that of the first signal to the pod's last containers.
+/// Returns the start of the pod's grace period for one of its containers: the deletion or, for a sidecar of a pod that
+/// terminates for another reason, the first signal to the pod's last containers.
 fn ending_ns(world: &World<'_>, life: &PodLife<'_>, name: &str, signalled: &BTreeMap<&str, Signals<'_>>) -> Option<Ns> {
     let deleted_ns = life.first(is_terminating).map(|version| version.at_ns.saturating_sub(world.sample_ns()));
     let spec = life.last().pod.spec.as_deref()?;
@@ -94,12 +94,12 @@ fn wrong(
     let known =
         || life.versions.iter().filter(|version| version.at_ns <= killed.at_ns + world.sample_ns()).map(|it| it.pod);
     let own = probe_graces(life.born().pod, &killed.name);
-    let evicted = hogged_mib(life.born().pod).map(|_| LEAST_GRACE_NS);
+    let evicted = hogged_mib(life.born().pod).map(|_| MIN_GRACE_NS);
     let graces = known().map(|pod| deletion_grace_ns(pod).unwrap_or_else(|| grace_ns(pod))).chain(own).chain(evicted);
     let grace_ns = graces.min().unwrap_or_else(|| grace_ns(life.born().pod));
     let had_ns = killed.at_ns - asked.at_ns + slack_ns;
     let pod_had_ns = ending_ns.map_or(0, |ending_ns| killed.at_ns.saturating_sub(ending_ns) + slack_ns);
-    let enough = had_ns >= grace_ns || (pod_had_ns >= grace_ns && had_ns >= LEAST_GRACE_NS.min(grace_ns));
+    let enough = had_ns >= grace_ns || (pod_had_ns >= grace_ns && had_ns >= MIN_GRACE_NS.min(grace_ns));
     let ms = |ns: Ns| ns / 1_000_000;
     (!enough).then(|| {
         format!("{} ms after its termination signal, with a grace period of {} ms", ms(had_ns - slack_ns), ms(grace_ns))
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_had_its_time_passes() {
+    fn kill_after_the_grace_period_passes() {
         let mut history = history();
         history.at(10).signals(0, "uid-a", "web", "c1", false).exits(0, "uid-a", "web", "c1", 0);
         history.at(20).signals(0, "uid-a", "web", "c2", false);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sidecar_has_what_is_left_of_its_pods_time() {
+    fn sidecar_gets_the_remaining_grace_period() {
         let mut history = history();
         history.at(10);
         deleted(&mut history, 5);
@@ -184,14 +184,14 @@ mod tests {
     }
 
     #[test]
-    fn a_kill_without_asking_is_flagged() {
+    fn kill_without_sigterm_is_flagged() {
         let mut history = history();
         history.at(10).signals(0, "uid-a", "web", "c1", true);
         history.flags(check, "pod uid-a on node 0, was killed without a termination signal before");
     }
 
     #[test]
-    fn a_kill_before_its_time_is_flagged() {
+    fn kill_within_the_grace_period_is_flagged() {
         let mut history = history();
         history.at(10).signals(0, "uid-a", "web", "c1", false).at(14).signals(0, "uid-a", "web", "c1", true);
         history.flags(check, "was killed 4000 ms after its termination signal, with a grace period of 5000 ms");

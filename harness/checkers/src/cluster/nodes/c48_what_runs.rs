@@ -1,4 +1,4 @@
-//! C48: what really runs comes to be what the API says should run, for every pod, those that are gone included.
+//! C48: the running containers converge to the state in the API, for every pod, including deleted ones.
 
 use crate::cluster::facts::{
     NODES, PodLife, SECOND_NS, Version, deletion_grace_ns, grace_ns, is_active, is_sidecar, is_terminating, node_name,
@@ -19,15 +19,15 @@ const COLLECTION_NS: Ns = 60 * SECOND_NS;
 /// Delay of a container's first restart. It doubles with each further one.
 const FIRST_BACKOFF_NS: Ns = 10 * SECOND_NS;
 
-/// Compares the containers that really ran with the pods in the store, whatever the status of a pod or a node says:
-/// - A container runs only while its pod exists, has not ended, and is not past the end of its deletion's grace period.
-/// - Each container of a pod that is bound and neither ended nor deleted runs, unless it has ended and must not start
-///   again, or waits for the end of its backoff, or the pod's init containers are running.
-/// - A pod that is being deleted is gone after its grace period, unless a finalizer of a user holds it.
+/// Compares the containers that actually ran with the pods in the store, regardless of pod and node statuses:
+/// - A container runs only while its pod exists, is not terminal, and is not past its deletion's grace period.
+/// - Each container of a pod that is bound and neither terminal nor deleted runs, unless it has exited and must not
+///   restart, or is in backoff, or the pod's init containers are running.
+/// - A pod that is being deleted is gone after its grace period, unless it has a user's finalizer.
 /// - A container runs on the pod's own node, and never twice at the same time.
 ///
-/// None of the first three states may be wrong for longer than [`CONVERGE_NS`] in which nothing strikes the pod's node or
-/// the control plane, during the faults and after them. Each container and each deletion is a test.
+/// None of the first three rules may be violated for longer than [`CONVERGE_NS`] without a fault on the pod's node or
+/// the control plane, both during the fault phase and after it. Each container and each deletion is a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C48);
     let lives = &world.lives;
@@ -37,7 +37,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         leftover(world, run, by_uid.get(run.container.pod_uid.as_str()).copied(), &mut findings);
     }
     for instances in world.runs.values() {
-        twice(world, instances, &mut findings);
+        check_overlapping_instances(world, instances, &mut findings);
     }
     for life in lives {
         missing(world, life, &mut findings);
@@ -46,7 +46,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Judges an instance of a container by whether its pod still had to run.
+/// Checks that a container instance did not outlive its pod.
 fn leftover(world: &World<'_>, run: &Run<'_>, life: Option<&PodLife<'_>>, findings: &mut Findings) {
     let Container { node, pod_uid, name, id, .. } = run.container;
     let said = || format!("container {name} ({id}) of pod {pod_uid} on {}", node_name(*node));
@@ -76,10 +76,11 @@ fn leftover(world: &World<'_>, run: &Run<'_>, life: Option<&PodLife<'_>>, findin
     }
 }
 
-/// Returns the time from which nothing of a pod should run, and why. A later deletion can shorten the grace period.
+/// Returns the time from which none of a pod's containers should run, and why. A later deletion can shorten the grace
+/// period.
 fn over(life: &PodLife<'_>) -> Option<(Ns, &'static str)> {
     let ended = life.versions.iter().filter(|version| !is_active(version.pod)).map(|version| {
-        // A deletion without grace leaves the containers theirs.
+        // After a forced deletion, the containers still get the grace period in the spec.
         let grace_ns = grace_ns(version.pod).max(deletion_grace_ns(version.pod).unwrap_or(0));
         (version.at_ns + grace_ns, if is_terminating(version.pod) { "was being deleted" } else { "had ended" })
     });
@@ -87,7 +88,7 @@ fn over(life: &PodLife<'_>) -> Option<(Ns, &'static str)> {
 }
 
 /// Flags instances of a container that ran at the same time.
-fn twice(world: &World<'_>, instances: &[Run<'_>], findings: &mut Findings) {
+fn check_overlapping_instances(world: &World<'_>, instances: &[Run<'_>], findings: &mut Findings) {
     for pair in instances.windows(2) {
         let [first, second] = pair else { continue };
         let was_bound_again = first.container.node != second.container.node && world.may_be_undone(first.from_ns);
@@ -104,7 +105,7 @@ fn twice(world: &World<'_>, instances: &[Run<'_>], findings: &mut Findings) {
     }
 }
 
-/// Judges the containers that a pod should have, from its binding until it has ended or is being deleted.
+/// Checks the containers that a pod should have, from its binding until it is terminal or being deleted.
 fn missing(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let Some(bound) = life.first(|pod| !pod_node(pod).is_empty()) else { return };
     let Some((spec, node)) = bound.pod.spec.as_ref().zip(world.node_of(bound.pod)) else { return };
@@ -127,7 +128,7 @@ fn missing(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
         for (from_ns, until_ns) in
             absences(instances(&world.runs, life.uid, &container.name), &preparing, policy, (bound.at_ns, until_ns))
         {
-            let able_ns = driver_answers_ns(world, bound.pod).max(world.supplied_ns(bound.pod, until_ns));
+            let able_ns = driver_available_ns(world, bound.pod).max(world.supplied_ns(bound.pod, until_ns));
             let calm_ns = world.troubles.longest_calm_ns(Some(node), from_ns.max(able_ns), until_ns);
             findings.took(calm_ns);
             if calm_ns > CONVERGE_NS {
@@ -145,8 +146,8 @@ fn missing(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns the times within `(from_ns, until_ns)` at which a container should run and does not: it waits neither for its
-/// backoff nor for an init container that runs.
+/// Returns the periods within `(from_ns, until_ns)` in which a container should run but does not: it waits neither for
+/// its backoff nor for a running init container.
 fn absences(
     instances: &[Run<'_>],
     preparing: &[&Run<'_>],
@@ -186,21 +187,22 @@ fn backoff_ns(restarts: usize) -> Ns {
     ((1 << restarts.min(10)) * FIRST_BACKOFF_NS).min(BACKOFF_NS)
 }
 
-/// Returns what is left of an interval without the other one.
+/// Subtracts the second interval from the first.
 fn without((from_ns, until_ns): (Ns, Ns), (begun_ns, over_ns): (Ns, Ns)) -> [(Ns, Ns); 2] {
     [(from_ns, until_ns.min(begun_ns)), (from_ns.max(over_ns), until_ns)]
 }
 
-/// Returns the time from which a pod's volumes can be mounted and unmounted. The driver of disks loses calls until the faults
-/// end, and no strike records that.
-fn driver_answers_ns(world: &World<'_>, pod: &Pod) -> Ns {
+/// Returns the time from which a pod's volumes can be mounted and unmounted. The disk driver drops calls until the
+/// fault phase ends, which is not recorded as a fault.
+fn driver_available_ns(world: &World<'_>, pod: &Pod) -> Ns {
     let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let may_have_disk =
         !world.record.cluster.volumes.is_empty() && volumes.any(|it| it.persistent_volume_claim.is_some());
     if may_have_disk { world.record.healed_ns } else { 0 }
 }
 
-/// Returns the time from which a node without an agent lets go of a deleted pod: once it is out of service, or has been removed.
+/// Returns the time from which a node without an agent releases a deleted pod: once it is out of service, or has been
+/// removed.
 fn node_releases_ns(world: &World<'_>, life: &PodLife<'_>) -> Ns {
     let (pod, until_ns) = (life.last().pod, life.until_ns(world));
     if world.node_of(pod).is_some() {
@@ -232,7 +234,7 @@ fn terminating(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let until_ns = life.until_ns(world);
     let calm_ns = world.troubles.longest_calm_ns(
         world.node_of(last.pod),
-        from_ns.max(driver_answers_ns(world, last.pod)),
+        from_ns.max(driver_available_ns(world, last.pod)),
         until_ns,
     );
     findings.took(calm_ns);
@@ -283,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_still_runs_of_a_pod_that_is_gone_is_flagged() {
+    fn container_of_a_removed_pod_is_flagged() {
         let mut history = running();
         history.at(200).delete(KEY);
         // 30 s are the default grace period.
@@ -305,13 +307,13 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_of_a_pod_that_never_existed_is_flagged() {
+    fn container_of_an_unknown_pod_is_flagged() {
         let mut history = ClusterHistoryBuilder::new();
         history.at(12).starts(0, "uid-b", "web", "c1").flags(check, "nothing of which never existed");
     }
 
     #[test]
-    fn a_container_that_is_not_started_is_flagged_unless_its_node_is_struck_all_the_time() {
+    fn missing_container_is_flagged_unless_its_node_is_always_faulty() {
         let mut history = ClusterHistoryBuilder::new();
         put(history.at(10), "", "Running");
         history.flags(
@@ -323,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_ends_is_expected_back_after_its_backoff() {
+    fn exited_container_must_restart_after_its_backoff() {
         let mut history = running();
         history.at(100).exits(0, "uid-a", "web", "c1", 1).at(165).starts(0, "uid-a", "web", "c2");
         history.passes(check, Guarantee::C48, 3);

@@ -1,5 +1,5 @@
-//! C51: a node comes to be registered and ready if its agent runs, and unready if it does not. The pods of a silent node
-//! come to be unready.
+//! C51: a node becomes registered and ready if its agent runs, and unready if it does not. The pods of an unreachable
+//! node become unready.
 
 use crate::cluster::facts::{
     DETECTION_NS, NODES, SECOND_NS, is_ready, node_condition, node_is_ready, node_name, pod_node,
@@ -9,14 +9,15 @@ use crate::findings::Findings;
 use faults::{Kind, Ns};
 use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
 
-/// Judges each run of an agent, and each time between two runs, by what really ran:
-/// - While the agent runs, its node is not missing or unready for longer than [`CONVERGE_NS`] in which nothing strikes the node
-///   or the control plane. An agent does not register a node again that a user removes.
-/// - While it does not run, its node is not ready for longer than the time to detect that, plus [`CONVERGE_NS`] in which
-///   nothing strikes the control plane.
-/// - While a node is silent, no pod on it stays ready for longer than that either. A new leader has to detect the silence again.
-/// - A ready node becomes unready only within [`CONVERGE_NS`] after a fault or a loss of power. A restart is no reason
-///   for its agent to report that.
+/// Checks each run of an agent, and each period between two runs:
+/// - While the agent runs, its node is not missing or unready for longer than [`CONVERGE_NS`] without a fault on the
+///   node or the control plane. An agent does not re-register a node that a user removes.
+/// - While it does not run, its node is not ready for longer than the detection time, plus [`CONVERGE_NS`] without a
+///   fault on the control plane.
+/// - While a node is unreachable, no pod on it stays ready for longer than that either. A new leader has to detect the
+///   loss again.
+/// - A ready node becomes unready only within [`CONVERGE_NS`] after a fault or a loss of power. Its agent must not
+///   report it as unready because of a restart.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C51);
     let timeline = &world.timeline;
@@ -66,7 +67,7 @@ fn loss_of_readiness(world: &World<'_>, node: u32, commit: &Commit, findings: &m
     }
 }
 
-/// Returns the times from each moment at which a node's readiness became unknown until its next sign of life, or its removal.
+/// Returns the periods from each time that a node's readiness became unknown until its next heartbeat or its removal.
 fn silences(world: &World<'_>, node: &str) -> Vec<(Ns, Ns)> {
     let is_unknown =
         |node: Option<&Node>| node.and_then(|it| node_condition(it, "Ready")).is_some_and(|it| it.status == "Unknown");
@@ -99,7 +100,7 @@ fn ready_pods(world: &World<'_>, node: &str, (from_ns, until_ns): (Ns, Ns), find
     }
 }
 
-/// Returns the times from each start or end of an agent to the next, and whether it ran.
+/// Returns the periods between an agent's starts and exits, and whether it ran in each.
 fn agent_periods(world: &World<'_>, of: u32) -> Vec<(Ns, Ns, bool)> {
     let turns = world.record.cluster.sights.iter().filter_map(|sight| match sight {
         ClusterEvent::Agent { at_ns, node, up } if *node == of => Some((*at_ns, *up)),
@@ -114,9 +115,9 @@ fn agent_periods(world: &World<'_>, of: u32) -> Vec<(Ns, Ns, bool)> {
 enum NodeState {
     Ready,
     Unready,
-    /// There has been no such node since the agent's last start or end.
+    /// The node has not existed since the agent's last start or exit.
     Missing,
-    /// Somebody removed the node since then.
+    /// The node was removed since the agent's last start or exit.
     Removed,
 }
 
@@ -187,8 +188,13 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_of_a_silent_node_comes_to_be_unready() {
-        let pod = |ready: &str| json!({"spec": {"nodeName": "n1"}, "status": {"conditions": [{"type": "Ready", "status": ready}]}});
+    fn pod_of_an_unreachable_node_must_become_unready() {
+        let pod = |ready: &str| {
+            json!({
+                "spec": {"nodeName": "n1"},
+                "status": {"conditions": [{"type": "Ready", "status": ready}]},
+            })
+        };
         let mut history = history();
         history.object("core/pods", "p", None, pod("True")).at(200).agent(0, false).at(245).put(NODE, &node(false));
         history.flags(check, "was ready while n1 was silent, from 245 s to 600 s");

@@ -1,5 +1,5 @@
-//! C53: what the API says about the end of a pod has really happened. Whoever replaces a pod, or counts its success, relies
-//! on that.
+//! C53: the API reports a pod as terminated only if it actually is. Controllers rely on this when they replace a pod or
+//! count its success.
 
 use crate::cluster::World;
 use crate::cluster::facts::{NODES, PodLife, SECOND_NS, grace_ns, is_active, pod_node, pod_phase};
@@ -9,14 +9,15 @@ use crate::findings::Findings;
 use faults::{Kind, Ns};
 use record::{Answer, FORCE_DELETE, Guarantee, Verdict};
 
-/// Longest time after a fault of its disk until a hollow runtime writes again.
-const SAVE_AGAIN_NS: Ns = 10 * SECOND_NS;
+/// Maximum time after a disk fault until a hollow runtime retries its write.
+const SAVE_RETRY_NS: Ns = 10 * SECOND_NS;
 
-/// Compares the end of each pod with the ends of its containers:
+/// Compares the termination of each pod with the exits of its containers:
 /// - A pod is Succeeded only if the last instance of each of its containers has exited with 0.
-/// - A pod leaves the store only when none of its containers runs, unless a user has forced that, or its node was removed.
+/// - A pod is removed from the store only when none of its containers runs, unless a user forced that or its node was
+///   removed.
 /// - With the same exceptions, a pod is Failed only when none of its containers runs.
-/// - With the same exceptions, a pod that is bound and has not ended leaves the store only after it was terminating.
+/// - With the same exceptions, a pod that is bound and not terminal is removed only after it was terminating.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C53);
     for life in &world.lives {
@@ -49,24 +50,24 @@ fn success(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns whether a container may have exited before its node went down. A hollow runtime tells of an exit only when it
-/// knows that it is on disk, and a write that fails may get there anyway.
+/// Returns whether a container may have exited before its node went down. A hollow runtime reports an exit only once it
+/// is known to be on disk, and a failed write may still have reached the disk.
 fn may_have_ended_unseen(world: &World<'_>, run: &Run<'_>) -> bool {
     let mut strikes =
-        world.strikes_on_node(run.container.node, run.until_ns.saturating_sub(SAVE_AGAIN_NS), run.until_ns);
+        world.strikes_on_node(run.container.node, run.until_ns.saturating_sub(SAVE_RETRY_NS), run.until_ns);
     strikes.any(|strike| strike.kind == Kind::NodeDisk)
 }
 
-/// Returns whether somebody may have removed the pod without waiting for its node's agent.
+/// Returns whether the pod may have been removed without waiting for its node's agent.
 pub(crate) fn is_forced(world: &World<'_>, life: &PodLife<'_>) -> bool {
     let (pod, until_ns) = (life.last().pod, life.until_ns(world));
-    // A user who creates a pod after the answer to a deletion is safe from that deletion, however soon.
+    // A deletion cannot affect a pod that is created after the deletion's response, however soon.
     let created = Answer::Ok { resource_version: life.born().revision };
     let creation = world.record.cluster.writes.iter().find(|write| write.what == "create" && write.outcome == created);
     let born_ns = creation.map_or(life.born().at_ns.saturating_sub(world.sample_ns()), |write| write.invoked_ns + 1);
     let node = world.timeline.history(&format!("{NODES}{}", pod_node(pod)));
     grace_ns(pod) == 0
-        || world.asked_by_users(&[FORCE_DELETE], &users_name(life.key), born_ns, until_ns) > 0
+        || world.count_user_requests(&[FORCE_DELETE], &users_name(life.key), born_ns, until_ns) > 0
         || node.iter().any(|commit| commit.new.is_none() && commit.at_ns <= until_ns)
 }
 
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_goes_before_its_container_only_by_force() {
+    fn pod_is_removed_before_its_container_only_by_force() {
         let mut history = running();
         history.delete(POD).flags(check, "was removed at revision 3 while its container main still ran");
         history.asks(FORCE_DELETE, "pods default/a");
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pods_of_a_removed_node_go_at_once() {
+    fn pods_of_a_removed_node_may_be_removed_immediately() {
         let mut history = running();
         history.put("core/nodes/n1", r#"{"metadata":{"name":"n1"}}"#).delete("core/nodes/n1").delete(POD);
         history.passes(check, Guarantee::C53, 0);

@@ -1,4 +1,4 @@
-//! C68: the status of a pod comes to show what its containers really do.
+//! C68: the status of a pod converges to the actual state of its containers.
 
 use crate::cluster::facts::{
     NODES, PodLife, SECOND_NS, Version, condition, fails_hook, hangs, is_active, is_ready, largest_skew_ns, pod_node,
@@ -12,18 +12,19 @@ use api::core::v1::Container;
 use faults::Ns;
 use record::{CONVERGE_NS, Guarantee, Kind, Verdict};
 
-/// Time after the start or end of a container until its pod's status shows it. It includes a few periods of probes.
+/// Time after the start or exit of a container until its pod's status shows it. Includes a few probe periods.
 const REPORT_NS: Ns = 30 * SECOND_NS;
 
-/// Compares each pod that is active at the end of a trial with its containers, if its node is ready and has been left in peace
-/// for [`CONVERGE_NS`]:
-/// - A container is shown as running, with its id, exactly if it runs. An exit code is the one that it exited with.
+/// Compares each pod that is active at the end of a trial with its containers, if its node is ready and has had no
+/// fault for [`CONVERGE_NS`]:
+/// - A container is shown as running, with its id, if and only if it runs. Exit codes are the actual ones.
 /// - The restart count is at least the number of restarts, unless the node lost its disk.
-/// - The pod is not ready while a container does not run or a readiness gate is closed. Otherwise it is, unless it has a probe.
-/// - A pod whose containers have ended for good, or whose deadline has long passed, is not active any more.
-/// - A container that never answers its liveness probe does not keep running.
+/// - The pod is not ready while a container does not run or a readiness gate is closed. Otherwise it is, unless it has
+///   a probe.
+/// - A pod whose containers have terminated permanently, or whose deadline has long passed, is no longer active.
+/// - A container that never responds to its liveness probe does not keep running.
 ///
-/// At no time is a pod ready before the probes of its containers can have succeeded, or although a postStart hook fails.
+/// A pod is never ready before the probes of its containers can have succeeded, or if a postStart hook fails.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C68);
     let ended_ns = world.record.ended_ns;
@@ -49,7 +50,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns whether a probed container of the pod is made never to be ready, or does not listen yet.
+/// Returns whether a probed container of the pod is configured never to be ready, or does not listen yet.
 fn is_unproven(world: &World<'_>, uid: &str, version: &Version<'_>) -> bool {
     let (Some(spec), Some(status)) = (&version.pod.spec, &version.pod.status) else { return false };
     spec.containers.iter().any(|container| {
@@ -68,14 +69,15 @@ fn is_unproven(world: &World<'_>, uid: &str, version: &Version<'_>) -> bool {
     })
 }
 
-/// Returns whether a postStart hook of the pod is made to fail. Like the kubelet, an agent that restarts forgets hooks.
+/// Returns whether a postStart hook of the pod is configured to fail. Like the kubelet, an agent forgets hooks when it
+/// restarts.
 fn has_failed_hook(world: &World<'_>, version: &Version<'_>) -> bool {
     version.pod.spec.iter().flat_map(|spec| &spec.containers).any(fails_hook)
         && world.node_of(version.pod).is_some_and(|node| world.strikes_on_node(node, 0, version.at_ns).next().is_none())
         && world.timeline.history(&format!("{NODES}{}", pod_node(version.pod))).iter().all(|it| !it.removes())
 }
 
-/// Returns why the agent should have ended an active pod, or one of its containers, [`CONVERGE_NS`] before the end.
+/// Returns why the agent should have stopped an active pod, or one of its containers, [`CONVERGE_NS`] before the end.
 fn overdue(world: &World<'_>, life: &PodLife<'_>) -> Option<&'static str> {
     let (spec, ended_ns) = (life.last().pod.spec.as_ref()?, world.record.ended_ns);
     let main = spec.containers.first()?;
@@ -91,7 +93,7 @@ fn overdue(world: &World<'_>, life: &PodLife<'_>) -> Option<&'static str> {
         .then_some("keeps a container that fails its liveness probe")
 }
 
-/// Returns what is wrong with a pod's status, or `None` if a container has just started or ended.
+/// Returns the errors in a pod's status, or `None` if a container has just started or exited.
 fn differences<'a>(life: &'a PodLife<'a>, runs: &'a Runs<'a>, ended_ns: Ns, keeps_count: bool) -> Option<Vec<String>> {
     let pod = life.last().pod;
     let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);

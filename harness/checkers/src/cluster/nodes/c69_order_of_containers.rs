@@ -20,8 +20,9 @@ const BACKOFF_NS: Ns = 8 * SECOND_NS;
 /// - It has not succeeded before, unless it always restarts. After its second failure it has waited for a backoff.
 ///
 /// Checks each first signal to a container:
-/// - Its pod has ended, is being deleted or may be evicted (C79), or the container was changed, may have failed a probe or a hook, or is a sidecar.
-/// - A sidecar gets it only when the regular containers have ended, or the grace period has.
+/// - Its pod is terminal, is being deleted or may be evicted (C79), or the container was changed, may have failed a
+///   probe or a hook, or is a sidecar.
+/// - A sidecar gets it only when the regular containers have exited, or the grace period is over.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C69);
     let mut signalled: BTreeMap<&str, Ns> = BTreeMap::new();
@@ -103,7 +104,7 @@ impl<'a> Containers<'a> {
         }
         let [.., _, last] = own[..] else { return None };
         let has_true_clock = self.world.strikes_on_node(node, 0, run.from_ns).all(|it| it.kind != Kind::NodeClock);
-        // A hollow runtime reports an end when it is on disk, but the backoff counts from the end itself.
+        // A hollow runtime reports an exit once it is on disk, but the backoff counts from the exit itself.
         let mut strikes = self.world.strikes_on_node(node, last.from_ns, last.until_ns);
         let is_end_exact = strikes.all(|it| it.kind != Kind::NodeDisk);
         let (ran_ns, waited_ns) = (last.until_ns - last.from_ns, run.from_ns.saturating_sub(last.until_ns));
@@ -151,8 +152,8 @@ impl<'a> Containers<'a> {
         })
     }
 
-    /// Returns whether a probe or a hook of the container may have failed: because it is made to, or because of a fault.
-    /// Faults of the agent and of the runtime are no excuse.
+    /// Returns whether a probe or a hook of the container may have failed, by configuration or because of a fault.
+    /// Faults of the agent and of the runtime do not count.
     fn may_be_unhealthy(&self, container: &Container, run: &Run<'_>, at_ns: Ns) -> bool {
         let has_hook = container.lifecycle.as_ref().is_some_and(|hooks| hooks.post_start.is_some());
         let is_checked = has_hook || container.liveness_probe.is_some() || container.startup_probe.is_some();
@@ -172,7 +173,9 @@ mod tests {
 
     fn pod(metadata: &Value) -> Value {
         let initial = json!([{"name": "sidecar", "restartPolicy": "Always"}, {"name": "init"}]);
-        let spec = json!({"nodeName": "n1", "restartPolicy": "Always", "initContainers": initial, "containers": [{"name": "main"}]});
+        let spec = json!({
+            "nodeName": "n1", "restartPolicy": "Always", "initContainers": initial, "containers": [{"name": "main"}],
+        });
         json!({"metadata": metadata, "spec": spec})
     }
 

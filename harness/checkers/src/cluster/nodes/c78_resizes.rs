@@ -8,8 +8,10 @@ use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::BTreeSet;
 
 /// Checks the pods whose memory users resize, which have one container each:
-/// - None runs with more than its node has, and together they are never granted more, unless the node has lost its disk.
-/// - At the end, one that has had its node to itself runs with what it asks for, if the node is large enough.
+/// - None runs with more than its node has, and together they are never granted more, unless the node has lost its
+///   disk.
+/// - At the end, a pod that has been alone on its node runs with the memory that it requests, if the node is large
+///   enough.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C78);
     let resized: Vec<&PodLife<'_>> = world.lives.iter().filter(|life| is_resizable(life.born().pod)).collect();
@@ -50,8 +52,8 @@ fn container(pod: &Pod) -> Option<&ContainerStatus> {
     pod.status.as_ref()?.containers.first().map(|it| &**it)
 }
 
-/// Returns the least memory that an active pod can have at a revision. Its status may lag, so any spec that is not older than
-/// the status may have been granted.
+/// Returns the minimum memory that an active pod can have at a revision. Its status may lag, so any spec that is not
+/// older than the status may have been granted.
 fn least_granted(life: &PodLife<'_>, revision: i64) -> Option<i128> {
     let pod = life.at(revision).filter(|pod| is_active(pod))?;
     let observed = pod.status.as_ref()?.observed_generation;
@@ -65,7 +67,7 @@ mod tests {
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use serde_json::json;
 
-    /// Returns a history of pods on a node with 16 bytes, each with the memory that it wants and the memory that it has.
+    /// Returns a history of pods on a node with 16 bytes, each with its requested and its allocated memory.
     fn history(pods: &[(&str, &str)]) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         history.ready_node("16");

@@ -10,8 +10,8 @@ use record::{CONVERGE_NS, Guarantee, Verdict};
 /// A mebibyte in billionths of bytes.
 const MIB: i128 = 1_000_000_000 << 20;
 
-/// Checks by the containers that really ran that an evicted pod had a part in filling its node. A node in peace is neither full for
-/// [`CONVERGE_NS`] up to the end, nor under pressure if it was not full in that time.
+/// Checks, by the containers that actually ran, that an evicted pod contributed to filling its node. A fault-free node
+/// must not be full for the last [`CONVERGE_NS`], nor under pressure if it was not full in that time.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C79);
     let mut hogs: Vec<(&Run<'_>, i128)> = Vec::new();
@@ -53,7 +53,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// A pod that a node under pressure refuses has the same reason in its status, but not this condition.
+/// A pod that a node under pressure rejects has the same reason in its status, but not this condition.
 fn is_evicted(pod: &Pod) -> bool {
     condition(pod, "DisruptionTarget").is_some_and(|it| it.reason.as_deref() == Some("TerminationByKubelet"))
 }
@@ -64,7 +64,8 @@ mod tests {
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use serde_json::json;
 
-    /// Returns a history with a pod that uses this much of a node's 16 MiB, and a small one. One of them may be evicted.
+    /// Returns a history with a pod that uses this much of a node's 16 MiB, and a small one. One of them may be
+    /// evicted.
     fn history(mib: &str, evicted: &str) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         history.ready_node("16Mi");

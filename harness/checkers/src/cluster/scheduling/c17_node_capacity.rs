@@ -8,12 +8,12 @@ use record::{Guarantee, Verdict};
 use std::collections::BTreeMap;
 
 /// Checks at every binding that the requests of all pods bound to the node, each at its smallest, fit its allocatable
-/// resources. The number of pods is one of these resources. A pod counts from its binding until it has ended for good
-/// or is removed.
+/// resources. The number of pods is one of these resources. A pod counts from its binding until it is terminal or
+/// removed.
 ///
-/// Excluded are pods that were created on their node, and nodes that shrank: for each resource, the
-/// largest amount that a node of that name has had is the limit. The agent rejects pods that no longer fit. A node has
-/// nothing to allocate once the scheduler must know that it was removed.
+/// Pods that were created on their node are excluded. Nodes may shrink, so the limit of each resource is the largest
+/// amount that a node of that name has had; the agent rejects pods that no longer fit. A node has no capacity once the
+/// scheduler must have seen its removal.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C17);
     let mut capacity: BTreeMap<&str, Amounts> = BTreeMap::new();
@@ -50,8 +50,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let most = capacity.entry(node).or_default();
         if let Some((resource, asked, there)) = sum.beyond(most) {
             let text = format!(
-                "{} was bound to {node} at revision {}: the {} pods bound there request {asked} billionths of {resource}, but the \
-                 node can allocate {there}",
+                "{} was bound to {node} at revision {}: the {} pods bound there request {asked} billionths of \
+                 {resource}, but the node can allocate {there}",
                 commit.key,
                 commit.revision,
                 here.len()
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_passes_and_what_ended_or_went_makes_room() {
+    fn fitting_pods_pass_and_terminated_or_removed_pods_free_capacity() {
         let mut history = history();
         put(&mut history, "a", "n1", "600m", "Succeeded");
         bind(&mut history, "c", "600m");
@@ -156,11 +156,15 @@ mod tests {
         let mut history = history();
         bind(&mut history, "c", "0");
         bind(&mut history, "d", "0");
-        history.flags(check, "pods/default/d was bound to n1 at revision 10: the 4 pods bound there request 4000000000 billionths of pods");
+        history.flags(
+            check,
+            "pods/default/d was bound to n1 at revision 10: the 4 pods bound there request 4000000000 billionths of \
+             pods",
+        );
     }
 
     #[test]
-    fn a_binding_to_a_node_that_never_was_is_flagged() {
+    fn binding_to_an_unknown_node_is_flagged() {
         let mut history = ClusterHistoryBuilder::new();
         bind(&mut history, "a", "1m");
         history.flags(check, "the node can allocate 0");

@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks that in the quiet phase, no pod waits for longer than [`CONVERGE_NS`] while it fits on a node all the time.
 ///
-/// If the node is filled by other pods, is cordoned or becomes unready, the time starts anew when the pod fits again.
-/// Pods whose scheduling depends on volumes or on the labels of namespaces are not judged. A pod that has waited
-/// for less than the limit at the end of the trial is not judged.
+/// If the node is filled by other pods, is cordoned or becomes unready, the time restarts when the pod fits again. Pods
+/// whose scheduling depends on volumes or on the labels of namespaces are not judged. A pod that has waited for less
+/// than the limit at the end of the trial is not judged.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C18);
     let mut places = NodeRequests::default();
@@ -22,7 +22,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         if !quiet && commit.at_ns > world.quiet_ns {
             quiet = true;
             let names: BTreeSet<&str> = places.nodes().collect();
-            waiting.values_mut().for_each(|pod| pod.look(&places, &names, world.quiet_ns));
+            waiting.values_mut().for_each(|pod| pod.update_fits(&places, &names, world.quiet_ns));
         }
         let touched = places.apply(commit);
         if let (key, true) = (&*commit.key, commit.key.starts_with(PODS)) {
@@ -32,7 +32,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                     waiting.entry(key).or_insert_with(|| Waiting { pod, fits: BTreeMap::new(), longest_ns: None });
                 known.pod = pod;
                 if quiet {
-                    known.look(&places, &places.nodes().collect(), commit.at_ns);
+                    known.update_fits(&places, &places.nodes().collect(), commit.at_ns);
                 }
             }
         }
@@ -45,7 +45,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 } else {
                     &touched
                 };
-                pod.look(&places, names, commit.at_ns);
+                pod.update_fits(&places, names, commit.at_ns);
             }
         }
     }
@@ -53,7 +53,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     for (key, mut pod) in waiting {
         if !quiet {
             // Nothing changed in the quiet phase.
-            pod.look(&places, &places.nodes().collect(), world.quiet_ns.min(ended_ns));
+            pod.update_fits(&places, &places.nodes().collect(), world.quiet_ns.min(ended_ns));
         }
         pod.end(ended_ns);
         pod.judge(key, ended_ns, false, &mut findings);
@@ -65,7 +65,7 @@ fn waits(pod: &Pod) -> bool {
     pod_node(pod).is_empty() && is_active(pod) && is_simple(pod)
 }
 
-/// A waiting pod, and the nodes on which it fits, with the time since when it does.
+/// A pending pod, and the nodes on which it fits, each with the time since which it has fitted.
 struct Waiting<'a> {
     pod: &'a Pod,
     fits: BTreeMap<&'a str, Ns>,
@@ -75,7 +75,7 @@ struct Waiting<'a> {
 
 impl<'a> Waiting<'a> {
     /// Checks whether the pod fits on these nodes now.
-    fn look(&mut self, places: &NodeRequests<'a>, nodes: &BTreeSet<&'a str>, at_ns: Ns) {
+    fn update_fits(&mut self, places: &NodeRequests<'a>, nodes: &BTreeSet<&'a str>, at_ns: Ns) {
         for name in nodes {
             if places.fits(self.pod, name) {
                 self.fits.entry(name).or_insert(at_ns);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_is_not_over_its_time_in_the_end_is_not_judged() {
+    fn pod_within_its_time_limit_at_the_end_is_not_judged() {
         let mut history = history();
         history.at(580);
         pod(&mut history, "a", "");
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn room_that_others_take_in_between_begins_a_new_time() {
+    fn time_limit_restarts_when_other_pods_take_the_capacity() {
         let mut history = history();
         pod(&mut history, "a", "");
         history.at(150);

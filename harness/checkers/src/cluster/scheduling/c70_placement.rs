@@ -1,10 +1,11 @@
-//! C70: the scheduler binds a pod only where its rules and those of other pods allow, and preempts only for a higher priority.
+//! C70: the scheduler binds a pod only where its rules and those of other pods allow, and preempts only for a higher
+//! priority.
 //!
-//! A scheduler knows all earlier bindings, and all changes of pods up to the creation of the pod that it binds, but may not know of
-//! other recent changes. So a binding is wrong only if it is wrong in
-//! every state that the scheduler may have known.
+//! A scheduler has seen all earlier bindings, and all changes of pods up to the creation of the pod that it binds, but
+//! may have missed other recent changes. So a binding is wrong only if it is wrong in every state that the scheduler
+//! may have seen.
 
-use super::constraints::{admits, attractions, conflict, is_choosy, selects, share_domain, spreads};
+use super::constraints::{admits, affinity_terms, conflict, has_inter_pod_constraints, selects, share_domain, spreads};
 use crate::cluster::facts::{
     Amounts, NODES, PodLife, Timeline, Version, allocatable, condition, is_active, is_cordoned, is_terminal,
     is_terminating, node_label, pod_node, tolerations,
@@ -15,22 +16,23 @@ use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 use std::collections::BTreeMap;
 
-/// Checks each binding against the node's labels, taints and cordon, against host ports, required affinity and anti-affinity,
-/// and against topology spread constraints. Checks for each preemption that a pod of higher priority was waiting, and for each
-/// refusal by a node that its labels, taints or room spoke against the pod. A pod for which preemption cannot help holds no room.
+/// Checks each binding against the node's labels, taints and cordon, against host ports, required affinity and
+/// anti-affinity, and against topology spread constraints. Checks for each preemption that a pod of higher priority was
+/// waiting, and for each rejection by a node that its labels, taints or capacity justified it. A pod that preemption
+/// cannot help must not reserve capacity.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C70);
     let timeline = &world.timeline;
     let lives = &world.lives;
     let knowledge = Knowledge::new(world, |_| false, std::iter::empty());
-    let choosy: Vec<&PodLife<'_>> = lives.iter().filter(|life| is_choosy(life.born().pod)).collect();
+    let choosy: Vec<&PodLife<'_>> = lives.iter().filter(|life| has_inter_pod_constraints(life.born().pod)).collect();
     let all: Vec<&PodLife<'_>> = lives.iter().collect();
     let is_calm = world.record.strikes.iter().all(|strike| strike.members.is_empty());
     for life in lives {
         preemption(life, lives, &mut findings);
         nomination(life, &mut findings);
         refusal(life, timeline, &mut findings);
-        refusal_for_room(life, world, &mut findings);
+        check_capacity_rejection(life, world, &mut findings);
         let born = life.born();
         let Some(bound) = life.first(is_bound).filter(|_| !is_bound(born.pod)) else { continue };
         // The decision may be as old as the pod, if the binding waited for volumes.
@@ -38,7 +40,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             born.pod.spec.iter().flat_map(|it| it.volumes.iter().flatten()).any(|it| it.projected.is_none());
         let decided_ns = if has_claims { born.at_ns } else { bound.at_ns };
         let (known, _) = world.revisions(knowledge.known_ns(decided_ns.saturating_sub(world.sample_ns())), 0);
-        let others = if is_choosy(born.pod) { &all } else { &choosy };
+        let others = if has_inter_pod_constraints(born.pod) { &all } else { &choosy };
         let binding = Binding { life, bound, known, is_calm, timeline, others };
         findings.tested(1);
         if let Some(why) = binding.obstacle() {
@@ -69,7 +71,7 @@ fn preemption(victim: &PodLife<'_>, lives: &[PodLife<'_>], findings: &mut Findin
         let is_patient = pod.spec.as_ref().is_some_and(|spec| spec.preemption_policy.as_deref() == Some("Never"));
         priority(pod) > priority(preempted.pod) && !is_patient
     };
-    // A pod that is bound is known to be so. One that is deleted may seem to wait for much longer.
+    // The scheduler knows when a pod is bound, but a deleted pod may appear pending to it for much longer.
     let waited =
         |life: &PodLife<'_>| life.first(is_bound).is_none_or(|it| it.at_ns + record::CONVERGE_NS > preempted.at_ns);
     findings.tested(1);
@@ -82,7 +84,8 @@ fn preemption(victim: &PodLife<'_>, lives: &[PodLife<'_>], findings: &mut Findin
     }
 }
 
-/// The room of a nominated pod is closed to pods of lower priority, so the report that no node can be freed ends the nomination.
+/// A nominated pod reserves capacity against pods of lower priority, so the nomination must end when the scheduler
+/// reports that no node can be freed.
 fn nomination(life: &PodLife<'_>, findings: &mut Findings) {
     let node =
         |pod: &Pod| pod.status.as_ref().and_then(|it| it.nominated_node_name.clone()).filter(|it| !it.is_empty());
@@ -97,7 +100,7 @@ fn nomination(life: &PodLife<'_>, findings: &mut Findings) {
     }
 }
 
-/// A refusal is final, so the agent must judge by a Node that is not older than the binding.
+/// A rejection is final, so the agent must decide from a Node that is not older than the binding.
 fn refusal(life: &PodLife<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
     let is_refused = |pod: &Pod| {
         matches!(pod.status.as_ref().and_then(|it| it.reason.as_deref()), Some("NodeAffinity" | "TaintToleration"))
@@ -112,8 +115,8 @@ fn refusal(life: &PodLife<'_>, timeline: &Timeline<'_>, findings: &mut Findings)
     }
 }
 
-/// A node may count every pod whose end it has not reported, because one that was deleted by force can still run.
-fn refusal_for_room(life: &PodLife<'_>, world: &World<'_>, findings: &mut Findings) {
+/// A node may count every pod whose termination it has not reported, because a force-deleted pod can still run.
+fn check_capacity_rejection(life: &PodLife<'_>, world: &World<'_>, findings: &mut Findings) {
     let lacks_room = |pod: &Pod| pod.status.iter().flat_map(|it| &it.reason).any(|reason| reason.starts_with("OutOf"));
     let (Some(bound), Some(refused)) = (life.first(is_bound), life.first(lacks_room)) else { return };
     let name = pod_node(bound.pod);
@@ -139,10 +142,11 @@ struct Binding<'a> {
     bound: Version<'a>,
     /// Revision up to which the scheduler knew every change.
     known: i64,
-    /// True if nothing strikes the control plane, so that a binding under way ends on the node that the scheduler has counted.
+    /// True if the control plane has no fault, so that an in-flight binding lands on the node that the scheduler
+    /// assumed.
     is_calm: bool,
     timeline: &'a Timeline<'a>,
-    /// The pods that can stand in its way.
+    /// The pods that can conflict with it.
     others: &'a [&'a PodLife<'a>],
 }
 
@@ -161,7 +165,8 @@ impl<'a> Binding<'a> {
         // The scheduler may have known older labels.
         let has_kept_labels =
             self.life.versions.iter().all(|it| it.revision > self.bound.revision || has_same_labels(it.pod, pod));
-        has_kept_labels.then(|| self.conflict(node).or_else(|| self.lone(node)).or_else(|| self.skew(node)))?
+        has_kept_labels
+            .then(|| self.conflict(node).or_else(|| self.unmet_affinity(node)).or_else(|| self.skew(node)))?
     }
 
     /// Returns the versions of a node that the scheduler may have known.
@@ -196,8 +201,8 @@ impl<'a> Binding<'a> {
         })
     }
 
-    /// Returns the other pods that the scheduler may have counted with labels for which `counts` is true: with their node, or
-    /// without one if their binding may have been under way.
+    /// Returns the other pods that the scheduler may have counted with labels for which `counts` is true: with their
+    /// node, or without one if their binding may have been in flight.
     fn possible(&self, counts: impl Fn(&Pod) -> bool) -> Vec<Option<&'a str>> {
         let others = self.others.iter().filter(|life| life.uid != self.life.uid);
         let counted = others.filter(|life| self.known_versions(life).any(&counts));
@@ -216,10 +221,10 @@ impl<'a> Binding<'a> {
         })
     }
 
-    fn lone(&self, node: &Node) -> Option<String> {
+    fn unmet_affinity(&self, node: &Node) -> Option<String> {
         let pod = self.bound.pod;
-        // The first pod of a group that attracts itself may go anywhere.
-        let terms = attractions(pod).iter().filter(|it| it.namespace_selector.is_none());
+        // The first pod of a group with affinity to itself may be placed anywhere.
+        let terms = affinity_terms(pod).iter().filter(|it| it.namespace_selector.is_none());
         let mut terms = terms.filter(|term| !selects(term.label_selector.as_ref(), pod, pod));
         let unmet = terms.find(|term| {
             let is_near =
@@ -263,8 +268,8 @@ mod tests {
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use serde_json::{Value, json};
 
-    /// Returns a history with the nodes n1 and n2, of which the second is tainted. Then binds pods with the label `team: red`
-    /// and these specs to these nodes.
+    /// Returns a history with the nodes n1 and n2, of which the second is tainted. Then binds pods with the label
+    /// `team: red` and these specs to these nodes.
     fn bound(pods: &[(&Value, &str)]) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         for (name, taints) in [("n1", json!([])), ("n2", json!([{"key": "k", "effect": "NoSchedule"}]))] {
@@ -282,7 +287,7 @@ mod tests {
         history
     }
 
-    fn toward(team: &str, kind: &str) -> Value {
+    fn affinity_to(team: &str, kind: &str) -> Value {
         let term = json!({"topologyKey": "host", "labelSelector": {"matchLabels": {"team": team}}});
         json!({"affinity": {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}})
     }
@@ -299,13 +304,13 @@ mod tests {
     }
 
     #[test]
-    fn pods_keep_their_distance_and_their_company() {
+    fn affinity_and_anti_affinity_are_enforced() {
         let (plain, port) =
             (json!({}), json!({"containers": [{"name": "c", "ports": [{"containerPort": 1, "hostPort": 1}]}]}));
-        bound(&[(&port, "n1"), (&toward("blue", "podAntiAffinity"), "n1")]).passes(check, Guarantee::C70, 2);
+        bound(&[(&port, "n1"), (&affinity_to("blue", "podAntiAffinity"), "n1")]).passes(check, Guarantee::C70, 2);
         bound(&[(&port, "n1"), (&port, "n1")]).flags(check, "a host port forbids it beside p0");
-        bound(&[(&toward("red", "podAntiAffinity"), "n1"), (&plain, "n1")]).flags(check, "an anti-affinity");
-        bound(&[(&plain, "n1"), (&toward("blue", "podAffinity"), "n1")]).flags(check, "no pod that it needs");
+        bound(&[(&affinity_to("red", "podAntiAffinity"), "n1"), (&plain, "n1")]).flags(check, "an anti-affinity");
+        bound(&[(&plain, "n1"), (&affinity_to("blue", "podAffinity"), "n1")]).flags(check, "no pod that it needs");
     }
 
     #[test]
@@ -329,7 +334,9 @@ mod tests {
     #[test]
     fn pods_spread_within_their_skew() {
         let selector = json!({"matchLabels": {"team": "red"}});
-        let spread = json!({"maxSkew": 1, "topologyKey": "host", "whenUnsatisfiable": "DoNotSchedule", "labelSelector": selector});
+        let spread = json!({
+            "maxSkew": 1, "topologyKey": "host", "whenUnsatisfiable": "DoNotSchedule", "labelSelector": selector,
+        });
         let spec = json!({"topologySpreadConstraints": [spread], "tolerations": [{"operator": "Exists"}]});
         bound(&[(&spec, "n1"), (&spec, "n2"), (&spec, "n1")]).passes(check, Guarantee::C70, 3);
         bound(&[(&spec, "n1"), (&spec, "n1")]).flags(check, "that makes 2 pods in its host");
@@ -338,7 +345,9 @@ mod tests {
     #[test]
     fn a_pod_that_was_terminating_before_the_new_one_came_does_not_count() {
         let selector = json!({"matchLabels": {"team": "red"}});
-        let spread = json!({"maxSkew": 1, "topologyKey": "host", "whenUnsatisfiable": "DoNotSchedule", "labelSelector": selector});
+        let spread = json!({
+            "maxSkew": 1, "topologyKey": "host", "whenUnsatisfiable": "DoNotSchedule", "labelSelector": selector,
+        });
         let mut history = bound(&[(&json!({}), "n1")]);
         let metadata = json!({"labels": {"team": "red"}, "deletionTimestamp": "2025-01-01T00:00:00Z"});
         history.object("core/pods", "old", None, json!({"metadata": metadata, "spec": {"nodeName": "n2"}}));
@@ -362,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_refuses_only_a_pod_that_it_does_not_suit() {
+    fn node_rejects_only_pods_that_do_not_match_it() {
         let refused_by = |node: &str| {
             let mut history = bound(&[]);
             history.object(

@@ -6,7 +6,7 @@ use api::core::v1::{Affinity, NodeSelectorRequirement, NodeSelectorTerm, PodAffi
 use api::meta::v1::LabelSelector;
 use api::selector;
 
-/// Returns whether a node has the labels that a pod asks for, and no taint that keeps the pod away.
+/// Returns whether a node has the labels that a pod requires, and no taint that the pod does not tolerate.
 pub(crate) fn admits(node: &Node, pod: &Pod) -> bool {
     let mut hostile = taints(node).iter().filter(|taint| matches!(taint.effect.as_str(), NO_SCHEDULE | NO_EXECUTE));
     let mut selector = pod.spec.iter().flat_map(|spec| spec.node_selector.iter().flatten());
@@ -37,19 +37,19 @@ fn affinity(pod: &Pod) -> Option<&Affinity> {
 }
 
 /// Returns the terms of a pod's required affinity to other pods.
-pub(crate) fn attractions(pod: &Pod) -> &[PodAffinityTerm] {
+pub(crate) fn affinity_terms(pod: &Pod) -> &[PodAffinityTerm] {
     let terms = || affinity(pod)?.pod_affinity.as_ref()?.required_during_scheduling_ignored_during_execution.as_deref();
     terms().unwrap_or_default()
 }
 
 /// Returns the terms of a pod's required anti-affinity.
-pub(crate) fn repulsions(pod: &Pod) -> &[PodAffinityTerm] {
+pub(crate) fn anti_affinity_terms(pod: &Pod) -> &[PodAffinityTerm] {
     let terms =
         || affinity(pod)?.pod_anti_affinity.as_ref()?.required_during_scheduling_ignored_during_execution.as_deref();
     terms().unwrap_or_default()
 }
 
-/// Returns a pod's topology spread constraints that must be kept.
+/// Returns a pod's hard topology spread constraints.
 pub(crate) fn spreads(pod: &Pod) -> impl Iterator<Item = &TopologySpreadConstraint> {
     let all = pod.spec.iter().flat_map(|spec| spec.topology_spread_constraints.iter().flatten());
     all.filter(|constraint| constraint.when_unsatisfiable == "DoNotSchedule")
@@ -65,10 +65,10 @@ fn uses_exclusive_claim(pod: &Pod) -> bool {
     volumes.filter_map(|it| it.persistent_volume_claim.as_ref()).any(|it| it.claim_name == record::EXCLUSIVE_CLAIM)
 }
 
-/// Returns whether a pod has rules about other pods.
-pub(crate) fn is_choosy(pod: &Pod) -> bool {
-    !attractions(pod).is_empty()
-        || !repulsions(pod).is_empty()
+/// Returns whether a pod has constraints that involve other pods.
+pub(crate) fn has_inter_pod_constraints(pod: &Pod) -> bool {
+    !affinity_terms(pod).is_empty()
+        || !anti_affinity_terms(pod).is_empty()
         || spreads(pod).next().is_some()
         || host_ports(pod).next().is_some()
         || uses_exclusive_claim(pod)
@@ -93,7 +93,7 @@ pub(crate) fn conflict((pod, node): (&Pod, &Node), (other, other_node): (&Pod, &
         return Some("a ReadWriteOncePod claim");
     }
     let repels = |one: &Pod, other: &Pod| {
-        let mut terms = repulsions(one).iter();
+        let mut terms = anti_affinity_terms(one).iter();
         terms.any(|term| {
             selects(term.label_selector.as_ref(), one, other) && share_domain(&term.topology_key, node, other_node)
         })

@@ -1,20 +1,23 @@
-//! Tracks the nodes and the pods bound to them, commit by commit, to tell on which nodes a pod would fit.
+//! Tracks the nodes and the pods bound to them, commit by commit, to determine on which nodes a pod would fit.
 
-use super::constraints::{admits, attractions, conflict, is_choosy, repulsions, selects, share_domain, spreads};
+use super::constraints::{
+    admits, affinity_terms, anti_affinity_terms, conflict, has_inter_pod_constraints, selects, share_domain, spreads,
+};
 use crate::cluster::facts::{
     Amounts, allocatable, is_active, is_cordoned, is_terminal, node_is_ready, node_label, pod_node, requests,
 };
-use crate::cluster::workload_facts::is_going;
+use crate::cluster::workload_facts::is_being_deleted;
 use crate::cluster::{Commit, Node, Pod};
 use api::core::v1::{PodAffinityTerm, TopologySpreadConstraint};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The existing nodes by name, and for each node the pods that are bound or nominated to it with their requests, by key.
+/// The existing nodes by name, and for each node the pods that are bound or nominated to it with their requests, by
+/// key.
 #[derive(Default)]
 pub(crate) struct NodeRequests<'a> {
     nodes: BTreeMap<&'a str, &'a Node>,
     bound: BTreeMap<&'a str, BTreeMap<&'a str, (&'a Pod, Amounts)>>,
-    /// Namespaces in which a pod with an anti-affinity has ever taken up a node.
+    /// Namespaces in which a pod with an anti-affinity has ever been placed on a node.
     repelling: BTreeSet<&'a str>,
 }
 
@@ -39,7 +42,7 @@ impl<'a> NodeRequests<'a> {
         }
         if let Some((node, pod)) = new.and_then(|pod| Some((claimed(pod)?, pod))) {
             self.bound.entry(node).or_default().insert(&commit.key, (pod, requests(pod)));
-            self.repelling.extend((!repulsions(pod).is_empty()).then(|| pod.namespace()));
+            self.repelling.extend((!anti_affinity_terms(pod).is_empty()).then(|| pod.namespace()));
             touched.insert(node);
         }
         touched
@@ -50,10 +53,10 @@ impl<'a> NodeRequests<'a> {
         self.nodes.keys().copied()
     }
 
-    /// Returns whether the pod could run on the node in its current state: the node is ready and not cordoned, admits the pod
-    /// and has enough free resources, and the pod may run beside the others.
+    /// Returns whether the pod could run on the node in its current state: the node is ready and not cordoned, admits
+    /// the pod and has enough free resources, and the inter-pod constraints hold.
     pub(crate) fn fits(&self, pod: &Pod, name: &str) -> bool {
-        let is_open = |node: &&&Node| node_is_ready(node) && !is_cordoned(node) && !is_going(&node.metadata);
+        let is_open = |node: &&&Node| node_is_ready(node) && !is_cordoned(node) && !is_being_deleted(&node.metadata);
         let Some(node) = self.nodes.get(name).filter(is_open).filter(|node| admits(node, pod)) else { return false };
         let mut sum = requests(pod);
         self.bound.get(name).into_iter().flat_map(BTreeMap::values).for_each(|(_, amounts)| sum.add(amounts));
@@ -62,7 +65,7 @@ impl<'a> NodeRequests<'a> {
 
     /// Returns whether other pods can keep this one off a node that has room for it.
     pub(crate) fn depends_on_others(&self, pod: &Pod) -> bool {
-        is_choosy(pod) || self.repelling.contains(pod.namespace())
+        has_inter_pod_constraints(pod) || self.repelling.contains(pod.namespace())
     }
 
     /// Returns the pods on existing nodes, with their nodes.
@@ -71,7 +74,7 @@ impl<'a> NodeRequests<'a> {
         known.flat_map(|(node, pods)| pods.values().map(move |(pod, _)| (*pod, node)))
     }
 
-    /// Returns whether the rules between pods hold, whether or not the nominated ones come.
+    /// Returns whether the inter-pod constraints hold, both with and without the nominated pods.
     fn suits_others(&self, pod: &Pod, node: &Node) -> bool {
         let bound = || self.placed().filter(|(other, _)| !pod_node(other).is_empty() && is_active(other));
         let has_company = |term: &PodAffinityTerm| {
@@ -89,7 +92,7 @@ impl<'a> NodeRequests<'a> {
             self.placed().filter(|it| counts(it, node)).count() < least + usize::try_from(spread.max_skew).unwrap_or(0)
         };
         self.placed().all(|other| conflict((pod, node), other).is_none())
-            && attractions(pod).iter().all(has_company)
+            && affinity_terms(pod).iter().all(has_company)
             && spreads(pod).all(is_even)
     }
 }
@@ -114,7 +117,7 @@ pub(crate) fn is_simple(pod: &Pod) -> bool {
         .flatten()
         .any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some());
     matches!(scheduler, "" | "default-scheduler")
-        && attractions(pod).iter().all(|term| term.namespace_selector.is_none())
+        && affinity_terms(pod).iter().all(|term| term.namespace_selector.is_none())
         && spec.resource_claims.as_ref().is_none_or(Vec::is_empty)
         && spec.scheduling_gates.as_ref().is_none_or(Vec::is_empty)
         && !claims

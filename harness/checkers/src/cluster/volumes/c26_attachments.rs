@@ -8,12 +8,14 @@ use faults::Ns;
 use record::{Guarantee, Verdict, VolumeChange, VolumeEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Time for which a volume must have been unwanted before it is taken from a node that is not ready, less what fast clocks gain.
+/// Time for which a volume must have been unused before it is force-detached from an unready node, minus an allowance
+/// for fast clocks.
 const FORCED_AFTER_NS: Ns = 180 * SECOND_NS;
-/// The same with the knob `unmount timeout` at its extreme.
+/// Replaces `FORCED_AFTER_NS` if the setting `unmount timeout` is at its extreme.
 const FORCED_EARLY_NS: Ns = 10 * SECOND_NS;
 
-/// Checks the events of the storage system, whose volumes are all ReadWriteOnce, against the containers that really ran.
+/// Checks the events of the storage system, whose volumes are all ReadWriteOnce, against the containers that actually
+/// ran.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C26);
     let events = &world.record.cluster.volumes;
@@ -68,8 +70,8 @@ fn is_running(runs: &Runs<'_>, pod_uid: &str, at_ns: Ns) -> bool {
     own.any(|run| run.from_ns <= at_ns && at_ns < run.until_ns)
 }
 
-/// Returns whether the node was ever declared out of service, or was away or not ready so late that a volume may have been
-/// unwanted for long enough.
+/// Returns whether the node was ever declared out of service, or was unavailable or unready late enough for the
+/// force-detach timeout to have expired.
 fn may_force(world: &World<'_>, event: &VolumeEvent) -> bool {
     let history = world.timeline.history(&format!("{NODES}{}", node_name(event.node)));
     let mut before = history.iter().filter(|commit| commit.at_ns <= event.at_ns + world.sample_ns());

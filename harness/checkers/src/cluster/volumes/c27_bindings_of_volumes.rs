@@ -2,14 +2,14 @@
 
 use crate::cluster::excerpts::{CLAIMS, VOLUMES};
 use crate::cluster::facts::{PodLife, Timeline, is_terminal, pod_node};
-use crate::cluster::workload_facts::is_going;
+use crate::cluster::workload_facts::is_being_deleted;
 use crate::cluster::{Commit, Object, Pod, World};
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 use std::collections::BTreeMap;
 
-/// Checks after each change of a claim or volume that the volume of every bound claim exists, names that claim, and is not
-/// released. A volume names one claim, so no two claims can pass with the same volume.
+/// Checks after each change of a claim or volume that the volume of every bound claim exists, names that claim, and is
+/// not released. A volume names one claim, so no two claims can pass with the same volume.
 ///
 /// Checks for each removal of a claim that no pod runs that was bound with it before its deletion began.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -55,7 +55,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns the key of the claim for which the volume that `commit` releases is reserved, if that claim exists and has no volume.
+/// Returns the key of the claim for which the volume that `commit` releases is reserved, if that claim exists and has
+/// no volume.
 fn waiting_claim_of_released_volume(commit: &Commit, timeline: &Timeline<'_>) -> Option<String> {
     let volume = commit.excerpt(VOLUMES).filter(|it| it.status.as_ref().is_some_and(|it| it.phase == "Released"))?;
     let reserved = &volume.spec.as_ref()?.claim_ref;
@@ -67,7 +68,8 @@ fn waiting_claim_of_released_volume(commit: &Commit, timeline: &Timeline<'_>) ->
 /// Returns the key of a pod for which the claim that `commit` removes had to be kept.
 fn user_of_removed_claim<'a>(commit: &Commit, timeline: &Timeline<'_>, lives: &[PodLife<'a>]) -> Option<&'a str> {
     let claim = commit.old.as_deref()?.excerpt().filter(|_| commit.removes() && commit.key.starts_with(CLAIMS))?;
-    let marks = |it: &&&Commit| it.excerpt(CLAIMS).is_some_and(|it| it.uid() == claim.uid() && is_going(&it.metadata));
+    let marks =
+        |it: &&&Commit| it.excerpt(CLAIMS).is_some_and(|it| it.uid() == claim.uid() && is_being_deleted(&it.metadata));
     let deleted = timeline.history(&commit.key).iter().find(marks)?.revision;
     let uses = |pod: &Pod| {
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
@@ -92,7 +94,9 @@ mod tests {
         let volume = json!({"metadata": {"name": "v"}, "spec": {"claimRef": {"uid": "a"}}, "status": {"phase": phase}});
         history.put(VOLUME, &volume.to_string());
         for name in claims {
-            let claim = json!({"metadata": {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}}, "spec": {"volumeName": "v"}});
+            let claim = json!({
+                "metadata": {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}}, "spec": {"volumeName": "v"},
+            });
             history.object("core/persistentvolumeclaims", name, None, claim);
         }
         history

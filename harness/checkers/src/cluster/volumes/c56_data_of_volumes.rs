@@ -1,4 +1,4 @@
-//! C56: a container finds in its volume what the container before it has written, on whichever node.
+//! C56: a container reads from its volume the data that the previous container wrote, on any node.
 
 use crate::cluster::World;
 use crate::cluster::facts::node_name;

@@ -1,5 +1,5 @@
-//! C64: a container sees a whole version of each ConfigMap and Secret, none from before its pod, and in its files none older than
-//! the one before.
+//! C64: a container sees a complete version of each ConfigMap and Secret that is not older than its pod, and its files
+//! never revert to an older version.
 
 use crate::cluster::World;
 use crate::cluster::documents::{data, source_key};

@@ -1,5 +1,5 @@
-//! C65: the files of pods come to match the API. Volumes get the current content of their ConfigMaps and Secrets, and nothing
-//! stays of a pod that is gone.
+//! C65: the files of pods converge to the API. Volumes get the current content of their ConfigMaps and Secrets, and the
+//! files of removed pods are deleted.
 
 use super::c64_configuration::versions;
 use crate::cluster::World;
@@ -7,7 +7,7 @@ use crate::cluster::facts::{SECOND_NS, node_name};
 use crate::findings::Findings;
 use record::{Guarantee, READER, REFRESH_NS, Source, Verdict};
 
-/// Neither may be wrong for longer than [`REFRESH_NS`] in which nothing strikes the node or the control plane.
+/// Checks that neither takes longer than [`REFRESH_NS`] without a fault on the node or the control plane.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C65);
     if !world.record.cluster.end.pod_folders.is_empty() {
@@ -17,7 +17,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Judges how long each running reader lacked each version of a source that was edited. An immutable one is never updated.
+/// Checks how long each running reader lacked each version of an edited source. An immutable source is never updated.
 fn stale_volumes(world: &World<'_>, findings: &mut Findings) {
     for source in [Source::Settings, Source::Password] {
         let versions = versions(world, source);
@@ -40,7 +40,7 @@ fn stale_volumes(world: &World<'_>, findings: &mut Findings) {
     }
 }
 
-/// Judges the pods that are gone by what the nodes have at the end.
+/// Checks that the nodes have no files of removed pods at the end.
 fn leftovers(world: &World<'_>, findings: &mut Findings) {
     let ended_ns = world.record.ended_ns;
     for life in &world.lives {
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
     use crate::cluster::history_builder::{ClusterHistoryBuilder, pod};
 
-    /// Returns a history in which a reader runs on the first node, which has its folder at the end.
+    /// Returns a history in which a reader runs on the first node, which still has its directory at the end.
     fn running() -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         history.record.cluster.end.pod_folders.insert(0, ["a".to_owned()].into());
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn the_folder_of_a_pod_goes_in_time() {
+    fn pod_directory_is_removed_in_time() {
         let deleted = |s| {
             let mut history = running();
             history.at(s).delete("core/pods/default/a");

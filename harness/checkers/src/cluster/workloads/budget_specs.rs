@@ -1,5 +1,5 @@
-//! A part of C25: an eviction leaves as many ready pods as the spec of its budget demands, whatever the budget's status
-//! says.
+//! A part of C25: an eviction leaves as many ready pods as the spec of its budget requires, regardless of the budget's
+//! status.
 
 use crate::cluster::excerpts::STATEFUL_SETS;
 use crate::cluster::facts::{PODS, Timeline, condition, controller_uid, is_active, is_ready};
@@ -10,7 +10,7 @@ use api::IntOrString;
 use api::selector;
 use std::collections::BTreeMap;
 
-/// Registry prefixes of the objects that say how many pods there should be.
+/// Registry prefixes of the objects that specify a number of pods.
 const OWNERS: [&str; 4] = [
     "/registry/apps/replicasets/",
     "/registry/apps/deployments/",
@@ -20,9 +20,9 @@ const OWNERS: [&str; 4] = [
 
 /// Returns why the spec of `budget` forbids the eviction of a ready pod by `commit`, if it does.
 ///
-/// The disruption controller may have decided with any state of the pods, and any state of their owners, since the last
-/// one that it knew for certain. The eviction is wrong if every one of them forbids it, less the evictions since. The spec
-/// is the one at the eviction, because a budget whose newest spec has not been considered allows none.
+/// The disruption controller may have decided from any state of the pods and their owners since the last one that it
+/// has certainly seen. The eviction is wrong if every one of these states, minus the evictions since, forbids it. The
+/// spec is the one at the eviction, because a budget whose newest spec has not been observed allows none.
 pub(crate) fn breach(world: &World<'_>, commit: &Commit, budget: &Budget) -> Option<String> {
     let knowledge = Knowledge::new(world, |_| false, std::iter::empty());
     let (known, _) = world.revisions(knowledge.known_ns(commit.since_ns), commit.at_ns);
@@ -36,7 +36,8 @@ pub(crate) fn breach(world: &World<'_>, commit: &Commit, budget: &Budget) -> Opt
     };
     let healthy = |revision| healthy_at(&world.timeline, &pods, budget, revision, commit.revision);
     let wanted = |revision| demanded(&world.timeline, &pods, budget, revision);
-    // Nearly every eviction is right by the last state, and going through all others takes a fifth of a standard trial.
+    // Fast path: the last state allows nearly every eviction, and checking all states takes a fifth of a standard
+    // trial.
     if wanted(commit.revision - 1).is_some_and(|least| healthy(commit.revision - 1) > least) {
         return None;
     }

@@ -8,8 +8,8 @@ use crate::cluster::workload_facts::owners_of;
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 
-/// Checks that the containers of a pod have really ended before those of a later pod of its name start, unless a user
-/// forced its deletion or removed its node.
+/// Checks that the containers of a pod have actually exited before those of a later pod with its name start, unless a
+/// user forced its deletion or removed its node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C13);
     let span = |life: &PodLife<'_>| {

@@ -1,10 +1,10 @@
-//! C19: a ReplicaSet or Deployment comes to have as many ready pods as it wants, and keeps them. It never creates more
-//! than the largest number wanted since the version that its controller has read.
+//! C19: a ReplicaSet or Deployment converges to its desired number of ready pods, and keeps them. It never creates more
+//! than the largest number desired since the version that its controller has read.
 
 use crate::cluster::facts::controller_uid;
 use crate::cluster::workload_facts::{
-    BACKOFF_NS, Bounds, Pods, Settling, can_run, deployments_of_sets, is_going, min_ready_ns, set_observed, set_of,
-    set_size, uid_of,
+    BACKOFF_NS, Bounds, Pods, Settling, can_run, deployments_of_sets, is_being_deleted, min_ready_ns, set_observed,
+    set_of, set_size, uid_of,
 };
 use crate::cluster::{Commit, Object, World};
 use crate::findings::Findings;
@@ -83,7 +83,7 @@ struct Owner<'a> {
     /// False if it cannot run, is paused, or is being deleted.
     judged: bool,
     pods: Pods,
-    /// `minReadySeconds` of a Deployment, for which a new pod holds up the next step of its rollout.
+    /// `minReadySeconds` of a Deployment, by which a new pod delays the next step of its rollout.
     min_ready_seconds: Option<i32>,
     /// True if it never had pods and wants none.
     idle: bool,
@@ -125,10 +125,10 @@ impl<'a> Owner<'a> {
 /// pods as it wants, all ready, and keeps them until the end. The time counts from the start of the quiet phase, or
 /// from the last change of its size if that is later. Pods are counted as stored, not as in any status.
 ///
-/// For a Deployment, the time starts anew with each step of its rollout, because C21 limits the time of the whole
-/// rollout. Not judged are paused Deployments and templates that cannot run. If a container waits for its restart after
-/// a crash, its pod is excused until the longest backoff in the quiet phase is over. A pod that fits on no node is
-/// excused as long as this is the case (see C18). The time also starts anew when a cloud takes away a pod's node.
+/// For a Deployment, the time restarts with each step of its rollout, because C21 limits the time of the whole rollout.
+/// Paused Deployments and templates that cannot run are skipped. If a container waits for its restart after a crash,
+/// its pod is excused until the longest backoff in the quiet phase is over. A pod that fits on no node is excused as
+/// long as this is the case (see C18). The time also restarts when a cloud removes a pod's node.
 fn settle(world: &World<'_>, findings: &mut Findings) {
     let deployments = deployments_of_sets(world);
     let mut owners: BTreeMap<&str, Owner<'_>> = BTreeMap::new();
@@ -142,7 +142,7 @@ fn settle(world: &World<'_>, findings: &mut Findings) {
                 let step = owner.wanted != set_size(set);
                 owner.wants(commit.at_ns, set_size(set));
                 let template = set.spec.as_ref().and_then(|spec| spec.template.as_ref());
-                owner.judged = can_run(template) && !is_going(&set.metadata);
+                owner.judged = can_run(template) && !is_being_deleted(&set.metadata);
                 owner.settle(commit.at_ns);
                 let deployment = deployments.get(uid_of(&set.metadata)).and_then(|uid| owners.get_mut(uid));
                 if let Some(deployment) = deployment.filter(|_| step) {
@@ -154,7 +154,7 @@ fn settle(world: &World<'_>, findings: &mut Findings) {
                 let bounds = Bounds::of(spec);
                 let owner = owners.entry(uid_of(&deployment.metadata)).or_insert_with(|| Owner::new(&commit.key));
                 owner.wants(commit.at_ns, bounds.replicas);
-                let judged = can_run(Some(&spec.template)) && !bounds.paused && !is_going(&deployment.metadata);
+                let judged = can_run(Some(&spec.template)) && !bounds.paused && !is_being_deleted(&deployment.metadata);
                 if judged && !owner.judged {
                     owner.settling.not_before(commit.at_ns);
                 }
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_in_flight_may_go_on() {
+    fn plan_in_flight_may_continue() {
         let mut history = scaled_down();
         pod(&mut history, "c", "");
         history.delete("core/pods/default/b").delete("core/pods/default/c");
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn one_more_than_was_ever_wanted_is_flagged() {
+    fn exceeding_the_largest_size_is_flagged() {
         let mut history = scaled_down();
         pod(&mut history, "c", "");
         pod(&mut history, "d", "");
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_create_after_the_controller_knew_better_is_flagged() {
+    fn create_after_observing_a_scale_down_is_flagged() {
         let mut history = scaled_down();
         set(&mut history, 1, 2, 2);
         pod(&mut history, "c", "");
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_lost_on_the_way_was_counted_by_the_plan() {
+    fn pods_lost_during_a_plan_lower_the_limit() {
         let mut history = scaled_down();
         history.delete("core/pods/default/a");
         pod(&mut history, "c", READY);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_can_hurry_is_excused() {
+    fn unavoidable_delays_are_excused() {
         let backing_off = r#""containerStatuses":[{"name":"web","image":"i","imageID":"i","ready":false,"restartCount":1,"state":{"waiting":{"reason":"CrashLoopBackOff"}}}]"#;
         ready_at(399, backing_off).passes(check, Guarantee::C19, 3);
         ready_at(461, backing_off).flags(check, "wants 1 ready pods");
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_run_or_is_paused_or_not_over_is_not_judged() {
+    fn broken_paused_and_recent_deployments_are_not_judged() {
         for (image, paused) in [("hollow/missing:2", false), ("hollow/web:2", true)] {
             let mut history = ready_at(110, "");
             history.at(200);

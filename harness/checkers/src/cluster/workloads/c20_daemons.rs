@@ -1,22 +1,22 @@
-//! The part of C20 about DaemonSets: a rolling update takes no pod that serves while too many nodes have none.
+//! The DaemonSet part of C20: a rolling update deletes no ready pod while too many nodes lack one.
 
 use crate::cluster::excerpts::{Spec, daemon_node};
 use crate::cluster::facts::{NODES, PodLife, Timeline, condition, controller_uid, is_active, is_ready, taints};
-use crate::cluster::workload_facts::{NAMESPACES, images, is_going, owner_key, owners_of};
+use crate::cluster::workload_facts::{NAMESPACES, images, is_being_deleted, owner_key, owners_of};
 use crate::cluster::{Commit, Pod, World};
 use crate::findings::Findings;
 use api::IntOrString;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Judges each deletion of a ready, outdated pod that only the rolling update explains. The controller's cache has the last pod
-/// that it created for the set, so it knows of every node that has had no ready pod since then. Nodes that were ever tainted or
-/// removed are left out, because its cache of nodes may be of any age.
+/// Checks each deletion of a ready, outdated pod that only the rolling update explains. The controller's cache has the
+/// last pod that it created for the set, so it knows of every node that has had no ready pod since then. Nodes that
+/// were ever tainted or removed are skipped, because its cache of nodes may be of any age.
 pub(crate) fn judge(world: &World<'_>, findings: &mut Findings) {
     let timeline = &world.timeline;
     let lives = &world.lives;
     for commit in world.commits {
         let (Some(old), Some(new)) = commit.pods() else { continue };
-        if !is_active(old) || !is_going(&new.metadata) || condition(new, "DisruptionTarget").is_some() {
+        if !is_active(old) || !is_being_deleted(&new.metadata) || condition(new, "DisruptionTarget").is_some() {
             continue;
         }
         let Some(limit) = limit_of_update(timeline, commit, old) else { continue };
@@ -54,14 +54,14 @@ pub(crate) fn judge(world: &World<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns the largest `maxUnavailable` that the controller may have read, if the pod is outdated and all of these specs ask for
-/// a rolling update on all nodes.
+/// Returns the largest `maxUnavailable` that the controller may have read, if the pod is outdated and all of these
+/// specs request a rolling update on all nodes.
 fn limit_of_update(timeline: &Timeline<'_>, commit: &Commit, pod: &Pod) -> Option<usize> {
     let owner = owners_of(&pod.metadata).iter().find(|owner| owner.kind == "DaemonSet")?;
     let key = owner_key(&commit.key, owner)?;
     let set = timeline.at_revision(&key, commit.revision)?.excerpt().filter(|set| set.uid() == owner.uid)?;
     let namespace = timeline.at_revision(&format!("{NAMESPACES}{}", pod.namespace()), commit.revision);
-    if is_going(&set.metadata) || namespace.is_some_and(|it| is_going(it.metadata())) {
+    if is_being_deleted(&set.metadata) || namespace.is_some_and(|it| is_being_deleted(it.metadata())) {
         return None;
     }
     let observed = set.status.as_ref().map_or(0, |status| status.observed_generation);
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_that_serves_stays_while_too_many_nodes_have_none() {
+    fn ready_pod_is_kept_while_too_many_nodes_lack_one() {
         updated(1, &[false], &json!([])).flags(check, r#"although {"n2"} had no ready pod"#);
         updated(2, &[false], &json!([])).passes(check, Guarantee::C20, 1);
     }

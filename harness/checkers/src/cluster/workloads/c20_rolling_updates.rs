@@ -1,16 +1,17 @@
-//! C20: a rolling update keeps enough pods available, and its ReplicaSets never ask for too many. With `Recreate`, old pods end first.
+//! C20: a rolling update keeps enough pods available, and its ReplicaSets never request too many. With `Recreate`, old
+//! pods terminate first.
 
 use crate::cluster::facts::{SECOND_NS, controller_uid, is_active, is_ready, is_terminal, is_terminating};
-use crate::cluster::workload_facts::{Bounds, controller_of, is_going, set_size, uid_of};
+use crate::cluster::workload_facts::{Bounds, controller_of, is_being_deleted, set_size, uid_of};
 use crate::cluster::{Commit, Deployment, Object, ReplicaSet, World};
 use crate::findings::Findings;
 use faults::Ns;
 use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Time for which a status may still count a pod that is no longer ready. The cache of a leader that still believes to
-/// lead, and whose writes still arrive, is not older. Pods lost since then are involuntary losses.
-const COUNTED_NS: Ns = 30 * SECOND_NS;
+/// Time for which a status may still count a pod that is no longer ready. This bounds the cache age of a leader whose
+/// writes are still accepted. Pods lost since then are involuntary losses.
+const MAX_STATUS_AGE_NS: Ns = 30 * SECOND_NS;
 
 /// Judges every step of a rolling update: every change of the size of a Deployment's ReplicaSet. It uses the state that
 /// the controller may have known:
@@ -33,8 +34,8 @@ const COUNTED_NS: Ns = 30 * SECOND_NS;
 ///
 /// Pods that are lost after a step do not count against it.
 ///
-/// **Recreate.** A ReplicaSet gets its first pods only when the terminating pods of the others have ended. Proportional scaling
-/// is excepted here, too.
+/// **Recreate.** A ReplicaSet gets its first pods only when the terminating pods of the others have stopped.
+/// Proportional scaling is excepted here, too.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C20);
     let mut apps: BTreeMap<&str, App> = BTreeMap::new();
@@ -67,8 +68,8 @@ struct App {
 
 impl App {
     fn changes(&mut self, deployment: &Deployment) {
-        let (Some(spec), false) = (&deployment.spec, is_going(&deployment.metadata)) else {
-            // The controller makes no more steps, and nothing is promised for those that it had started.
+        let (Some(spec), false) = (&deployment.spec, is_being_deleted(&deployment.metadata)) else {
+            // The controller takes no more steps, and nothing is promised for those that it had started.
             self.specs.clear();
             return;
         };
@@ -76,8 +77,8 @@ impl App {
         if self.specs.last() != Some(&(generation, bounds)) {
             self.specs.push((generation, bounds));
         }
-        let told = deployment.status.as_ref().and_then(|status| status.observed_generation).unwrap_or(0);
-        self.specs.retain(|(of, _)| *of >= told.min(generation));
+        let observed_generation = deployment.status.as_ref().and_then(|status| status.observed_generation).unwrap_or(0);
+        self.specs.retain(|(of, _)| *of >= observed_generation.min(generation));
     }
 
     /// Returns the specs that may have been read, if all of them ask for a rolling update.
@@ -111,7 +112,7 @@ struct Set<'a> {
     /// Revisions, each with the number of available pods from then on.
     available: Vec<(i64, i64)>,
     /// Number of available pods in the last status.
-    said: i64,
+    reported: i64,
     /// Times, each with the number of ready pods from then on. Only recent ones are kept.
     ready: VecDeque<(Ns, i64)>,
     /// Number of pods that are being deleted and have not ended.
@@ -119,9 +120,9 @@ struct Set<'a> {
 }
 
 impl Set<'_> {
-    /// Returns the largest number of pods that were really ready within the last [`COUNTED_NS`].
+    /// Returns the largest number of pods that were really ready within the last [`MAX_STATUS_AGE_NS`].
     fn recently_ready(&mut self, at_ns: Ns) -> i64 {
-        let from_ns = at_ns.saturating_sub(COUNTED_NS);
+        let from_ns = at_ns.saturating_sub(MAX_STATUS_AGE_NS);
         while self.ready.len() > 1 && self.ready[1].0 <= from_ns {
             self.ready.pop_front();
         }
@@ -134,12 +135,12 @@ impl Set<'_> {
         self.available[first..].iter().map(|(_, count)| *count).max().unwrap_or(0)
     }
 
-    fn told(&mut self, commit: &Commit, status: i64) {
+    fn record_status(&mut self, commit: &Commit, status: i64) {
         let real = self.recently_ready(commit.at_ns);
         let before = self.available.last().map_or(0, |(_, count)| *count);
         // A status with the same number as before may have been counted at that time.
-        let count = if status == self.said { status.min(real.max(before)) } else { status.min(real) };
-        self.said = status;
+        let count = if status == self.reported { status.min(real.max(before)) } else { status.min(real) };
+        self.reported = status;
         self.available.push((commit.revision, count));
     }
 }
@@ -166,8 +167,8 @@ fn step<'a>(
             let most = specs.iter().map(|(_, bounds)| bounds.most()).max().unwrap_or(0);
             if after > before && sum > most {
                 let text = format!(
-                    "{key} went from {before} to {after} at revision {revision}: the Deployment's ReplicaSets request {sum} pods, \
-                     but at most {most} are allowed"
+                    "{key} went from {before} to {after} at revision {revision}: the Deployment's ReplicaSets request \
+                     {sum} pods, but at most {most} are allowed"
                 );
                 findings.violated(commit.at_ns, text);
             }
@@ -186,15 +187,15 @@ fn step<'a>(
             let (had, left) = (others + available.min(before), others + available.min(after));
             if left < least && left < had {
                 let text = format!(
-                    "{key} went from {before} to {after} at revision {revision}: {left} of {had} available pods are left, \
-                     but at least {least} are required"
+                    "{key} went from {before} to {after} at revision {revision}: {left} of {had} available pods are \
+                     left, but at least {least} are required"
                 );
                 findings.violated(commit.at_ns, text);
             }
         }
     }
     let status = set.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0);
-    sets.entry(uid).or_default().told(commit, status.into());
+    sets.entry(uid).or_default().record_status(commit, status.into());
 }
 
 /// Returns the ReplicaSets of a Deployment that were not removed up to `revision`.
@@ -274,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn step_by_step_passes() {
+    fn gradual_rollout_passes() {
         let mut history = history();
         arrives(&mut history);
         set(&mut history, "old", 3, 4);
@@ -334,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_that_counts_what_was_never_ready_is_not_believed() {
+    fn status_that_counts_never_ready_pods_is_not_trusted() {
         let mut history = history();
         pod(&mut history, "n", "new", "False");
         set(&mut history, "new", 1, 1);
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_lost_meanwhile_is_nobodys_step() {
+    fn concurrently_lost_pods_do_not_count_against_a_step() {
         let mut history = history();
         arrives(&mut history);
         // The controller has not seen this change yet.
@@ -354,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_available_may_go() {
+    fn unavailable_pods_may_be_removed() {
         let mut history = history();
         pod(&mut history, "a", "old", "False");
         set(&mut history, "old", 4, 3);
@@ -375,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_set_counts_until_the_controller_must_have_seen_it_go() {
+    fn deleted_set_counts_until_the_controller_has_seen_the_deletion() {
         let deleted = || {
             let mut history = history();
             arrives(&mut history);

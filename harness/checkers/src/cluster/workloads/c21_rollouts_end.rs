@@ -2,8 +2,8 @@
 
 use crate::cluster::facts::{SECOND_NS, controller_uid, is_active, is_ready, skew_ns};
 use crate::cluster::workload_facts::{
-    BACKOFF_NS, Bounds, Pods, Settling, can_run, deployment_size, deployments_of_sets, images, is_going, min_ready_ns,
-    uid_of,
+    BACKOFF_NS, Bounds, Pods, Settling, can_run, deployment_size, deployments_of_sets, images, is_being_deleted,
+    min_ready_ns, uid_of,
 };
 use crate::cluster::{Commit, Deployment, Object, Pod, World};
 use crate::findings::Findings;
@@ -15,16 +15,17 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Default interval between two checks of a probe, in seconds.
 const PROBE_PERIOD_S: i64 = 10;
 
-/// Judges, for each Deployment that exists and is not paused at the end of the trial, the time until its rollout is
-/// over for good. The time counts from the start of the quiet phase, or from the last change of the Deployment's spec
-/// if that is later.
+/// Checks, for each Deployment that exists and is not paused at the end of the trial, the time until its rollout is
+/// finally complete. The time counts from the start of the quiet phase, or from the last change of the Deployment's
+/// spec if that is later.
 ///
-/// A rollout is over when the status reports this spec and only updated, available pods, and when the active pods of
-/// its ReplicaSets are as many as it wants, all ready and with the images of its template. The time limit is extended
-/// by the interval of the readiness probes and by `minReadySeconds` for each round of the rolling update. Crashed containers and pods that fit
-/// on no node are excused as in C19. If the template cannot run, the rollout is also over when the status says so. For
-/// that, the limit is extended by the progress deadline and by the possible skew of clocks. As in Kubernetes, a rollout
-/// that has completed at zero replicas stays complete when the Deployment is scaled up, and has no deadline any more.
+/// A rollout is over when the status reports this spec and only updated, available pods, and when its ReplicaSets have
+/// the desired number of active pods, all ready and with the images of its template. The time limit is extended by the
+/// interval of the readiness probes and by `minReadySeconds` for each round of the rolling update. Crashed containers
+/// and pods that fit on no node are excused as in C19. If the template cannot run, the rollout is also over when the
+/// status reports that. In that case the limit is extended by the progress deadline and by the possible clock skew. As
+/// in Kubernetes, a rollout that has completed at zero replicas stays complete when the Deployment is scaled up, and no
+/// longer has a deadline.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C21);
     let deployments = deployments_of_sets(world);
@@ -33,7 +34,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         match commit.new.as_deref() {
             Some(Object::Deployment(deployment)) => {
                 let Some(rollout) = rollouts.get_mut(uid_of(&deployment.metadata)) else { continue };
-                rollout.told = rollout.tells(deployment);
+                rollout.reported = rollout.reported_state(deployment);
                 rollout.settle(commit.at_ns);
             }
             _ => pods_change(world, commit, &deployments, &mut rollouts),
@@ -42,11 +43,12 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     for rollout in rollouts.values_mut() {
         rollout.excuse(world, world.record.ended_ns);
         let Some(extra_ns) = rollout.extra_ns(world) else { continue };
-        let Rollout { key, pods, updated, told, .. } = &*rollout;
+        let Rollout { key, pods, updated, reported, .. } = &*rollout;
         let wanted = deployment_size(rollout.spec);
         let says = || {
             format!(
-                "{key}: its rollout to {wanted} pods (now {} active, {updated} updated and ready; status: {told:?})",
+                "{key}: its rollout to {wanted} pods (now {} active, {updated} updated and ready; status: \
+                 {reported:?})",
                 pods.active
             )
         };
@@ -74,7 +76,7 @@ struct Rollout<'a> {
     runs: bool,
     /// True if this or an earlier spec had no replicas.
     was_empty: bool,
-    told: RolloutState,
+    reported: RolloutState,
     pods: Pods,
     /// Ready active pods with the images of the last template.
     updated: i64,
@@ -82,7 +84,7 @@ struct Rollout<'a> {
 }
 
 impl Rollout<'_> {
-    fn tells(&self, deployment: &Deployment) -> RolloutState {
+    fn reported_state(&self, deployment: &Deployment) -> RolloutState {
         let Some(status) = &deployment.status else { return RolloutState::Underway };
         if deployment.spec.as_deref() != Some(self.spec) || status.observed_generation.unwrap_or(0) < self.generation {
             return RolloutState::Underway;
@@ -105,7 +107,7 @@ impl Rollout<'_> {
 
     fn settle(&mut self, at_ns: Ns) {
         let wanted = deployment_size(self.spec);
-        let over = match self.told {
+        let over = match self.reported {
             RolloutState::Underway => false,
             RolloutState::Complete => self.pods.active == wanted && self.updated == wanted,
             RolloutState::Exceeded | RolloutState::ScaledFromZero => !self.runs,
@@ -155,8 +157,10 @@ fn last_specs<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Rollout<'a>> {
         if deployment.spec.as_deref().is_some_and(|spec| deployment_size(spec) == 0) {
             emptied.insert(uid);
         }
-        let Some(spec) =
-            deployment.spec.as_deref().filter(|spec| !is_going(&deployment.metadata) && spec.paused != Some(true))
+        let Some(spec) = deployment
+            .spec
+            .as_deref()
+            .filter(|spec| !is_being_deleted(&deployment.metadata) && spec.paused != Some(true))
         else {
             last.remove(uid);
             continue;
@@ -167,9 +171,9 @@ fn last_specs<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Rollout<'a>> {
         let mut settling = Settling::default();
         settling.not_before(commit.at_ns);
         let generation = deployment.metadata.generation.unwrap_or(0);
-        let (runs, told) = (can_run(Some(&spec.template)), RolloutState::Underway);
+        let (runs, reported) = (can_run(Some(&spec.template)), RolloutState::Underway);
         let (key, pods, updated, was_empty) = (&*commit.key, Pods::default(), 0, emptied.contains(uid));
-        last.insert(uid, Rollout { key, spec, generation, runs, was_empty, told, pods, updated, settling });
+        last.insert(uid, Rollout { key, spec, generation, runs, was_empty, reported, pods, updated, settling });
     }
     last
 }
@@ -301,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_paused_goes_or_is_not_over_is_not_judged() {
+    fn paused_deleted_and_recent_rollouts_are_not_judged() {
         let mut paused = history("hollow/web:2");
         deployment(&mut paused, "hollow/web:2", r#","paused":true"#, 1, COMPLETE);
         paused.passes(check, Guarantee::C21, 0);

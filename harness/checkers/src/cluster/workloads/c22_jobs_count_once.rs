@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 struct Successes<'a> {
     all: BTreeSet<&'a str>,
-    /// Those that must count. A pod that was deleted or released before it succeeded need not.
+    /// The successes that must be counted. A pod that was deleted or released before it succeeded is optional.
     certain: BTreeSet<&'a str>,
     counted: usize,
 }
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn one_success_counts_neither_twice_nor_never() {
+    fn success_is_counted_exactly_once() {
         completes_with(1).passes(check, Guarantee::C22, 1);
         completes_with(2).flags(check, "counts 2 successes");
         completes_with(0).flags(check, "counts 0 successes");

@@ -1,4 +1,4 @@
-//! C23: a tick of a CronJob starts at most one Job, and a finished Job starts no pod.
+//! C23: each scheduled time of a CronJob starts at most one Job, and a finished Job starts no pod.
 
 use crate::cluster::World;
 use crate::cluster::excerpts::JOBS;
@@ -7,9 +7,11 @@ use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 use std::collections::BTreeSet;
 
-/// Checks each creation of a Job's pod and of a CronJob's Job. With the policy `Forbid`, the other Jobs must have finished.
+/// Checks each creation of a Job's pod and of a CronJob's Job. With the policy `Forbid`, the other Jobs must have
+/// finished.
 ///
-/// Until the CronJob's status names a tick, its Job is the only trace of it. If a user deletes that, the tick may start again.
+/// Until the CronJob's status records a scheduled time, its Job is the only trace of it. If a user deletes the Job, it
+/// may be created again.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C23);
     let timeline = &world.timeline;

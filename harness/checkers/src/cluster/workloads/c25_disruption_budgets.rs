@@ -1,5 +1,5 @@
-//! C25: admitted evictions leave as many ready pods as the budget's spec demands. They never exceed `disruptionsAllowed`
-//! in the status that they decrement, and no write of a status loses a decrement.
+//! C25: admitted evictions leave as many ready pods as the budget's spec requires. They never exceed
+//! `disruptionsAllowed` in the status that they decrement, and no status write loses a decrement.
 
 use super::budget_specs;
 use crate::cluster::facts::{PODS, SECOND_NS, Timeline, is_ready, is_terminal, is_terminating, skew_ns};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const BUDGETS: &str = "/registry/policy/poddisruptionbudgets/";
 
 /// Time for which an evicted pod counts as disrupted although its deletion was not seen.
-const NOTED_NS: Ns = 120 * SECOND_NS;
+const DISRUPTION_TIMEOUT_NS: Ns = 120 * SECOND_NS;
 
 /// Rounding error of times that are stored in whole seconds.
 const ROUNDING_NS: Ns = SECOND_NS;
@@ -47,7 +47,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             written.entry(&commit.key).or_default().extend(Written::of(world, commit, old, new));
         }
         if let (Some(old), Some(new)) = commit.pods() {
-            condemned(world, commit, (old, new), timeline, &mut findings);
+            check_eviction(world, commit, (old, new), timeline, &mut findings);
         }
     }
     for (key, begun) in begun(world) {
@@ -112,7 +112,7 @@ fn removals(
             .history(&key)
             .iter()
             .any(|it| it.removes() && it.at_ns >= since_ns && it.revision < commit.revision);
-        if age_ns < NOTED_NS && !is_successor {
+        if age_ns < DISRUPTION_TIMEOUT_NS && !is_successor {
             let text = format!(
                 "{}: revision {} no longer lists {} as disrupted, after {} s and although the pod is not terminating",
                 commit.key,
@@ -137,13 +137,13 @@ impl<'a> Written<'a> {
     fn of(world: &World<'_>, commit: &'a Commit, old: &Budget, new: &Budget) -> Option<Self> {
         let (before, after) = (disrupted(old), disrupted(new));
         let added = after.difference(&before);
-        let evicted_ns = added.map(|pod| first_asked(world, new.namespace(), pod).max(commit.since_ns)).min();
+        let evicted_ns = added.map(|pod| first_requested_ns(world, new.namespace(), pod).max(commit.since_ns)).min();
         (old.status != new.status).then_some(Self { commit, evicted_ns })
     }
 }
 
-/// Returns the time at which a user first asked for a pod's eviction, or 0 if no such request was recorded.
-fn first_asked(world: &World<'_>, namespace: &str, pod: &str) -> Ns {
+/// Returns the time at which a user first requested a pod's eviction, or 0 if no such request was recorded.
+fn first_requested_ns(world: &World<'_>, namespace: &str, pod: &str) -> Ns {
     let object = format!("pods {namespace}/{pod}");
     let asked = world.record.cluster.writes.iter().filter(|write| write.what == "evict" && write.object == object);
     asked.map(|write| write.invoked_ns).min().unwrap_or(0)
@@ -174,7 +174,8 @@ fn overwrites(written: &[Written<'_>], begun: &[Ns], findings: &mut Findings) {
             after.enumerate().find(|(count, later)| *count >= begun_by(later.commit.at_ns).saturating_sub(before));
         if let Some((count, later)) = over {
             let text = format!(
-                "{} was written {} times from revision {}, an eviction, to revision {}, once by a writer that had started before it",
+                "{} was written {} times from revision {}, an eviction, to revision {}, once by a writer that had \
+                 started before it",
                 evicted.commit.key,
                 count + 1,
                 evicted.commit.revision,
@@ -186,7 +187,7 @@ fn overwrites(written: &[Written<'_>], begun: &[Ns], findings: &mut Findings) {
 }
 
 /// Checks that budgets allow the eviction of a healthy pod by the eviction API, and account for it.
-fn condemned(
+fn check_eviction(
     world: &World<'_>,
     commit: &Commit,
     (old, new): (&Pod, &Pod),
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn an_eviction_that_is_allowed_noted_and_forgotten_in_time_passes() {
+    fn allowed_and_tracked_eviction_passes() {
         let mut history = history();
         evict(&mut history, 0);
         budget(&mut history, 0, &[]);
@@ -376,11 +377,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_after_an_eviction_was_begun_after_it() {
+    fn status_writes_started_after_an_eviction_pass() {
         written_after(&[11_000, 21_000]).passes(check, Guarantee::C25, 4);
         // Some writes had no effect.
         written_after(&[5_000, 11_000, 12_000, 13_000, 29_000]).passes(check, Guarantee::C25, 4);
-        // No started write was observed, so nothing can be said.
+        // No write start was observed, so nothing can be checked.
         written_after(&[]).passes(check, Guarantee::C25, 3);
     }
 
@@ -395,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn an_eviction_is_no_earlier_than_it_was_asked_for() {
+    fn eviction_starts_no_earlier_than_its_request() {
         let mut history = written_after(&[9_950, 21_000]);
         history.passes(check, Guarantee::C25, 4);
         let (what, object) = ("evict".to_owned(), "pods default/p".to_owned());
@@ -406,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ready_pod_that_goes_without_its_budget_is_flagged() {
+    fn eviction_that_bypasses_the_budget_is_flagged() {
         let mut history = history();
         pod(&mut history, "q", true, true);
         history.flags(check, "pods/default/q was evicted at revision 6 while it was ready");

@@ -1,8 +1,8 @@
-//! C54: an autoscaler keeps its bounds, and does not undo a rise within its stabilisation window.
+//! C54: an autoscaler stays within its bounds, and does not undo a scale-up within its stabilisation window.
 
 use crate::cluster::World;
 use crate::cluster::excerpts::STATEFUL_SETS;
-use crate::cluster::facts::{SECOND_NS, is_of_clocks};
+use crate::cluster::facts::{SECOND_NS, is_clock_fault};
 use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 
@@ -10,8 +10,8 @@ const AUTOSCALERS: &str = "/registry/autoscaling/horizontalpodautoscalers/";
 /// Time that a write may take without a fault, or after one.
 const LATENCY_S: u64 = 10;
 
-/// Checks each change of the size of an autoscaler's StatefulSet. In trials nobody else scales that set, and nobody changes
-/// the bounds or the window.
+/// Checks each change of the size of an autoscaler's StatefulSet. In trials, only the autoscaler scales that set, and
+/// the bounds and the window never change.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C54);
     let timeline = &world.timeline;
@@ -30,13 +30,13 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                     .violated(commit.at_ns, format!("{key} was scaled to {new}, beyond the bounds of its autoscaler"));
             }
             if new > old {
-                // The window begins at the decision, whose write a fault can have held up.
+                // The window begins at the decision, whose write may have been delayed by a fault.
                 let since_ns = commit.since_ns.saturating_sub(LATENCY_S * SECOND_NS);
                 let strikes = world.strikes_between(since_ns, commit.at_ns).filter(|strike| !strike.members.is_empty());
                 risen_ns = Some(strikes.map(|strike| strike.from_ns).fold(since_ns, u64::min));
             } else if let Some(risen_ns) = risen_ns
                 && commit.at_ns - risen_ns < u64::from(window_s.unsigned_abs()) * SECOND_NS
-                && !world.strikes_between(risen_ns, commit.at_ns).any(|strike| is_of_clocks(strike.kind))
+                && !world.strikes_between(risen_ns, commit.at_ns).any(|strike| is_clock_fault(strike.kind))
             {
                 findings
                     .violated(commit.at_ns, format!("{key} was scaled down to {new} within {window_s} s of a rise"));
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rise_stays_within_bounds_and_lasts_for_the_window() {
+    fn scale_up_stays_within_bounds_and_lasts_for_the_window() {
         scaled(&[(1, 1), (20, 3), (320, 1)]).passes(check, Guarantee::C54, 2);
         scaled(&[(1, 1), (20, 3), (200, 2)]).flags(check, "within 300 s of a rise");
         scaled(&[(1, 1), (20, 4)]).flags(check, "beyond the bounds");

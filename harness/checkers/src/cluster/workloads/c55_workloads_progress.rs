@@ -1,4 +1,4 @@
-//! C55: a StatefulSet, DaemonSet, Job or CronJob does not stand still short of its goal.
+//! C55: a StatefulSet, DaemonSet, Job or CronJob does not stall before it reaches its desired state.
 
 use crate::cluster::excerpts::{CRON_JOBS, DAEMON_SETS, Excerpt, JOBS, STATEFUL_SETS, Spec, daemon_node};
 use crate::cluster::facts::{
@@ -7,7 +7,7 @@ use crate::cluster::facts::{
 };
 use crate::cluster::objects::Parts;
 use crate::cluster::workload_facts::{
-    can_run, controller_of, has_foreign_finalizer, images, images_exist, is_going, min_ready_ns,
+    can_run, controller_of, has_foreign_finalizer, images, images_exist, is_being_deleted, min_ready_ns,
 };
 use crate::cluster::{Node, Pod, World};
 use crate::findings::Findings;
@@ -19,15 +19,17 @@ use std::collections::BTreeSet;
 /// Number of failed pods from which a Job's back-off is longer than [`CONVERGE_NS`].
 const LONG_BACKOFF: usize = 4;
 
-/// Time in which a CronJob of a trial has a tick and starts its Job.
+/// Time within which a CronJob of a trial is due and starts its Job.
 const TICK_NS: Ns = 65 * SECOND_NS;
 
-/// Time after the faults until a controller leads and has its caches. An earlier tick may miss its starting deadline.
+/// Time after the faults until a controller leads and has synced its caches. An earlier run may miss its starting
+/// deadline.
 const ELECTED_NS: Ns = 40 * SECOND_NS;
 
-/// Checks at the end of a trial that each workload has reached its goal, or has gained or lost a pod within the last
-/// [`CONVERGE_NS`]. Nothing is judged unless all nodes are ready and untainted, because another one rightly holds up its pods and volumes.
-/// Workloads that wait for a back-off or for a user are not judged either: a restore can undo the removal of a finalizer.
+/// Checks at the end of a trial that each workload has reached its desired state, or has gained or lost a pod within
+/// the last [`CONVERGE_NS`]. Nothing is judged unless all nodes are ready and untainted, because other nodes
+/// legitimately block their pods and volumes. Workloads that wait for a backoff or for a user are not judged either: a
+/// restore can undo the removal of a finalizer.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C55);
     let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
@@ -68,7 +70,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 continue;
             }
             findings.tested(1);
-            if !has_arrived(prefix, workload, spec, &pods, &nodes) {
+            if !has_converged(prefix, workload, spec, &pods, &nodes) {
                 let states: Vec<String> = pods.iter().map(|pod| format!("{} {}", pod.name(), pod_phase(pod))).collect();
                 findings.violated(
                     ended_ns,
@@ -84,13 +86,15 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that no Job has outlived its time to live, and that each CronJob that is not suspended has had an unfinished Job
-/// since its last tick.
+/// Checks that no Job has outlived its time to live, and that each CronJob that is not suspended has had an unfinished
+/// Job since its last scheduled time.
 fn judge_timers(world: &World<'_>, findings: &mut Findings) {
     let ended_ns = world.record.ended_ns;
     let last = |prefix| {
         let commits = world.timeline.below(prefix).filter_map(|(_, history)| history.last());
-        commits.filter_map(move |commit| Some((commit, commit.excerpt(prefix).filter(|it| !is_going(&it.metadata))?)))
+        commits.filter_map(move |commit| {
+            Some((commit, commit.excerpt(prefix).filter(|it| !is_being_deleted(&it.metadata))?))
+        })
     };
     for (commit, job) in last(JOBS).filter(|(_, job)| job.is_finished()) {
         let ttl_seconds = job.spec.as_ref().and_then(|spec| spec.ttl_seconds_after_finished);
@@ -116,7 +120,7 @@ fn judge_timers(world: &World<'_>, findings: &mut Findings) {
 }
 
 fn is_held(metadata: &ObjectMeta) -> bool {
-    is_going(metadata) && has_foreign_finalizer(metadata)
+    is_being_deleted(metadata) && has_foreign_finalizer(metadata)
 }
 
 fn is_backing_off(pod: &Pod) -> bool {
@@ -124,7 +128,7 @@ fn is_backing_off(pod: &Pod) -> bool {
     images_exist(pod.spec.as_deref()) && reasons.any(|reason| reason.ends_with("BackOff") || reason == "ErrImagePull")
 }
 
-fn has_arrived(prefix: &str, workload: &Parts<Excerpt>, spec: &Spec, pods: &[&Pod], nodes: &[&Node]) -> bool {
+fn has_converged(prefix: &str, workload: &Parts<Excerpt>, spec: &Spec, pods: &[&Pod], nodes: &[&Node]) -> bool {
     let template = spec.template.spec.as_ref();
     let (mut wanted, mut found): (Vec<String>, Vec<&str>) = match prefix {
         STATEFUL_SETS => {
@@ -168,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_workload_has_arrived_or_is_still_moving() {
+    fn workload_has_converged_or_is_progressing() {
         ends("apps/StatefulSet", 1, "v2", 5).passes(check, Guarantee::C55, 1);
         ends("apps/DaemonSet", 0, "v2", 5).passes(check, Guarantee::C55, 1);
         ends("apps/StatefulSet", 2, "v2", 590).passes(check, Guarantee::C55, 0);

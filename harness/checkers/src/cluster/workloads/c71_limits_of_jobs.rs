@@ -9,9 +9,10 @@ use crate::findings::Findings;
 use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks each creation of a Job's pod against parallelism, completions, indexes, the replacement policy and the backoff limit.
-/// The controller's cache may lag, but then it overestimates the pods that run. Checks for each status that it counts no
-/// failure that did not happen, and that a Job finishes with its successes or failures, and without running pods.
+/// Checks each creation of a Job's pod against parallelism, completions, indexes, the replacement policy and the
+/// backoff limit. The controller's cache may lag, but then it overestimates the running pods. Checks for each status
+/// that it counts only actual failures, and that a Job finishes with its successes or failures, and without running
+/// pods.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C71);
     let mut jobs: BTreeMap<&str, Job<'_>> = BTreeMap::new();
@@ -111,7 +112,8 @@ impl<'a> Job<'a> {
         Some(format!("was created {beyond}"))
     }
 
-    /// Returns the restarts of the pods that are active at the end, if they have been too many for [`CONVERGE_NS`] without faults.
+    /// Returns the restarts of the pods that are active at the end, if they have exceeded the limit for [`CONVERGE_NS`]
+    /// without faults.
     fn excess_restarts(&self, world: &World<'_>) -> Option<usize> {
         let then_ns = world.record.ended_ns.checked_sub(CONVERGE_NS).filter(|ns| *ns >= world.quiet_ns)?;
         let active = world.lives.iter().filter(|life| self.pods.get(life.uid).is_some_and(|pod| is_active(pod)));
@@ -149,8 +151,8 @@ mod tests {
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use serde_json::{Value, json};
 
-    /// Returns the history of a Job with a backoff limit of 1, whose pods are created and reach these phases one by one. Then
-    /// the Job gets `status`.
+    /// Returns the history of a Job with a backoff limit of 1, whose pods are created and reach these phases one by
+    /// one. Then the Job gets `status`.
     fn history(parallelism: u32, completions: u32, phases: &[&str], status: &Value) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         let spec = json!({"parallelism": parallelism, "completions": completions, "backoffLimit": 1});
