@@ -1,4 +1,4 @@
-//! The check before a run. Agents report facts without changing anything, and pure functions judge them.
+//! The preflight check. Agents report facts without changing anything, and pure functions evaluate them.
 
 use crate::connection::Route;
 use crate::file::{DIRECTORY, quote, validate_names};
@@ -17,12 +17,12 @@ use std::{fmt, fs};
 const PROGRAMS: [(&str, &str); 5] =
     [("setpriv", "util-linux"), ("unshare", "util-linux"), ("mount", "mount"), ("ip", "iproute2"), ("nft", "nftables")];
 /// CAP_NET_ADMIN and CAP_SYS_ADMIN.
-const ADMIN_RIGHTS: u64 = 1 << 12 | 1 << 21;
+const ADMIN_CAPABILITIES: u64 = 1 << 12 | 1 << 21;
 /// CAP_SYS_BOOT and CAP_SYS_TIME.
-const KERNEL_RIGHTS: u64 = 1 << 22 | 1 << 25;
-/// The start of a program, which holds the names of the symbols that it imports.
+const KERNEL_CAPABILITIES: u64 = 1 << 22 | 1 << 25;
+/// Size of the prefix of an executable that holds the names of its imported symbols.
 const HEAD_BYTES: u64 = 1 << 20;
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const TESTBED: &str = "this machine";
 
 /// The requirements of the system under test on each host.
@@ -59,11 +59,11 @@ pub enum Capability {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities(BTreeMap<Capability, &'static str>);
 
-/// Hosts that are fit for a run, and still untouched.
+/// Hosts that passed the check and have not been modified yet.
 #[derive(Clone, Debug)]
 pub struct Checked {
     pub(crate) inventory: Inventory,
-    /// Those of remote hosts.
+    /// The facts reported by remote hosts.
     pub(crate) facts: Vec<Facts>,
     capabilities: Vec<Capabilities>,
 }
@@ -180,7 +180,7 @@ fn inspect(route: &Route, entry: Option<&Entry>, programs: &BTreeMap<&str, &str>
 /// Tries the address itself, because SSH may have gone through a jump host.
 fn no_route(entry: &Entry, facts: &Facts) -> Option<Finding> {
     let port = facts.ssh_port.filter(|_| facts.mac.is_some())?;
-    let error = TcpStream::connect_timeout(&(entry.address, port).into(), CONNECT_WITHIN).err()?;
+    let error = TcpStream::connect_timeout(&(entry.address, port).into(), CONNECT_TIMEOUT).err()?;
     let cause = format!("the testbed cannot reach {}:{port} directly: {error}", entry.address);
     (error.kind() != ErrorKind::ConnectionRefused).then(|| (cause, "run the testbed in the hosts' network".to_owned()))
 }
@@ -217,7 +217,7 @@ fn missing_programs(facts: &Facts, programs: &BTreeMap<&str, &str>, ssh: &str) -
 }
 
 fn missing_rights(facts: &Facts, ssh: &str) -> Option<Finding> {
-    if facts.rights & ADMIN_RIGHTS != ADMIN_RIGHTS {
+    if facts.rights & ADMIN_CAPABILITIES != ADMIN_CAPABILITIES {
         let remedy = "run as root with sudo, and start a container with --privileged";
         return Some(("CAP_NET_ADMIN or CAP_SYS_ADMIN is missing".to_owned(), remedy.to_owned()));
     }
@@ -251,7 +251,7 @@ fn obstacles(file: &HostsFile, entry: &Entry, facts: &Facts, needs: &Needs, ssh:
     found
 }
 
-/// Returns why a host's kernel is not provably its own. `all` includes the host.
+/// Returns the reason why a host may share its kernel, if any. `all` includes the host.
 fn shared_kernel(host: &Facts, all: &[Facts], testbed_boot_id: &str) -> Option<&'static str> {
     let users = all.iter().filter(|other| other.boot_id == host.boot_id).count();
     let reasons = [
@@ -259,7 +259,7 @@ fn shared_kernel(host: &Facts, all: &[Facts], testbed_boot_id: &str) -> Option<&
         (host.boot_id == testbed_boot_id, "the host shares the kernel of the testbed"),
         (!host.whole_machine, "the host is a container"),
         (users > 1, "the host shares its kernel with another host"),
-        (host.rights & KERNEL_RIGHTS != KERNEL_RIGHTS, "the host lacks CAP_SYS_TIME or CAP_SYS_BOOT"),
+        (host.rights & KERNEL_CAPABILITIES != KERNEL_CAPABILITIES, "the host lacks CAP_SYS_TIME or CAP_SYS_BOOT"),
     ];
     reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
 }
@@ -294,14 +294,14 @@ impl Capabilities {
         Self(reasons.into_iter().filter_map(|(capability, reason)| Some((capability, reason?))).collect())
     }
 
-    /// Returns why these faults are left out, or `None` if the host supports them.
+    /// Returns why these faults are unavailable, or `None` if the host supports them.
     pub fn lacks(&self, capability: Capability) -> Option<&'static str> {
         self.0.get(&capability).copied()
     }
 }
 
 impl Platform {
-    /// Returns the needs of a program, or `None` if it is a script.
+    /// Returns the platform that a program needs, or `None` if it is a script.
     fn read(path: &Path) -> Result<Option<Self>, Error> {
         let mut head = Vec::new();
         let read = fs::File::open(path).and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head));
@@ -341,7 +341,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_kernel_of_its_own_is_struck() {
+    fn kernel_faults_require_an_unshared_kernel() {
         let own = Facts { boot_id: "a".into(), whole_machine: true, rights: u64::MAX, sysrq: true, ..Facts::default() };
         let allowed = |all: Vec<Facts>, testbed: &str| {
             let capabilities = Capabilities::of(&all[0], shared_kernel(&all[0], &all, testbed));
@@ -354,7 +354,7 @@ mod tests {
             (vec![own.clone(), own.clone()], "t"),
             (vec![Facts { boot_id: String::new(), ..own.clone() }], "t"),
             (vec![Facts { whole_machine: false, ..own.clone() }], "t"),
-            (vec![Facts { rights: ADMIN_RIGHTS, ..own }], "t"),
+            (vec![Facts { rights: ADMIN_CAPABILITIES, ..own }], "t"),
         ] {
             assert_eq!(allowed(all, testbed), [false; 2]);
         }

@@ -24,7 +24,7 @@ const MODULES: [(&str, &str); 8] = [
     ("leases", include_str!("../agent/leases.py")),
     ("agent", include_str!("../agent/agent.py")),
 ];
-/// Loads the modules from the first line of the input. It has no single quotes, because it is put between them.
+/// Loads the modules from the first line of the input. Must not contain single quotes, because it is single-quoted.
 const LOADER: &str = concat!(
     r#"import sys,json;sys.version_info<(3,9) and sys.exit("python3 is older than 3.9");"#,
     r#"[exec(compile(s,n,"exec"),vars(sys.modules.setdefault(n,type(sys)(n))))"#,
@@ -32,7 +32,7 @@ const LOADER: &str = concat!(
 );
 /// The agent's first line. A login script may print others before it.
 const GREETING: &[u8] = b"seatrial agent\n";
-/// A shared connection would outlive a reboot of the host, and a disposable host gets none of the user's keys.
+/// Disables connection sharing, which would outlive a reboot of the host, and forwarding of the user's keys.
 const SSH_OPTIONS: [&str; 6] = [
     "-T",
     "-oBatchMode=yes",
@@ -41,16 +41,16 @@ const SSH_OPTIONS: [&str; 6] = [
     "-oForwardAgent=no",
     "-oClearAllForwardings=yes",
 ];
-/// The longest wait for an agent, which gives its own commands two minutes.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(150);
-/// Messages that may wait in each direction: those of many seconds.
+/// Timeout for an agent's response. The agent allows its own commands two minutes.
+pub(crate) const AGENT_TIMEOUT: Duration = Duration::from_secs(150);
+/// Capacity of the message queue in each direction: enough for many seconds.
 const BACKLOG: usize = 4096;
 /// Limits of a message's line and data, and of the error output that is kept.
-const LINE_BYTES: u64 = 1 << 16;
-const DATA_BYTES: usize = 64 << 20;
-const ERROR_BYTES: usize = 4096;
+const MAX_LINE_BYTES: u64 = 1 << 16;
+const MAX_DATA_BYTES: usize = 64 << 20;
+const MAX_ERROR_BYTES: usize = 4096;
 
-/// The way to an agent.
+/// The transport to an agent.
 #[derive(Clone, Debug)]
 pub(crate) enum Route {
     Local,
@@ -58,7 +58,7 @@ pub(crate) enum Route {
     Ssh(Vec<String>),
 }
 
-/// A message of an agent.
+/// A message from an agent.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Message {
     /// The host's monotonic clock.
@@ -79,7 +79,7 @@ pub(crate) enum Kind {
     Ready,
     Pong { sent_ns: i64 },
     Clock { offset_ns: i64 },
-    Answer { call: u64, found: bool, error: Option<String> },
+    Response { call: u64, found: bool, error: Option<String> },
     Data { stream: u64 },
     Started { process: String },
     Lines { process: String },
@@ -90,7 +90,7 @@ pub(crate) enum Kind {
     Failed { cause: String },
 }
 
-/// A running agent. It ends when all senders of requests are dropped.
+/// A running agent. It exits when all request senders are dropped.
 #[derive(Debug)]
 pub(crate) struct Connection {
     child: Child,
@@ -121,25 +121,25 @@ impl Route {
     /// Runs an agent for a single request.
     pub(crate) fn ask<T: DeserializeOwned>(&self, request: Value) -> Result<T, String> {
         let (connection, answer) = self.connect(request)?;
-        connection.finish(PATIENCE).map(|()| answer)
+        connection.finish(AGENT_TIMEOUT).map(|()| answer)
     }
 
-    /// Starts an agent, and returns its answer to the first request.
+    /// Starts an agent, and returns its response to the first request.
     pub(crate) fn connect<T: DeserializeOwned>(&self, request: Value) -> Result<(Connection, T), String> {
         let mut command = self.command();
         let program = command.get_program().display().to_string();
         let connection = Connection::spawn(&mut command).map_err(|error| format!("cannot run {program}: {error}"))?;
-        // If the agent has ended, its error output says why.
+        // If the agent has exited, its error output has the reason.
         let _ = connection.requests.send([format!("{}\n", json!(MODULES)).into_bytes(), encode(request, &[])].concat());
-        let (cause, patience) = match connection.messages.recv_timeout(PATIENCE) {
+        let (cause, timeout) = match connection.messages.recv_timeout(AGENT_TIMEOUT) {
             Ok(message) => match serde_json::from_slice(&message.data) {
                 Ok(answer) => return Ok((connection, answer)),
-                Err(error) => (format!("the agent's answer is invalid: {error}"), PATIENCE),
+                Err(error) => (format!("the agent's answer is invalid: {error}"), AGENT_TIMEOUT),
             },
-            Err(RecvTimeoutError::Disconnected) => (format!("{program} ended without an answer"), PATIENCE),
+            Err(RecvTimeoutError::Disconnected) => (format!("{program} ended without an answer"), AGENT_TIMEOUT),
             Err(RecvTimeoutError::Timeout) => (format!("{program} does not answer"), Duration::ZERO),
         };
-        Err(connection.finish(patience).err().unwrap_or(cause))
+        Err(connection.finish(timeout).err().unwrap_or(cause))
     }
 }
 
@@ -157,11 +157,11 @@ impl Connection {
         let errors: Arc<Mutex<Vec<u8>>> = Arc::default();
         let (kept, (reading, errors_read)) = (errors.clone(), mpsc::channel());
         thread::spawn(move || {
-            let mut buffer = [0; ERROR_BYTES];
+            let mut buffer = [0; MAX_ERROR_BYTES];
             while let Ok(count @ 1..) = stderr.read(&mut buffer) {
                 let mut kept = lock(&kept);
                 kept.extend(&buffer[..count]);
-                let excess = kept.len().saturating_sub(ERROR_BYTES);
+                let excess = kept.len().saturating_sub(MAX_ERROR_BYTES);
                 kept.drain(..excess);
             }
             drop(reading);
@@ -169,13 +169,13 @@ impl Connection {
         Ok(Self { child, requests, messages, errors, errors_read })
     }
 
-    /// Closes the agent's input and waits for its end. Returns its error output if it has failed.
-    pub(crate) fn finish(self, patience: Duration) -> Result<(), String> {
+    /// Closes the agent's input and waits for it to exit. Returns its error output if it failed.
+    pub(crate) fn finish(self, timeout: Duration) -> Result<(), String> {
         let Self { mut child, requests, errors, errors_read, .. } = self;
         drop(requests);
         let begun = Instant::now();
         while matches!(child.try_wait(), Ok(None)) {
-            if begun.elapsed() >= patience {
+            if begun.elapsed() >= timeout {
                 let _ = child.kill().and_then(|()| child.wait());
                 return Err("the agent does not answer".to_owned());
             }
@@ -197,12 +197,12 @@ pub(crate) fn encode(mut request: Value, data: &[u8]) -> Vec<u8> {
     [request.to_string().as_bytes(), b"\n", data].concat()
 }
 
-/// Passes messages on, until the output ends or is invalid.
+/// Forwards messages until the output ends or is invalid.
 fn receive(mut output: impl BufRead, messages: &SyncSender<Message>) -> Option<()> {
     while read_line(&mut output)? != GREETING {}
     loop {
         let mut message: Message = serde_json::from_slice(&read_line(&mut output)?).ok()?;
-        message.data = (message.size <= DATA_BYTES).then(|| vec![0; message.size])?;
+        message.data = (message.size <= MAX_DATA_BYTES).then(|| vec![0; message.size])?;
         output.read_exact(&mut message.data).ok()?;
         messages.send(message).ok()?;
     }
@@ -210,5 +210,5 @@ fn receive(mut output: impl BufRead, messages: &SyncSender<Message>) -> Option<(
 
 fn read_line(output: &mut impl BufRead) -> Option<Vec<u8>> {
     let mut line = Vec::new();
-    (output.take(LINE_BYTES).read_until(b'\n', &mut line).ok()? > 0).then_some(line)
+    (output.take(MAX_LINE_BYTES).read_until(b'\n', &mut line).ok()? > 0).then_some(line)
 }

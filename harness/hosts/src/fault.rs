@@ -1,12 +1,12 @@
-//! The lasting faults of a host.
+//! The faults that can be active on a host for a period of time.
 
 use crate::Capability;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A fault that lasts as long as its [`Lease`]. Faults of the network name other hosts, include their pods, and spare
-/// the testbed and SSH.
+/// A fault that lasts as long as its [`Lease`]. Network faults name other hosts, include their pods, and do not affect
+/// the testbed or SSH.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case", tag = "kind", content = "fault")]
 pub enum Fault {
@@ -18,7 +18,7 @@ pub enum Fault {
     Delay { to: Vec<String>, delay: Duration, jitter: Duration },
     /// Sends SIGKILL. A [`Victim::Process`] starts again when the lease ends.
     Kill(Victim),
-    /// Sends SIGTERM to a process. It starts again once both it and the lease have ended.
+    /// Sends SIGTERM to a process. It restarts once it has exited and the lease has ended.
     Stop(String),
     /// Sends SIGSTOP, and SIGCONT when the lease ends.
     Pause(Victim),
@@ -28,7 +28,7 @@ pub enum Fault {
     Clock { offset_ns: i64, every: Option<Duration> },
 }
 
-/// The processes that a fault strikes.
+/// The processes that a fault targets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Victim {

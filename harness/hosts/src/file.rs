@@ -61,7 +61,7 @@ fn default_directory() -> PathBuf {
 }
 
 impl HostsFile {
-    /// Reads a file. Paths of the testbed in it are relative to its folder.
+    /// Reads a hosts file. Local paths in it are relative to its directory.
     ///
     /// # Errors
     /// Fails if the file cannot be read or is invalid.

@@ -1,6 +1,6 @@
 //! The handle of a host during a run.
 
-use crate::connection::PATIENCE;
+use crate::connection::AGENT_TIMEOUT;
 use crate::file::is_below;
 use crate::session::State;
 use crate::timeline::{from_instant, to_instant};
@@ -21,13 +21,13 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Files are copied in pieces, so that other requests pass in between.
-const PIECE_BYTES: usize = 4 << 20;
+/// Files are copied in chunks, so that other requests can be interleaved.
+const CHUNK_BYTES: usize = 4 << 20;
 /// A client of a forwarded socket that reads nothing for this long loses its connection.
-const READ_WITHIN: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A host. Methods that return a `Result` wait for it. The others act in order, report failures as [`Change::Failed`],
-/// and do nothing while the host is down.
+/// A host. Methods that return a `Result` block until it responds. The others are queued in order, report failures as
+/// [`Change::Failed`], and do nothing while the host is down.
 #[derive(Clone, Debug)]
 pub struct Host {
     pub(crate) name: String,
@@ -36,21 +36,21 @@ pub struct Host {
     pub(crate) capabilities: Capabilities,
     /// The directories of the testbed that the host cannot see.
     pub(crate) hidden: &'static [&'static str],
-    /// The run's folder on the testbed.
+    /// The run's directory on the testbed.
     pub(crate) folder: Arc<File>,
     /// The testbed's socket for each forwarded socket of the host.
     pub(crate) forwards: Arc<Mutex<BTreeMap<PathBuf, PathBuf>>>,
     pub(crate) state: Arc<Mutex<State>>,
 }
 
-/// A program with its arguments and additional environment, in UTF-8. No shell reads it.
+/// A program with its arguments and additional environment, in UTF-8. It is not interpreted by a shell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Command {
     argv: Vec<String>,
     env: BTreeMap<String, String>,
 }
 
-/// A signal that ends a process for good.
+/// A signal that terminates a process without a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Signal {
@@ -72,7 +72,7 @@ pub enum Change {
     Started { process: String },
     /// A process has printed a line.
     Line { process: String, text: String },
-    /// A process has ended. That is `expected` after a signal, a lease or a reboot.
+    /// A process has exited. That is `expected` after a signal, a lease or a reboot.
     Ended { process: String, status: ExitStatus, expected: bool },
     /// A fault has taken effect.
     Struck(Lease),
@@ -109,7 +109,7 @@ impl Host {
         &self.capabilities
     }
 
-    /// Returns false during a reboot, and after the end of the connection.
+    /// Returns false during a reboot, and after the connection has closed.
     pub fn is_up(&self) -> bool {
         let state = lock(&self.state);
         state.requests.is_some() && !state.rebooting
@@ -142,13 +142,13 @@ impl Host {
     /// Writes and syncs a file that only its owner can read, and creates its parents.
     ///
     /// # Errors
-    /// Fails if the host is down or refuses.
+    /// Fails if the host is down or reports an error.
     pub fn write(&self, path: &Path, data: &[u8]) -> Result<(), Error> {
         self.write_with_mode(path, data, 0o600)
     }
 
     fn write_with_mode(&self, path: &Path, data: &[u8], mode: u32) -> Result<(), Error> {
-        for (index, piece) in data.chunks(PIECE_BYTES).chain(data.is_empty().then_some(data)).enumerate() {
+        for (index, piece) in data.chunks(CHUNK_BYTES).chain(data.is_empty().then_some(data)).enumerate() {
             self.call(json!({"op": "write", "path": text(path), "append": index > 0, "mode": mode}), piece)?;
         }
         Ok(())
@@ -157,7 +157,7 @@ impl Host {
     /// Reads a file of up to 64 MiB, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Fails if the host is down or refuses.
+    /// Fails if the host is down or reports an error.
     pub fn read(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
         self.call(json!({"op": "read", "path": text(path)}), &[])
     }
@@ -177,17 +177,17 @@ impl Host {
         self.call(json!({"op": "run", "command": command}), &[]).map(Option::unwrap_or_default)
     }
 
-    /// Records a command that the host runs at the end, after it has killed the processes. Namespaces skip it, because
-    /// nothing outlasts them.
+    /// Registers a command that the host runs on close, after it has killed the processes. Namespaces skip it, because
+    /// they leave no state behind.
     ///
     /// # Errors
-    /// Fails if the host is down or refuses.
+    /// Fails if the host is down or reports an error.
     pub fn on_close(&self, command: &Command) -> Result<(), Error> {
         self.call(json!({"op": "defer", "command": command}), &[]).map(drop)
     }
 
-    /// Starts a process unless it runs, as soon as no lease keeps it down. Its output is also appended to `PROCESS.log`
-    /// in the run's folder.
+    /// Starts a process unless it is running, as soon as no lease keeps it down. Its output is also appended to
+    /// `PROCESS.log` in the run's directory on the testbed.
     pub fn start(&self, process: &str, command: &Command) {
         self.send(json!({"op": "start", "process": process, "command": command}));
     }
@@ -244,16 +244,16 @@ impl Host {
         to_instant(lock(&self.state).timeline.of_wall(wall_ns, from_instant(seen)))
     }
 
-    /// Returns a Unix socket, for this process only, that leads to a socket of the host.
+    /// Returns a Unix socket, usable by this process only, that is forwarded to a socket on the host.
     ///
     /// # Errors
-    /// Fails if the socket cannot be created in the run's folder.
+    /// Fails if the socket cannot be created in the run's directory.
     pub fn forward(&self, socket: &Path) -> Result<PathBuf, Error> {
         let mut forwards = lock(&self.forwards);
         if let Some(path) = forwards.get(socket) {
             return Ok(path.clone());
         }
-        // The folder's own path may be too long for the address of a socket.
+        // The directory's own path may be too long for a socket address.
         let path = format!("/proc/self/fd/{}/{}.{}.sock", self.folder.as_raw_fd(), self.name, forwards.len());
         let failed = |error| Error::host(&self.name, format!("cannot forward {}: {error}", socket.display()));
         let _ = fs::remove_file(&path);
@@ -275,7 +275,7 @@ impl Host {
         lock(&self.state).closing = true;
         self.send(json!({"op": "close"}));
         for path in lock(&self.forwards).values() {
-            // The connection wakes the listening thread, which then ends.
+            // The connection wakes the listening thread, which then exits.
             let _ = UnixStream::connect(path);
             let _ = fs::remove_file(path);
         }
@@ -295,16 +295,16 @@ impl Host {
         }
         state.calls.insert(call, caller);
         drop(state);
-        let answer = answers.recv_timeout(PATIENCE).unwrap_or_else(|_| Err("it does not answer".to_owned()));
+        let answer = answers.recv_timeout(AGENT_TIMEOUT).unwrap_or_else(|_| Err("it does not answer".to_owned()));
         answer.map_err(|cause| Error::host(&self.name, cause))
     }
 }
 
-/// Passes a client's data to a socket of the host. A message without data ends the connection.
+/// Forwards a client's data to a socket on the host. A message without data closes the connection.
 fn relay(state: &Mutex<State>, socket: &str, stream: &Arc<UnixStream>) {
     let number = lock(state).number();
     lock(state).streams.insert(number, stream.clone());
-    let mut open = stream.set_write_timeout(Some(READ_WITHIN)).is_ok()
+    let mut open = stream.set_write_timeout(Some(READ_TIMEOUT)).is_ok()
         && lock(state).send(json!({"op": "connect", "stream": number, "path": socket}), &[]);
     let mut buffer = [0; 16384];
     while open {

@@ -5,13 +5,15 @@
 //! Host ◀── stdin, stdout (through ssh and sudo) ──▶ agent ──▶ processes, files, sockets, leases
 //! ```
 //!
-//! Every host runs the same agent, from the folder `agent`. It is written in Python and sent over the connection, so it
-//! fits any architecture and C library, and a check leaves nothing on the host. Requests are data, never shell syntax.
+//! Every host runs the same agent, from the directory `agent`. It is written in Python and sent over the connection, so
+//! it works with any architecture and C library, and a check leaves nothing on the host. Requests are data, never shell
+//! syntax.
 //!
 //! **Invariant:** a host heals each fault by itself (`leases_end_without_the_testbed`), and undoes the whole run when
 //! its connection or its agent ends (`a_host_cleans_up_however_the_run_ends`).
 //!
-//! **Invariant:** the clock and the power of a shared kernel are never touched (`only_a_kernel_of_its_own_is_struck`).
+//! **Invariant:** the clock and the power of a shared kernel are never touched
+//! (`kernel_faults_require_an_unshared_kernel`).
 
 mod check;
 mod connection;
@@ -34,7 +36,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The hosts of a run.
 #[derive(Clone, Debug)]
 pub enum Inventory {
-    /// Directories on this machine with these names. They need no root, and have only faults of processes.
+    /// Directories on this machine with these names. They need no root, and support only process faults.
     Loopback(Vec<String>),
     /// Namespaces on this machine with these names.
     Local(Vec<String>),
@@ -45,11 +47,14 @@ pub enum Inventory {
 /// A problem of the testbed or its hosts, not of the system under test.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file on the testbed is invalid or out of reach.
+    /// A file on the testbed is invalid or inaccessible.
     #[error("{}: {cause}", .path.display())]
     File { path: PathBuf, cause: String },
-    /// The check before a run has failed.
-    #[error("the hosts are not ready, and nothing was changed:{}", .0.iter().map(|it| format!("\n  {it}")).collect::<String>())]
+    /// The preflight check has failed.
+    #[error(
+        "the hosts are not ready, and nothing was changed:{}",
+        .0.iter().map(|it| format!("\n  {it}")).collect::<String>()
+    )]
     Unfit(Vec<Problem>),
     /// An operation on a host has failed.
     #[error("host {host}: {cause}")]
@@ -70,7 +75,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Maps all items at once, because each waits for another host.
+/// Maps all items concurrently, because each waits for a different host.
 fn in_parallel<T: Send, R: Send>(items: impl IntoIterator<Item = T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
     let work = &work;
     std::thread::scope(|scope| {

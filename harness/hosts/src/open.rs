@@ -1,11 +1,11 @@
-//! The beginning and the end of a run.
+//! Setup and teardown of a run.
 //!
 //! ```text
 //! testbed: 10.231.B.1 ── bridge, in a namespace of its own ── local hosts: 10.231.B.11, 10.231.B.12, ...
 //! ```
 
 use crate::check::{boot_id, not_disposable};
-use crate::connection::{Connection, PATIENCE, Route};
+use crate::connection::{AGENT_TIMEOUT, Connection, Route};
 use crate::file::DIRECTORY;
 use crate::host::text;
 use crate::session::Session;
@@ -34,7 +34,7 @@ struct Switch {
     pid: Option<u32>,
 }
 
-/// The place of a host.
+/// The location of a host.
 struct Site {
     name: String,
     route: Route,
@@ -131,7 +131,7 @@ impl Hosts {
         &self.hosts
     }
 
-    /// Waits until each host has healed its faults, ended its processes and cleaned up.
+    /// Waits until each host has healed its faults, stopped its processes and cleaned up.
     ///
     /// # Errors
     /// Fails with the first host that may have leftovers, which [`clean`] removes.
@@ -146,7 +146,7 @@ impl Hosts {
             let closed = session.join().unwrap_or_else(|_| Err("its session has panicked".to_owned()));
             result = result.and(closed.map_err(|cause| Error::host(&host.name, cause)));
         }
-        let closed = self.switch.take().map_or(Ok(()), |switch| switch.finish(PATIENCE));
+        let closed = self.switch.take().map_or(Ok(()), |switch| switch.finish(AGENT_TIMEOUT));
         result.and(closed.map_err(|cause| Error::host("switch", cause)))
     }
 }
@@ -161,7 +161,7 @@ impl Drop for Hosts {
 /// Removes the leftovers of runs that could not clean up, such as one whose testbed died during a reboot.
 ///
 /// # Errors
-/// Fails if a host is not disposable, is out of reach, or is in use.
+/// Fails if a host is not disposable, is unreachable, or is in use.
 pub fn clean(file: &HostsFile) -> Result<(), Error> {
     let problems: Vec<_> = file.hosts.iter().filter_map(|entry| not_disposable(file, entry)).collect();
     if !problems.is_empty() {

@@ -1,6 +1,6 @@
-//! Follows the agent of one host through a run, and connects again after a reboot.
+//! Handles the messages of one host's agent during a run, and reconnects after a reboot.
 
-use crate::connection::{Connection, Kind, Message, PATIENCE, Route, encode};
+use crate::connection::{AGENT_TIMEOUT, Connection, Kind, Message, Route, encode};
 use crate::timeline::{Timeline, monotonic_ns, to_instant};
 use crate::{Change, Event, Lease, lock};
 use serde_json::{Value, json};
@@ -16,24 +16,24 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, SyncSender, TrySendError};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-const PING_EVERY: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Emulated machines on a busy testbed take minutes to boot.
-const REBOOT_WITHIN: Duration = Duration::from_secs(600);
-/// Silence after a request to reboot that means that the host's last message was lost.
+const REBOOT_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time without messages after a reboot request, after which the host's last message is considered lost.
 const REBOOT_SILENCE: Duration = Duration::from_secs(20);
-/// Events that may wait for their consumer: the log lines of several minutes.
+/// Maximum number of queued events: enough for several minutes of log lines.
 const MAX_EVENTS: usize = 1_000_000;
 const SIGKILL: i32 = 9;
 
-/// The data of an answer, or `None` for a file that does not exist.
-pub(crate) type Answer = Result<Option<Vec<u8>>, String>;
+/// The data of a response, or `None` for a file that does not exist.
+pub(crate) type Response = Result<Option<Vec<u8>>, String>;
 
 /// The state that a session shares with the handles of its host.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     /// `None` while the host is down.
     pub(crate) requests: Option<SyncSender<Vec<u8>>>,
-    pub(crate) calls: BTreeMap<u64, Sender<Answer>>,
+    pub(crate) calls: BTreeMap<u64, Sender<Response>>,
     pub(crate) streams: BTreeMap<u64, Arc<UnixStream>>,
     pub(crate) events: Vec<Event>,
     pub(crate) timeline: Timeline,
@@ -44,7 +44,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Returns a new number for a call, lease, file or stream.
+    /// Returns a new id for a call, lease, file or stream.
     pub(crate) fn number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
@@ -79,7 +79,7 @@ pub(crate) struct Session {
     route: Route,
     /// The first request to each agent.
     setup: Value,
-    /// The folder of the logs.
+    /// The directory of the logs.
     folder: PathBuf,
     state: Arc<Mutex<State>>,
     running: BTreeSet<String>,
@@ -91,14 +91,14 @@ impl Session {
         Self { route, setup, folder, state, running: BTreeSet::new(), leases: BTreeSet::new() }
     }
 
-    /// Starts an agent. A later one will insist that the host has rebooted since.
+    /// Starts an agent. Later agents require that the host has rebooted since.
     pub(crate) fn connect(&mut self) -> Result<Connection, String> {
         let (connection, boot_id): (_, String) = self.route.connect(self.setup.clone())?;
         self.setup["rebooted_from"] = boot_id.into();
         let mut state = lock(&self.state);
         state.rebooting = false;
         state.requests = Some(connection.requests.clone());
-        // The answer places the host's clock before any event needs it.
+        // The response calibrates the host's clock before any event needs it.
         state.send(json!({"op": "ping", "sent_ns": monotonic_ns()}), &[]);
         if state.closing {
             state.send(json!({"op": "close"}), &[]);
@@ -106,12 +106,12 @@ impl Session {
         Ok(connection)
     }
 
-    /// Handles messages until the agent has ended for good.
+    /// Handles messages until the agent has exited permanently.
     pub(crate) fn run(mut self, mut connection: Connection) -> Result<(), String> {
         let result = loop {
             self.follow(&connection);
             if !self.disconnect() {
-                break connection.finish(PATIENCE);
+                break connection.finish(AGENT_TIMEOUT);
             }
             let _ = connection.finish(Duration::ZERO);
             match self.await_reboot() {
@@ -129,7 +129,7 @@ impl Session {
     fn follow(&mut self, connection: &Connection) {
         let (mut heard, mut pinged) = (Instant::now(), Instant::now());
         loop {
-            match connection.messages.recv_timeout(PING_EVERY) {
+            match connection.messages.recv_timeout(PING_INTERVAL) {
                 Ok(Message { kind: Kind::Rebooting, .. }) | Err(RecvTimeoutError::Disconnected) => return,
                 Ok(message) => {
                     heard = Instant::now();
@@ -138,10 +138,10 @@ impl Session {
                 Err(RecvTimeoutError::Timeout) => {}
             }
             let mut state = lock(&self.state);
-            if heard.elapsed() > if state.rebooting { REBOOT_SILENCE } else { PATIENCE } {
+            if heard.elapsed() > if state.rebooting { REBOOT_SILENCE } else { AGENT_TIMEOUT } {
                 return;
             }
-            if pinged.elapsed() >= PING_EVERY {
+            if pinged.elapsed() >= PING_INTERVAL {
                 pinged = Instant::now();
                 state.send(json!({"op": "ping", "sent_ns": monotonic_ns()}), &[]);
             }
@@ -157,7 +157,7 @@ impl Session {
             Kind::Ready | Kind::Rebooting => {}
             Kind::Pong { sent_ns } => state.timeline.observe(Some(sent_ns), host_ns, received_ns),
             Kind::Clock { offset_ns } => state.timeline.stepped(host_ns, offset_ns),
-            Kind::Answer { call, found, error } => {
+            Kind::Response { call, found, error } => {
                 if let Some(caller) = state.calls.remove(&call) {
                     let _ = caller.send(error.map_or(Ok(found.then_some(data)), Err));
                 }
@@ -204,7 +204,7 @@ impl Session {
         }
     }
 
-    /// Ends all calls and streams, and returns whether a reboot is the reason.
+    /// Closes all calls and streams, and returns whether a reboot is the reason.
     fn disconnect(&self) -> bool {
         let mut state = lock(&self.state);
         state.requests = None;
@@ -225,7 +225,7 @@ impl Session {
         }
         let begun = Instant::now();
         loop {
-            std::thread::sleep(PING_EVERY);
+            std::thread::sleep(PING_INTERVAL);
             match self.connect() {
                 Ok(connection) => {
                     let mut state = lock(&self.state);
@@ -233,8 +233,8 @@ impl Session {
                     state.push(monotonic_ns(), Change::Up);
                     return Ok(connection);
                 }
-                Err(cause) if begun.elapsed() > REBOOT_WITHIN => {
-                    return Err(format!("not back {} s after its reboot: {cause}", REBOOT_WITHIN.as_secs()));
+                Err(cause) if begun.elapsed() > REBOOT_TIMEOUT => {
+                    return Err(format!("not back {} s after its reboot: {cause}", REBOOT_TIMEOUT.as_secs()));
                 }
                 Err(_) => {}
             }

@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-/// Steps of the wall clock that are remembered: several minutes at the highest rate.
+/// Maximum number of wall clock steps that are kept: several minutes at the highest rate.
 const MAX_EPOCHS: usize = 8192;
 /// A step is reported a moment after it happened, so a time this close to an epoch counts as inside it.
 const TOLERANCE_NS: u64 = 20_000_000;
 
-/// The same moment in both forms, from a reading that was not interrupted.
+/// The same moment as an `Instant` and in nanoseconds, from a reading that was not interrupted.
 static ORIGIN: LazyLock<(Instant, i64)> = LazyLock::new(|| {
     let readings = (0..5).map(|_| (monotonic_ns(), Instant::now(), monotonic_ns()));
     let (before_ns, instant, _) = readings.min_by_key(|it| it.2 - it.0).expect("there are five");
@@ -35,8 +35,8 @@ struct Epoch {
 }
 
 impl Timeline {
-    /// Learns that the host's monotonic clock showed `at_ns` between two times of the testbed. The estimate moves no
-    /// further than that demands, so its error is at most the shortest delay of a message.
+    /// Records that the host's monotonic clock showed `at_ns` between two times of the testbed. The estimate moves only
+    /// as far as necessary, so its error is at most the shortest delay of a message.
     pub(crate) fn observe(&mut self, sent_ns: Option<i64>, at_ns: i64, received_ns: i64) {
         let least_ns = sent_ns.map_or(i64::MIN, |sent_ns| sent_ns - at_ns);
         let offset_ns = self.offset_ns.max(least_ns).min(received_ns - at_ns);
@@ -46,14 +46,14 @@ impl Timeline {
         self.offset_ns = offset_ns;
     }
 
-    /// Learns that the host's monotonic clock starts anew. The next message bounds it.
+    /// Records that the host's monotonic clock has restarted. The next message bounds it.
     pub(crate) fn rebooted(&mut self, now_ns: i64) {
         self.offset_ns = now_ns;
         // Corrections apply to the last epoch, which must not be one of the previous boot.
         self.stepped(0, 0);
     }
 
-    /// Learns that from `at_ns` on, the host's wall clock is `wall_offset_ns` ahead of its monotonic clock.
+    /// Records that from `at_ns` on, the host's wall clock is `wall_offset_ns` ahead of its monotonic clock.
     pub(crate) fn stepped(&mut self, at_ns: i64, wall_offset_ns: i64) {
         if self.epochs.len() == MAX_EPOCHS {
             self.epochs.pop_front();

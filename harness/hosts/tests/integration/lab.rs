@@ -70,7 +70,7 @@ pub fn expect(host: &Host, expected: &[&str]) {
     assert_eq!(seen, expected);
 }
 
-/// Returns true if `to` answers a ping from the address `from` of the host.
+/// Returns true if `to` responds to a ping from the address `from` of the host.
 pub fn pings(host: &Host, from: impl ToString, to: impl ToString) -> bool {
     host.run(&Command::new("busybox").args(["ping", "-c1", "-W1", "-I", &from.to_string(), &to.to_string()])).is_ok()
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const HOUR_NS: i64 = 3_600_000_000_000;
 
-/// Returns the hours that a host's clock is ahead, and checks that its timestamps are converted all the same.
+/// Returns the hours that a host's clock is ahead, and checks that its timestamps are still converted correctly.
 fn hours_ahead(host: &Host) -> f64 {
     let before = Instant::now();
     let wall_ns = output(host, "sleep 0.2; date +%s%N; sleep 0.2").parse().expect("a number");
@@ -17,8 +17,9 @@ fn hours_ahead(host: &Host) -> f64 {
 }
 
 #[test]
-#[ignore = "nightly: needs emulated machines: cargo run -p xtask -- hosts -- cargo test -p hosts -- --ignored machines::"]
-fn delays_clock_steps_and_reboots_strike_and_heal() {
+#[ignore = "nightly: needs emulated machines: cargo run -p xtask -- hosts -- cargo test -p hosts -- --ignored \
+            machines::"]
+fn delays_clock_steps_and_reboots_are_injected_and_healed() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/guest/hosts");
     let inventory = Inventory::Remote(HostsFile::read(&folder.join("hosts.toml")).unwrap());
     let open = || hosts::check(&inventory, &Needs::default()).unwrap().open(&folder.join("run")).unwrap();

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 #[test]
 #[ignore = "needs root, python3, busybox and sshd"]
-fn output_comes_before_the_end_and_is_kept() {
+fn output_precedes_the_exit_and_is_logged() {
     let lab = Lab::open("output", Inventory::Loopback, &["a"]);
     let host = &lab.hosts.all()[0];
     host.start("p", &sh(r#"echo "$0"; printf $WORD >&2; exit 3"#).arg("$(id); 'x'").env("WORD", "last"));
@@ -41,7 +41,7 @@ fn a_process_starts_again_when_its_last_lease_ends() {
 
 #[test]
 #[ignore = "needs root, python3, busybox and sshd"]
-fn a_pause_strikes_processes_that_start_later() {
+fn pause_applies_to_processes_that_start_later() {
     let lab = Lab::open("later", Inventory::Local, &["a"]);
     let host = &lab.hosts.all()[0];
     let argument = host.dir().join("config");

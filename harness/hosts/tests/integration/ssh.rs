@@ -57,7 +57,7 @@ fn ancestors(host: &Host) -> Vec<String> {
 }
 
 /// Starts a process that has a child, and injects faults.
-fn storm(host: &Host, from: &Host, duration: Duration) {
+fn inject_faults(host: &Host, from: &Host, duration: Duration) {
     host.on_close(&Command::new("touch").arg("/run/closed")).expect("a connection");
     host.start("p", &sh("setsid sleep 600 & echo up; wait"));
     expect(host, &["started", "up"]);
@@ -101,7 +101,7 @@ fn leases_end_without_the_testbed() {
     let (machine, hosts) = (&lab.hosts.all()[0], open(&lab).unwrap());
     let [a, b] = hosts.all() else { unreachable!() };
     let sshd = &ancestors(a)[3];
-    storm(a, b, Duration::from_secs(2));
+    inject_faults(a, b, Duration::from_secs(2));
     output(machine, &format!("kill -STOP {sshd}"));
     until(|| is_healed(machine));
     output(machine, &format!("kill -CONT {sshd}"));
@@ -113,11 +113,11 @@ fn leases_end_without_the_testbed() {
 fn a_host_cleans_up_however_the_run_ends() {
     let lab = machines("end", &["a", "b"]);
     let machine = &lab.hosts.all()[0];
-    // The connection dies, or the agent.
+    // Kill the connection, or the agent.
     for victim in [3, 0] {
         let hosts = open(&lab).unwrap();
         let [a, b] = hosts.all() else { unreachable!() };
-        storm(a, b, LONG);
+        inject_faults(a, b, LONG);
         assert!(!is_healed(machine));
         output(machine, &format!("kill -KILL {}", ancestors(a)[victim]));
         until(|| !has_directory(machine) && !a.is_up());
@@ -132,7 +132,7 @@ fn leftovers_are_reported_and_removed() {
     let lab = machines("left", &["a", "b"]);
     let (machine, hosts) = (&lab.hosts.all()[0], open(&lab).unwrap());
     let [a, b] = hosts.all() else { unreachable!() };
-    storm(a, b, LONG);
+    inject_faults(a, b, LONG);
     let pids = ancestors(a);
     output(machine, &format!("kill -STOP {0}; kill -KILL {1}; kill -KILL {0} || true", pids[0], pids[1]));
     hosts.close().unwrap_err();
