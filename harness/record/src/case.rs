@@ -45,14 +45,14 @@ pub enum CaseError {
         error: String,
     },
     /// The file is not a valid case.
-    #[error("{path} is no trial that can be run: {error}")]
+    #[error("{path} is not a valid trial file: {error}")]
     Wrong {
         path: PathBuf,
         /// Error from the parser with its line number, on one line.
         error: String,
     },
     /// The file has another format version.
-    #[error("{path} has format {found} but this build reads format {CASE_FORMAT}; shrink the trial's record anew")]
+    #[error("{path} has format {found} but this build reads format {CASE_FORMAT}; shrink the trial's record again")]
     OtherFormat {
         path: PathBuf,
         /// Format version in the file.
@@ -188,7 +188,7 @@ mod tests {
         let error = parse_error(&text.replace("kind = \"kill\"", "kind = \"kil\""));
         let line = text.lines().position(|line| line == "kind = \"kill\"").unwrap() + 1;
         assert!(
-            error.starts_with(&format!("c.toml is no trial that can be run: line {line}: unknown variant `kil`")),
+            error.starts_with(&format!("c.toml is not a valid trial file: line {line}: unknown variant `kil`")),
             "{error}"
         );
         assert!(parse_error(&text.replace("twin = true", "twins = true")).contains("unknown field `twins`"));

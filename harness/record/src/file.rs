@@ -57,7 +57,7 @@ pub enum ReadError {
     #[error("{path} is not a trial's record; give the path of one that the command `run --out DIR` wrote")]
     Foreign { path: PathBuf },
     /// The record is truncated, or an edit made it invalid.
-    #[error("{path} is damaged ({error}); write it anew with the command `run --seed S --out DIR`")]
+    #[error("{path} is damaged ({error}); write it again with the command `run --seed S --out DIR`")]
     Corrupt {
         path: PathBuf,
         /// Error from the parser, with line and column.
@@ -72,8 +72,8 @@ pub enum ReadError {
     },
     /// The record was written by a build from different sources, where the same seed produces a different trial.
     #[error(
-        "{path} was written by build {found} and repeats only there, but this is build {own}; check out its sources, \
-         or run its seed anew"
+        "{path} was written by build {found} and replays only there, but this is build {own}; check out its sources, \
+         or run its seed again"
     )]
     OtherBuild {
         path: PathBuf,
@@ -269,7 +269,7 @@ mod tests {
         other.build = "b0".into();
         let error = parse_error(&serde_json::to_vec(&other).unwrap());
         assert!(
-            error.starts_with("r.json was written by build b0 and repeats only there, but this is build b1;"),
+            error.starts_with("r.json was written by build b0 and replays only there, but this is build b1;"),
             "{error}"
         );
         let error = parse_error(b"{\"format\": 99, \"build\": \"b1\", \"a form of the future\": []}");

@@ -1,61 +1,60 @@
 //! The table of guarantees. The type [`Guarantee`](crate::Guarantee), the list of checkers and the tables of
-//! `docs/testbed/guarantees.md` all come from it.
+//! `docs/testbed/guarantees.md` are generated from it.
 
 /// Calls a macro with the rows of all guarantees.
 ///
-/// A row has the full promise, the ID, the name, the [subject](crate::Subject), the [side](crate::Side) with its bound,
-/// the short promise of reports, and the [scope](crate::Scope) with its function in the crate `checkers`.
+/// A row has the description, the ID, the name, the [subject](crate::Subject), the [side](crate::Side) with its bound,
+/// the summary for reports, and the [scope](crate::Scope) with its function in the crate `checkers`.
 #[macro_export]
 macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// Writes and consistent reads are strictly serializable.
-    C1 "serializability" Store Safety "Reads and writes happen one after the other, in real time."
+    C1 "serializability" Store Safety "Reads and writes are strictly serializable."
         => Store(store::c1_strict_serializability::check);
     /// Every later consistent read sees an acknowledged write, unless it was overwritten. A member keeps its ID while
     /// its disk is intact, and an empty disk gets a new one.
-    C2 "durability" Store Safety "Later reads have each acknowledged write, or a newer one."
+    C2 "durability" Store Safety "Later reads see each acknowledged write, or a newer one."
         => Store(store::c2_acknowledged_writes_stay::check);
     /// Members that applied the same log hold the same state.
     C3 "replica agreement" Store Safety "Members that applied the same log hold the same state."
         => Store(store::c3_replicas_agree::check);
-    /// Each transaction that changes something raises the revision by exactly one. The revision never falls, also
+    /// Each transaction that changes data increments the revision by exactly one. The revision never decreases, even
     /// across restarts.
-    C4 "revisions" Store Safety "What changes something raises the revision by exactly one."
+    C4 "revisions" Store Safety "Each write that changes data increments the revision by 1."
         => Store(store::c4_revisions_count::check);
-    /// A term has at most one leader. A leader whose process and clock run steps down within 10 s of the election of
-    /// its successor. A restore makes a new cluster ID, and nothing else does.
+    /// A term has at most one leader. A leader whose process and clock are running steps down within 10 s of the
+    /// election of its successor. A restore creates a new cluster ID, and nothing else does.
     C5 "one leader" Store Safety "A term has at most one leader." => Store(store::c5_one_leader_per_term::check);
-    /// While a majority of the voters is connected, its disks answer and its clocks drift within bounds, a write
-    /// commits within ten elections (20 s). After the faults, every server catches up and votes as soon.
-    C6 "store progress" Store Liveness(PROGRESS_NS) "While a majority is able and connected, writes commit."
+    /// While a majority of the voters is connected, its disks respond and its clocks drift within bounds, a write
+    /// commits within ten elections (20 s). After the faults, every server catches up and votes within the same time.
+    C6 "store progress" Store Liveness(PROGRESS_NS) "Writes commit while a majority is healthy and connected."
         => Store(store::c6_majorities_progress::check);
-    /// A watch is ordered, unique, reliable, atomic, resumable and bookmarkable. One that starts too far back is told
-    /// "compacted" and never has a gap.
-    C7 "store watches" Store Safety "A watch brings every change once and in order."
+    /// A watch is ordered, unique, reliable, atomic, resumable and bookmarkable. A watch that starts too far back gets
+    /// the error "compacted", and never a gap.
+    C7 "store watches" Store Safety "A watch delivers every change once and in order."
         => Store(store::c7_watches_miss_nothing::check);
     /// Every cache converges to the state of the store.
-    C8 "caches" Controllers Liveness(CONVERGE_NS) "Every cache comes to equal the store."
+    C8 "caches" Controllers Liveness(CONVERGE_NS) "Every cache converges to the store."
         => Cluster(controllers::c8_caches_converge::check);
     /// A lease lasts at least its time to live after each acknowledged keep-alive, unless it is revoked. A query never
     /// shows less time than that.
     C9 "lease duration" Store Safety "A lease outlives each acknowledged keep-alive by its TTL."
         => Store(store::c9_leases_last::check);
-    /// A lease that nobody keeps alive ends in time.
-    C10 "lease expiry" Store Liveness(PROGRESS_NS) "A lease that nobody keeps alive ends in time."
+    /// A lease without keep-alives expires in time.
+    C10 "lease expiry" Store Liveness(PROGRESS_NS) "A lease without keep-alives expires in time."
         => Store(store::c10_leases_expire::check);
-    /// Writes of a deposed leader are refused, and a new leader decides from caches that are not older than its
+    /// Writes of a deposed leader are rejected, and a new leader decides from caches that are not older than its
     /// election.
-    C11 "fencing" Controllers Safety "What a deposed leader writes is refused."
+    C11 "fencing" Controllers Safety "Writes of a deposed leader are rejected."
         => Cluster(controllers::c11_deposed_leaders_are_refused::check);
-    /// No two processes believe at the same time that they lead, unless a fault has kept the first one's server from the
-    /// store's leader. C11 makes that safe.
-    C11B "leader election" Controllers Safety "No two connected processes believe that they lead at once."
+    /// No two processes consider themselves leader at the same time, unless a fault has disconnected the first one's
+    /// server from the store's leader. C11 makes that case safe.
+    C11B "leader election" Controllers Safety "No two connected processes both act as leader."
         => Cluster(controllers::c11b_one_believed_leader::check);
     /// A transaction whose precondition fails never applies.
     C12 "transactions" Store Safety "A transaction whose precondition fails never applies."
         => Store(store::c12_preconditions_hold::check);
-    /// At most one pod of an identity of a StatefulSet really runs, unless a user forces its deletion or removes its
-    /// node.
-    C13 "pod identity" Workloads Safety "At most one pod of a StatefulSet's identity runs."
+    /// At most one pod actually runs for each StatefulSet identity, unless a user force-deletes it or removes its node.
+    C13 "pod identity" Workloads Safety "At most one pod runs for each StatefulSet identity."
         => Cluster(workloads::c13_one_pod_per_identity::check);
     /// A container that must not be restarted starts at most once.
     C14 "single start" Nodes Safety "A container that is not restarted starts at most once."
@@ -65,66 +64,67 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// A pod is bound to a node once.
     C16 "single binding" Scheduling Safety "A pod's node is written once."
         => Cluster(scheduling::c16_one_binding::check);
-    /// Bindings never exceed a node's capacity, nor name a node that is long gone.
-    C17 "node capacity" Scheduling Safety "Bindings never exceed what a node can allocate."
+    /// Bindings never exceed a node's capacity, and never name a node that was removed long ago.
+    C17 "node capacity" Scheduling Safety "Bindings never exceed a node's allocatable resources."
         => Cluster(scheduling::c17_node_capacity::check);
-    /// A pod that fits a node, also by its affinities, is bound in time.
+    /// A pod that fits a node, including its affinity rules, is bound in time.
     C18 "pod scheduling" Scheduling Liveness(CONVERGE_NS) "A pod that fits a ready node is bound in time."
         => Cluster(scheduling::c18_pods_are_scheduled::check);
     /// Replicas become ready, and there are never too many.
-    C19 "replica counts" Workloads Liveness(CONVERGE_NS) "Replicas come to be ready, and are never too many."
+    C19 "replica counts" Workloads Liveness(CONVERGE_NS) "Replicas become ready, and there are never too many."
         => Cluster(workloads::c19_replicas_settle::check);
-    /// Rolling updates of Deployments and DaemonSets keep their bounds, and `Recreate` waits until the old pods have
-    /// ended.
+    /// Rolling updates of Deployments and DaemonSets stay within their bounds, and `Recreate` waits until the old pods
+    /// have terminated.
     C20 "rolling updates" Workloads Safety "A rolling update keeps enough pods, and not too many."
         => Cluster(workloads::c20_rolling_updates::check);
     /// Rollouts complete, or report that they cannot.
-    C21 "rollout progress" Workloads Liveness(CONVERGE_NS) "A rollout completes, or says that it cannot."
+    C21 "rollout progress" Workloads Liveness(CONVERGE_NS) "A rollout completes, or reports that it cannot."
         => Cluster(workloads::c21_rollouts_end::check);
     /// A Job counts each success once: never more than there were, and all of them when it is complete.
     C22 "Job counts" Workloads Safety "A Job counts each of its successes once."
         => Cluster(workloads::c22_jobs_count_once::check);
-    /// A scheduled time of a CronJob starts at most one Job, and with `Forbid` none beside another. A finished Job gets
-    /// no pod.
-    C23 "Job starts" Workloads Safety "A tick starts at most one Job, and a finished Job no pod."
+    /// Each scheduled time of a CronJob starts at most one Job, and with `Forbid` no concurrent one. A finished Job
+    /// gets no new pod.
+    C23 "Job starts" Workloads Safety "At most one Job per scheduled run; no pod once finished."
         => Cluster(workloads::c23_starts_of_jobs::check);
     /// A node has at most one active pod of a DaemonSet, or two during a surge.
-    C24 "daemon pods" Workloads Safety "A node has at most one pod of a DaemonSet, surge aside."
+    C24 "daemon pods" Workloads Safety "A node has at most one pod per DaemonSet, plus surge."
         => Cluster(workloads::c24_one_daemon_per_node::check);
-    /// Evictions never exceed what disruption budgets allow, by their status and by the pods that are really ready.
+    /// Evictions never exceed what disruption budgets allow, both by their status and by the pods that are actually
+    /// ready.
     C25 "disruption budgets" Workloads Safety "Evictions never exceed what their budget allows."
         => Cluster(workloads::c25_disruption_budgets::check);
-    /// A ReadWriteOnce volume is attached to one node at a time. It is unmounted only after its containers have ended,
-    /// and detached while it is mounted only from a node that is out of service or has been lost for minutes.
-    C26 "attachments" Volumes Safety "A volume has one node, and stays while it is used."
+    /// A ReadWriteOnce volume is attached to one node at a time. It is unmounted only after its containers have exited.
+    /// While mounted, it is detached only from a node that is out of service or has been lost for minutes.
+    C26 "attachments" Volumes Safety "A volume attaches to one node, and stays while in use."
         => Cluster(volumes::c26_attachments::check);
     /// The volume of a bound claim exists, is not released, and is bound to no other claim. Nor is a volume released
     /// while its claim waits for it. A deleted claim stays while a pod uses it.
-    C27 "claim binding" Volumes Safety "A bound claim keeps its volume, and shares it with none."
+    C27 "claim binding" Volumes Safety "A bound claim keeps its volume, and never shares it."
         => Cluster(volumes::c27_bindings_of_volumes::check);
     /// Pods and Services that exist at the same time have different addresses. A cluster IP is free again as soon as
     /// its Service is gone.
-    C28 "unique addresses" Network Safety "Addresses are unique among the living."
+    C28 "unique addresses" Network Safety "Existing pods and Services have unique addresses."
         => Cluster(network::c28_unique_addresses::check);
-    /// Objects with an existing owner are not collected, nor those that their owner had to orphan. A deleted owner
-    /// adopts no new orphan.
-    C29 "owned objects" Controllers Safety "What has a living owner is not collected."
+    /// Objects with an existing owner are not garbage collected, nor are those that their owner had to orphan. A
+    /// deleted owner adopts no new orphan.
+    C29 "owned objects" Controllers Safety "Objects with a live owner are not garbage collected."
         => Cluster(controllers::c29_living_owners::check);
     /// Objects whose owners are gone are collected.
-    C30 "garbage collection" Controllers Liveness(CONVERGE_NS) "Dependents of a missing owner go away in time."
+    C30 "garbage collection" Controllers Liveness(CONVERGE_NS) "Dependents of a missing owner are deleted in time."
         => Cluster(controllers::c30_orphans_are_collected::check);
-    /// Finalizers hold. A namespace is empty when it is removed.
-    C31 "finalizers" Api Safety "Finalizers hold, and a namespace that goes is empty."
+    /// Finalizers block the removal of an object. A namespace is empty when it is removed.
+    C31 "finalizers" Api Safety "Finalizers block removal; a removed namespace is empty."
         => Cluster(apiserver::c31_finalizers_hold::check);
     /// EndpointSlices, Endpoints and the tables of every proxy converge to the ready pods, or to the Endpoints or
     /// slices that a user wrote.
-    C32 "endpoints" Network Liveness(CONVERGE_NS) "Endpoints and proxies come to equal the ready pods."
+    C32 "endpoints" Network Liveness(CONVERGE_NS) "Endpoints and proxies converge to the ready pods."
         => Cluster(network::c32_endpoints_converge::check);
     /// Nodes are tainted no faster than allowed.
     C33 "taint rate" Nodes Safety "Nodes are tainted no faster than their zone allows."
         => Cluster(nodes::c33_taint_rate::check);
-    /// Taints evict pods when their toleration ends, not before.
-    C34 "tolerations" Nodes Safety "A taint evicts once it is tolerated no more, not before."
+    /// Taints evict pods when their toleration expires, not before.
+    C34 "tolerations" Nodes Safety "A taint evicts when the toleration expires, not before."
         => Cluster(nodes::c34_tolerations::check);
     /// A restart of an agent or its container runtime changes no container.
     C35 "agent restarts" Nodes Safety "A restart of an agent or its runtime changes no container."
@@ -136,137 +136,138 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C37 "ordered starts" Workloads Safety "An ordered StatefulSet waits for its lower ordinals."
         => Cluster(workloads::c37_ordered_starts::check);
     /// Pods of a lost node are replaced.
-    C38 "failover" Nodes Liveness(FAILOVER_NS) "Pods of a lost node come to run elsewhere."
+    C38 "failover" Nodes Liveness(FAILOVER_NS) "Pods of a lost node are replaced on other nodes."
         => Cluster(nodes::c38_failover::check);
     /// Containers get SIGTERM and their grace period before SIGKILL.
-    C39 "grace periods" Nodes Safety "A container is asked to end before it is made to."
+    C39 "grace periods" Nodes Safety "A container gets SIGTERM and a grace period, then SIGKILL."
         => Cluster(nodes::c39_graceful_termination::check);
-    /// There is no retry storm, and no object is rewritten without end.
-    C40 "retry storms" Controllers Liveness(CONVERGE_NS) "After the faults requests settle: no retry storm."
+    /// There is no retry storm, and no object is rewritten endlessly.
+    C40 "retry storms" Controllers Liveness(CONVERGE_NS) "Request rates settle after the faults: no retry storm."
         => Cluster(controllers::c40_requests_settle::check);
-    /// No queue grows without end, and no key waits for ever.
-    C41 "work queues" Controllers Liveness(QUEUE_NS) "Queues stay short, and no key waits without end."
+    /// No queue grows without bound, and no key waits forever.
+    C41 "work queues" Controllers Liveness(QUEUE_NS) "Queues stay short, and no key waits forever."
         => Cluster(controllers::c41_queues_stay_short::check);
     /// Controllers create no more than was requested or lost.
-    C42 "bounded creations" Controllers Safety "Creations stay within what was asked for and lost."
+    C42 "bounded creations" Controllers Safety "Controllers create only pods that were requested or lost."
         => Cluster(controllers::c42_bounded_creations::check);
-    /// A connection to a Service reaches one of its endpoints. An endpoint that is gone is not used any more once the
-    /// client's host can know.
-    C43 "Service routing" Network Safety "A Service leads only to its present endpoints."
+    /// A connection to a Service reaches one of its endpoints. A removed endpoint is no longer used once the client's
+    /// host can have seen the removal.
+    C43 "Service routing" Network Safety "A Service routes only to its current endpoints."
         => Cluster(network::c43_present_endpoints::check);
-    /// No connection comes about that NetworkPolicies forbid: to a pod that is younger than the policy not for a
-    /// moment, to others once the node can know of the change.
-    C44 "network policies" Network Safety "No connection comes about that policies forbid."
+    /// No connection that NetworkPolicies forbid is established. This holds from the start for a pod that is newer than
+    /// the policy, and for other pods once the node can have seen the change.
+    C44 "network policies" Network Safety "Connections that policies forbid are never established."
         => Cluster(network::c44_network_policies::check);
     /// The status of a Service of type LoadBalancer converges to the addresses of the nodes that are ready, or to none
     /// while its port has another owner.
     C45 "balancer addresses" Network Liveness(CONVERGE_NS) "One load balancer per port lists the ready nodes."
         => Cluster(network::c45_balancer_addresses::check);
-    /// A right counts as soon as it is given. One that was taken away is gone on every server within 10 s, also on
-    /// servers that are cut off.
-    C46 "authorization" Api Safety "Rights count once given, and soon end once taken."
+    /// A permission takes effect as soon as it is granted. A revoked permission stops working on every server within 10
+    /// s, including partitioned servers.
+    C46 "authorization" Api Safety "Grants apply at once, and revocations soon after."
         => Cluster(apiserver::c46_rights::check);
     /// No pod is created beyond a ResourceQuota.
     C47 "quotas" Api Safety "No pod is created beyond a quota." => Cluster(apiserver::c47_quotas::check);
-    /// What really runs comes to be what the API says: nothing of a pod that is gone, ended or deleted, and all of a
-    /// pod that is bound. No pod stays terminating.
-    C48 "running containers" Nodes Liveness(CONVERGE_NS) "What really runs comes to be what the API says."
+    /// The containers that actually run converge to the state in the API: none for a pod that is gone, terminated or
+    /// deleted, and all for a pod that is bound. No pod stays terminating.
+    C48 "running containers" Nodes Liveness(CONVERGE_NS) "The running containers converge to the API's pods."
         => Cluster(nodes::c48_what_runs::check);
-    /// What is being deleted goes away in time, whatever its kind, once no user's finalizer holds it or what is in it.
-    C49 "deletions" Controllers Liveness(CONVERGE_NS) "What is being deleted goes away in time."
+    /// Terminating objects of every kind are removed in time, once no user's finalizer holds them or their contents.
+    C49 "deletions" Controllers Liveness(CONVERGE_NS) "Terminating objects are removed in time."
         => Cluster(controllers::c49_deletions_end::check);
     /// Our conformance tests pass under faults.
-    C50 "conformance" Conformance Safety "Conformance tests pass, whatever strikes meanwhile."
+    C50 "conformance" Conformance Safety "Conformance tests pass under faults."
         => Tests(c50_conformance::check);
-    /// A node comes to be ready if its agent runs, and unready if it does not. It does not become unready without a
-    /// fault. The pods of a silent node come to be unready.
-    C51 "node readiness" Nodes Liveness(CONVERGE_NS) "A node comes to be ready if and only if its agent runs."
+    /// A node becomes ready if its agent runs, and unready if it does not. It does not become unready without a fault.
+    /// The pods of an unreachable node become unready.
+    C51 "node readiness" Nodes Liveness(CONVERGE_NS) "A node becomes ready if and only if its agent runs."
         => Cluster(nodes::c51_node_readiness::check);
-    /// A token of a service account counts on every server until it expires or its pod or account is gone, and no
-    /// longer.
-    C52 "tokens" Api Safety "Tokens count until they end, and no longer." => Cluster(apiserver::c52_tokens::check);
-    /// A pod is Succeeded only if its containers really exited with 0. It is Failed only when they have ended. It is
-    /// removed only after a grace period in which they have ended, unless a user forces that or its node is removed.
-    C53 "pod termination" Nodes Safety "A pod succeeds or goes only after its containers did."
+    /// A service account token is valid on every server until it expires or its pod or account is gone, and no longer.
+    C52 "tokens" Api Safety "Tokens are valid for their lifetime, and no longer."
+        => Cluster(apiserver::c52_tokens::check);
+    /// A pod is Succeeded only if its containers actually exited with 0. It is Failed only when they have exited. It is
+    /// removed only after a grace period in which they have exited, unless a user forces that or its node is removed.
+    C53 "pod termination" Nodes Safety "A pod finishes or is removed only after its containers."
         => Cluster(nodes::c53_ends_of_pods::check);
-    /// An autoscaler keeps its bounds, and does not undo a rise within its stabilisation window.
-    C54 "autoscalers" Workloads Safety "An autoscaler keeps its bounds and does not flap."
+    /// An autoscaler stays within its bounds, and does not undo a scale-up within its stabilisation window.
+    C54 "autoscalers" Workloads Safety "An autoscaler stays within its bounds and does not flap."
         => Cluster(workloads::c54_autoscalers::check);
-    /// While all nodes are ready, a StatefulSet, DaemonSet or Job reaches its goal or keeps moving. A deleted pod
-    /// that a user's finalizer holds is replaced, except by a StatefulSet. CronJobs keep ticking, and finished Jobs expire.
-    C55 "workload progress" Workloads Liveness(CONVERGE_NS) "StatefulSets, DaemonSets and Jobs never stand still."
+    /// While all nodes are ready, a StatefulSet, DaemonSet or Job reaches its desired state or keeps making progress. A
+    /// deleted pod that a user's finalizer holds is replaced, except by a StatefulSet. CronJobs keep starting Jobs, and
+    /// finished Jobs expire.
+    C55 "workload progress" Workloads Liveness(CONVERGE_NS) "StatefulSets, DaemonSets and Jobs never stall."
         => Cluster(workloads::c55_workloads_progress::check);
-    /// A container finds in its volume what the container before it has written, on whichever node.
-    C56 "volume data" Volumes Safety "A volume keeps its data wherever its pod goes."
+    /// A container reads from its volume the data that the previous container wrote, on any node.
+    C56 "volume data" Volumes Safety "A volume keeps its data when its pod moves."
         => Cluster(volumes::c56_data_of_volumes::check);
-    /// A field has the owners that `managedFields` names. An apply without force changes no field of another manager,
-    /// and a field goes when its last applier gives it up.
-    C57 "managed fields" Api Safety "A field has the owners that managedFields names."
+    /// A field has the owners that `managedFields` lists. An apply without force changes no field of another manager,
+    /// and a field is removed when its last applier omits it.
+    C57 "managed fields" Api Safety "A field has the owners that managedFields lists."
         => Cluster(apiserver::c57_owners_of_fields::check);
-    /// A conversion loses nothing: a custom object has what its writer gave it, in the store and in the version that a
-    /// client asks for.
-    C58 "conversions" Api Safety "A conversion loses nothing." => Cluster(apiserver::c58_conversions::check);
+    /// Conversions are lossless: a custom object has the values that its writer set, both in the store and in the
+    /// version that a client requests.
+    C58 "conversions" Api Safety "Conversions are lossless." => Cluster(apiserver::c58_conversions::check);
     /// No object is stored unless the webhooks and the schema in force at its revision admitted it as it is. Webhooks
     /// with `failurePolicy: Ignore` are excepted.
-    C59 "webhooks" Api Safety "Only what webhooks and schemas admitted is stored."
+    C59 "webhooks" Api Safety "Only objects that webhooks and schemas admit are stored."
         => Cluster(apiserver::c59_admitted_objects::check);
     /// No custom object outlives its definition or its namespace, or is created while its definition is being deleted.
     /// No two definitions serve one name.
-    C60 "custom resources" Api Safety "Custom objects go first, and a name has one definition."
+    C60 "custom resources" Api Safety "No custom object outlives its CRD; CRD names are unique."
         => Cluster(apiserver::c60_definitions::check);
-    /// The pages of a list show the objects of one revision, whichever servers answer, or end in 410.
+    /// The pages of a list show the objects of one revision, whichever servers serve them, or end in 410.
     C61 "pagination" Api Safety "The pages of a list show one revision, or end in 410."
         => Cluster(apiserver::c61_pages::check);
     /// A node keeps the rules of a Service for as long as the Service exists, also while its agent restarts.
     C62 "Service rules" Network Safety "A node keeps the rules of a Service while it exists."
         => Cluster(network::c62_rules_of_services::check);
-    /// The filters of nodes come to refuse exactly those connections between pods that NetworkPolicies forbid.
-    C63 "policy filters" Network Liveness(CONVERGE_NS) "Filters between pods come to equal the policies."
+    /// The packet filters of nodes eventually reject exactly those connections between pods that NetworkPolicies
+    /// forbid.
+    C63 "policy filters" Network Liveness(CONVERGE_NS) "Packet filters between pods converge to the policies."
         => Cluster(network::c63_filters_converge::check);
-    /// The environment and the volumes of a container have whole versions of their ConfigMaps and Secrets, none from
-    /// before its pod. A volume never goes back to an older version.
-    C64 "configuration" Volumes Safety "Containers see whole, recent ConfigMaps and Secrets."
+    /// The environment and the volumes of a container have complete versions of their ConfigMaps and Secrets, none from
+    /// before its pod. A volume never reverts to an older version.
+    C64 "configuration" Volumes Safety "Containers see complete, recent ConfigMaps and Secrets."
         => Cluster(volumes::c64_configuration::check);
     /// An edit of a ConfigMap or Secret reaches the volumes of running containers within 90 s. The files and mounts of
-    /// a deleted pod are gone as soon.
-    C65 "pod files" Volumes Liveness(REFRESH_NS) "The files of pods come to match the API."
+    /// a deleted pod are removed within the same time.
+    C65 "pod files" Volumes Liveness(REFRESH_NS) "The files of pods converge to the API."
         => Cluster(volumes::c65_files_of_pods::check);
     /// A controller or scheduler has queued everything that a newly elected one would do at once with the same caches.
     /// A write that would conflict with a change that the caches lack does not count.
-    C66 "missed work" Controllers Safety "No controller or scheduler overlooks work."
+    C66 "missed work" Controllers Safety "No controller or scheduler misses work."
         => Cluster(controllers::c66_overlooked_work::check);
-    /// The status of a ReplicaSet, Deployment, StatefulSet, DaemonSet, Job, disruption budget or quota comes to count
-    /// the pods that exist.
-    /// Scripts judge this, and report a failure as C82 or C83.
-    C67 "workload status" Workloads Liveness(CONVERGE_NS) "The status of a workload comes to count its pods."
+    /// The status of a ReplicaSet, Deployment, StatefulSet, DaemonSet, Job, disruption budget or quota eventually
+    /// counts the pods that exist. Scripts check this, and report a failure as C82 or C83.
+    C67 "workload status" Workloads Liveness(CONVERGE_NS) "The status of a workload converges to its pods."
         => Scripts;
-    /// The status of a pod comes to show which containers run, how they exited, and how often they restarted. Probes,
-    /// postStart hooks, readiness gates and deadlines have their effect.
-    C68 "pod status" Nodes Liveness(CONVERGE_NS) "The status of a pod comes to show its containers."
+    /// The status of a pod eventually shows which containers run, how they exited, and how often they restarted.
+    /// Probes, postStart hooks, readiness gates and deadlines take effect.
+    C68 "pod status" Nodes Liveness(CONVERGE_NS) "The status of a pod converges to its containers."
         => Cluster(nodes::c68_statuses_of_pods::check);
     /// Init containers succeed first and once, restarts back off, and sidecars stop last. No container is stopped
-    /// without a reason; a fault of its runtime is none.
+    /// without a reason, and a fault of its runtime is not a reason.
     C69 "container order" Nodes Safety "Containers start in order, and are stopped for a reason."
         => Cluster(nodes::c69_order_of_containers::check);
     /// A pod is bound only where labels, taints, host ports, `ReadWriteOncePod` claims, affinity and topology spread
-    /// allow. It is preempted only for a higher priority, and refused only by a node that does not suit it or has no
-    /// room. It stays nominated only while preemption can help it.
+    /// allow. It is preempted only for a higher priority, and rejected only by a node that does not match it or lacks
+    /// capacity. It stays nominated only while preemption can help it.
     C70 "placement" Scheduling Safety "Pods are bound and preempted as their rules allow."
         => Cluster(scheduling::c70_placement::check);
-    /// A Job keeps its parallelism, completions and backoff limit, also for restarts of containers. It finishes only
-    /// for a reason, and only after its pods have ended.
-    C71 "Job limits" Workloads Safety "A Job keeps its limits, and ends for a reason."
+    /// A Job respects its parallelism, completions and backoff limit, including restarts of containers. It finishes
+    /// only for a reason, and only after its pods have terminated.
+    C71 "Job limits" Workloads Safety "A Job respects its limits, and finishes for a reason."
         => Cluster(workloads::c71_limits_of_jobs::check);
-    /// What users write changes or goes only when they ask for it. Generations, restart counts and deletions never go
-    /// back.
-    C72 "object changes" Api Safety "Only users change specs, and no counter goes back."
+    /// Objects and fields that users write are changed or removed only at their request. Generations, restart counts
+    /// and deletions are never reverted.
+    C72 "object changes" Api Safety "Only users change specs, and no counter decreases."
         => Cluster(apiserver::c72_changes_of_objects::check);
-    /// The answer to a write shows an object that is at least as new as the request, also if the write changes nothing.
-    /// `NotFound` and `AlreadyExists` are true at some time during the request.
-    C73 "write responses" Api Safety "The answer to a write is not older than the request."
+    /// The response to a write shows an object that is at least as new as the request, even if the write changes
+    /// nothing. `NotFound` and `AlreadyExists` are true at some time during the request.
+    C73 "write responses" Api Safety "The response to a write is not older than the request."
         => Cluster(apiserver::c73_answers_to_writes::check);
-    /// A get or list shows one revision that is as new as it asked for. A watch has every change of its selection once,
-    /// in order and with the right type, and no bookmark skips one. A watch that is cut off from changes stops sending
+    /// A get or list shows one revision that is as new as requested. A watch has every change of its selection once, in
+    /// order and with the right type, and no bookmark skips one. A watch that is cut off from changes stops sending
     /// bookmarks.
     C74 "API reads" Api Safety "Reads and watches of the API show the store's history."
         => Cluster(apiserver::c74_reads_and_watches::check);
@@ -274,13 +275,13 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// concurrent patch.
     C75 "preconditions" Api Safety "Preconditions hold, and no patch is lost."
         => Cluster(apiserver::c75_conditional_writes::check);
-    /// Aggregated roles, token Secrets, ReplicationControllers and the usage of quotas come to match what they derive
-    /// from. A namespace gets back its default account and its certificate.
-    C76 "derived objects" Controllers Liveness(CONVERGE_NS) "Derived objects come to match their sources."
+    /// Aggregated roles, token Secrets, ReplicationControllers and the usage of quotas converge to their sources. A
+    /// namespace's default account and certificate are recreated.
+    C76 "derived objects" Controllers Liveness(CONVERGE_NS) "Derived objects converge to their sources."
         => Cluster(controllers::c76_derived_objects::check);
     /// No pod is created against the Pod Security level, a LimitRange or an admission policy in force at its revision.
-    /// A rule that was lifted before the request refuses nothing.
-    C77 "admission rules" Api Safety "A pod is admitted or refused by the rules in force."
+    /// A rule that was removed before the request rejects nothing.
+    C77 "admission rules" Api Safety "A pod is admitted or rejected by the rules in force."
         => Cluster(apiserver::c77_admission_rules::check);
     /// A node never grants resized pods more memory than it has, by their statuses. A deferred resize takes effect once
     /// there is room.
@@ -298,24 +299,24 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// After each step of a recorded script, responses and objects are those of Kubernetes, apart from the listed
     /// exceptions.
     C82 "Kubernetes parity" Scripts Safety "Scripts agree with recordings of Kubernetes." => Scripts;
-    /// A script has the result of a calm run if one request, watch event or runtime call is disturbed.
+    /// A script has the same result as an undisturbed run if one request, watch event or runtime call is disturbed.
     C83 "disturbances" Scripts Safety "A single disturbance changes no result." => Scripts;
-    /// Restarting a component of a cluster at rest changes no object and no container.
-    C84 "restarts at rest" Scripts Safety "A restart at rest changes nothing." => Scripts;
+    /// Restarting a component of an idle cluster changes no object and no container.
+    C84 "restarts at rest" Scripts Safety "A restart in an idle cluster changes nothing." => Scripts;
     /// After everything that a script created is deleted, the store and the nodes are as they were at the start.
     C85 "cleanup" Scripts Safety "Deleting everything leaves nothing." => Scripts;
     /// A volume with data is never formatted. It is deleted only after its claim, and never with the policy `Retain`.
-    C90 "cloud volume data" Cloud Safety "No volume's data is formatted, or deleted while wanted."
+    C90 "cloud volume data" Cloud Safety "No volume's data is formatted, or deleted while needed."
         => Cloud(&[resources::data_is_kept]);
     /// A claim never has two volumes. 180 s after the faults, each volume and each part of a load balancer has an
     /// object that needs it, and no spare machine has been empty for that long.
-    C91 "cloud leaks" Cloud Liveness(CLOUD_NS) "Nothing that costs money is leaked or made twice."
+    C91 "cloud leaks" Cloud Liveness(CLOUD_NS) "No billable resource is leaked or created twice."
         => Cloud(&[resources::volumes_are_unique, resources::nothing_leaks, machines::idle_nodes_go]);
     /// No request names a resource without the cluster's tag.
     C92 "foreign resources" Cloud Safety "Nothing without the cluster's tag is changed."
         => Cloud(&[resources::strangers_are_spared]);
-    /// A Node is deleted or taken out of service only after its instance has ended.
-    C93 "living instances" Cloud Safety "The Node of a living instance is not removed."
+    /// A Node is deleted or taken out of service only after its instance has terminated.
+    C93 "live instances" Cloud Safety "The Node of a live instance is not removed."
         => Cloud(&[machines::living_nodes_stay]);
     /// After the faults, a pod that a group could hold within the quota runs with its volume within 180 s. Terminated
     /// instances lose their Nodes, and `status` names the remedy for a suspended group.
@@ -323,64 +324,64 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
         => Cloud(&[machines::pods_run, machines::dead_nodes_go, machines::suspensions_end]);
     /// Within 180 s, each load balancer has the scheme, ports, sources and nodes of its Service, or a share of them
     /// within its quota. It admits path MTU discovery, and preserves client addresses only for the policy `Local`. Each
-    /// claim has a volume of its size, and deletions end.
-    C95 "cloud resources" Cloud Liveness(CLOUD_NS) "Load balancers and volumes come to match their objects."
+    /// claim has a volume of its size, and deletions complete.
+    C95 "cloud resources" Cloud Liveness(CLOUD_NS) "Load balancers and volumes converge to their objects."
         => Cloud(&[resources::balancers_match, resources::claims_match, resources::deletions_end]);
     /// The cluster terminates a ready node only when its pods have stopped.
-    C96 "drain first" Cloud Safety "A ready node is terminated only after its drain."
+    C96 "node drains" Cloud Safety "A ready node is terminated only after its drain."
         => Cloud(&[machines::drains_come_first]);
     /// After the faults, an upgrade takes a step at least every 180 s until no machine is outdated. It may wait only if
     /// the quota leaves no room for the pods, and then `status` says so.
-    C97 "machine upgrades" Cloud Liveness(CLOUD_NS) "An upgrade ends, or says what it waits for."
+    C97 "machine upgrades" Cloud Liveness(CLOUD_NS) "An upgrade completes, or reports what it waits for."
         => Cloud(&[removals::upgrades_end]);
     /// No load balancer sends new connections to a ready node that the cluster removes. A node with a spot notice
-    /// leaves the load balancers of its group within 20 s, unless another fault strikes.
+    /// leaves the load balancers of its group within 20 s, unless another fault occurs.
     C98 "planned removals" Cloud Safety "A planned removal of a machine loses no connection."
         => Cloud(&[removals::connections_are_kept]);
     /// While a majority runs, no command loses an acknowledged write or stops that majority, unless it was given
     /// `--force`. `--yes` is not enough.
     C100 "safe commands" Operations Safety "No command loses a write or stops a running majority."
         => Operations(operations::commands_do_no_harm);
-    /// Two clusters with the same credentials, of which one knows an address of the other, are refused or make `status`
-    /// fail. So do servers of one cluster with different settings.
-    C101 "split clusters" Operations Safety "Twin clusters and unequal servers are refused or reported."
+    /// Two clusters with the same credentials, of which one knows an address of the other, are rejected or make
+    /// `status` fail. The same holds for servers of one cluster with different settings.
+    C101 "split clusters" Operations Safety "Split clusters and config drift are rejected or reported."
         => Operations(operations::splits_are_reported);
-    /// `status` succeeds only if all members take writes, the server's kubeconfig works, and no node runs twice. It names
-    /// the clock of a listening server that is an hour off, and does not advise `recover` for it.
-    C102 "honest status" Operations Safety "`status` succeeds only for a healthy cluster."
+    /// `status` succeeds only if all members accept writes, the server's kubeconfig works, and no node runs twice. It
+    /// reports the clock of a listening server that is an hour off, and does not advise `recover` for it.
+    C102 "accurate status" Operations Safety "`status` succeeds only for a healthy cluster."
         => Operations(operations::status_is_honest);
-    /// Following the printed remedies leads back to one healthy cluster, with all its nodes, and loses no further write. Of two
-    /// clusters that the remedies did not create, either may be kept.
+    /// Following the printed remedies leads back to one healthy cluster, with all its nodes, and loses no further
+    /// write. Of two clusters that the remedies did not create, either may be kept.
     C103 "remedies" Operations Safety "The printed remedies lead back to a healthy cluster."
         => Operations(operations::remedies_heal);
     /// A token or certificate works until it is retired or expires, and not afterwards.
-    C104 "credential life" Operations Safety "A credential works exactly until it is retired or expires."
+    C104 "credential expiry" Operations Safety "A credential works exactly until it is retired or expires."
         => Operations(operations::credentials_last_and_end);
-    /// No token or certificate opens an endpoint or port beyond its rights, also if its holder may approve client
+    /// No token or certificate opens an endpoint or port beyond its permissions, even if its holder may approve client
     /// certificates or impersonate users.
-    C105 "credential rights" Operations Safety "No credential yields more than its own rights."
+    C105 "credential rights" Operations Safety "No credential grants more than its own permissions."
         => Operations(operations::credentials_yield_no_more);
-    /// No container starts with an address that the API shows for another pod that has not ended, also after a reboot or
-    /// the loss of a disk. After the faults, the API shows each running pod with the address that it really has.
+    /// No container starts with an address that the API shows for another pod that has not terminated, even after a
+    /// reboot or the loss of a disk. After the faults, the API shows each running pod with its actual address.
     C106 "address ownership" Network Safety "An address belongs to the pod that runs with it."
         => Cluster(network::c106_address_ownership::check);
-    /// If one server stops or is cut off, another leads its controllers and scheduler in time, counted from the store's own
-    /// election if there is one. Not with an external etcd.
+    /// If one server stops or is cut off, another leads its controllers and scheduler in time, counted from the store's
+    /// own election if there is one. Not with an external etcd.
     C107 "takeover" Controllers Liveness(TAKEOVER_NS) "Another server takes over from a lost leader in seconds."
         => Cluster(failover::c107_leaders_move::check);
-    /// If one node of up to 21 loses its power or its network, the others lead no new connection of a Service there, unless
-    /// the Service has no other endpoint.
+    /// If one node of up to 21 loses its power or its network, the others route no new connection of a Service there,
+    /// unless the Service has no other endpoint.
     C108 "traffic failover" Network Liveness(TRAFFIC_NS) "Traffic leaves a lost node in seconds."
         => Cluster(failover::c108_traffic_moves::check);
-    /// If one server falls silent, each node renews its Lease through another in time.
-    C109 "server failover" Nodes Liveness(LEAVE_NS) "Nodes leave a silent API server in seconds."
+    /// If one server stops responding, each node renews its Lease through another in time.
+    C109 "server failover" Nodes Liveness(LEAVE_NS) "Nodes leave an unresponsive API server in seconds."
         => Cluster(failover::c109_nodes_leave_servers::check);
     /// With `--failover fast`, the pods of one lost node are evicted in time, unless they have longer tolerations.
     C110 "fast eviction" Nodes Liveness(FAST_EVICTION_NS) "The fast preset evicts the pods of a lost node in seconds."
         => Cluster(failover::c110_fast_evictions::check);
-    /// No Lease is taken from its holder, no node is avoided and none counts as silent, also with `--failover fast`, under one
-    /// fault at a time of: 5 % packet loss, 200 ms of delay, a pause or a stalled disk of 0.5 s, a disk that is 50 times as
-    /// slow, or a flood of API requests. A stopped agent costs its node no traffic.
-    C111 "mild faults" Nodes Safety "Mild faults move no leader, traffic or pod."
+    /// No Lease is taken from its holder, and no node is avoided or marked unreachable, even with `--failover fast`,
+    /// under any one of these faults: 5 % packet loss, 200 ms of delay, a pause or a stalled disk of 0.5 s, a disk that
+    /// is 50 times as slow, or a flood of API requests. A node whose agent is stopped still gets its traffic.
+    C111 "mild faults" Nodes Safety "Mild faults cause no failover of leaders, traffic or pods."
         => Cluster(failover::c111_no_needless_failover::check);
 } } }

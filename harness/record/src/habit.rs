@@ -15,96 +15,100 @@ macro_rules! habit_table {
             Maintenance "maintenance" Light(800) => nodes::maintenance::start;
             /// Users wait for the result of each change before they make the next.
             Patience "patience" Busy(400) => workloads::patience::start;
-            /// Names are used again as soon as their pods and Deployments are deleted.
+            /// Names are reused as soon as their pods and Deployments are deleted.
             ReusedNames "reused-names" Busy(500) => nodes::reused_names::start;
             /// Deployments are scaled several times within a second.
             Rescaling "rescaling" Busy(400);
             /// Nodes are labelled and tainted, removed, and registered again.
             ChangingNodes "changing-nodes" Busy(400) => nodes::changing_nodes::start;
-            /// Pods tolerate the taint of a node for some seconds, and the taint comes and goes.
+            /// Pods tolerate a node's taint for a few seconds, and the taint is repeatedly added and removed.
             ReservedNode "reserved-node" Busy(120) => nodes::reserved_node::start;
-            /// Some nodes join late, and some are registered for machines that never come.
+            /// Some nodes join late, and some are registered for machines that never start.
             LateNodes "late-nodes" Light(300) => nodes::late_nodes::start;
-            /// Namespaces are deleted while they are full, written to, or held by a finalizer, and wanted again at once.
+            /// Namespaces are deleted while they are full, written to, or held by a finalizer, and are recreated
+            /// immediately.
             FullNamespaces "full-namespaces" Busy(300) => controllers::full_namespaces::start;
             /// A disruption budget is edited, and its pods are evicted as fast as it allows.
             Evictions "evictions" | "edited-budgets" Busy(250) => workloads::evictions::start;
-            /// Objects are created with one or two owners, some in another namespace; finalizers are added during deletions;
-            /// they and scheduling gates are lifted late.
+            /// Objects are created with one or two owners, some in another namespace; finalizers are added during
+            /// deletions; finalizers and scheduling gates are removed late.
             OwnedObjects "owned-objects" Busy(400) => controllers::owned_objects::start;
             /// A ReplicaSet is deleted without its pods, and the next one adopts them.
             Orphans "orphans" Busy(300) => controllers::orphans::start;
-            /// Pods ask for more than the nodes have, and preempt each other, also under a budget.
+            /// Pods request more than the nodes have and preempt each other, also under a disruption budget.
             CrowdedNodes "crowded-nodes" Busy(300) => scheduling::crowded_nodes::start;
-            /// A StatefulSet with claims is scaled, updated, broken and deleted, and replicas lose their claims; another waits
-            /// for its storage class; claims compete for volumes.
+            /// A StatefulSet with claims is scaled, updated, broken and deleted, and replicas lose their claims;
+            /// another waits for its storage class; claims compete for volumes.
             StatefulSets "stateful-sets" Busy(300) => workloads::stateful_sets::start;
-            /// Pods move between nodes with the disks of a CSI driver, and some stay after their end; a volume is reserved for
-            /// a new claim.
+            /// Pods move between nodes with the disks of a CSI driver, and some remain after they finish; a volume is
+            /// reserved for a new claim.
             Disks "disks" Busy(250) => volumes::disks::start;
             /// A DaemonSet is updated, broken and moved between nodes.
             DaemonSets "daemon-sets" Busy(300) => workloads::daemon_sets::start;
             /// Jobs are run and suspended, and they or their pods deleted; a CronJob starts more.
             BatchJobs "batch-jobs" Busy(300) => workloads::batch_jobs::start;
-            /// The target of an autoscaler swings.
+            /// The target of an autoscaler fluctuates.
             Autoscaling "autoscaling" Busy(300) => workloads::autoscaling::start;
-            /// Hardly anybody does anything.
+            /// Clients are almost idle.
             IdleCluster "idle-cluster" Light(120);
-            /// Clients of the store use the leases of others.
+            /// Clients of the store use each other's leases.
             SharedLeases "shared-leases" Busy(500);
-            /// Clients of the store repeat writes of unknown outcome.
+            /// Clients of the store retry writes whose outcome is unknown.
             RepeatedWrites "repeated-writes" Busy(500);
             /// Watchers of the store have several watches on one connection.
             SharedConnections "shared-connections" Light(500);
-            /// Several Services are created and changed at once, compete for a node port or address, change selectors and
-            /// traffic policies, and lose their slices or Endpoints; a user writes slices that overlap.
+            /// Several Services are created and changed at once, compete for a node port or address, change selectors
+            /// and traffic policies, and lose their slices or Endpoints; a user writes slices that overlap.
             ChangingServices "changing-services" Busy(300) => network::changing_services::start;
             /// Policies select pods and namespaces whose labels change.
             NetworkPolicies "network-policies" Light(500);
-            /// Rights are given and taken away, and tokens of service accounts expire.
+            /// Permissions are granted and revoked, and service account tokens expire.
             ChangingRights "changing-rights" Busy(500) => apiserver::changing_rights::start;
             /// Clients create pods beyond a quota.
             Quotas "quotas" Busy(400) => apiserver::quotas::start;
-            /// Two managers apply the same fields, with and without force, and a third patches them; a chart and an autoscaler
-            /// compete for replicas.
+            /// Two managers apply the same fields, with and without force, and a third patches them; a chart and an
+            /// autoscaler compete for replicas.
             CompetingAppliers "competing-appliers" Extension => apiserver::competing_appliers::start;
-            /// Definitions come, change and go, two want the same kind, and a webhook converts objects.
+            /// CustomResourceDefinitions are created, changed and deleted, two claim the same kind, and a webhook
+            /// converts objects.
             CustomKinds "custom-kinds" Extension => apiserver::custom_kinds::start;
-            /// Admission webhooks come, change and go; they are slow, hang, fail and answer nonsense.
+            /// Admission webhooks are created, changed and deleted; they are slow, hang, fail and return invalid
+            /// responses.
             Webhooks "webhooks" Extension => apiserver::webhooks::start;
             /// Lists are read slowly, each page from a random server.
             PagedLists "paged-lists" Extension => apiserver::paged_lists::start;
-            /// Pods mount ConfigMaps and a Secret that are edited, deleted and created late; the nodes have files.
+            /// Pods mount ConfigMaps and a Secret that are edited, deleted and created late; the nodes write the
+            /// volumes' files.
             Configuration "configuration" Busy(250) => volumes::configuration::start;
-            /// Pods attract, repel and preempt each other, wait at gates, spread over zones and compete for a host port, while
-            /// their labels change.
+            /// Pods use affinity, anti-affinity, preemption, scheduling gates and topology spread, and compete for a
+            /// host port, while their labels change.
             Affinities "affinities" Busy(200) => scheduling::affinities::start;
-            /// Running pods get new images, sizes, deadlines and ephemeral containers; some crash, start slowly or fail their
-            /// probes or hooks.
+            /// Running pods get new images, sizes, deadlines and ephemeral containers; some crash, start slowly or fail
+            /// their probes or hooks.
             EditedPods "edited-pods" Busy(200) => nodes::edited_pods::start;
-            /// Objects are listed and watched by labels and fields, from old and just compacted versions too, each time at
-            /// another server.
+            /// Objects are listed and watched by labels and fields, including from old and just compacted versions,
+            /// each time on a different server.
             Watchers "watchers" Extension => apiserver::watchers::start;
             /// Three clients update, patch and delete the same objects at the same moment, with preconditions.
             ConditionalWrites "conditional-writes" Extension => apiserver::conditional_writes::start;
-            /// Pods, ReplicaSets, Jobs, revisions and slices that controllers made are deleted, some by force or while a
-            /// finalizer holds them; pods are made to fail.
+            /// Pods, ReplicaSets, Jobs, revisions and slices that controllers created are deleted, some by force or
+            /// while a finalizer holds them; pods are made to fail.
             Meddling "meddling" Busy(200) => controllers::meddling::start;
             /// Aggregated roles, accounts, tokens, ReplicationControllers, quotas, budgets, a Service of any type and a
             /// StatefulSet with moving ordinals are created, edited and replaced in any order.
             AssortedObjects "assorted-objects" Busy(300) => controllers::assorted_objects::start;
-            /// A Pod Security level, a LimitRange and an admission policy are set and lifted, and tried at once at another
-            /// server.
+            /// A Pod Security level, a LimitRange and an admission policy are set and removed, and tested immediately
+            /// on another server.
             AdmissionRules "admission-rules" Extension => apiserver::admission_rules::start;
             /// Pods are resized at once beyond their node's memory; others compete for an extended resource and a
             /// `ReadWriteOncePod` claim.
             ScarceResources "scarce-resources" Busy(200) => scheduling::scarce_resources::start;
             /// Pods use more memory than their node has, also while they terminate.
             MemoryPressure "memory-pressure" Busy(100) => scheduling::scarce_resources::start_memory_pressure;
-            /// A Deployment has a pod on every node, and nobody changes it.
+            /// A Deployment has a pod on every node, and is never changed.
             SteadyDeployment "steady-deployment" Named => workloads::steady_deployment::start;
-            /// The nodes are instances of a simulated cloud; instead of the usual users, pods need more or fewer nodes, and
-            /// claims and load balancers come, change and go.
+            /// The nodes are instances of a simulated cloud; instead of the usual workload, pods need more or fewer
+            /// nodes, and claims and load balancers are created, changed and deleted.
             Cloud "cloud" Named => cloud::start;
             /// Servers keep their state in a model of etcd, and the clients of the store are its other users.
             Etcd "etcd" Named;

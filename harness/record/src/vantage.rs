@@ -38,14 +38,14 @@ const EXEMPTIONS: &[(&[Guarantee], Exemption)] = {
         (&[C1, C7, C12], Unseen("the store is behind the API, where C73 to C75 take its place")),
         (&[C3, C4, C5, C6, C9, C10, C80], Unseen("needs access to the store")),
         (&[C8, C29, C40, C41, C66, C81], Unseen("needs the caches, queues or requests of components")),
-        (&[C11, C11B, C107], Unseen("needs the beliefs of leaders, and Kubernetes does not fence them")),
+        (&[C11, C11B, C107], Unseen("needs each leader's own view, and Kubernetes does not fence them")),
         (&[C26, C56, C62, C63, C64, C65, C108], Unseen("needs the mounts, files or packet filters of nodes")),
         (&[C43, C44, C46, C52], Unseen("needs the simulator's callers")),
         (&[C68, C69, C106], Unseen("needs the exact times of containers")),
         (&[C109, C110, C111], Unseen("needs the exact times of faults, on a machine without other load")),
         (&[C45], NotPromised("it has no load balancer of its own")),
         (&[C28], Weaker("a cluster IP is freed by a later write")),
-        (&[C35], Weaker("a restarted kubelet rejects pods that no longer suit its node")),
+        (&[C35], Weaker("a restarted kubelet rejects pods that no longer match its node")),
         (&[C72], Weaker("Endpoints without a Service may be deleted")),
     ]
 };

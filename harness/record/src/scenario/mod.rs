@@ -29,7 +29,7 @@ pub type Base = (Config, Swarm);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScenarioError {
     /// The file does not exist or is not readable.
-    #[error("cannot read {path}: {error}; give the path of a scenario's file, or a scenario's name")]
+    #[error("cannot read {path}: {error}; give the path of a scenario file, or the name of a scenario")]
     Unreadable {
         path: PathBuf,
         /// Error from the file system.
@@ -86,7 +86,7 @@ pub fn parse_scenario(path: &Path, text: &str, bases: &[Base]) -> Result<Config,
 
 /// Returns the parser's message on one line. Adds the name of the field if the message lacks it.
 fn parser_message(message: &str, text: &str, at: usize) -> String {
-    let message = message.replace('\n', " ").replace("expected i64", "a whole number is allowed");
+    let message = message.replace('\n', " ").replace("expected i64", "expected a whole number");
     let names_it = ["unknown field", "missing field", "unexpected keys"].iter().any(|it| message.starts_with(it));
     let before = text.get(..at).unwrap_or_default().rsplit_once('=').map(|(before, _)| before.trim_end());
     let part = |c: char| !(c.is_alphanumeric() || "_-.\"".contains(c));
@@ -204,7 +204,7 @@ impl File {
         let name = self.base.get_ref();
         let (base, swarm) = bases.iter().find(|(config, _)| config.scenario == *name).ok_or_else(|| {
             let names: Vec<&str> = bases.iter().map(|(config, _)| config.scenario.as_str()).collect();
-            invalid_setting(&self.base, format!("`base` is {name:?}; allowed are {}", names.join(", ")))
+            invalid_setting(&self.base, format!("`base` is {name:?}; allowed: {}", names.join(", ")))
         })?;
         let mut config = Config { scenario: path.display().to_string(), ..base.clone() };
         self.topology.apply(&mut config)?;
@@ -245,9 +245,8 @@ impl File {
             let said = said.iter().map(|(field, number)| (*field, number.as_ref().map(Spanned::span)));
             let mut said = said.chain([("failover", failover.as_ref().map(Spanned::span))]);
             return said.find_map(|(field, span)| Some((field, span?.start))).map_or(Ok(()), |(field, at)| {
-                let text = format!(
-                    "`{field}` is about an orchestrator, and `base` {base:?} has none; allowed is a base that has one"
-                );
+                let text =
+                    format!("`{field}` needs an orchestrator, but `base` {base:?} has none; use a base that has one");
                 Err(InvalidSetting { at, text })
             });
         };
@@ -282,11 +281,11 @@ impl Workload {
     fn apply(&self, config: &mut Config) -> Result<(), InvalidSetting> {
         if let Some(habits) = &self.habits {
             if self.extensions_permille.is_some() {
-                let text = "`habits` and `extensions_permille` exclude each other; allowed is one of them".to_owned();
+                let text = "`habits` and `extensions_permille` are mutually exclusive; set only one of them".to_owned();
                 return Err(invalid_setting(habits, text));
             }
             if config.cluster.is_none() && habits.get_ref().iter().any(|habit| !habit.is_of_store()) {
-                let text = "`habits` has one that needs an orchestrator, and `base` has none; allowed are \
+                let text = "`habits` lists a user behaviour that needs an orchestrator, but `base` has none; allowed: \
                             shared-leases, repeated-writes, shared-connections";
                 return Err(invalid_setting(habits, text.to_owned()));
             }
@@ -313,7 +312,7 @@ fn set(
 fn within(field: &str, number: &Spanned<i64>, allowed: RangeInclusive<u32>) -> Result<u32, InvalidSetting> {
     let value = *number.get_ref();
     u32::try_from(value).ok().filter(|value| allowed.contains(value)).ok_or_else(|| {
-        invalid_setting(number, format!("`{field}` is {value}; allowed are {} to {}", allowed.start(), allowed.end()))
+        invalid_setting(number, format!("`{field}` is {value}; allowed: {} to {}", allowed.start(), allowed.end()))
     })
 }
 
@@ -333,17 +332,15 @@ impl Rules {
         for kind in kinds.iter().chain(without).flatten() {
             check_kind_applies(kind, config)?;
             if kind.get_ref().outlasts() {
-                let text = format!(
-                    "{} is not drawn among the kinds; allowed is `freeze_minority_permille`",
-                    kind.get_ref().name()
-                );
+                let text =
+                    format!("{} cannot be listed as a kind; use `freeze_minority_permille`", kind.get_ref().name());
                 return Err(invalid_setting(kind, text));
             }
         }
         match (kinds, without) {
             (Some(_), Some(without)) => {
                 let at = without.first().map_or(0, |kind| kind.span().start);
-                let text = "`without` and `kinds` exclude each other; allowed is one of them".to_owned();
+                let text = "`without` and `kinds` are mutually exclusive; set only one of them".to_owned();
                 return Err(InvalidSetting { at, text });
             }
             (Some(kinds), None) => {
@@ -363,7 +360,7 @@ impl Rules {
             if !swarm.kinds.contains(kind) {
                 let names: Vec<&str> = swarm.kinds.iter().map(|kind| kind.name()).collect();
                 let text = format!(
-                    "`own_permille` has {}, which is not among the kinds of this scenario; allowed are {}",
+                    "`own_permille` has {}, which is not among the kinds of this scenario; allowed: {}",
                     kind.name(),
                     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
                 );
@@ -381,18 +378,15 @@ fn check_kind_applies(kind: &Spanned<Kind>, config: &Config) -> Result<(), Inval
         let name = kind.get_ref().name();
         return Err(invalid_setting(
             kind,
-            format!("{name} strikes a cloud; allowed is `base = \"cloud\"` with the habit `cloud`"),
+            format!("{name} needs a cloud; use `base = \"cloud\"`, and include `cloud` if you set `habits`"),
         ));
     }
     if config.cluster.is_some() || Kind::of_store().any(|it| it == *kind.get_ref()) || kind.get_ref().outlasts() {
         return Ok(());
     }
     let names: Vec<&str> = Kind::of_store().map(Kind::name).collect();
-    let text = format!(
-        "{} strikes an orchestrator, and `base` has none; allowed are {}",
-        kind.get_ref().name(),
-        names.join(", ")
-    );
+    let text =
+        format!("{} needs an orchestrator, but `base` has none; allowed: {}", kind.get_ref().name(), names.join(", "));
     Err(invalid_setting(kind, text))
 }
 

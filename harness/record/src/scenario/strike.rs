@@ -26,20 +26,23 @@ impl Strike {
         check_kind_applies(&self.kind, config)?;
         let (kind, what) = (*self.kind.get_ref(), self.what.get_ref().clone());
         if !kind.fits(&what) {
-            let text =
-                format!("`what` is nothing that {} does; faults/src/kind.rs says what each kind does", kind.name());
+            let text = format!(
+                "`what` is not an action of {}; faults/src/kind.rs lists the actions of each kind",
+                kind.name()
+            );
             return Err(invalid_setting(&self.what, text));
         }
         check(&what, config).map_err(|text| invalid_setting(&self.what, text))?;
         if kind.outlasts() && !is_minority(what.target(), config) {
-            let text = format!("{} is for a minority of the members, so that the others can go on", kind.name());
+            let text =
+                format!("{} must target a minority of the members, so that the others keep a quorum", kind.name());
             return Err(invalid_setting(&self.what, text));
         }
         let when = match (&self.at_seconds, &self.when) {
             (Some(at), None) => Trigger::At(nanoseconds("at_seconds", at, config.faults_ns)?),
             (None, Some(when)) => when.get_ref().clone(),
             (Some(_), Some(_)) | (None, None) => {
-                let text = "a strike needs `at_seconds` or `when`, and not both".to_owned();
+                let text = "a fault in `[[strikes]]` needs `at_seconds` or `when`, but not both".to_owned();
                 return Err(invalid_setting(&self.kind, text));
             }
         };
@@ -52,8 +55,8 @@ impl Strike {
         let for_ns = nanoseconds("for_seconds", &self.for_seconds, faults_ns)?;
         if earliest_ns.saturating_add(for_ns) > faults_ns {
             let text = format!(
-                "this strike would end after {} s, when the time of faults is over; allowed is an end by then, or a \
-                 larger `faults_seconds`",
+                "this fault would end after {} s, when the fault phase is over; end it earlier, or set a larger \
+                 `faults_seconds`",
                 seconds(faults_ns)
             );
             return Err(invalid_setting(&self.for_seconds, text));
@@ -66,7 +69,7 @@ impl Strike {
 fn nanoseconds(field: &str, given: &Spanned<f64>, max_ns: Ns) -> Result<Ns, InvalidSetting> {
     let (value, most) = (*given.get_ref(), seconds(max_ns));
     if !(0.0..=most).contains(&value) {
-        return Err(invalid_setting(given, format!("`{field}` is {value}; allowed are 0 to {most}")));
+        return Err(invalid_setting(given, format!("`{field}` is {value}; allowed: 0 to {most}")));
     }
     // The value is not negative and at most 100000 seconds.
     Ok((value * SECOND_NS as f64).round() as Ns)
@@ -133,7 +136,7 @@ fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
     };
     if let Some(nobody) = numbers.iter().find(|number| **number >= count) {
         return Err(match count.checked_sub(1) {
-            Some(last) => format!("`{of}` has {nobody}; allowed are 0 to {last}"),
+            Some(last) => format!("`{of}` has {nobody}; allowed: 0 to {last}"),
             None => format!("`{of}` has {nobody}, but this scenario has no nodes"),
         });
     }
@@ -145,18 +148,16 @@ fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
             }
             DiskFault::Stall | DiskFault::Slow(_) | DiskFault::Full => None,
         },
-        FaultAction::ClockSteps { every_ns: 0, .. } => return Err("`every_ns` is 0; allowed are 1 and more".to_owned()),
+        FaultAction::ClockSteps { every_ns: 0, .. } => return Err("`every_ns` is 0; allowed: 1 or more".to_owned()),
         FaultAction::ClockDrift { permille: 0, .. } => {
-            return Err("`permille` of a drift is 0; allowed are 1 and more (clock-freeze stops clocks)".to_owned());
+            return Err("`permille` of a drift is 0; allowed: 1 or more (clock-freeze stops clocks)".to_owned());
         }
         FaultAction::Partition { cut: Cut::Bridge | Cut::Thread | Cut::Ring, .. } if config.members < 3 => {
-            return Err(
-                "`cut` is for three members and more; allowed are Symmetric, Outbound, Inbound, Peers".to_owned()
-            );
+            return Err("`cut` needs at least three members; allowed: Symmetric, Outbound, Inbound, Peers".to_owned());
         }
         FaultAction::Flood { callers, .. } if !CALLERS.contains(callers) => {
             let (least, most) = (CALLERS.start(), CALLERS.end());
-            return Err(format!("`callers` is {callers}; allowed are {least} to {most}"));
+            return Err(format!("`callers` is {callers}; allowed: {least} to {most}"));
         }
         FaultAction::Flood { target, .. }
         | FaultAction::Reconfigure { target, .. }
@@ -165,16 +166,16 @@ fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
         | FaultAction::FailWrites { target, .. }
             if !targets_members(target) =>
         {
-            return Err("this is done to members alone; allowed are Member, Members, Leader, Follower".to_owned());
+            return Err("this fault can only target members; allowed: Member, Members, Leader, Follower".to_owned());
         }
         FaultAction::Membership { target: Target::Members(_) | Target::Leaders, fault }
             if *fault != MembershipFault::Remove =>
         {
-            return Err("this is done to one member at a time; allowed are Member, Leader, Follower".to_owned());
+            return Err("this fault targets one member at a time; allowed: Member, Leader, Follower".to_owned());
         }
         FaultAction::FailWrites { writes, .. } => Some(&writes.permille),
         FaultAction::Crash { component, .. } if !component.crashes_alone() => {
-            return Err(format!("{component:?} does not crash without its process; allowed is the kind kill"));
+            return Err(format!("{component:?} cannot crash without its process; use the kind kill"));
         }
         FaultAction::Hang { target, component }
         | FaultAction::Slow { target, component, .. }
@@ -183,17 +184,17 @@ fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
         {
             let of_members = if config.cluster.is_some() { &Component::OF_MEMBERS[..] } else { &[Component::Store] };
             let allowed = if targets_members(target) { of_members } else { &Component::OF_NODES };
-            return Err(format!("`component` is {component:?}, which is not there; allowed are {allowed:?}"));
+            return Err(format!("`component` is {component:?}, which the target does not run; allowed: {allowed:?}"));
         }
         FaultAction::Clog { to, .. } if *to >= config.members => {
-            return Err(format!("`to` has {to}; allowed are 0 to {}", config.members.saturating_sub(1)));
+            return Err(format!("`to` has {to}; allowed: 0 to {}", config.members.saturating_sub(1)));
         }
         // The other actions accept any value.
         _ => None,
     };
     match permille {
         Some(permille) if !PERMILLE.contains(permille) => {
-            Err(format!("a probability is {permille}; allowed are 0 to 1000 thousandths"))
+            Err(format!("a probability is {permille}; allowed: 0 to 1000 thousandths"))
         }
         Some(_) | None => Ok(()),
     }
