@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
 /// Size of each message, including its header.
-const MESSAGE: usize = 200;
+const MESSAGE_BYTES: usize = 200;
 /// Types of messages, in the first byte. The second byte is the sender.
 const RENEW: u8 = 0;
 const WATCH: u8 = 1;
@@ -55,7 +55,7 @@ async fn load(world: World, agents: u8, every: Duration, simulated: Duration) ->
     for agent in 0..agents {
         let host = world.add_host(&format!("a{agent}"), address(2, agent));
         let server = format!("{}:1", address(1, agent % 3));
-        world.start(host, move || Box::pin(act(server.clone(), agent, every)));
+        world.start(host, move || Box::pin(run_agent(server.clone(), agent, every)));
     }
     world.sleep(simulated).await;
     (world.stats(), world.net_digest())
@@ -68,18 +68,18 @@ fn address(net: u8, host: u8) -> IpAddr {
 /// Senders, each with the channel to its watcher.
 type Watchers = Arc<Mutex<BTreeMap<u8, mpsc::UnboundedSender<()>>>>;
 
-/// Answers each message and notifies the watcher of its sender.
+/// Responds to each message and notifies the watcher of its sender.
 async fn serve() {
     let listener = TcpListener::bind("0.0.0.0:1").await.expect("nobody else listens");
     let watchers = Watchers::default();
     while let Ok((stream, _)) = listener.accept().await {
-        spawn("connection", answer(stream, watchers.clone()));
+        spawn("connection", respond(stream, watchers.clone()));
     }
 }
 
-async fn answer(stream: TcpStream, watchers: Watchers) {
+async fn respond(stream: TcpStream, watchers: Watchers) {
     let (mut read, mut write) = stream.into_split();
-    let mut message = [0; MESSAGE];
+    let mut message = [0; MESSAGE_BYTES];
     while read.read_exact(&mut message).await.is_ok() {
         let [kind, sender, ..] = message;
         if kind == WATCH {
@@ -97,12 +97,12 @@ async fn answer(stream: TcpStream, watchers: Watchers) {
     }
 }
 
-/// Sends a message every `every` and waits for its answer. Watches on another connection.
-async fn act(server: String, agent: u8, every: Duration) {
+/// Sends a message at each interval and waits for the response. Watches on another connection.
+async fn run_agent(server: String, agent: u8, every: Duration) {
     let watched = server.clone();
     spawn("watch", async move {
         let mut stream = TcpStream::connect(&watched).await.expect("the server is up");
-        let mut message = [agent; MESSAGE];
+        let mut message = [agent; MESSAGE_BYTES];
         message[0] = WATCH;
         stream.write_all(&message).await.expect("the server is up");
         while stream.read_exact(&mut message).await.is_ok() {}
@@ -110,12 +110,12 @@ async fn act(server: String, agent: u8, every: Duration) {
     let offset = rt::random::stream("offset").jitter(every);
     sleep(offset).await;
     let mut stream = TcpStream::connect(&server).await.expect("the server is up");
-    let mut message = [agent; MESSAGE];
+    let mut message = [agent; MESSAGE_BYTES];
     message[0] = RENEW;
     loop {
         stream.write_all(&message).await.expect("the server is up");
-        let answer = timeout(Duration::from_secs(5), stream.read_exact(&mut message)).await;
-        if !answer.is_ok_and(|read| read.is_ok()) {
+        let response = timeout(Duration::from_secs(5), stream.read_exact(&mut message)).await;
+        if !response.is_ok_and(|read| read.is_ok()) {
             return pending().await;
         }
         sleep(every).await;

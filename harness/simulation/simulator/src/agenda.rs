@@ -6,10 +6,10 @@
 //!
 //! madsim's timers can neither be cancelled nor carry a value, and each costs an allocation and a wake-up. An agenda
 //! therefore keeps its events itself and asks madsim only for a timer at its earliest time. Events at the same instant
-//! share a timer, and an event behind a nearer one costs nothing. Nothing polls: an empty agenda has no timer.
+//! share a timer, and an event after the earliest one needs none. Nothing polls: an empty agenda has no timer.
 //!
 //! **Invariant:** events at the same instant are handled in the order in which they were added
-//! (`events_come_in_order_of_time_then_of_entry`).
+//! (`events_are_ordered_by_time_then_insertion`).
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -101,7 +101,7 @@ impl<E> Agenda<E> {
     }
 
     /// Removes the earliest events while they are not `alive`, so that the driver does not wake for them.
-    pub(crate) fn skim(&mut self, alive: impl Fn(&E) -> bool) {
+    pub(crate) fn drop_stale_front(&mut self, alive: impl Fn(&E) -> bool) {
         while self.heap.peek().is_some_and(|entry| !alive(&entry.event)) {
             self.heap.pop();
         }
@@ -213,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn events_come_in_order_of_time_then_of_entry() {
+    fn events_are_ordered_by_time_then_insertion() {
         let events = &[(50_000, "c"), (10_000, "a"), (50_000, "d"), (10_000, "b"), (9_999, "0")];
         assert_eq!(drive(events, 100_000).0, "0abcd");
     }
 
     #[test]
-    fn what_is_entered_by_the_driver_comes_too() {
+    fn events_added_by_the_driver_are_delivered() {
         assert_eq!(drive(&[(10_000, "again")], 100_000).0, "againlater");
     }
 
@@ -230,12 +230,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_does_not_come() {
+    fn removed_events_are_not_delivered() {
         let mut agenda = Runtime::new().block_on(async { Agenda::new(TimeHandle::current()) });
         for (at, event) in [(1, 1), (2, 2), (3, 3), (4, 4)] {
             agenda.at(at, event);
         }
-        agenda.skim(|event| *event > 2);
+        agenda.drop_stale_front(|event| *event > 2);
         assert_eq!(agenda.len(), 2);
         agenda.retain(|event| *event == 4);
         assert_eq!(agenda.next_due(9), Some((4, 4)));

@@ -25,7 +25,7 @@ fn node() -> Arc<NodeContext> {
     context::current().expect(HAS_CONTEXT)
 }
 
-/// Does without the clone of [`node`], for frequent calls.
+/// Like [`node`], but avoids the clone. For frequent calls.
 fn with_node<R>(read: impl FnOnce(&NodeContext) -> R) -> R {
     context::with(read).expect(HAS_CONTEXT)
 }

@@ -1,8 +1,8 @@
-//! Processes as a shell starts them: any number on a host, each with variables, streams, signals and an exit code.
+//! Child processes: any number on a host, each with environment variables, streams, signals and an exit code.
 //!
-//! They share the disk, the clocks and the addresses of their host. The tasks of one that ends are dropped at once, which
-//! closes its sockets and releases its locks. Do not mix them with [`World::start`] on one host: the end of that process
-//! also ends the sockets and files of these.
+//! They share the disk, the clocks and the addresses of their host. When one exits, its tasks are dropped at once,
+//! which closes its sockets and releases its locks. Do not mix them with [`World::start`] on one host: when that
+//! process exits, the sockets and files of the children are closed too.
 
 use crate::context::NodeContext;
 use crate::{Executor, ExitReason, HostId, World};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
-/// Limit of the text that is kept of each stream. A process that retries for ever must not fill the memory.
+/// Maximum number of bytes kept for each stream, so that a process that retries forever cannot exhaust memory.
 const MAX_STREAM_BYTES: usize = 256 << 10;
 
 /// The inputs of a process besides its arguments.
@@ -24,7 +24,7 @@ pub struct Environment {
     pub directory: String,
 }
 
-/// The end of a [`Child`].
+/// The exit status of a [`Child`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExitStatus {
     pub reason: ExitReason,
@@ -32,7 +32,7 @@ pub struct ExitStatus {
     pub code: Option<u8>,
 }
 
-/// The state that a process shares with whoever started it.
+/// The state that a process shares with its parent.
 #[derive(Default)]
 pub(crate) struct Attached {
     pub(crate) environment: Environment,
@@ -58,7 +58,7 @@ impl Attached {
         }
     }
 
-    /// Installs the handler of signals, and waits for the next one.
+    /// Installs the signal handler and waits for the next signal.
     pub(crate) async fn signal(&self) {
         let before = {
             let mut state = lock(&self.state);
@@ -84,7 +84,7 @@ impl Attached {
 pub struct Child(Arc<NodeContext>);
 
 impl World {
-    /// Starts a process on `host`. On a host without power it has ended already.
+    /// Starts a process on `host`. If the host has no power, the returned process has already exited.
     ///
     /// Panics under turmoil.
     pub fn execute(&self, host: HostId, environment: Environment, program: BoxFuture<'static, u8>) -> Child {
@@ -101,7 +101,7 @@ impl World {
         child
     }
 
-    /// Ends the children on `host`, or only the one with the number `process`.
+    /// Terminates the children on `host`, or only the one with the number `process`.
     pub(crate) fn end_children(&self, host: HostId, process: Option<u64>, reason: &ExitReason) {
         let children = self.host(host).children.clone();
         for node in children.iter().filter(|node| process.is_none_or(|process| process == node.process)) {
@@ -140,12 +140,12 @@ impl Child {
         end(&self.0, ExitReason::Killed, None);
     }
 
-    /// Returns the end of the process, or `None` while it runs.
+    /// Returns the exit status, or `None` while the process runs.
     pub fn status(&self) -> Option<ExitStatus> {
         lock(&self.0.attached.state).exit.clone()
     }
 
-    /// Waits for the end of the process.
+    /// Waits for the process to exit.
     pub async fn wait(&self) -> ExitStatus {
         self.0.attached.until(|state| state.exit.clone()).await
     }

@@ -1,5 +1,5 @@
-//! The [`NodeContext`] that accompanies every task of a simulated process and says which process the running task is
-//! of.
+//! The [`NodeContext`], which every task of a simulated process carries. It identifies the process that the running
+//! task belongs to.
 //!
 //! It is set on the thread during every poll *and every drop* of such a task, so that destructors also see their own
 //! node's clock, network and disk. A thread without a context uses the real backend.
@@ -49,7 +49,7 @@ impl NodeContext {
             world: world.clone(),
             disk: entry.disk.clone(),
             executor: world.new_executor(host, &entry.name),
-            task_faults: TaskFaults::new(entry.felt.clone()),
+            task_faults: TaskFaults::new(entry.fault_hits.clone()),
             attached,
             streams: Mutex::default(),
         })
@@ -76,9 +76,9 @@ pub(crate) fn current() -> Option<Arc<NodeContext>> {
     CURRENT.with_borrow(Clone::clone)
 }
 
-/// Calls `look` with the current context, without cloning it as [`current`] does.
-pub(crate) fn with<R>(look: impl FnOnce(&NodeContext) -> R) -> Option<R> {
-    CURRENT.with_borrow(|current| current.as_deref().map(look))
+/// Calls `inspect` with the current context, without cloning it as [`current`] does.
+pub(crate) fn with<R>(inspect: impl FnOnce(&NodeContext) -> R) -> Option<R> {
+    CURRENT.with_borrow(|current| current.as_deref().map(inspect))
 }
 
 /// Guard that sets a context and the simulated backend on the thread, and restores the previous ones when dropped.
@@ -101,11 +101,11 @@ impl Drop for Entered<'_> {
     }
 }
 
-/// Calls `look` under the context of `node`, so that it sees that node's clocks, and returns its result.
-pub(crate) fn under<R>(node: Arc<NodeContext>, look: impl FnOnce() -> R) -> R {
+/// Calls `inspect` in the context of `node`, so that it sees that node's clocks, and returns its result.
+pub(crate) fn under<R>(node: Arc<NodeContext>, inspect: impl FnOnce() -> R) -> R {
     let mut node = Some(node);
     let _entered = Entered::new(&mut node);
-    look()
+    inspect()
 }
 
 /// A future that is polled and dropped under a context.

@@ -1,10 +1,11 @@
 //! Real cryptography whose randomness comes from the seed, for worlds with [`Config::tls`](crate::Config::tls).
 //!
-//! Keys and handshakes draw from the streams of the running process, and a signature depends only on its key and message.
-//! Anybody who knows the seed knows every key.
+//! Keys and handshakes draw from the random streams of the running process, and a signature depends only on its key and
+//! message. Every key can be derived from the seed.
 //!
-//! ring takes only generators of its own, so this passes the bytes through those that it has for tests. The crate `p256`
-//! needs no such detour, but a trial makes thousands of signatures, and the profile `dev` does not optimise it.
+//! ring accepts only its own generators, so this module passes the bytes through ring's test generators. The `p256`
+//! crate needs no such workaround, but a trial makes thousands of signatures, and the `dev` profile does not optimise
+//! it.
 #![expect(deprecated, reason = "ring has no other way to supply randomness")]
 
 use ring::agreement::{EphemeralPrivateKey, PublicKey, UnparsedPublicKey, X25519, agree_ephemeral};

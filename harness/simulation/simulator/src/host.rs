@@ -8,7 +8,7 @@
 //! later, when a successor may already run. Everything that they can still reach (sockets, files, locks, timers)
 //! distinguishes them from the successor's tasks.
 //!
-//! Under turmoil, our own network is still told about every change: it knows the hosts but carries no data. Orders for
+//! Under turmoil, our own network is still notified of every change: it knows the hosts but carries no data. Orders for
 //! turmoil are ignored when turmoil does not run.
 
 use std::sync::{Arc, Mutex};
@@ -24,7 +24,7 @@ use rt::task::BoxFuture;
 use super::agenda::Ns;
 use super::panics::Panicked;
 use super::process::Executor;
-use super::task_faults::Felt;
+use super::task_faults::FaultHits;
 use super::turmoil::Order;
 use super::world::{HostId, World};
 use rt::lock;
@@ -32,7 +32,7 @@ use rt::lock;
 /// The program of a host: a function that each start calls in the new process.
 pub(super) type Program = Arc<Mutex<Box<dyn Fn() -> BoxFuture<'static, ()> + Send>>>;
 
-/// The end of a process.
+/// The record of a process's exit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exit {
     /// True time since the simulation began.
@@ -43,7 +43,7 @@ pub struct Exit {
     pub reason: ExitReason,
 }
 
-/// Why a process ended.
+/// Why a process exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExitReason {
     /// The program returned.
@@ -72,8 +72,8 @@ pub(super) struct Host {
     pub(super) children: Vec<Arc<NodeContext>>,
     last_exit: Option<Exit>,
     waiting: Vec<Waker>,
-    /// What the faults of single tasks have done on this host, over all its processes.
-    pub(super) felt: Felt,
+    /// Hit counts of task faults on this host, over all its processes.
+    pub(super) fault_hits: FaultHits,
 }
 
 impl Host {
@@ -103,7 +103,7 @@ impl World {
             children: Vec::new(),
             last_exit: None,
             waiting: Vec::new(),
-            felt: Felt::default(),
+            fault_hits: FaultHits::default(),
         }
     }
 
@@ -111,7 +111,7 @@ impl World {
     /// [`World::restart`] and [`World::power_on`] start it again. On a host without power it starts when the power is
     /// back.
     ///
-    /// The process ends when its program does, when one of its tasks panics, and when it is killed.
+    /// The process exits when its program returns, when one of its tasks panics, and when it is killed.
     pub fn start(&self, host: HostId, process: impl Fn() -> BoxFuture<'static, ()> + Send + 'static) {
         self.host(host).program = Some(Arc::new(Mutex::new(Box::new(process))));
         self.restart(host);
@@ -175,7 +175,7 @@ impl World {
     }
 
     /// Turns the host's power on again and starts its program. The host has its old address and an empty memory: it
-    /// answers packets of old connections with a reset. Its monotonic clock starts again; clock rate and wall clock are
+    /// responds to packets of old connections with a reset. Its monotonic clock restarts; clock rate and wall clock are
     /// unchanged.
     pub fn power_on(&self, host: HostId) {
         let disk = {
@@ -195,7 +195,7 @@ impl World {
         self.restart(host);
     }
 
-    /// Pauses the host's process, as SIGSTOP does. Its kernel goes on: it acknowledges and buffers arriving data,
+    /// Pauses the host's process, as SIGSTOP does. Its kernel keeps running: it acknowledges and buffers arriving data,
     /// clocks run, and timers expire. A new process is not paused.
     pub fn pause(&self, host: HostId) {
         let mut entry = self.host(host);
@@ -230,7 +230,7 @@ impl World {
         }
     }
 
-    /// Ends the process on `host`, if one runs. If `process` is given, ends only the process with that number.
+    /// Terminates the process on `host`, if one runs. If `process` is given, only the process with that number.
     pub(super) fn end(&self, host: HostId, process: Option<u64>, reason: ExitReason) {
         let at_ns = self.now_ns();
         let (node, disk, waiting) = {
@@ -283,7 +283,7 @@ impl World {
         self.host(host).name.to_string()
     }
 
-    /// Returns the end of the last process on `host`, if any has ended.
+    /// Returns the last exit of a process on `host`, if any.
     pub fn last_exit(&self, host: HostId) -> Option<Exit> {
         self.host(host).last_exit.clone()
     }
@@ -293,8 +293,8 @@ impl World {
         format!("{}-{}", self.name(host), self.host(host).boots)
     }
 
-    /// Waits until no process runs on `host`, and returns the end of the last one. Returns at once if none runs and one
-    /// has ended. A supervisor can then restart it.
+    /// Waits until no process runs on `host`, and returns the last exit. Returns at once if none runs and one has
+    /// exited. A supervisor can then restart it.
     pub async fn wait_exit(&self, host: HostId) -> Exit {
         std::future::poll_fn(|cx| {
             let mut entry = self.host(host);

@@ -23,10 +23,10 @@
 //! | faults that it lacks | none | loss, rates, resets |
 //! | used for | every trial | a second opinion on the store; operators, which call tokio themselves |
 //!
-//! Both have the same [`World`], clocks, disks and random streams. madsim explores the order of ready tasks from a seed,
-//! and intercepts the clocks and randomness of libc. Its network is not used, because there a partition refuses at once
-//! and a close crosses it. B exists because a simulator can be wrong. Each of its steps visits every host and link, so
-//! it suits small clusters, and it runs no agents, whose pods need addresses of their own.
+//! Both have the same [`World`], clocks, disks and random streams. madsim explores the order of ready tasks from a
+//! seed, and intercepts the clocks and randomness of libc. Its network is not used, because there a partition refuses
+//! connections at once and lets a close through. B exists because a simulator can be wrong. Each of its steps visits
+//! every host and link, so it suits small clusters, and it runs no agents, whose pods need their own addresses.
 //!
 //! **Invariant:** the same seeds give the same run, event for event, in any process (`the_same_seeds_give_the_same_run`
 //! and `another_process_gives_the_same_run` in tests/integration/determinism.rs).
@@ -81,7 +81,7 @@ pub use world::{HostId, Stats, Withheld, World};
 pub use crate::disk::{DiskConfig, DiskFaults, Lies as DiskLies};
 pub use crate::net::{KernelSettings, Lies, LinkConfig, NetworkStats, ResolverConfig, TcpConfig};
 
-/// Large enough that deep recursion in a simulated program does not end the whole trial. Only touched pages use memory.
+/// Large enough that deep recursion in a simulated program does not abort the trial. Only touched pages use memory.
 const STACK_BYTES: usize = 16 * 1024 * 1024;
 
 /// The simulator that runs the hosts and their network.
@@ -112,8 +112,8 @@ pub struct Config {
     pub resolver: ResolverConfig,
     /// Configuration of every host's disk.
     pub disk: DiskConfig,
-    /// True if hosts have TLS, with keys from the seed. Without it, trials start faster, and the address of a peer is its
-    /// identity.
+    /// True if hosts have TLS, with keys from the seed. Without it, trials start faster, and the address of a peer is
+    /// its identity.
     pub tls: bool,
     /// True to measure the cost of each kind of task. Does not influence the simulation.
     pub profile: bool,
@@ -121,7 +121,7 @@ pub struct Config {
     pub lies: Lies,
 }
 
-/// Runs one simulation on its own thread until `main` ends, then kills every task and frees all memory.
+/// Runs one simulation on its own thread until `main` returns, then kills every task and frees all memory.
 ///
 /// `main` and the tasks that it spawns run on their own host, whose clock is always right.
 ///
@@ -180,7 +180,7 @@ where
     }
 }
 
-/// Runs `main` on the harness's host until it ends or one of the harness's tasks panics.
+/// Runs `main` on the harness's host until it returns or one of the harness's tasks panics.
 async fn drive_main<T, Fut>(world: World, main: impl FnOnce(World) -> Fut + Send + 'static) -> Result<T, Panicked>
 where
     Fut: Future<Output = T>,

@@ -1,4 +1,4 @@
-//! Panics in a simulation, caught and recorded with their time and place.
+//! Panics in a simulation, caught and recorded with their time and location.
 //!
 //! The panic hook belongs to the whole program. Ours records message and location if the thread runs a simulation, and
 //! calls the previous hook for all other threads. If `RUST_BACKTRACE` is set, it calls the previous hook in both cases.

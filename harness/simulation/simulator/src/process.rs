@@ -90,9 +90,9 @@ struct Task {
     node: Arc<NodeContext>,
     name: &'static str,
     supervision: Option<Supervision>,
-    /// Set once the process's faults know that it is supervised.
+    /// Set once the task is registered as supervised with the process's faults.
     registration: Option<Arc<()>>,
-    /// The rest of the time by which a fault delays the next step.
+    /// The remaining delay that a fault imposes on the next step.
     delay: Option<InContext<Sleep>>,
     /// Entry of the profile that counts this task's cost; `None` without profiling.
     meter: Option<u32>,
@@ -100,7 +100,7 @@ struct Task {
 
 impl Task {
     /// Applies the faults that match this task. Returns the result of the poll if there is no step now.
-    fn held_up<T>(&mut self, cx: &mut Context<'_>) -> Option<Poll<Option<T>>> {
+    fn apply_faults<T>(&mut self, cx: &mut Context<'_>) -> Option<Poll<Option<T>>> {
         let subject = self.supervision.as_ref().and_then(|supervision| supervision.subject.as_deref());
         if self.supervision.is_some() && self.registration.is_none() {
             self.registration = Some(self.node.task_faults.supervise(self.name, subject, cx));
@@ -119,7 +119,7 @@ impl Task {
             TaskFault::Slow(by) => {
                 let sleep = under(self.node.clone(), || sleep(by));
                 let delay = self.delay.insert(InContext::new(self.node.clone(), sleep));
-                // Polled once, so that its end wakes this task.
+                // Polled once, so that this task is woken when the delay expires.
                 Pin::new(delay).poll(cx).is_pending().then_some(Poll::Pending)
             }
         }
@@ -137,8 +137,8 @@ impl Future for Task {
         {
             return Poll::Pending;
         }
-        if let Some(held_up) = this.held_up(cx) {
-            return held_up;
+        if let Some(poll) = this.apply_faults(cx) {
+            return poll;
         }
         let since = this.meter.map(|_| profile::ticks());
         let task = &mut this.task;
@@ -147,7 +147,7 @@ impl Future for Task {
             this.node.world.measured(meter, since);
         }
         polled.map(|polled| polled.map(Some)).unwrap_or_else(|payload| {
-            // The process ends here: this task is dropped with the others and never polled again.
+            // The process exits here: this task is dropped with the others and never polled again.
             this.node.world.panicked(&this.node, this.name, &*payload);
             Poll::Pending
         })

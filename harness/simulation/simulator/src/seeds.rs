@@ -1,4 +1,5 @@
-//! Seeds of named random streams. Each follows from the trial's seed and a name, so that editing one draw shifts no other.
+//! Seeds of named random streams. Each is derived from the trial's seed and a name, so that changing the draws from one
+//! stream does not affect the others.
 
 /// Returns the seed of the stream that `parts` name, for the trial's seed. The hash covers the boundaries between
 /// parts, so that ("ab", "c") and ("a", "bc") differ.
@@ -16,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_seeds_give_streams_of_their_own() {
+    fn different_names_and_seeds_give_different_streams() {
         let seeds =
             [seed_of(1, &[b"ab", b"c"]), seed_of(1, &[b"a", b"bc"]), seed_of(1, &[b"abc"]), seed_of(2, &[b"abc"])];
         let distinct: std::collections::BTreeSet<_> = seeds.iter().collect();

@@ -1,4 +1,4 @@
-//! Faults of single tasks, selected by name, while all others of their process go on.
+//! Faults of single tasks, selected by name. The other tasks of the process keep running.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,8 +20,8 @@ pub enum TaskFault {
     Die,
 }
 
-/// Number of steps that faults have held up or ended so far on a host, by selector.
-pub(crate) type Felt = Arc<Mutex<BTreeMap<String, u64>>>;
+/// Number of steps that faults have delayed or aborted so far on a host, by selector.
+pub(crate) type FaultHits = Arc<Mutex<BTreeMap<String, u64>>>;
 
 /// The faults of one process's tasks.
 #[derive(Default)]
@@ -29,14 +29,14 @@ pub(crate) struct TaskFaults {
     /// True if any task has a fault. Every poll of a task reads it.
     any: AtomicBool,
     state: Mutex<State>,
-    felt: Felt,
+    fault_hits: FaultHits,
 }
 
 #[derive(Default)]
 struct State {
     /// Faults by selector.
     faults: BTreeMap<String, Fault>,
-    /// The supervised tasks. They may wait for minutes, and should not die only then.
+    /// The supervised tasks. They may sleep for minutes, so a fault wakes them to take effect at once.
     supervised: Vec<Supervised>,
 }
 
@@ -44,7 +44,7 @@ struct Supervised {
     /// The selectors that match it.
     selectors: [String; 2],
     waker: Waker,
-    /// Gone when the task has ended.
+    /// Dangling once the task has finished.
     alive: Weak<()>,
 }
 
@@ -55,11 +55,11 @@ struct Fault {
 }
 
 impl TaskFaults {
-    pub(crate) fn new(felt: Felt) -> Self {
-        Self { felt, ..Self::default() }
+    pub(crate) fn new(fault_hits: FaultHits) -> Self {
+        Self { fault_hits, ..Self::default() }
     }
 
-    /// Returns the fault of the task that is being polled. If it hangs, it is woken when it may go on.
+    /// Returns the fault of the task that is being polled. If it hangs, it is woken when it may continue.
     pub(super) fn of(&self, name: &str, subject: Option<&str>, cx: &Context<'_>) -> Option<TaskFault> {
         if !self.any.load(Ordering::Relaxed) {
             return None;
@@ -72,11 +72,11 @@ impl TaskFaults {
             fault.waiting.push(cx.waker().clone());
         }
         let what = fault.what;
-        *lock(&self.felt).entry(selector).or_default() += 1;
+        *lock(&self.fault_hits).entry(selector).or_default() += 1;
         Some(what)
     }
 
-    /// Remembers a supervised task for as long as it keeps the result.
+    /// Registers a supervised task until the returned value is dropped.
     pub(super) fn supervise(&self, name: &str, subject: Option<&str>, cx: &Context<'_>) -> Arc<()> {
         let token = Arc::new(());
         let (waker, alive) = (cx.waker().clone(), Arc::downgrade(&token));
@@ -122,11 +122,11 @@ impl World {
         node.inspect(|node| node.task_faults.set(task, fault));
     }
 
-    /// Returns how many steps of such tasks on `host` faults have held up or ended so far.
+    /// Returns how many steps of matching tasks on `host` faults have delayed or aborted so far.
     pub fn task_faults_felt(&self, host: HostId, task: &str) -> u64 {
-        let felt = self.host(host).felt.clone();
-        let felt = lock(&felt);
-        felt.get(task).copied().unwrap_or_default()
+        let fault_hits = self.host(host).fault_hits.clone();
+        let fault_hits = lock(&fault_hits);
+        fault_hits.get(task).copied().unwrap_or_default()
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_that_have_ended_are_forgotten() {
+    fn finished_tasks_are_unregistered() {
         let faults = TaskFaults::default();
         let supervise = || faults.supervise("probe", None, &Context::from_waker(Waker::noop()));
         (0..10).for_each(|_| drop(supervise()));

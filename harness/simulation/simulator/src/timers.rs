@@ -12,7 +12,7 @@
 //! the top, and removed when they outnumber the others: most timeouts never expire.
 //!
 //! **Invariant:** a sleep never ends before its clock has reached its deadline, nor more than a few microseconds of
-//! true time after (`sleeps_end_when_their_own_clock_says_so` in tests/integration/clocks.rs).
+//! true time after (`sleeps_follow_their_hosts_clock` in tests/integration/clocks.rs).
 
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
@@ -81,7 +81,7 @@ impl Clock {
 }
 
 /// Agenda entry that wakes a slot. It is stale if the slot's ticket has changed.
-struct Ring {
+struct Wakeup {
     slot: u32,
     ticket: u64,
 }
@@ -98,7 +98,7 @@ struct Slot {
 
 /// All clocks and sleeps of a simulation.
 pub(crate) struct Timers {
-    agenda: Agenda<Ring>,
+    agenda: Agenda<Wakeup>,
     /// Clocks, indexed by host.
     clocks: Vec<Clock>,
     slots: Vec<Slot>,
@@ -153,7 +153,7 @@ impl Timers {
         Some(self.clocks[clock as usize].reaches(deadline)?.saturating_sub(now))
     }
 
-    /// Restarts the monotonic clock from zero at the true time `now`; the wall clock goes on.
+    /// Restarts the monotonic clock from zero at the true time `now`; the wall clock is not affected.
     pub(crate) fn boot(&mut self, clock: u32, now: Ns) {
         let clock = &mut self.clocks[clock as usize];
         clock.boot = clock.at(now);
@@ -167,22 +167,22 @@ impl Timers {
     pub(crate) fn set_rate(&mut self, clock: u32, permille: u32, now: Ns) {
         let c = &mut self.clocks[clock as usize];
         *c = Clock { base_true: now, base: c.at(now), rate: permille, ..*c };
-        self.enter_all_of(clock);
+        self.reschedule_all(clock);
     }
 
     /// Moves the clock forward by `ahead` at the true time `now`.
     pub(crate) fn jump(&mut self, clock: u32, ahead: Ns, now: Ns) {
         let c = &mut self.clocks[clock as usize];
         *c = Clock { base_true: now, base: c.at(now).saturating_add(ahead), ..*c };
-        self.enter_all_of(clock);
+        self.reschedule_all(clock);
     }
 
     /// Schedules all running sleeps of a clock again, because the clock has changed.
-    fn enter_all_of(&mut self, clock: u32) {
+    fn reschedule_all(&mut self, clock: u32) {
         for slot in 0..self.slots.len() {
             let s = &self.slots[slot];
             if s.clock == clock && s.waker.is_some() && !s.rung {
-                self.enter(slot as u32);
+                self.schedule(slot as u32);
             }
         }
     }
@@ -213,13 +213,13 @@ impl Timers {
     }
 
     /// Adds a slot's deadline to the agenda, replacing any earlier entry.
-    fn enter(&mut self, slot: u32) {
+    fn schedule(&mut self, slot: u32) {
         let s = &mut self.slots[slot as usize];
         s.ticket = 0;
         if let Some(at) = self.clocks[s.clock as usize].reaches(s.deadline) {
             self.tickets += 1;
             s.ticket = self.tickets;
-            self.agenda.at(at, Ring { slot, ticket: self.tickets });
+            self.agenda.at(at, Wakeup { slot, ticket: self.tickets });
         }
     }
 
@@ -235,7 +235,7 @@ impl Timers {
                 (self.slots.len() - 1) as u32
             }
         };
-        self.enter(slot);
+        self.schedule(slot);
         slot
     }
 
@@ -248,8 +248,8 @@ impl Timers {
 
     fn sweep(&mut self) {
         let slots = &self.slots;
-        let alive = |ring: &Ring| slots[ring.slot as usize].ticket == ring.ticket;
-        self.agenda.skim(alive);
+        let alive = |ring: &Wakeup| slots[ring.slot as usize].ticket == ring.ticket;
+        self.agenda.drop_stale_front(alive);
         if self.agenda.len() > SWEEP_MIN + 2 * (self.slots.len() - self.free.len()) {
             self.agenda.retain(alive);
         }

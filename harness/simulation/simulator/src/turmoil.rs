@@ -6,9 +6,9 @@
 //!    `-- sees what was done up to now                                 `- c1: ...
 //! ```
 //!
-//! Simulator B gives a second opinion, so its executor, timers, streams and order of events are different from those of
+//! Simulator B is a cross-check, so its executor, timers, streams and order of events are different from those of
 //! simulator A. Disks, host clocks and random streams are the same code. The harness stays on madsim, which also
-//! answers libc's calls for the time and for random numbers with values that follow from the seed.
+//! intercepts libc's calls for the time and for random numbers and returns values derived from the seed.
 //!
 //! - A step covers one millisecond and runs when the harness's clock reaches its end, so all that the harness sees has
 //!   already happened. A message takes at least one step. A host therefore receives in one step only what was sent in
@@ -53,8 +53,8 @@ const STEP: Duration = Duration::from_millis(1);
 const STEP_NS: Ns = 1_000_000;
 /// Added to the jitter of each link: with less than a step of jitter, all messages would take equally long.
 const EXTRA_JITTER: Duration = Duration::from_millis(4);
-/// Limit of segments in flight on a stream and of connections waiting to be accepted. turmoil panics if there are more,
-/// and all connection attempts made while a link is held arrive at once.
+/// Maximum number of segments in flight on a stream and of connections waiting to be accepted. turmoil panics if there
+/// are more, and all connection attempts made while a link is held arrive at once.
 const CAPACITY: usize = 4_096;
 /// Limit after which turmoil ends a simulation. Practically infinite, because the harness decides when a trial ends.
 const FOREVER: Duration = Duration::from_secs(1 << 32);
@@ -199,11 +199,11 @@ struct Owned<F> {
 
 /// The future inside of a task, with its type erased.
 trait Content: Send + Sync {
-    fn let_go(&self);
+    fn drop_future(&self);
 }
 
 impl<F: Send> Content for Mutex<Option<Pin<Box<F>>>> {
-    fn let_go(&self) {
+    fn drop_future(&self) {
         let content = lock(self).take();
         drop(content);
     }
@@ -238,7 +238,7 @@ impl<F> Drop for Owned<F> {
                 state.tasks.remove(&self.number).map(|content| (self.number, content)).into_iter().collect()
             }
         };
-        going.values().for_each(|content| content.let_go());
+        going.values().for_each(|content| content.drop_future());
     }
 }
 
@@ -293,7 +293,7 @@ impl Machine {
     /// Creates the machine for `world`, or returns `None` if the world does not use turmoil.
     pub(super) fn of(world: &World) -> Option<Machine> {
         world.turmoil()?;
-        let (shortest, longest) = spans([world.default_link(); 2]);
+        let (shortest, longest) = latency_range([world.default_link(); 2]);
         let sim = Builder::new()
             .tick_duration(STEP)
             .simulation_duration(FOREVER)
@@ -334,9 +334,9 @@ impl Machine {
             let steps = turmoil.steps.load(Ordering::Relaxed) + 1;
             world.sleep_until_ns(steps * STEP_NS).await;
             for order in std::mem::take(&mut *lock(&turmoil.orders)) {
-                self.obey(order);
+                self.execute(order);
             }
-            self.let_pass();
+            self.deliver_open_directions();
             turmoil.stepping.store(true, Ordering::Relaxed);
             let taken = self.sim.step();
             turmoil.stepping.store(false, Ordering::Relaxed);
@@ -345,7 +345,7 @@ impl Machine {
         }
     }
 
-    fn obey(&mut self, order: Order) {
+    fn execute(&mut self, order: Order) {
         match order {
             Order::AddHost(host, address) => self.add_host(host, address),
             Order::Begin(host, begin) => {
@@ -355,16 +355,16 @@ impl Machine {
             Order::Boot(host) => self.sim.bounce(self.hosts[&host].address),
             Order::PowerOff(host) => self.power_off(host),
             Order::Cut(from, to, cut) => {
-                note(&mut self.cut, (from, to), cut);
+                set_membership(&mut self.cut, (from, to), cut);
                 self.set_link(from, to);
             }
             Order::Hold(from, to, held) => {
-                note(&mut self.held, (from, to), held);
+                set_membership(&mut self.held, (from, to), held);
                 self.set_link(from, to);
             }
             Order::Link(from, to, config) => {
                 self.links.insert((from, to), config);
-                self.set_spans(from, to);
+                self.set_latency_range(from, to);
             }
         }
     }
@@ -378,7 +378,7 @@ impl Machine {
                 if let Some(begin) = begin {
                     begin();
                 }
-                // A host stays up when its process ends.
+                // A host stays up when its process exits.
                 pending().await
             }
         });
@@ -397,14 +397,14 @@ impl Machine {
         others.iter().for_each(|other| self.set_link(host, *other));
     }
 
-    fn is_dammed(&self, from: HostId, to: HostId) -> bool {
+    fn is_blocked(&self, from: HostId, to: HostId) -> bool {
         self.cut.contains(&(from, to)) || self.held.contains(&(from, to))
     }
 
     /// Holds or releases the link between two hosts, according to the cut and held links.
     fn set_link(&self, one: HostId, other: HostId) {
         let (a, b) = (self.hosts[&one].address, self.hosts[&other].address);
-        if self.is_dammed(one, other) || self.is_dammed(other, one) {
+        if self.is_blocked(one, other) || self.is_blocked(other, one) {
             self.sim.hold(a, b);
         } else {
             self.sim.release(a, b);
@@ -413,25 +413,25 @@ impl Machine {
 
     /// Delivers messages in the open direction of links that are held in one direction only, because turmoil always
     /// holds both.
-    fn let_pass(&self) {
+    fn deliver_open_directions(&self) {
         let dammed = || self.cut.iter().chain(&self.held);
-        if dammed().all(|(from, to)| self.is_dammed(*to, *from)) {
+        if dammed().all(|(from, to)| self.is_blocked(*to, *from)) {
             return;
         }
         self.sim.links(|links| {
             for sent in links.flatten() {
                 let (from, to) = sent.pair();
                 let (from, to) = (self.by_address[&from.ip()], self.by_address[&to.ip()]);
-                if self.is_dammed(to, from) && !self.is_dammed(from, to) {
+                if self.is_blocked(to, from) && !self.is_blocked(from, to) {
                     sent.deliver();
                 }
             }
         });
     }
 
-    fn set_spans(&self, one: HostId, other: HostId) {
+    fn set_latency_range(&self, one: HostId, other: HostId) {
         let config = |link| self.links.get(&link).copied().unwrap_or_else(|| self.world.default_link());
-        let (shortest, longest) = spans([config((one, other)), config((other, one))]);
+        let (shortest, longest) = latency_range([config((one, other)), config((other, one))]);
         let (a, b) = (self.hosts[&one].address, self.hosts[&other].address);
         self.sim.set_link_latency(a, b, shortest);
         self.sim.set_link_max_message_latency(a, b, longest);
@@ -439,7 +439,7 @@ impl Machine {
 }
 
 /// Adds `link` to `links` or removes it.
-fn note(links: &mut BTreeSet<(HostId, HostId)>, link: (HostId, HostId), is: bool) {
+fn set_membership(links: &mut BTreeSet<(HostId, HostId)>, link: (HostId, HostId), is: bool) {
     if is {
         links.insert(link);
     } else {
@@ -448,7 +448,7 @@ fn note(links: &mut BTreeSet<(HostId, HostId)>, link: (HostId, HostId), is: bool
 }
 
 /// Returns the shortest and longest time that a message between two hosts takes, given both directions of their link.
-fn spans(directions: [LinkConfig; 2]) -> (Duration, Duration) {
+fn latency_range(directions: [LinkConfig; 2]) -> (Duration, Duration) {
     let [one, other] = directions;
     let whole = |duration: Duration| Duration::from_millis(duration.as_nanos().div_ceil(u128::from(STEP_NS)) as u64);
     let shortest = whole(one.delay.max(other.delay)).max(STEP);
@@ -460,11 +460,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_under_way_for_a_step_at_least_and_as_long_as_in_the_slower_direction() {
+    fn latency_is_at_least_one_step_and_follows_the_slower_direction() {
         let ms = Duration::from_millis;
         let link = |delay, jitter| LinkConfig { delay, jitter, ..LinkConfig::default() };
         let nothing = link(Duration::ZERO, Duration::ZERO);
-        assert_eq!(spans([nothing; 2]), (ms(1), ms(5)));
-        assert_eq!(spans([link(Duration::from_micros(1_200), ms(3)), nothing]), (ms(2), ms(9)));
+        assert_eq!(latency_range([nothing; 2]), (ms(1), ms(5)));
+        assert_eq!(latency_range([link(Duration::from_micros(1_200), ms(3)), nothing]), (ms(2), ms(9)));
     }
 }

@@ -34,7 +34,7 @@ const HARNESS: HostId = HostId(0);
 const HARNESS_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// Number of spawned tasks after which madsim's metrics are read. madsim keeps a few hundred bytes for each task ever
 /// spawned until then.
-const FORGET_TASKS_EVERY: u64 = 4096;
+const TASKS_PER_METRICS_FLUSH: u64 = 4096;
 
 /// Id of a host in a world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -252,7 +252,7 @@ impl World {
         self.network(|network| network.reset_between(one.0, other.0));
     }
 
-    /// Puts a fuse into each open connection that was accepted on `host` at `port`. The connection is reset, as by a
+    /// Sets a fuse on each open connection that was accepted on `host` at `port`. The connection is reset, as by a
     /// broken middlebox, once its acceptor has sent `bytes` more. These bytes arrive unless their link loses or holds
     /// them; later ones do not. If a connection already has a fuse, the one with fewer bytes left stays.
     pub fn fuse(&self, host: HostId, port: u16, bytes: u64) {
@@ -272,16 +272,16 @@ impl World {
 
     /// Withholds the data that the acceptor sends on one connection, as a stuck proxy would. Candidates are the open
     /// connections accepted on `host` at `port` on which the acceptor last wrote at least a second after the other end
-    /// did: it sends news, not an answer. `nth`, modulo their number, selects one of them, counted from the most recent
-    /// news. Connections on which data is already withheld are not candidates. Data that left the acceptor earlier
-    /// still arrives.
+    /// did, which indicates a push and not a response. `nth`, modulo their number, selects one of them, counted from
+    /// the most recent push. Connections on which data is already withheld are not candidates. Data that left the
+    /// acceptor earlier still arrives.
     ///
     /// Returns `None` if there is no candidate.
     pub fn withhold(&self, host: HostId, port: u16, nth: u32) -> Option<Withheld> {
         self.network(|network| network.withhold(host.0, port, nth))
     }
 
-    /// Sends all withheld data of the connection on at once, a reset last, and stops withholding. Does nothing if the
+    /// Delivers all withheld data of the connection at once, a reset last, and stops withholding. Does nothing if the
     /// connection is gone. The withheld data is lost if the acceptor's end was reset or lost its power in the meantime.
     pub fn deliver(&self, withheld: Withheld) {
         self.network(|network| network.deliver(withheld));
@@ -298,7 +298,7 @@ impl World {
         disk.inspect_files(|files| files.content(path).ok().map(<[u8]>::to_vec))
     }
 
-    /// Returns the names in a directory of `host`, in the same way. They are empty if there is no such directory.
+    /// Returns the names in a directory of `host`, or none if it does not exist. Takes no time and ignores faults.
     pub fn file_names(&self, host: HostId, path: &str) -> Vec<String> {
         let disk = self.host(host).disk.clone();
         let entries = disk.inspect_files(|files| files.entries(path)).unwrap_or_default();
@@ -341,7 +341,7 @@ impl World {
         self.network(|network| network.redirects(host.0))
     }
 
-    /// Returns the addresses and the filter of a host's kernel, whatever the processes that made them believe.
+    /// Returns the actual addresses and filter of a host's kernel, regardless of what its processes have cached.
     pub fn kernel_settings(&self, host: HostId) -> super::KernelSettings {
         self.network(|network| network.settings(host.0))
     }
@@ -377,11 +377,11 @@ impl World {
         crate::context::with(|node| node.host)
     }
 
-    /// Calls `look` in the context of the process on `host`, with its clocks, and returns the result. Returns `None` if
-    /// no process runs there. Use it to inspect the state of a process.
-    pub fn look_as<R>(&self, host: HostId, look: impl FnOnce() -> R) -> Option<R> {
+    /// Calls `inspect` in the context of the process on `host`, with its clocks, and returns the result. Returns `None`
+    /// if no process runs there. Use it to read the state of a process.
+    pub fn look_as<R>(&self, host: HostId, inspect: impl FnOnce() -> R) -> Option<R> {
         let node = self.host(host).running.clone()?;
-        Some(crate::context::under(node, look))
+        Some(crate::context::under(node, inspect))
     }
 
     // Internal functions for the rest of the crate.
@@ -473,7 +473,7 @@ impl World {
     pub(super) fn meter(&self, name: &'static str) -> Option<u32> {
         let mut spawned = lock(&self.0.spawned);
         *spawned += 1;
-        if spawned.is_multiple_of(FORGET_TASKS_EVERY) {
+        if spawned.is_multiple_of(TASKS_PER_METRICS_FLUSH) {
             self.0.madsim.metrics().num_tasks();
         }
         self.0.profile.as_ref().map(|profile| lock(profile).entry(name))

@@ -1,4 +1,4 @@
-//! Configuration, faults and lies of a simulated disk. A test uses the lies to check its own checks.
+//! Configuration, faults and lies (deliberate model errors) of a simulated disk. Tests use lies to validate checks.
 
 use crate::lies::lies;
 use std::time::Duration;

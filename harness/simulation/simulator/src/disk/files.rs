@@ -7,18 +7,18 @@ use crate::fs::Files;
 use std::io;
 
 impl SimDisk {
-    /// Calls `look` once the disk serves a read, and returns its result.
-    pub(crate) async fn read_files<T>(&self, look: impl FnOnce(&Files) -> io::Result<T>) -> io::Result<T> {
+    /// Calls `inspect` once the disk serves a read, and returns its result.
+    pub(crate) async fn read_files<T>(&self, inspect: impl FnOnce(&Files) -> io::Result<T>) -> io::Result<T> {
         self.serves_files().await;
         let mut state = self.state();
         let permille = state.faults.read_error_permille;
         state.fail(permille)?;
-        look(&state.files)
+        inspect(&state.files)
     }
 
-    /// Calls `look` at once, whatever the faults of the disk.
-    pub(crate) fn inspect_files<T>(&self, look: impl FnOnce(&Files) -> T) -> T {
-        look(&self.state().files)
+    /// Calls `inspect` immediately, ignoring disk faults.
+    pub(crate) fn inspect_files<T>(&self, inspect: impl FnOnce(&Files) -> T) -> T {
+        inspect(&self.state().files)
     }
 
     /// Calls `change` once the disk serves a write and has room for `bytes`.

@@ -1,5 +1,4 @@
-//! A simulated file: its content in the page cache and on the platter, and the changes on their way between them. Has
-//! no side effects.
+//! A simulated file: its content in the page cache and on the platter, and the pending changes. Has no side effects.
 //!
 //! ```text
 //! write, set_len ─> cached, and pending ──synced(point)───────> durable
@@ -22,7 +21,7 @@ pub(super) const SECTOR: u64 = 512;
 /// Unit of storage in memory: small enough that a short record costs little, large enough that a file has few pages.
 /// Together with the header of an [`Arc`] it has a size that allocators handle well.
 const PAGE: u64 = 4096 - 16;
-/// Size from which a write is taken for a snapshot: hardly ever read, never changed, and several times smaller when
+/// Minimum size of a write that is treated as a snapshot: rarely read, never changed, and several times smaller when
 /// compressed.
 const LARGE_WRITE: usize = 64 << 10;
 /// Number of bytes that are compressed and unpacked together.
@@ -89,7 +88,7 @@ impl Data {
         if data.len() < LARGE_WRITE {
             return Data::Plain(data);
         }
-        let packs = pieces(PACK, offset, data.len());
+        let packs = chunks(PACK, offset, data.len());
         let packs = packs.map(|(_, within, at)| Arc::new(Pack::of(&data[at..at + within.len()])));
         Data::Packed { packs: packs.collect(), len: data.len() }
     }
@@ -128,18 +127,18 @@ impl FileImage {
         let before = self.cached.len;
         let data = Data::of(offset, data);
         self.cached.write_data(offset, &data);
-        self.note(Change::Write { offset, data }, before);
+        self.record_change(Change::Write { offset, data }, before);
     }
 
     pub(super) fn set_len(&mut self, len: u64) {
         let before = self.cached.len;
         self.cached.set_len(len);
         if len != before {
-            self.note(Change::SetLen, before);
+            self.record_change(Change::SetLen, before);
         }
     }
 
-    fn note(&mut self, change: Change, size_before: u64) {
+    fn record_change(&mut self, change: Change, size_before: u64) {
         let size = self.cached.len;
         self.pending.push_back(Pending { number: self.next, change, new_size: (size != size_before).then_some(size) });
         self.next += 1;
@@ -221,7 +220,7 @@ impl Survival {
     fn draw(pending: &VecDeque<Pending>, random: &mut Random, lies: &Lies) -> Survival {
         let keeps_order = lies.writes_keep_their_order.then(|| random.below(pending.len() as u64 + 1) as usize);
         let mut survival = Survival { sectors: BTreeMap::new(), size: None, tear_sectors: lies.sectors_tear };
-        // Goes from the last change to the first: the first survivor found determines the content.
+        // Iterates from the last change to the first: the first survivor found determines the content.
         for (i, p) in pending.iter().enumerate().rev() {
             let whole = match keeps_order {
                 Some(end) => Some(i < end),
@@ -324,7 +323,7 @@ impl Pages {
         let end = self.len.min(offset.saturating_add(len as u64));
         let mut data = vec![0; end.saturating_sub(offset) as usize];
         let mut last: Option<(&Arc<Pack>, Vec<u8>)> = None;
-        for (page, within, at) in pieces(PAGE, offset, data.len()) {
+        for (page, within, at) in chunks(PAGE, offset, data.len()) {
             let target = &mut data[at..at + within.len()];
             match self.pages.get(page) {
                 None | Some(Page::Zeros) => {}
@@ -345,10 +344,10 @@ impl Pages {
     fn write_data(&mut self, offset: u64, data: &Data) {
         let Data::Packed { packs, len } = data else { return self.write(offset, &data.unpacked()) };
         self.grow(offset + *len as u64);
-        for ((_, _, at), pack) in pieces(PACK, offset, *len).zip(packs) {
+        for ((_, _, at), pack) in chunks(PACK, offset, *len).zip(packs) {
             let offset = offset + at as u64;
             let mut unpacked = None;
-            for (page, within, at) in pieces(PAGE, offset, pack.len) {
+            for (page, within, at) in chunks(PAGE, offset, pack.len) {
                 if within.len() == PAGE as usize {
                     self.pages[page] = Page::Packed(Arc::clone(pack), at);
                 } else {
@@ -361,7 +360,7 @@ impl Pages {
 
     fn write(&mut self, offset: u64, data: &[u8]) {
         self.grow(offset + data.len() as u64);
-        for (page, within, at) in pieces(PAGE, offset, data.len()) {
+        for (page, within, at) in chunks(PAGE, offset, data.len()) {
             let source = &data[at..at + within.len()];
             // Writing zeros over zeros changes nothing, so that an allocated file stays cheap.
             if !matches!(&self.pages[page], Page::Zeros) || source.iter().any(|&b| b != 0) {
@@ -376,10 +375,10 @@ impl Pages {
         }
     }
 
-    /// Compresses completed stretches of [`PACK`] bytes after a write of `len` bytes at `offset`, if they are identical
-    /// in `other`, and stores them once for both. Other stretches will change soon.
+    /// Compresses completed ranges of [`PACK`] bytes after a write of `len` bytes at `offset`, if they are identical in
+    /// `other`, and stores them once for both. Other ranges will change soon.
     fn pack_completed(&mut self, offset: u64, len: usize, other: &mut Pages) {
-        for (stretch, within, _) in pieces(PACK, offset, len) {
+        for (stretch, within, _) in chunks(PACK, offset, len) {
             if within.end < PACK as usize {
                 continue;
             }
@@ -419,7 +418,7 @@ impl Pages {
 }
 
 /// Splits `offset..offset + len` at multiples of `size`. Yields (page, range within it, position within the whole).
-fn pieces(size: u64, offset: u64, len: usize) -> impl Iterator<Item = (usize, Range<usize>, usize)> {
+fn chunks(size: u64, offset: u64, len: usize) -> impl Iterator<Item = (usize, Range<usize>, usize)> {
     let mut at = 0;
     std::iter::from_fn(move || {
         (at < len).then(|| {
@@ -488,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn power_loss_leaves_what_was_synced_and_perhaps_more() {
+    fn power_loss_keeps_at_least_the_synced_data() {
         assert_eq!(after_power_loss(&["abc@0", "s"]), ["abc"]);
         assert_eq!(after_power_loss(&["abc@0", "s", "X@1"]), ["aXc", "abc"]);
         assert_eq!(after_power_loss(&["abc@0", "s", "=1"]), ["a", "abc"]);
@@ -496,18 +495,18 @@ mod tests {
     }
 
     #[test]
-    fn a_sector_is_found_as_it_was_after_some_write() {
+    fn a_sector_holds_the_result_of_some_write() {
         assert_eq!(after_power_loss(&["ab@0", "s", "XX@0", "Y@1"]), ["XX", "XY", "ab"]);
     }
 
     #[test]
-    fn size_and_content_survive_apart() {
+    fn size_and_content_survive_independently() {
         assert_eq!(after_power_loss(&["a@0", "s", "b@1"]), ["a", "a.", "ab"]);
         assert_eq!(after_power_loss(&["abc@0", "s", "=1", "=3"]), ["a", "a..", "abc"]);
     }
 
     #[test]
-    fn what_cache_and_platter_have_in_common_is_in_memory_once_and_compressed() {
+    fn identical_pages_are_shared_and_compressed() {
         let shared = |steps: &[&str]| {
             let image = image(steps);
             let both = image.cached.pages.iter().zip(&image.durable.pages);
@@ -529,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn large_and_small_writes_read_as_from_a_plain_list_of_bytes() {
+    fn large_and_small_writes_match_a_byte_vector() {
         let mut random = Random::from_seed(1);
         let (mut image, mut plain) = (FileImage::default(), Vec::<u8>::new());
         for _ in 0..300 {
@@ -561,7 +560,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_memory_once_changes_in_one_place_alone() {
+    fn shared_pages_are_copied_on_write() {
         let (page, large) = ("x".repeat(PAGE as usize), "y".repeat(LARGE_WRITE));
         for begin in [page, large] {
             let written = format!("{begin}@0");
@@ -582,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_the_beginning_of_a_sync_is_not_covered_by_it() {
+    fn a_sync_does_not_cover_later_writes() {
         let mut image = image(&["a@0"]);
         let point = image.sync_point();
         apply(&mut image, "b@0");

@@ -41,9 +41,9 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// Time that a slow disk multiplies for operations that a healthy one serves from its page cache without delay.
+/// Base latency that a slow disk multiplies, for operations that a healthy disk serves from its cache at once.
 const CACHED_NS: u64 = 10_000;
-/// Linux' error numbers, so that errors look like those of a real disk.
+/// Linux error numbers, so that errors look like those of a real disk.
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
@@ -103,7 +103,7 @@ impl SimDisk {
         }))
     }
 
-    /// Ends the process that uses this disk. Its writes stay in the page cache, and its locks are released.
+    /// Kills the process that uses this disk. Its writes stay in the page cache, and its locks are released.
     pub fn kill(&self) {
         let mut state = self.state();
         state.end_process();
@@ -112,7 +112,7 @@ impl SimDisk {
         }
     }
 
-    /// Cuts the host's power: its process ends, and writes that were not synced may be lost, torn or out of order.
+    /// Cuts the host's power: its process dies, and writes that were not synced may be lost, torn or out of order.
     pub fn power_off(&self) {
         let mut state = self.state();
         state.end_process();

@@ -1,5 +1,5 @@
-//! The names in a simulated directory: those in the cache, those on the platter, and the changes on their way between
-//! them. Has no side effects.
+//! The names in a simulated directory: those in the cache, those on the platter, and the pending changes. Has no side
+//! effects.
 //!
 //! Changes reach the platter in order, as in a journaling file system: a power loss leaves the directory as it was
 //! after the last synced change or after a later one.
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_the_beginning_of_a_sync_is_not_covered_by_it() {
+    fn a_sync_does_not_cover_later_changes() {
         let mut names = Names::default();
         names.put("a", ());
         let point = names.sync_point();

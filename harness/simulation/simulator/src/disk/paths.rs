@@ -38,7 +38,7 @@ impl State {
         self.dirs.get(parent)?.get(name).cloned()
     }
 
-    /// Returns the directory at a normal path and those below it, parents first.
+    /// Returns the directory at a normalized path and its descendants, parents first.
     fn subtree(&self, path: &str) -> Vec<String> {
         let is_below = |dir: &&String| dir.strip_prefix(path).is_some_and(|it| it.is_empty() || it.starts_with('/'));
         self.dirs.keys().filter(is_below).cloned().collect()
@@ -125,21 +125,21 @@ impl SimDisk {
     }
 }
 
-/// None of these takes time, and no fault affects them.
+/// These methods take no simulated time, and faults do not affect them.
 impl World {
     /// Returns the content of a file of [`rt::disk`] on `host`, if there is one.
     pub fn read_file(&self, host: HostId, path: &str) -> Option<Vec<u8>> {
         self.host(host).disk.read_path(path, 0, usize::MAX)
     }
 
-    /// Creates or replaces such a file, with its directories.
+    /// Creates or replaces a file of [`rt::disk`], and creates its parent directories.
     ///
-    /// Panics if a file is in the place of one of them.
+    /// Panics if one of the parents is a file.
     pub fn write_file(&self, host: HostId, path: &str, content: Vec<u8>) {
         self.host(host).disk.state().write_path(path, content).expect("the harness writes below directories");
     }
 
-    /// Returns all such files below a directory, by their relative paths.
+    /// Returns all files of [`rt::disk`] below a directory, by their relative paths.
     pub fn read_tree(&self, host: HostId, path: &str) -> BTreeMap<String, Vec<u8>> {
         let (disk, top) = (self.host(host).disk.clone(), normal(path));
         let dirs = disk.state().subtree(&top);
@@ -152,7 +152,7 @@ impl World {
         files.into_iter().for_each(|(name, content)| self.write_file(host, &format!("{path}/{name}"), content));
     }
 
-    /// Removes such a file, or a directory with its contents, if it exists.
+    /// Removes a file of [`rt::disk`], or a directory with its contents, if it exists.
     pub fn remove_tree(&self, host: HostId, path: &str) {
         self.host(host).disk.remove_path(path);
     }

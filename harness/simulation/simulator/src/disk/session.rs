@@ -1,4 +1,4 @@
-//! Handles of a process to its disk: directories, files and locks, which stop working when the process ends.
+//! A process's handles to its disk: directories, files and locks, which stop working when the process exits.
 
 use super::image::{FileImage, SECTOR};
 use super::{Node, SimDisk, State};
@@ -23,7 +23,7 @@ pub(super) enum Cost {
     Sync,
 }
 
-/// Access of a process to its disk.
+/// A process's access to its disk.
 #[derive(Clone)]
 pub(super) struct Session {
     disk: SimDisk,
@@ -45,7 +45,7 @@ impl Session {
         self.disk.state()
     }
 
-    /// Waits as long as the operation takes. Never completes for a process that has ended.
+    /// Waits as long as the operation takes. Never completes for a process that has exited.
     pub(super) async fn take_time(&self, cost: Cost) {
         self.admitted().await;
         let ns = self.state().time_for(cost);
@@ -55,7 +55,7 @@ impl Session {
         }
     }
 
-    /// Waits while the disk is stalled. Never completes for a process that has ended.
+    /// Waits while the disk is stalled. Never completes for a process that has exited.
     async fn admitted(&self) {
         loop {
             let healed = {
@@ -65,7 +65,7 @@ impl Session {
                 if alive && (!state.faults.stalled || lies.stall_completes) {
                     return;
                 }
-                // Created under the lock, so that no later healing is missed.
+                // Created under the lock, so that no later notification is missed.
                 alive.then(|| self.disk.0.healed.notified())
             };
             match healed {

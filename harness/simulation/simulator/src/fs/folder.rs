@@ -1,4 +1,4 @@
-//! Simulated handles of directories. A handle is the number of an inode, and has a path below `/proc` as on Linux.
+//! Simulated directory handles. A handle is an inode number, and has a path below `/proc` as on Linux.
 
 use super::BLOCK_BYTES;
 use super::tree::{EOPNOTSUPP, HANDLES, Inode, Node, Tree, errno};
@@ -133,7 +133,7 @@ impl backend::Folder for Folder {
     }
 }
 
-/// Returns a path as the text that the tree keeps.
+/// Encodes a path as the string that the tree stores.
 fn escaped(path: &Path) -> String {
     let chunks = path.as_os_str().as_encoded_bytes().utf8_chunks();
     let invalid = |byte: &u8| [ESCAPE, char::from(*byte)];

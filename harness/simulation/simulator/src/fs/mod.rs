@@ -8,8 +8,9 @@
 //! - A mount hides the previous file or directory and gives its source a second path. Only mounts made with
 //!   [`simulate_mount`](rt::fs::simulate_mount) exist.
 //!
-//! Limits: read-only mounts can be written to, and there are no pipes or devices. The files of [`disk`](rt::disk) are in
-//! another tree, in which only `read_at`, `read_dir`, `metadata` and `remove_dir_all` look for a path that this one lacks.
+//! Limits: read-only mounts can be written to, and there are no pipes or devices. The files of [`disk`](rt::disk) are
+//! in a separate tree. Only `read_at`, `read_dir`, `metadata` and `remove_dir_all` fall back to it if a path is missing
+//! here.
 
 mod folder;
 mod tree;
@@ -33,8 +34,8 @@ use tree::{
 /// Interval at which ext4 commits its journal.
 const COMMIT_NS: Ns = 5_000_000_000;
 /// Capacity that a disk without limits reports, because programs may calculate with it.
-const BYTES_MAX: u64 = 1 << 40;
-const INODES_MAX: u64 = 1 << 24;
+const MAX_BYTES: u64 = 1 << 40;
+const MAX_INODES: u64 = 1 << 24;
 /// Space that a file's last block and its inode take.
 const BLOCK_BYTES: u64 = 4096;
 /// Files of a simulated host.
@@ -230,7 +231,7 @@ impl FileSystem for SimDisk {
             tree.refuse_mounts(&source, false)?;
             tree.refuse_mounts(&target, false)?;
             let is_dir = tree.inode(moved).kind() == Kind::Dir;
-            if is_dir && tree.below(moved).contains(&target.folder) {
+            if is_dir && tree.below(moved).contains(&target.directory) {
                 return errno(EINVAL);
             }
             if let Some(replaced) = target.found {
@@ -317,11 +318,11 @@ impl FileSystem for SimDisk {
             })
             .await?;
         let (total, free) = self.room();
-        let free = free.min(BYTES_MAX);
-        let free_inodes = INODES_MAX.saturating_sub(inodes);
+        let free = free.min(MAX_BYTES);
+        let free_inodes = MAX_INODES.saturating_sub(inodes);
         Ok(Space {
-            bytes: Room { total: total.min(BYTES_MAX), free, available: free },
-            inodes: Room { total: INODES_MAX, free: free_inodes, available: free_inodes },
+            bytes: Room { total: total.min(MAX_BYTES), free, available: free },
+            inodes: Room { total: MAX_INODES, free: free_inodes, available: free_inodes },
         })
     }
 

@@ -1,4 +1,4 @@
-//! A tree of files in memory, with Linux' rules for resolving paths and creating names.
+//! A tree of files in memory, with the Linux rules for resolving paths and creating names.
 
 use crate::net::unix::Backlog;
 use imbl::OrdMap;
@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::{Arc, Weak};
 
-/// Limit of symbolic links that resolving a path may follow, as on Linux.
-const LINKS_MAX: usize = 40;
+/// Maximum number of symbolic links that resolving a path may follow, as on Linux.
+const MAX_LINKS: usize = 40;
 /// Longest name in a directory, as on Linux.
-const NAME_BYTES_MAX: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 pub(super) const ROOT: u64 = 1;
 const DIR_MODE: u32 = 0o755;
-/// Beginning of the paths of handles. The number of an inode follows.
+/// Path prefix of handles. An inode number follows.
 pub(super) const HANDLES: &str = "/proc/self/fd/";
 
-// Linux' error numbers, so that errors have the same kinds as real ones.
+// Linux error numbers, so that errors have the same kinds as real ones.
 pub(super) const ENOENT: i32 = 2;
 pub(super) const ENXIO: i32 = 6;
 pub(super) const EBUSY: i32 = 16;
@@ -33,7 +33,7 @@ pub(super) const EADDRINUSE: i32 = 98;
 pub(super) const EOPNOTSUPP: i32 = 95;
 pub(super) const ECONNREFUSED: i32 = 111;
 
-/// A tree of files. Cheap to clone, because the state for power losses is a second one.
+/// A tree of files. Cheap to clone, because a second copy holds the state that survives a power loss.
 #[derive(Clone)]
 pub(super) struct Tree {
     pub(super) inodes: OrdMap<u64, Inode>,
@@ -70,7 +70,7 @@ pub(super) enum Node {
 
 /// Result of resolving a path.
 pub(super) struct Place {
-    pub(super) folder: u64,
+    pub(super) directory: u64,
     /// Empty if the path ends with the root or with `..`.
     pub(super) name: String,
     pub(super) found: Option<u64>,
@@ -88,7 +88,7 @@ impl Place {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Links {
     All,
-    /// Those that stay below the start.
+    /// Only links that stay below the starting directory.
     Beneath,
     None,
 }
@@ -155,8 +155,8 @@ impl Tree {
         let mut trail = vec![start];
         let mut links = 0;
         while let Some(name) = left.pop_front() {
-            let folder = trail.last().copied().unwrap_or(ROOT);
-            if name.len() > NAME_BYTES_MAX {
+            let directory = trail.last().copied().unwrap_or(ROOT);
+            if name.len() > MAX_NAME_BYTES {
                 return errno(ENAMETOOLONG);
             }
             if name == ".." {
@@ -167,14 +167,14 @@ impl Tree {
                 continue;
             }
             let last = left.is_empty();
-            let Some(hidden) = self.child(folder, &name) else {
-                return if last { Ok(Place { folder, name, found: None, hidden: None }) } else { errno(ENOENT) };
+            let Some(hidden) = self.child(directory, &name) else {
+                return if last { Ok(Place { directory, name, found: None, hidden: None }) } else { errno(ENOENT) };
             };
             let found = self.mounts.get(&hidden).and_then(|mounts| mounts.last()).map_or(hidden, |mount| mount.shown);
             match &self.inode(found).node {
                 Node::Symlink(target) if allowed != Links::None && (!last || follow) => {
                     links += 1;
-                    if links > LINKS_MAX {
+                    if links > MAX_LINKS {
                         return errno(ELOOP);
                     }
                     if target.starts_with('/') {
@@ -187,13 +187,13 @@ impl Tree {
                         left.push_front(part.to_owned());
                     }
                 }
-                _ if last => return Ok(Place { folder, name, found: Some(found), hidden: Some(hidden) }),
+                _ if last => return Ok(Place { directory, name, found: Some(found), hidden: Some(hidden) }),
                 Node::Dir(_) => trail.push(found),
                 Node::File(_) | Node::Symlink(_) | Node::Socket(..) => return errno(ENOTDIR),
             }
         }
-        let folder = trail.last().copied().unwrap_or(ROOT);
-        Ok(Place { folder, name: String::new(), found: Some(folder), hidden: Some(folder) })
+        let directory = trail.last().copied().unwrap_or(ROOT);
+        Ok(Place { directory, name: String::new(), found: Some(directory), hidden: Some(directory) })
     }
 
     pub(super) fn existing(&self, path: &str, follow: bool) -> io::Result<u64> {
@@ -208,18 +208,18 @@ impl Tree {
         self.inodes.get_mut(&number).expect("a name leads to a file")
     }
 
-    pub(super) fn names(&self, folder: u64) -> io::Result<&OrdMap<String, u64>> {
-        match &self.inode(folder).node {
+    pub(super) fn names(&self, directory: u64) -> io::Result<&OrdMap<String, u64>> {
+        match &self.inode(directory).node {
             Node::Dir(names) => Ok(names),
             Node::File(_) | Node::Symlink(_) | Node::Socket(..) => errno(ENOTDIR),
         }
     }
 
-    pub(super) fn child(&self, folder: u64, name: &str) -> Option<u64> {
-        self.names(folder).ok()?.get(name).copied()
+    pub(super) fn child(&self, directory: u64, name: &str) -> Option<u64> {
+        self.names(directory).ok()?.get(name).copied()
     }
 
-    /// Returns `top` and everything in it, without what is mounted there.
+    /// Returns `top` and its descendants, without following mounts.
     pub(super) fn below(&self, top: u64) -> Vec<u64> {
         let (mut all, mut left) = (Vec::new(), vec![top]);
         while let Some(number) = left.pop() {
@@ -242,17 +242,17 @@ impl Tree {
     }
 
     pub(super) fn link(&mut self, place: Place, number: u64) {
-        let folder = self.inode_mut(place.folder);
-        folder.mtime = Timestamp::now();
-        if let Node::Dir(names) = &mut folder.node {
+        let directory = self.inode_mut(place.directory);
+        directory.mtime = Timestamp::now();
+        if let Node::Dir(names) = &mut directory.node {
             names.insert(place.name, number);
         }
     }
 
     pub(super) fn unlink(&mut self, place: &Place) {
-        let folder = self.inode_mut(place.folder);
-        folder.mtime = Timestamp::now();
-        if let Node::Dir(names) = &mut folder.node {
+        let directory = self.inode_mut(place.directory);
+        directory.mtime = Timestamp::now();
+        if let Node::Dir(names) = &mut directory.node {
             names.remove(&place.name);
         }
     }
@@ -266,15 +266,15 @@ impl Tree {
     }
 
     /// Removes the contents of a directory.
-    pub(super) fn empty(&mut self, folder: u64) {
-        if let Node::Dir(names) = &mut self.inode_mut(folder).node {
+    pub(super) fn empty(&mut self, directory: u64) {
+        if let Node::Dir(names) = &mut self.inode_mut(directory).node {
             for number in std::mem::take(names).values() {
                 self.release(*number);
             }
         }
     }
 
-    /// Frees a file that has lost its name, with its contents. Files that a mount shows are kept for it.
+    /// Frees an unlinked file, with its contents. Files that are still mounted are kept.
     fn release(&mut self, number: u64) {
         let mut left = vec![number];
         while let Some(number) = left.pop() {
@@ -289,7 +289,7 @@ impl Tree {
         }
     }
 
-    /// Returns whether a mount shows the file. If so, the file is removed with its last mount.
+    /// Returns whether the file is mounted. If so, it is removed with its last mount.
     fn keep_for_mounts(&mut self, number: u64) -> bool {
         let mut is_shown = false;
         for mount in self.mounts.values_mut().flatten().filter(|mount| mount.shown == number) {

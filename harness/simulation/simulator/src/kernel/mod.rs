@@ -1,7 +1,7 @@
 //! A kernel in memory, one for each simulated host.
 //!
-//! It outlives the agent, which gets access through [`Kernel::agent`] at each start. A reboot, which it notices by
-//! [`rt::boot_id`], empties it. The harness inspects what the agent did, and plays the part of the containers.
+//! It outlives the agent, which gets access through [`Kernel::agent`] at each start. A reboot, detected through
+//! [`rt::boot_id`], resets it. The harness inspects what the agent did, and stands in for the containers.
 //!
 //! Mounts are visible in [`rt::fs`] of a simulated host. Limits: read-only mounts can be written to, and a file system
 //! in memory has the capacity of the disk.
@@ -39,7 +39,7 @@ pub struct Config {
     pub addresses: Addresses,
     /// Interfaces and routes that the machine has after each boot.
     pub links: Links,
-    /// Installed programs, each with the result of running it to its end.
+    /// Installed programs, each with its output.
     pub programs: BTreeMap<String, Output>,
 }
 
@@ -62,7 +62,7 @@ struct State {
     forwarded: BTreeSet<Range>,
     tables: BTreeMap<String, String>,
     links: Links,
-    /// Addresses that the loopback interface has in addition.
+    /// Additional addresses of the loopback interface.
     answered: BTreeSet<IpAddr>,
     /// Last number given to a mount or process. None is reused before the next boot.
     last: u32,
@@ -114,7 +114,7 @@ impl Kernel {
         self.lock_state().mounts.iter().map(|mount| mount.target.to_string_lossy().into_owned()).collect()
     }
 
-    /// Sets whether somebody uses what is mounted at `target`.
+    /// Sets whether the mount at `target` is in use.
     pub fn set_busy(&self, target: &str, busy: bool) {
         let mut state = self.lock_state();
         if busy {
@@ -136,7 +136,7 @@ impl Kernel {
         }
     }
 
-    /// Starts a process in a group, as somebody other than the agent would. Returns `None` if there is no such group.
+    /// Starts a process in a group that is not a child of the agent. Returns `None` if there is no such group.
     pub fn spawn(&self, group: &str) -> Option<Process> {
         let mut state = self.lock_state();
         state.groups.get(group)?;
@@ -145,7 +145,7 @@ impl Kernel {
         Some(process)
     }
 
-    /// Ends a process as if by itself. Does nothing if it has ended already.
+    /// Makes a process exit. Does nothing if it has already exited.
     pub fn end(&self, process: Process, exit: Exit) {
         self.lock_state().end(process, exit);
     }
@@ -165,7 +165,7 @@ impl Kernel {
         self.lock_state().tables.get(name).cloned()
     }
 
-    /// Returns the interfaces and routes, with what belongs to all VXLAN devices.
+    /// Returns the interfaces and routes, including the entries of all VXLAN devices.
     pub fn links(&self) -> Links {
         self.lock_state().links.clone()
     }

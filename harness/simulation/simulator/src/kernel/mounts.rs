@@ -44,7 +44,8 @@ impl Mounts for Agent {
     fn unmount<'a>(&'a self, target: &'a Path, lazily: bool) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
             for mount in self.to_unmount(&target.to_string_lossy(), lazily)? {
-                // The list follows the files in the same step, so that neither an error nor a kill makes them disagree.
+                // The list and the files are updated in one step, so that neither an error nor a kill makes them
+                // disagree.
                 fs::simulate_unmount(&mount.target.to_string_lossy()).await?;
                 self.state().mounts.retain(|other| other.id != mount.id);
             }

@@ -80,7 +80,7 @@ impl Network for Agent {
         })
     }
 
-    /// Counts a rule in every chain of a table that has any text.
+    /// Reports one rule for every chain of a non-empty table.
     fn count_rules<'a>(&'a self, name: &'a str, _chain: &'a str) -> BoxFuture<'a, io::Result<Option<u32>>> {
         Box::pin(async move { Ok(self.state().tables.get(name).map(|rules| u32::from(!rules.is_empty()))) })
     }

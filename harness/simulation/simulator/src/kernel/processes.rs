@@ -1,4 +1,4 @@
-//! Simulated processes, which do nothing until somebody ends them.
+//! Simulated processes, which do nothing until they are terminated.
 
 use super::{Agent, errno};
 use linux::processes::{Exit, Output, Process, Processes, Program, Signal};

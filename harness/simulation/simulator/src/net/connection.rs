@@ -22,7 +22,7 @@ pub(super) const RETRY_NS: Ns = 200_000_000;
 /// First retransmission timeout of the handshake: Linux's TCP_TIMEOUT_INIT.
 pub(super) const CONNECT_RETRY_NS: Ns = 1_000_000_000;
 /// Longest retransmission timeout: Linux's TCP_RTO_MAX.
-pub(super) const RETRY_MAX_NS: Ns = 120_000_000_000;
+pub(super) const MAX_RETRY_NS: Ns = 120_000_000_000;
 
 /// Both ends and both pipes. End `n` writes to pipe `n`.
 pub(super) struct Connection {
@@ -58,7 +58,7 @@ impl Connection {
         }
     }
 
-    /// Returns whether `side` is the client and still waits for an answer to its SYN.
+    /// Returns whether `side` is the client and still waits for a response to its SYN.
     pub(super) fn connecting(&self, side: Side) -> bool {
         side == CLIENT && !self.established
     }
@@ -79,11 +79,11 @@ pub(super) struct End {
     pub(super) address: SocketAddr,
     /// True while a program or the queue of a listener holds it.
     pub(super) open: bool,
-    /// True while the kernel knows it.
+    /// True while the kernel has state for it.
     pub(super) alive: bool,
     /// True if it was closed and the other kernel knows it: late packets get no reset.
     pub(super) orderly: bool,
-    /// True if its process or host died: its program must not notice anything any more.
+    /// True if its process or host died: its program must not observe any further events.
     pub(super) off: bool,
     /// Error to report to the program at its next call.
     pub(super) error: Option<ErrorKind>,
@@ -101,7 +101,7 @@ impl End {
         wake(&mut self.writer);
     }
 
-    /// Makes the kernel forget this end and reports `error` to the program.
+    /// Removes this end from the kernel and reports `error` to the program.
     pub(super) fn die(&mut self, error: Option<ErrorKind>) {
         self.alive = false;
         self.error = error;
@@ -109,7 +109,7 @@ impl End {
     }
 }
 
-/// Wakes the waiting task, if any, and forgets it.
+/// Takes and wakes the waiting task's waker, if any.
 pub(super) fn wake(waker: &mut Option<Waker>) {
     if let Some(waker) = waker.take() {
         waker.wake();
@@ -135,7 +135,7 @@ pub(super) struct Pipe {
     /// True if the writer has ended the stream.
     pub(super) finished: bool,
     /// Segments on the link: (offset after the segment, arrival), both rising.
-    pub(super) under_way: VecDeque<(u64, Ns)>,
+    pub(super) in_flight: VecDeque<(u64, Ns)>,
     /// Acknowledgements on the link back: (arrival, `read` when sent), both rising. The writer evaluates them when it
     /// next writes.
     pub(super) acks: VecDeque<(Ns, u64)>,
@@ -147,7 +147,7 @@ pub(super) struct Pipe {
     pub(super) retrying: bool,
     /// True if lost data has to be sent again before anything that follows it.
     pub(super) gap: bool,
-    /// Number of the current retransmission timer: earlier ones are void.
+    /// Number of the current retransmission timer: earlier ones are cancelled.
     pub(super) timer: u32,
     /// Duration of the next retransmission timer.
     pub(super) retry_ns: Ns,
@@ -166,7 +166,7 @@ impl Pipe {
             written: 1,
             wrote_ns: 0,
             finished: false,
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             acks: VecDeque::new(),
             credit: 1,
             acked: visible,
@@ -221,15 +221,15 @@ impl Pipe {
     }
 
     /// Discards everything on the link, so that it is sent again from the last byte that arrived.
-    pub(super) fn lose_under_way(&mut self) {
-        self.under_way.clear();
+    pub(super) fn lose_in_flight(&mut self) {
+        self.in_flight.clear();
         self.sent = self.visible;
     }
 
     /// Frees the memory of the pipe.
     pub(super) fn empty(&mut self) {
         self.bytes = VecDeque::new();
-        self.under_way = VecDeque::new();
+        self.in_flight = VecDeque::new();
         self.acks = VecDeque::new();
     }
 
@@ -239,7 +239,7 @@ impl Pipe {
         self.timer += 1;
     }
 
-    /// Voids the retransmission timer.
+    /// Cancels the retransmission timer.
     pub(super) fn stop_retrying(&mut self) {
         self.retrying = false;
         self.gap = false;

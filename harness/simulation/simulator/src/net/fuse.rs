@@ -15,7 +15,7 @@ use super::Network;
 use super::event::{CLIENT, SERVER};
 
 impl Network {
-    /// Puts a fuse into each open connection that was accepted on `host` at `port`: the connection is reset once the
+    /// Sets a fuse on each open connection that was accepted on `host` at `port`: the connection is reset once the
     /// acceptor has sent `bytes` more. If a connection already has a fuse, the one with fewer bytes left stays.
     pub(crate) fn fuse(&mut self, host: u32, port: u16, bytes: u64) {
         for connection in &mut self.connections {

@@ -17,8 +17,8 @@ use super::event::{CLIENT, Kind, SERVER};
 use super::link::Passage;
 use super::{Backlog, FIRST_PORT, LAST_PORT, Network};
 
-/// Limit of connections that wait to be accepted: the value that tokio requests from Linux. Clients beyond it have to
-/// retry.
+/// Maximum number of connections that wait to be accepted: the value that tokio requests from Linux. Further clients
+/// have to retry.
 const BACKLOG: usize = 1024;
 
 impl Network {
@@ -54,7 +54,7 @@ impl Network {
     pub(super) fn listen(&mut self, host: u32, at: SocketAddr) -> io::Result<SocketAddr> {
         let ours = self.hosts[host as usize].address;
         let ip = if at.ip().is_unspecified() || at.ip().is_loopback() { ours } else { at.ip() };
-        if !self.answers_for(host, ip) {
+        if !self.can_bind(host, ip) {
             return Err(ErrorKind::AddrNotAvailable.into());
         }
         let port = if at.port() == 0 { self.free_port(host) } else { at.port() };
@@ -116,7 +116,7 @@ impl Network {
         }
     }
 
-    /// Handles a SYN that gets no answer: the client sends it again until it gives up.
+    /// Handles a SYN that gets no response: the client retransmits it until the connect timeout.
     fn syn_lost(&mut self, c: u32, now: Ns) {
         if self.lies.dead_host_refuses {
             self.connections[c as usize].ends[CLIENT].die(Some(ErrorKind::ConnectionRefused));

@@ -1,5 +1,5 @@
-//! Network settings of a host's kernel and resolver: added addresses, redirects of connections, added names, and the filter
-//! of its pods' connections.
+//! Network settings of a host's kernel and resolver: added addresses, connection redirects, added names, and the packet
+//! filter for its pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -34,7 +34,7 @@ pub struct KernelSettings {
 
 /// Destination of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Route {
     To(SocketAddr),
     /// The connection is refused.
     Refused,
@@ -52,13 +52,13 @@ impl Kernel {
         }
     }
 
-    fn way(&mut self, to: SocketAddr, now: Ns) -> Way {
-        let Some(backends) = self.redirects.0.get(&to) else { return Way::To(to) };
+    fn route(&mut self, to: SocketAddr, now: Ns) -> Route {
+        let Some(backends) = self.redirects.0.get(&to) else { return Route::To(to) };
         if backends.to.is_empty() {
-            return Way::Refused;
+            return Route::Refused;
         }
         let Some(affinity) = backends.affinity else {
-            return Way::To(backends.to[self.random.below(backends.to.len() as u64) as usize]);
+            return Route::To(backends.to[self.random.below(backends.to.len() as u64) as usize]);
         };
         let held = self.chosen.get(&to).filter(|(chosen, until)| now < *until && backends.to.contains(chosen));
         let chosen = match held {
@@ -66,7 +66,7 @@ impl Kernel {
             None => backends.to[self.random.below(backends.to.len() as u64) as usize],
         };
         self.chosen.insert(to, (chosen, now.saturating_add(affinity.as_nanos() as Ns)));
-        Way::To(chosen)
+        Route::To(chosen)
     }
 }
 
@@ -131,16 +131,16 @@ impl Network {
     }
 
     /// Returns the destination of a connection from `host` to `to`.
-    pub(super) fn way(&mut self, host: u32, to: SocketAddr) -> Way {
+    pub(super) fn route(&mut self, host: u32, to: SocketAddr) -> Route {
         if self.lies.redirects_are_ignored {
-            return Way::To(to);
+            return Route::To(to);
         }
         let now = self.now();
-        self.hosts[host as usize].kernel.way(to, now)
+        self.hosts[host as usize].kernel.route(to, now)
     }
 
     /// Returns the addresses that `host`'s added names give for `name`, rotated at random, as name servers do.
-    pub(super) fn told_name(&mut self, host: u32, name: &str) -> Option<Vec<IpAddr>> {
+    pub(super) fn added_name(&mut self, host: u32, name: &str) -> Option<Vec<IpAddr>> {
         let kernel = &mut self.hosts[host as usize].kernel;
         let mut addresses = kernel.names.find(name)?.to_vec();
         if addresses.len() > 1 {
@@ -151,13 +151,13 @@ impl Network {
     }
 
     /// Returns whether a listener of `host` may bind this address.
-    pub(super) fn answers_for(&self, host: u32, address: IpAddr) -> bool {
+    pub(super) fn can_bind(&self, host: u32, address: IpAddr) -> bool {
         let host = &self.hosts[host as usize];
         address == host.address || host.kernel.addresses.contains(&address)
     }
 
     /// Clears the settings of a host's kernel and resolver when it boots.
-    pub(super) fn forget_told(&mut self, host: u32) {
+    pub(super) fn clear_settings(&mut self, host: u32) {
         if self.lies.what_a_kernel_was_told_outlives_a_reboot {
             return;
         }

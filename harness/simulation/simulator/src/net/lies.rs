@@ -7,9 +7,9 @@ use crate::lies::lies;
 lies! {
     /// Switches that each break one statement about the simulated network, to show that a check notices.
     pub struct Lies {
-        /// Connecting to a host that is dead or cut off is refused, instead of getting no answer.
+        /// Connecting to a host that is dead or cut off is refused, instead of getting no response.
         dead_host_refuses,
-        /// Connecting to a live host without a listener gets no answer, instead of a refusal.
+        /// Connecting to a live host without a listener gets no response, instead of a refusal.
         missing_listener_is_silent,
         /// A refusal comes at once, instead of after a round trip.
         refusal_is_instant,
@@ -29,7 +29,7 @@ lies! {
         loss_is_harmless,
         /// Retransmissions repeat at a constant interval for ever.
         retransmission_never_backs_off,
-        /// A partition resets streams, instead of leaving them without an answer.
+        /// A partition resets streams, instead of leaving them without a response.
         partition_resets,
         /// Packets lost in a partition are sent again at the moment it heals, instead of at the next retransmission.
         healing_is_noticed_at_once,
@@ -43,7 +43,7 @@ lies! {
         kill_news_is_instant,
         /// A host that loses power closes its connections first.
         power_loss_closes,
-        /// After a reboot a host ignores packets of old connections, instead of answering with a reset.
+        /// After a reboot a host ignores packets of old connections, instead of responding with a reset.
         reboot_is_silent,
         /// The kernel of a paused process neither buffers nor acknowledges arriving data.
         paused_kernel_stops,

@@ -12,14 +12,14 @@ pub(super) const PACKET_BYTES: usize = 1448;
 /// Size of the IP and TCP headers, which count towards the rate too.
 const HEADER_BYTES: u64 = 40;
 /// Shortest delay: even a link configured without delay takes some time.
-const SHORTEST_NS: Ns = 1_000;
+const MIN_DELAY_NS: Ns = 1_000;
 
 /// Behaviour of a directed link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkConfig {
     /// Shortest time that a packet takes; never less than a microsecond.
     pub delay: Duration,
-    /// Upper limit of a random time added to the delay. The bytes of a stream keep their order all the same.
+    /// Upper limit of a random time added to the delay. The bytes of a stream still keep their order.
     pub jitter: Duration,
     /// Probability that a packet of up to 1448 bytes is lost, in thousandths. Streams see it as a delay.
     pub loss_permille: u32,
@@ -77,7 +77,7 @@ pub(super) struct Link {
     jitter: Ns,
     /// Time until which the wire is busy, if its rate is limited.
     busy: Ns,
-    /// Only packets of this link draw from it.
+    /// Random stream used only for packets of this link.
     random: Random,
 }
 
@@ -95,7 +95,7 @@ impl Link {
     /// Sets the behaviour for packets that enter from now on.
     pub(super) fn configure(&mut self, config: LinkConfig) {
         self.config = config;
-        self.delay = (config.delay.as_nanos() as Ns).max(SHORTEST_NS);
+        self.delay = (config.delay.as_nanos() as Ns).max(MIN_DELAY_NS);
         self.jitter = config.jitter.as_nanos() as Ns;
     }
 
@@ -163,13 +163,13 @@ mod tests {
     };
 
     #[test]
-    fn nothing_crosses_at_once() {
+    fn every_packet_has_a_delay() {
         let mut instant = link(LinkConfig { delay: Duration::ZERO, ..PLAIN });
         assert_eq!(instant.offer(70, 9), Passage::Arrives { at: 1_070, bytes: 9 });
     }
 
     #[test]
-    fn a_limited_link_sends_one_after_the_other() {
+    fn a_rate_limited_link_queues_packets() {
         let mut slow = link(LinkConfig { bytes_per_second: 1_000_000_000, ..PLAIN });
         assert_eq!(slow.offer(0, 60), Passage::Arrives { at: 5_100, bytes: 60 });
         assert_eq!(slow.offer(0, 60), Passage::Arrives { at: 5_200, bytes: 60 });
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_strikes_packets_and_spares_what_came_before() {
+    fn packets_before_a_lost_one_arrive() {
         let mut lossy = link(LinkConfig { loss_permille: 100, ..PLAIN });
         let burst = 100 * PACKET_BYTES;
         let whole: Vec<_> = (0..200)
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_loses_and_a_hold_keeps() {
+    fn a_cut_drops_packets_and_a_hold_queues_them() {
         let mut link = link(PLAIN);
         link.held = Some(vec![]);
         assert_eq!(link.offer(0, 1), Passage::Held);

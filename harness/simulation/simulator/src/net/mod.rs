@@ -7,16 +7,16 @@
 //! ```
 //!
 //! It models these properties of TCP, each tested in tests/integration/network:
-//! - Connecting to a dead or cut-off host gets no answer until the caller's timeout. Connecting to a live host without
-//!   a listener is refused after one round trip.
+//! - Connecting to a dead or cut-off host gets no response until the caller's timeout. Connecting to a live host
+//!   without a listener is refused after one round trip.
 //! - Bytes keep their order in each direction. Delay, jitter, loss, rate and a bounded window belong to the directed
 //!   link.
 //! - Loss appears as the delay of a retransmission, with backoff.
 //! - During a partition no packet gets through: writes fill the window and then block. They continue at a
 //!   retransmission after the partition heals, or fail after the retry limit.
 //! - The kernel of a killed process closes its sockets, and its peers learn of it after the delay of the link. A host
-//!   that lost power sends nothing, its connections stay half open at its peers, and after a reboot it answers old
-//!   connections with a reset. The kernel of a paused process goes on.
+//!   that lost power sends nothing, its connections stay half open at its peers, and after a reboot it resets old
+//!   connections. The kernel of a paused process keeps running.
 //! - Resolving a name takes time, and so does every packet.
 //! - A connection with a fuse is reset once its acceptor has sent a number of bytes on it: those arrive, later ones do
 //!   not, and both ends learn of the reset. Other connections are not affected.
@@ -87,7 +87,7 @@ const LAST_PORT: u16 = 60_999;
 pub struct TcpConfig {
     /// Time without an acknowledgement after which a stream fails with `TimedOut`.
     pub retry_limit: Duration,
-    /// Time without an answer after which connecting fails with `TimedOut`.
+    /// Time without a response after which connecting fails with `TimedOut`.
     pub connect_limit: Duration,
 }
 
@@ -143,7 +143,7 @@ struct Host {
     address: IpAddr,
     powered: bool,
     paused: bool,
-    /// Number of processes that have ended on this host.
+    /// Number of processes that have exited on this host.
     epoch: u32,
     /// Listeners by address. A listener on all of the host's addresses is entered under the host's own address.
     listeners: BTreeMap<SocketAddr, Backlog>,
@@ -220,7 +220,7 @@ impl Network {
     }
 
     pub(crate) fn set_link(&mut self, from: u32, to: u32, config: LinkConfig) {
-        let config = self.believed(config);
+        let config = self.with_lies(config);
         let link = self.link(from, to);
         self.links[link as usize].configure(config);
         if self.lies.links_are_not_directed {
@@ -261,7 +261,7 @@ impl Network {
                 Kind::Ack => self.acknowledge(c, packet.side, now, true),
                 Kind::Segment => {
                     self.pipe(c, packet.side).stop_retrying();
-                    self.send_again(c, packet.side, now);
+                    self.retransmit(c, packet.side, now);
                 }
                 Kind::Retry | Kind::Writable | Kind::Datagram => {
                     unreachable!("these stay on their host or are sent above")
@@ -271,7 +271,7 @@ impl Network {
     }
 
     /// Records whether the host's process is paused. Only the lie `paused_kernel_stops` uses it: otherwise the kernel
-    /// goes on.
+    /// keeps running.
     pub(crate) fn set_paused(&mut self, host: u32, paused: bool) {
         self.hosts[host as usize].paused = paused;
     }
@@ -295,7 +295,7 @@ impl Network {
         self.agenda.end();
     }
 
-    /// Forgets everything, and returns the wakers for the caller to drop without holding a lock.
+    /// Clears all state, and returns the wakers for the caller to drop without holding a lock.
     pub(crate) fn clear(&mut self) -> Vec<Waker> {
         let mut wakers: Vec<Waker> = self.agenda.clear().into_iter().collect();
         wakers.extend(self.datagrams.clear());
@@ -376,13 +376,13 @@ impl Network {
         let name = |host: u32| self.hosts[host as usize].name.as_bytes();
         let random = Random::from_seed(seed_of(self.seed, &[b"link", name(from), name(to)]));
         let link = self.links.len() as u32;
-        self.links.push(Link::new(to, self.believed(config), random));
+        self.links.push(Link::new(to, self.with_lies(config), random));
         self.link_numbers.insert((from, to), link);
         link
     }
 
     /// Returns `config` as changed by the active lies.
-    fn believed(&self, mut config: LinkConfig) -> LinkConfig {
+    fn with_lies(&self, mut config: LinkConfig) -> LinkConfig {
         if self.lies.links_have_no_jitter {
             config.jitter = Duration::ZERO;
         }

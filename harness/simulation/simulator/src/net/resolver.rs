@@ -26,7 +26,7 @@ impl Default for ResolverConfig {
     }
 }
 
-/// Resolves `address`: `ip:port` at once, `name:port` when the resolver answers.
+/// Resolves `address`: `ip:port` at once, `name:port` after the resolver's delay.
 pub(crate) async fn lookup(node: &Arc<NodeContext>, address: &str) -> io::Result<Vec<SocketAddr>> {
     let (host, port) = split(address)?;
     if let Ok(ip) = host.parse() {
@@ -37,7 +37,7 @@ pub(crate) async fn lookup(node: &Arc<NodeContext>, address: &str) -> io::Result
     }
     let wait = node.world.network(Network::resolver_wait);
     node.world.sleep_ns(wait).await;
-    if let Some(told) = node.world.network(|network| network.told_name(node.host.0, host)) {
+    if let Some(told) = node.world.network(|network| network.added_name(node.host.0, host)) {
         return Ok(told.into_iter().map(|ip| SocketAddr::new(ip, port)).collect());
     }
     let ip = node.world.network(|network| network.resolve(host));

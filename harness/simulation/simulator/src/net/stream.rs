@@ -19,11 +19,11 @@ use rt::lock;
 
 use super::connection::other;
 use super::event::{CLIENT, Kind, SERVER, Side};
-use super::kernel::Way;
+use super::kernel::Route;
 use super::{Network, resolver};
 
-/// Time after which Linux reports that a neighbour does not exist.
-const NO_NEIGHBOUR: Duration = Duration::from_secs(3);
+/// Time after which Linux reports that a neighbour is unreachable.
+const NEIGHBOUR_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One end of a connection, closed when dropped.
 struct Socket {
@@ -162,7 +162,7 @@ impl Network {
         let now = self.now();
         let pipe = self.pipe(c, side);
         let news = pipe.acks.front().map(|ack| ack.0);
-        let unheard = pipe.under_way.is_empty() && !pipe.retrying && pipe.credit < pipe.read;
+        let unheard = pipe.in_flight.is_empty() && !pipe.retrying && pipe.credit < pipe.read;
         match news {
             Some(at) => self.at(at, Kind::Writable, c, side),
             None if unheard => self.unacknowledged(c, side, now),
@@ -210,11 +210,11 @@ impl Stream {
 
     async fn connect_to(node: &Arc<NodeContext>, to: SocketAddr) -> io::Result<Stream> {
         let network = node.world.shared_network();
-        let way = lock(&network).way(node.host.0, to);
-        let Way::To(to) = way else { return Err(ErrorKind::ConnectionRefused.into()) };
+        let route = lock(&network).route(node.host.0, to);
+        let Route::To(to) = route else { return Err(ErrorKind::ConnectionRefused.into()) };
         let host = lock(&network).host_at(node.host.0, to.ip());
         let Some(host) = host else {
-            node.world.sleep(NO_NEIGHBOUR).await;
+            node.world.sleep(NEIGHBOUR_TIMEOUT).await;
             return Err(ErrorKind::HostUnreachable.into());
         };
         let (connection, generation) = lock(&network).connect(node.host.0, host, to);

@@ -1,4 +1,4 @@
-//! The end of connections: closed by a program, reset, killed with a process, or left half open by a power loss.
+//! Connection teardown: closed by a program, reset, killed with a process, or left half open by a power loss.
 
 use std::io::ErrorKind;
 
@@ -10,7 +10,7 @@ use super::link::Passage;
 use super::{Backlog, Network};
 
 impl Network {
-    /// Ends the stream in the writing direction. The end travels like data.
+    /// Shuts down the writing direction. The end of the stream is delivered like data.
     pub(super) fn shut_down(&mut self, c: u32, side: Side, now: Ns) {
         let connection = &mut self.connections[c as usize];
         let pipe = &mut connection.pipes[side];
@@ -62,7 +62,7 @@ impl Network {
         }
         self.stats.resets += 1;
         let pipe = self.pipe(c, other(to));
-        let (link, last) = (pipe.link, pipe.under_way.back().map_or(0, |last| last.1));
+        let (link, last) = (pipe.link, pipe.in_flight.back().map_or(0, |last| last.1));
         match self.offer(link, 0, now) {
             Passage::Arrives { at, .. } => {
                 let at = if self.lies.refusal_is_instant { now } else { at };
@@ -82,7 +82,7 @@ impl Network {
         let connection = &mut self.connections[c as usize];
         let error = if connection.connecting(to) { ErrorKind::ConnectionRefused } else { ErrorKind::ConnectionReset };
         if connection.ends[to].alive {
-            connection.pipes[to].under_way.clear();
+            connection.pipes[to].in_flight.clear();
             connection.ends[to].die(Some(error));
         }
         self.forget_if_dead(c);
@@ -141,7 +141,7 @@ impl Network {
     /// Turns the host's power on again. It has its old address and no other state.
     pub(crate) fn power_on(&mut self, host: u32) {
         self.hosts[host as usize].powered = true;
-        self.forget_told(host);
+        self.clear_settings(host);
     }
 
     /// Resets both ends of every connection between the two hosts.
@@ -154,7 +154,7 @@ impl Network {
             }
             for side in 0..connection.ends.len() {
                 if connection.ends[side].alive {
-                    connection.pipes[side].under_way.clear();
+                    connection.pipes[side].in_flight.clear();
                     connection.ends[side].die(Some(ErrorKind::ConnectionReset));
                 }
             }

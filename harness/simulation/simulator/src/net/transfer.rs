@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! write -> transmit --arrives--> on_segment -> reader, acknowledge -> credit for the writer
-//!              `--lost--> retransmission timer -> on_retry -> send_again
+//!              `--lost--> retransmission timer -> on_retry -> retransmit
 //! ```
 
 use std::io::ErrorKind;
@@ -10,7 +10,7 @@ use std::io::ErrorKind;
 use crate::Ns;
 
 use super::Network;
-use super::connection::{RETRY_MAX_NS, RETRY_NS, other, wake};
+use super::connection::{MAX_RETRY_NS, RETRY_NS, other, wake};
 use super::event::{CLIENT, Kind, SERVER, Side};
 use super::link::{PACKET_BYTES, Passage};
 
@@ -36,7 +36,7 @@ impl Network {
         match self.offer(link, bytes, now) {
             Passage::Arrives { at, bytes: passing } => {
                 if passing > 0 || bytes == 0 {
-                    self.put_under_way(c, side, sent + passing as u64, at);
+                    self.put_in_flight(c, side, sent + passing as u64, at);
                 }
                 if passing < bytes {
                     self.burst_torn(c, side, bytes - passing, at, now);
@@ -51,13 +51,13 @@ impl Network {
     }
 
     /// Records that bytes up to `end` arrive at `at`, but not before earlier bytes, because they keep their order.
-    fn put_under_way(&mut self, c: u32, side: Side, end: u64, at: Ns) {
+    fn put_in_flight(&mut self, c: u32, side: Side, end: u64, at: Ns) {
         let pipe = self.pipe(c, side);
         pipe.sent = end;
-        match pipe.under_way.back_mut() {
+        match pipe.in_flight.back_mut() {
             Some(last) if last.1 >= at => last.0 = end,
             _ => {
-                pipe.under_way.push_back((end, at));
+                pipe.in_flight.push_back((end, at));
                 self.at(at, Kind::Segment, c, side);
             }
         }
@@ -104,9 +104,9 @@ impl Network {
     }
 
     /// Retransmits data that did not arrive and is not on the link.
-    pub(super) fn send_again(&mut self, c: u32, side: Side, now: Ns) {
+    pub(super) fn retransmit(&mut self, c: u32, side: Side, now: Ns) {
         let pipe = self.pipe(c, side);
-        if pipe.under_way.is_empty() {
+        if pipe.in_flight.is_empty() {
             pipe.sent = pipe.visible;
         }
         self.transmit(c, side, now, true);
@@ -115,17 +115,17 @@ impl Network {
     pub(super) fn on_segment(&mut self, c: u32, side: Side, now: Ns) {
         let pipe = self.pipe(c, side);
         let mut arrived = None;
-        while let Some(&(end, at)) = pipe.under_way.front() {
+        while let Some(&(end, at)) = pipe.in_flight.front() {
             if at > now {
                 break;
             }
             arrived = Some(end);
-            pipe.under_way.pop_front();
+            pipe.in_flight.pop_front();
         }
         let Some(end) = arrived else { return };
         let link = pipe.link;
         if !self.passes(link, Kind::Segment, c, side) {
-            self.pipe(c, side).lose_under_way();
+            self.pipe(c, side).lose_in_flight();
             return self.segment_lost(c, side, now);
         }
         if self.pipe(c, side).visible == 0 {
@@ -136,7 +136,7 @@ impl Network {
         let data = end.min(pipe.written) > pipe.visible.max(1);
         let known = reader.alive || reader.orderly && !data;
         if !known || !reader.open && data {
-            return self.nobody_there(c, side, now);
+            return self.on_orphan_segment(c, side, now);
         }
         if end > pipe.visible {
             pipe.visible = end;
@@ -147,13 +147,13 @@ impl Network {
 
     /// Handles a segment for a connection that the reader's kernel does not know, or data for one that its program
     /// closed.
-    fn nobody_there(&mut self, c: u32, side: Side, now: Ns) {
+    fn on_orphan_segment(&mut self, c: u32, side: Side, now: Ns) {
         let connection = &mut self.connections[c as usize];
         let reader = &mut connection.ends[other(side)];
         reader.alive = false;
         reader.orderly = false;
         let rebooted = reader.off;
-        connection.pipes[side].lose_under_way();
+        connection.pipes[side].lose_in_flight();
         self.lost(c, side, now);
         if !(self.lies.reboot_is_silent && rebooted) {
             self.send_reset(c, side, now);
@@ -161,7 +161,7 @@ impl Network {
         self.forget_if_dead(c);
     }
 
-    /// Tells the writer of pipe `side` how much has arrived and been read. `update` means that only the latter has
+    /// Reports to the writer of pipe `side` how much has arrived and been read. `update` means that only the latter has
     /// changed.
     pub(super) fn acknowledge(&mut self, c: u32, side: Side, now: Ns, update: bool) {
         let connection = &self.connections[c as usize];
@@ -212,10 +212,10 @@ impl Network {
         self.unacknowledged(c, side, now);
     }
 
-    /// Starts the retransmission timer of pipe `side`, whose writer gets no answer.
+    /// Starts the retransmission timer of pipe `side`, whose writer gets no acknowledgement.
     pub(super) fn unacknowledged(&mut self, c: u32, side: Side, now: Ns) {
         self.stats.lost += 1;
-        let limit = self.patience(c, side);
+        let limit = self.retry_timeout(c, side);
         let connection = &mut self.connections[c as usize];
         let pipe = &mut connection.pipes[side];
         if pipe.retrying || !connection.ends[side].alive {
@@ -228,7 +228,7 @@ impl Network {
     }
 
     pub(super) fn on_retry(&mut self, c: u32, side: Side, now: Ns) {
-        let limit = self.patience(c, side);
+        let limit = self.retry_timeout(c, side);
         let connection = &mut self.connections[c as usize];
         let connecting = connection.connecting(side);
         let pipe = &mut connection.pipes[side];
@@ -237,22 +237,22 @@ impl Network {
             return;
         }
         if pipe.stalled.is_some_and(|since| now - since >= limit) {
-            pipe.under_way.clear();
+            pipe.in_flight.clear();
             connection.ends[side].die(Some(ErrorKind::TimedOut));
             return self.forget_if_dead(c);
         }
         if !self.lies.retransmission_never_backs_off {
-            pipe.retry_ns = (pipe.retry_ns * 2).min(RETRY_MAX_NS);
+            pipe.retry_ns = (pipe.retry_ns * 2).min(MAX_RETRY_NS);
         }
         if connecting {
             self.send_syn(c, now);
         } else {
-            self.send_again(c, side, now);
+            self.retransmit(c, side, now);
         }
     }
 
-    /// Returns the time after which the writer of pipe `side` gives up without an answer.
-    fn patience(&self, c: u32, side: Side) -> Ns {
+    /// Returns the time after which the writer of pipe `side` fails without an acknowledgement.
+    fn retry_timeout(&self, c: u32, side: Side) -> Ns {
         let connecting = side == CLIENT && self.connections[c as usize].connecting(side);
         if self.lies.retries_have_no_limit {
             return Ns::MAX / 4;
@@ -270,7 +270,7 @@ impl Network {
                 let pipe = &mut connection.pipes[side];
                 if connection.in_use && pipe.retrying && pipe.link == link {
                     pipe.stop_retrying();
-                    self.send_again(c, side, now);
+                    self.retransmit(c, side, now);
                 }
             }
         }

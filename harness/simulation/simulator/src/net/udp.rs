@@ -3,7 +3,7 @@
 //! - A cut or lossy link loses them, and a held one keeps them. Losing any packet of a long datagram loses the whole
 //!   datagram.
 //! - Datagrams that do not fit into the buffer of a slow receiver are lost.
-//! - The sender is not told if nobody listens, and redirects of a service proxy do not apply.
+//! - The sender gets no error if no socket is bound, and redirects of a service proxy do not apply.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -22,7 +22,7 @@ use super::event::{Event, Kind, Packet};
 use super::link::Passage;
 use super::{Network, resolver};
 
-/// Longest datagram of IPv4.
+/// Maximum size of an IPv4 datagram.
 const DATAGRAM_BYTES: usize = 65_507;
 /// Size of a receive buffer: Linux' net.core.rmem_default.
 const BUFFER_BYTES: usize = 212_992;
@@ -64,7 +64,7 @@ pub(crate) struct Socket {
 }
 
 impl Datagrams {
-    /// Forgets everything, and returns the wakers for the caller to drop without holding a lock.
+    /// Clears all state, and returns the wakers for the caller to drop without holding a lock.
     pub(super) fn clear(&mut self) -> Vec<Waker> {
         self.flying.clear();
         std::mem::take(&mut self.inboxes).into_values().filter_map(|inbox| inbox.reader).collect()
@@ -75,7 +75,7 @@ impl Network {
     fn open_udp(&mut self, host: u32, at: SocketAddr) -> io::Result<Key> {
         let ours = self.hosts[host as usize].address;
         let ip = if at.ip().is_unspecified() || at.ip().is_loopback() { ours } else { at.ip() };
-        if !self.answers_for(host, ip) {
+        if !self.can_bind(host, ip) {
             return Err(ErrorKind::AddrNotAvailable.into());
         }
         let epoch = self.hosts[host as usize].epoch;
@@ -202,7 +202,7 @@ impl backend::UdpSocket for Socket {
     async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         poll_fn(|cx| {
             let mut network = lock(&self.network);
-            // The world is closing.
+            // The simulation is shutting down.
             let Some(inbox) = network.datagrams.inboxes.get_mut(&self.key) else {
                 return Poll::Pending;
             };

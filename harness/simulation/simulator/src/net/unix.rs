@@ -18,9 +18,9 @@ use rt::backend;
 use rt::lock;
 use rt::net::{OwnedReadHalf, OwnedWriteHalf};
 
-/// Limit of bytes in one direction: Linux' net.core.wmem_default.
+/// Maximum number of buffered bytes in one direction: Linux's net.core.wmem_default.
 const BUFFER_BYTES: usize = 212_992;
-/// Limit of connections that wait to be accepted. Equals Linux' own limit.
+/// Maximum number of connections that wait to be accepted, as on Linux.
 const BACKLOG: usize = 4096;
 
 /// Connections that wait for a listener to accept them. Once it is dropped, connecting is refused.
@@ -51,7 +51,7 @@ struct Pipe {
     /// True if the writer is gone.
     ended: bool,
     /// True if the reader is gone.
-    deaf: bool,
+    reader_closed: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -136,7 +136,7 @@ impl AsyncRead for ReadHalf {
 impl AsyncWrite for WriteHalf {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut pipe = lock(&self.0);
-        if pipe.deaf || pipe.ended {
+        if pipe.reader_closed || pipe.ended {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
         let length = bytes.len().min(BUFFER_BYTES.saturating_sub(pipe.bytes.len()));
@@ -182,7 +182,7 @@ impl Drop for WriteHalf {
 impl Drop for ReadHalf {
     fn drop(&mut self) {
         let mut pipe = lock(&self.0);
-        pipe.deaf = true;
+        pipe.reader_closed = true;
         let writer = pipe.writer.take();
         drop(pipe);
         wake(writer);

@@ -4,12 +4,11 @@
 //! transmit of the acceptor -> waits: not yet -> deliver: all of it at once, and a reset behind it if there was one
 //! ```
 //!
-//! This imitates a stuck proxy, which accepts the data and does not pass it on. Depending on its timeout, the other end
-//! sees a delay or gives up first. It never sees a gap in the data, because a stream with missing parts would be no
-//! stream.
+//! This imitates a stuck proxy, which accepts the data and does not forward it. Depending on its timeout, the other end
+//! sees a delay or gives up first. It never sees a gap in the data, because TCP does not allow one.
 //!
-//! Connections are chosen by timing, not by content: an acceptor that sends without having been asked has news, such as
-//! an event of a watch. The simulator does not need to know the protocol.
+//! Connections are chosen by timing, not by content: an acceptor that sends without a recent request is pushing data,
+//! such as a watch event. The simulator does not need to know the protocol.
 
 use std::cmp::Reverse;
 
@@ -18,28 +17,30 @@ use crate::{Ns, Withheld};
 use super::Network;
 use super::event::{CLIENT, SERVER};
 
-/// Time since the client last wrote after which data from the acceptor counts as news and not as an answer. Without
-/// faults, answers take less.
-const NEWS_NS: Ns = 1_000_000_000;
+/// Time since the client last wrote after which data from the acceptor counts as a push and not as a response. Without
+/// faults, responses take less.
+const PUSH_THRESHOLD_NS: Ns = 1_000_000_000;
 
 /// Withheld packets of a connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Waiting {
-    /// True if bytes or the end of the stream wait.
-    said: bool,
+    /// True if bytes or the end of the stream are pending.
+    has_data: bool,
     reset: bool,
 }
 
 impl Network {
-    /// Withholds data of the acceptor on one open connection that was accepted on `host` at `port` and has news. `nth`,
-    /// modulo their number, selects one of them, counted from the most recent news. Returns `None` if there is none.
+    /// Withholds data of the acceptor on one open connection that was accepted on `host` at `port` and has pushed data.
+    /// `nth`, modulo their number, selects one of them, counted from the most recent push. Returns `None` if there is
+    /// none.
     pub(crate) fn withhold(&mut self, host: u32, port: u16, nth: u32) -> Option<Withheld> {
         let mut open: Vec<(Reverse<Ns>, u32)> = Vec::new();
         for (c, connection) in (0..).zip(&self.connections) {
             let server = &connection.ends[SERVER];
             let accepted = server.host == host && server.address.port() == port && server.alive && server.open;
             let [asked_ns, said_ns] = [CLIENT, SERVER].map(|side| connection.pipes[side].wrote_ns);
-            if connection.in_use && accepted && connection.withheld.is_none() && said_ns >= asked_ns + NEWS_NS {
+            if connection.in_use && accepted && connection.withheld.is_none() && said_ns >= asked_ns + PUSH_THRESHOLD_NS
+            {
                 open.push((Reverse(said_ns), c));
             }
         }
@@ -55,17 +56,17 @@ impl Network {
         Some(Withheld { connection: chosen, generation: connection.generation })
     }
 
-    /// Sends the withheld data on and stops withholding. Does nothing if the connection is gone.
+    /// Delivers the withheld data and stops withholding. Does nothing if the connection is gone.
     pub(crate) fn deliver(&mut self, Withheld { connection: c, generation }: Withheld) {
         let connection = &mut self.connections[c as usize];
         if connection.generation != generation {
             return;
         }
-        let Some(Waiting { said, reset }) = connection.withheld.take() else { return };
+        let Some(Waiting { has_data, reset }) = connection.withheld.take() else { return };
         let now = self.now();
-        if said {
+        if has_data {
             self.pipe(c, SERVER).stop_retrying();
-            self.send_again(c, SERVER, now);
+            self.retransmit(c, SERVER, now);
         }
         if reset {
             self.send_reset(c, CLIENT, now);
@@ -83,7 +84,7 @@ impl Network {
         let Some(waiting) = connection.withheld.as_mut().filter(|_| !self.lies.what_is_withheld_arrives) else {
             return false;
         };
-        waiting.said = true;
+        waiting.has_data = true;
         self.hosts[connection.ends[SERVER].host as usize].withheld += 1;
         true
     }

@@ -1,4 +1,4 @@
-//! Processes as a shell starts them, and TLS with keys from the seed.
+//! Child processes, and TLS with keys from the seed.
 
 use crate::common::{config, ms, s, same_in_other_processes};
 use rt::disk::Dir;
@@ -55,7 +55,7 @@ fn a_process_has_variables_streams_a_directory_and_an_exit_code() {
 }
 
 #[test]
-fn the_end_of_a_process_frees_only_its_own_ports_and_locks() {
+fn an_exit_frees_only_the_ports_and_locks_of_that_process() {
     async fn hold(port: u16) -> u8 {
         let Ok(_listener) = TcpListener::bind(&format!("0.0.0.0:{port}")).await else { return 1 };
         let _lock = Dir::open("/d").await.unwrap().lock(&port.to_string()).await.unwrap();
@@ -81,8 +81,8 @@ fn the_end_of_a_process_frees_only_its_own_ports_and_locks() {
     .unwrap();
 }
 
-/// Returns a new certificate, a signature, the outcomes of handshakes of clients whose clocks are right, behind and ahead,
-/// and the digest of the network.
+/// Returns a new certificate, a signature, the outcomes of handshakes of clients whose clocks are right, behind and
+/// ahead, and the digest of the network.
 fn handshakes(seed: u64) -> String {
     let run = simulator::run(Config { seed, tls: true, ..config() }, async |world| {
         let (server, client, now) = (host(&world, 1), host(&world, 2), Timestamp::now());

@@ -21,7 +21,7 @@ async fn wall_on(scene: &Scene, host: HostId) -> i64 {
 }
 
 #[test]
-fn sleeps_end_when_their_own_clock_says_so() {
+fn sleeps_follow_their_hosts_clock() {
     check(|scene| async move {
         for (rate, expected) in [(1000, s(10)), (500, s(20)), (2000, s(5)), (1100, ms(9_090))] {
             scene.world.set_rate(scene.b, rate);
@@ -53,7 +53,7 @@ fn sleeps_are_as_short_as_asked() {
 }
 
 #[test]
-fn a_change_of_rate_reaches_sleeps_under_way() {
+fn a_rate_change_affects_pending_sleeps() {
     check(|scene| async move {
         let sleeping = scene.world.spawn_on(scene.b, "sleep", async { sleep(s(10)).await });
         scene.sleep(s(4)).await;
@@ -103,7 +103,7 @@ fn clocks_are_continuous_and_never_go_back() {
 }
 
 #[test]
-fn the_wall_clock_steps_apart_from_the_monotonic_one() {
+fn the_wall_clock_steps_independently_of_the_monotonic_one() {
     check(|scene| async move {
         let right = wall_on(&scene, scene.a).await;
         let sleeping = scene.world.spawn_on(scene.b, "sleep", async {
@@ -138,7 +138,7 @@ fn both_clocks_drift_together() {
 }
 
 #[test]
-fn a_reboot_begins_the_monotonic_clock_again_but_not_the_wall_clock() {
+fn a_reboot_resets_the_monotonic_clock_but_not_the_wall_clock() {
     check(|scene| async move {
         scene.world.set_rate(scene.b, 900);
         scene.sleep(s(100)).await;
@@ -159,7 +159,7 @@ fn a_reboot_begins_the_monotonic_clock_again_but_not_the_wall_clock() {
 }
 
 #[test]
-fn a_restart_of_the_process_alone_leaves_the_clock_going() {
+fn a_process_restart_does_not_reset_the_clock() {
     check(|scene| async move {
         scene.sleep(s(5)).await;
         scene.world.restart(scene.b);
@@ -179,7 +179,7 @@ fn timeouts_follow_the_clock_and_the_future_wins_a_tie() {
 }
 
 #[test]
-fn true_time_is_the_harnesss() {
+fn the_harness_sees_true_time() {
     check(|scene| async move {
         scene.world.set_rate(scene.a, 0);
         let world = scene.world.clone();
@@ -192,7 +192,7 @@ fn true_time_is_the_harnesss() {
 }
 
 #[test]
-fn dropped_sleeps_wake_nobody_and_are_swept_out() {
+fn dropped_sleeps_wake_no_task_and_are_removed() {
     check(|scene| async move {
         let polls = scene.on(scene.a, async {
             // Many more than the agenda keeps as stale entries, all of them far in the future.
@@ -223,7 +223,7 @@ fn a_sleep_that_is_polled_by_another_task_wakes_that_one() {
 }
 
 #[test]
-fn who_looks_as_a_process_sees_its_clocks() {
+fn look_as_uses_the_clocks_of_the_process() {
     with_two(config(), |scene| async move {
         scene.world.set_rate(scene.a, 500);
         scene.sleep(s(10)).await;
@@ -237,7 +237,7 @@ fn who_looks_as_a_process_sees_its_clocks() {
 }
 
 #[test]
-fn a_clock_that_jumps_wakes_who_sleeps_for_less_and_goes_on() {
+fn a_clock_jump_completes_shorter_sleeps() {
     check(|scene| async move {
         let short = scene.world.spawn_on(scene.b, "sleep", async { sleep(s(10)).await });
         let long = scene.world.spawn_on(scene.b, "sleep", async { sleep(s(100)).await });

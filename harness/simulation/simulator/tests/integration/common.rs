@@ -30,20 +30,20 @@ pub fn config() -> Config {
     Config { seed: 1, executor_seed: 1, link: lan(), ..Config::default() }
 }
 
-/// Asserts that `run` returns the same in this process and in two others. Those run the calling test, whose name is
+/// Asserts that `run` returns the same result in this process and in two child processes, which run the calling test
 /// `test`.
 pub fn same_in_other_processes(test: &str, run: impl Fn() -> String) {
     const CHILD: &str = "RT_TEST_CHILD";
-    const SAW: &str = "saw ";
+    const RESULT_PREFIX: &str = "saw ";
     if std::env::var_os(CHILD).is_some() {
-        println!("{SAW}{:?}", run());
+        println!("{RESULT_PREFIX}{:?}", run());
         return;
     }
     let other = || {
         let mut command = Command::new(std::env::current_exe().unwrap());
         let output = command.args([test, "--exact", "--nocapture"]).env(CHILD, "1").output();
         let text = String::from_utf8(output.unwrap().stdout).unwrap();
-        text.lines().find_map(|line| Some(line.split_once(SAW)?.1.to_owned()))
+        text.lines().find_map(|line| Some(line.split_once(RESULT_PREFIX)?.1.to_owned()))
     };
     let first = other();
     assert_eq!(first, other());
@@ -106,7 +106,7 @@ impl Scene {
 
     /// Injects random faults of all kinds, and heals them at the end. `dies` maps the host that would lose its process
     /// or power to the one that does.
-    pub async fn torment(&self, dies: impl Fn(HostId) -> HostId) {
+    pub async fn inject_faults(&self, dies: impl Fn(HostId) -> HostId) {
         let (world, a, b) = (&self.world, self.a, self.b);
         let mut random: Random = random::stream("torment");
         for _ in 0..60 {

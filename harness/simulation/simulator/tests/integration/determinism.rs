@@ -83,7 +83,7 @@ fn chaos(seed: u64, executor_seed: u64) -> (String, u64) {
             }
             Box::pin(pending())
         });
-        scene.torment(|host| host).await;
+        scene.inject_faults(|host| host).await;
         scene.sleep(s(20)).await;
         scene.world.power_off(scene.a);
         scene.sleep(ms(10)).await;
@@ -163,7 +163,7 @@ fn executor_seeds_explore_interleavings() {
 }
 
 #[test]
-fn each_link_draws_from_a_stream_of_its_own() {
+fn each_link_has_its_own_random_stream() {
     /// Returns the arrival times of single bytes from `a` to `b`, with or without traffic on other links.
     fn arrivals(noise: bool) -> Vec<u64> {
         let link = LinkConfig { jitter: ms(9), ..crate::common::lan() };

@@ -13,7 +13,7 @@ use rt::time::timeout;
 use simulator::{Config, DiskConfig, DiskFaults, DiskLies, Panicked};
 
 /// Declares a test for each statement, and the lies that its check notices.
-macro_rules! sentences {
+macro_rules! statements {
     ($($check:ident: [$($lie:ident),*],)*) => {
         $(#[test]
         fn $check() {
@@ -45,10 +45,10 @@ where
     with_two(Config { disk, ..config() }, check)
 }
 
-sentences! {
+statements! {
     reads_return_what_was_written: [reads_are_wrong],
-    what_was_synced_survives_power_loss: [synced_is_lost, synced_names_are_lost, size_is_not_synced],
-    what_was_not_synced_may_be_lost: [unsynced_survives],
+    synced_data_survives_power_loss: [synced_is_lost, synced_names_are_lost, size_is_not_synced],
+    unsynced_data_may_be_lost: [unsynced_survives],
     an_unsynced_write_tears_between_sectors:
         [writes_never_tear, writes_keep_their_order, unsynced_survives],
     unsynced_writes_survive_out_of_order: [writes_keep_their_order, unsynced_survives],
@@ -58,25 +58,25 @@ sentences! {
     killing_a_process_keeps_what_it_wrote: [kill_loses_page_cache],
     names_may_be_lost_until_their_directory_is_synced: [unsynced_names_survive],
     names_survive_in_the_order_of_their_changes: [names_change_their_order],
-    a_rename_is_found_done_or_not_done: [unsynced_names_survive, synced_names_are_lost],
+    a_rename_is_atomic: [unsynced_names_survive, synced_names_are_lost],
     a_failed_sync_of_a_directory_leaves_its_changes_to_the_next: [synced_names_are_lost],
-    what_a_failed_sync_covered_is_lost_whatever_succeeds_later:
+    data_of_a_failed_sync_is_lost_despite_later_syncs:
         [failed_sync_is_made_up_for, errors_are_swallowed],
-    what_a_failed_sync_covered_is_read_until_power_loss: [failed_sync_is_hidden],
+    data_of_a_failed_sync_is_readable_until_power_loss: [failed_sync_is_hidden],
     faulty_operations_fail: [errors_are_swallowed],
     a_failed_write_may_have_written_its_first_sectors: [failed_writes_change_nothing],
-    a_full_disk_refuses_what_needs_space: [full_accepts],
-    a_full_disk_serves_what_needs_no_space: [full_refuses_overwriting],
+    a_full_disk_refuses_operations_that_need_space: [full_accepts],
+    a_full_disk_serves_operations_that_need_no_space: [full_refuses_overwriting],
     capacity_is_a_bound_and_removing_frees_it: [full_accepts],
     a_stalled_disk_completes_nothing_until_it_is_healed: [stall_completes, stall_never_ends],
-    a_sync_takes_its_time: [sync_is_instant],
-    a_slow_disk_takes_as_many_times_as_long: [slow_is_fast],
+    a_sync_takes_the_configured_time: [sync_is_instant],
+    a_slow_disk_multiplies_latency: [slow_is_fast],
     a_lock_has_one_holder: [locks_are_shared],
-    locks_end_with_the_process_that_holds_them: [locks_outlive_processes],
-    what_a_killed_process_began_never_completes: [dead_processes_go_on],
-    a_removed_file_stays_for_those_who_have_it_open: [],
-    each_host_has_a_disk_of_its_own: [],
-    names_are_plain_and_there_once: [],
+    locks_are_released_when_their_process_exits: [locks_outlive_processes],
+    operations_of_a_killed_process_never_complete: [dead_processes_go_on],
+    a_removed_file_stays_usable_through_open_handles: [],
+    each_host_has_its_own_disk: [],
+    names_are_single_components_and_unique: [],
 }
 
 #[test]
@@ -193,7 +193,7 @@ mod checks {
         assert_eq!(read, (b"\0\0\0aXc\0".to_vec(), b"c".to_vec(), vec![]));
     }
 
-    pub async fn what_was_synced_survives_power_loss(scene: Scene) {
+    pub async fn synced_data_survives_power_loss(scene: Scene) {
         scene
             .with(|dir| async move {
                 let file = dir.create("f").await?;
@@ -211,7 +211,7 @@ mod checks {
         assert_eq!(below, ["g"]);
     }
 
-    pub async fn what_was_not_synced_may_be_lost(scene: Scene) {
+    pub async fn unsynced_data_may_be_lost(scene: Scene) {
         scene.files(1).await;
         scene.overwrite(1).await;
         scene.power_cycle().await;
@@ -328,7 +328,7 @@ mod checks {
         assert!(lengths.iter().any(|&length| 0 < length && length < all.len()), "{lengths:?}");
     }
 
-    pub async fn a_rename_is_found_done_or_not_done(scene: Scene) {
+    pub async fn a_rename_is_atomic(scene: Scene) {
         let mut found = Vec::new();
         for _ in 0..20 {
             scene
@@ -370,7 +370,7 @@ mod checks {
         assert_eq!(scene.names().await, ["f"]);
     }
 
-    pub async fn what_a_failed_sync_covered_is_lost_whatever_succeeds_later(scene: Scene) {
+    pub async fn data_of_a_failed_sync_is_lost_despite_later_syncs(scene: Scene) {
         scene.fail_a_sync().await;
         scene
             .with(|dir| async move {
@@ -383,7 +383,7 @@ mod checks {
         assert_eq!(sectors(&scene.content("f").await), "oon");
     }
 
-    pub async fn what_a_failed_sync_covered_is_read_until_power_loss(scene: Scene) {
+    pub async fn data_of_a_failed_sync_is_readable_until_power_loss(scene: Scene) {
         scene.fail_a_sync().await;
         assert_eq!(sectors(&scene.content("f").await), "noo");
         scene.kill();
@@ -448,7 +448,7 @@ mod checks {
         assert!(found.iter().all(|file| !file.contains("on") && !file.contains('?')), "{found:?}");
     }
 
-    pub async fn a_full_disk_refuses_what_needs_space(scene: Scene) {
+    pub async fn a_full_disk_refuses_operations_that_need_space(scene: Scene) {
         scene.with(|dir| async move { dir.create("f").await?.write_at(0, "abc").await }).await;
         scene.faults(DiskFaults { full: true, ..DiskFaults::default() });
         let kinds = scene
@@ -468,7 +468,7 @@ mod checks {
         scene.with(|dir| async move { dir.open_file("f").await?.write_at(2, "xx").await }).await;
     }
 
-    pub async fn a_full_disk_serves_what_needs_no_space(scene: Scene) {
+    pub async fn a_full_disk_serves_operations_that_need_no_space(scene: Scene) {
         scene.with(|dir| async move { dir.create("f").await?.write_at(0, "abc").await }).await;
         scene.faults(DiskFaults { full: true, ..DiskFaults::default() });
         scene
@@ -548,7 +548,7 @@ mod checks {
         }
     }
 
-    pub async fn a_sync_takes_its_time(scene: Scene) {
+    pub async fn a_sync_takes_the_configured_time(scene: Scene) {
         let file = scene.with(|dir| async move { dir.create("f").await }).await;
         let healthy = DiskConfig::default();
         let mut times = Vec::new();
@@ -563,7 +563,7 @@ mod checks {
         assert!(times[0] + ms(1) < times[19], "{times:?}");
     }
 
-    pub async fn a_slow_disk_takes_as_many_times_as_long(scene: Scene) {
+    pub async fn a_slow_disk_multiplies_latency(scene: Scene) {
         let file = scene.with(|dir| async move { dir.create("f").await }).await;
         let (_, healthy) = scene.time(file.write_at(0, "x")).await;
         assert!(about(healthy, Duration::ZERO), "{healthy:?}");
@@ -590,7 +590,7 @@ mod checks {
             .await;
     }
 
-    pub async fn locks_end_with_the_process_that_holds_them(scene: Scene) {
+    pub async fn locks_are_released_when_their_process_exits(scene: Scene) {
         let lock = scene.with(|dir| async move { dir.lock("LOCK").await }).await;
         scene.kill();
         let next = scene.with(|dir| async move { dir.lock("LOCK").await }).await;
@@ -603,7 +603,7 @@ mod checks {
         drop(next);
     }
 
-    pub async fn what_a_killed_process_began_never_completes(scene: Scene) {
+    pub async fn operations_of_a_killed_process_never_complete(scene: Scene) {
         let file = scene.with(|dir| async move { dir.create("f").await }).await;
         scene.with(|dir| async move { dir.sync().await }).await;
         scene.kill();
@@ -614,7 +614,7 @@ mod checks {
         assert_eq!(scene.content("f").await, b"");
     }
 
-    pub async fn a_removed_file_stays_for_those_who_have_it_open(scene: Scene) {
+    pub async fn a_removed_file_stays_usable_through_open_handles(scene: Scene) {
         scene
             .with(|dir| async move {
                 let file = dir.create("f").await?;
@@ -630,13 +630,13 @@ mod checks {
             .await;
     }
 
-    pub async fn each_host_has_a_disk_of_its_own(scene: Scene) {
+    pub async fn each_host_has_its_own_disk(scene: Scene) {
         scene.with(|dir| async move { dir.create("f").await.map(drop) }).await;
         let other = scene.on(scene.b, async { Dir::open("/data").await?.list().await }).await.unwrap();
         assert!(other.is_empty(), "{other:?}");
     }
 
-    pub async fn names_are_plain_and_there_once(scene: Scene) {
+    pub async fn names_are_single_components_and_unique(scene: Scene) {
         scene
             .with(|dir| async move {
                 dir.create("f").await?;

@@ -9,17 +9,17 @@ use rt::fs::{self, Entry, Kind, Metadata};
 use rt::task::block_on;
 
 /// Directory of one test, removed when it ends.
-struct Folder(String);
+struct TestDir(String);
 
-impl Folder {
-    fn new() -> Folder {
+impl TestDir {
+    fn new() -> TestDir {
         let path = format!("{}/files-{:016x}", env!("CARGO_TARGET_TMPDIR"), rt::random::stream("test").next_u64());
         std::fs::create_dir(&path).unwrap();
-        Folder(path)
+        TestDir(path)
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
@@ -27,18 +27,18 @@ impl Drop for Folder {
 
 /// Results of the calls, one per line.
 #[derive(Default)]
-struct Answers(String);
+struct Results(String);
 
-impl Answers {
-    fn note<T: Debug>(&mut self, call: &str, answer: io::Result<T>) {
-        match answer {
+impl Results {
+    fn note<T: Debug>(&mut self, call: &str, result: io::Result<T>) {
+        match result {
             Ok(value) => writeln!(self.0, "{call}: {value:?}").unwrap(),
             Err(error) => writeln!(self.0, "{call}: {:?}", error.kind()).unwrap(),
         }
     }
 }
 
-fn shown(found: Metadata) -> String {
+fn describe(found: Metadata) -> String {
     let length = if found.kind == Kind::Dir { 0 } else { found.length };
     format!("{:?} {:o} {length}", found.kind, found.mode)
 }
@@ -49,35 +49,35 @@ fn names(entries: Vec<Entry>) -> String {
 
 /// Calls functions of `rt::fs` in the empty directory `base` and returns their results.
 async fn script(base: String) -> String {
-    let mut answers = Answers::default();
+    let mut results = Results::default();
     let at = |name: &str| format!("{base}/{name}");
     macro_rules! call {
         ($function:ident($name:expr $(, $argument:expr)*)) => {
             let call = format!("{} {}", stringify!($function), $name);
-            answers.note(&call, fs::$function(&at($name) $(, $argument)*).await)
+            results.note(&call, fs::$function(&at($name) $(, $argument)*).await)
         };
     }
     macro_rules! content {
         ($function:ident($name:expr $(, $argument:expr)*)) => {
             let call = format!("{} {}", stringify!($function), $name);
             let content = fs::$function(&at($name) $(, $argument)*).await;
-            answers.note(&call, content.map(|bytes| String::from_utf8(bytes).unwrap()))
+            results.note(&call, content.map(|bytes| String::from_utf8(bytes).unwrap()))
         };
     }
-    macro_rules! look {
+    macro_rules! stat {
         ($name:expr) => {
-            answers.note(&format!("metadata {}", $name), fs::metadata(&at($name)).await.map(shown))
+            results.note(&format!("metadata {}", $name), fs::metadata(&at($name)).await.map(describe))
         };
     }
     call!(create_dir("d", 0o2777));
-    look!("d");
+    stat!("d");
     call!(create_dir("d", 0o700));
     call!(create_dir("no/d", 0o700));
     call!(create_dir_all("x/y/z", 0o750));
-    look!("x/y");
+    stat!("x/y");
     call!(create_dir_all("x/y", 0o700));
     call!(write("f", "secret", 0o640));
-    look!("f");
+    stat!("f");
     call!(create_dir_all("f", 0o700));
     call!(create_dir_all("f/g", 0o700));
     content!(read("f", 6));
@@ -89,13 +89,13 @@ async fn script(base: String) -> String {
     content!(read_at("f", 9, 3));
     call!(write("f", "new", 0o664));
     call!(append("f", "er", 0o600));
-    look!("f");
+    stat!("f");
     content!(read("f", 9));
     call!(append("log", "line", 0o606));
-    look!("log");
-    answers.note("symlink", fs::symlink("f", &at("l")).await);
-    answers.note("symlink", fs::symlink("../d", &at("x/up")).await);
-    answers.note("symlink", fs::symlink("loop", &at("loop")).await);
+    stat!("log");
+    results.note("symlink", fs::symlink("f", &at("l")).await);
+    results.note("symlink", fs::symlink("../d", &at("x/up")).await);
+    results.note("symlink", fs::symlink("loop", &at("loop")).await);
     call!(read_link("l"));
     call!(read_link("f"));
     content!(read("l", 9));
@@ -104,15 +104,15 @@ async fn script(base: String) -> String {
     call!(append("l", "planted", 0o600));
     call!(write("x/up/inside", "1", 0o600));
     content!(read("d/inside", 9));
-    answers.note("rename", fs::rename(&at("f"), &at("d")).await);
-    answers.note("rename", fs::rename(&at("x"), &at("d")).await);
-    answers.note("rename", fs::rename(&at("x"), &at("f")).await);
-    answers.note("rename", fs::rename(&at("x"), &at("x/y/w")).await);
-    answers.note("rename", fs::rename(&at("no"), &at("d")).await);
-    answers.note("rename", fs::rename(&at("log"), &at("f")).await);
+    results.note("rename", fs::rename(&at("f"), &at("d")).await);
+    results.note("rename", fs::rename(&at("x"), &at("d")).await);
+    results.note("rename", fs::rename(&at("x"), &at("f")).await);
+    results.note("rename", fs::rename(&at("x"), &at("x/y/w")).await);
+    results.note("rename", fs::rename(&at("no"), &at("d")).await);
+    results.note("rename", fs::rename(&at("log"), &at("f")).await);
     content!(read("f", 9));
-    answers.note("rename", fs::rename(&at("x/y"), &at("moved")).await);
-    answers.note("read_dir", fs::read_dir(&base).await.map(names));
+    results.note("rename", fs::rename(&at("x/y"), &at("moved")).await);
+    results.note("read_dir", fs::read_dir(&base).await.map(names));
     call!(read_dir("f"));
     call!(remove_file("d"));
     call!(remove_file("no"));
@@ -126,25 +126,25 @@ async fn script(base: String) -> String {
     call!(remove_dir_all("l"));
     content!(read("d/inside", 9));
     call!(remove_file("l"));
-    answers.note("read_dir", fs::read_dir(&base).await.map(names));
-    answers.note("relative", fs::read("f", 9).await);
+    results.note("read_dir", fs::read_dir(&base).await.map(names));
+    results.note("relative", fs::read("f", 9).await);
     let space = fs::space(&base).await.unwrap();
     assert!(space.bytes.available <= space.bytes.free && space.bytes.free <= space.bytes.total, "{space:?}");
-    answers.0
+    results.0
 }
 
-const ANSWERS: &str = include_str!("data/files.txt");
+const EXPECTED: &str = include_str!("data/files.txt");
 
 #[test]
-fn the_real_side_answers_as_expected() {
-    let folder = Folder::new();
-    let answers = block_on(script(folder.0.clone()));
-    assert!(answers == ANSWERS, "{answers}");
+fn the_real_backend_returns_the_expected_results() {
+    let folder = TestDir::new();
+    let results = block_on(script(folder.0.clone()));
+    assert!(results == EXPECTED, "{results}");
 }
 
 #[test]
-fn a_pipe_in_place_of_a_file_holds_up_nobody() {
-    let folder = Folder::new();
+fn a_pipe_in_place_of_a_file_does_not_block() {
+    let folder = TestDir::new();
     let pipe = format!("{}/pipe", folder.0);
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let kinds = block_on(async {
@@ -158,8 +158,8 @@ fn a_pipe_in_place_of_a_file_holds_up_nobody() {
 }
 
 #[test]
-fn a_secret_is_never_open_wider_while_it_is_replaced() {
-    let folder = Folder::new();
+fn a_secret_never_has_wider_permissions_while_it_is_replaced() {
+    let folder = TestDir::new();
     let path = format!("{}/token", folder.0);
     std::fs::write(&path, "public").unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
@@ -177,13 +177,13 @@ mod simulated {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[test]
-    fn the_simulated_side_answers_as_the_real_one() {
-        let answers = with_two(config(), |scene| async move {
+    fn the_simulated_backend_matches_the_real_one() {
+        let results = with_two(config(), |scene| async move {
             scene.on(scene.a, async { fs::create_dir("/var/x", 0o700).await.unwrap() }).await;
             scene.on(scene.a, script("/var/x".to_owned())).await
         });
-        let answers = answers.unwrap();
-        assert!(answers == ANSWERS, "{answers}");
+        let results = results.unwrap();
+        assert!(results == EXPECTED, "{results}");
     }
 
     async fn names_in(scene: &Scene, path: &'static str) -> Vec<String> {
@@ -192,7 +192,7 @@ mod simulated {
     }
 
     #[test]
-    fn a_kill_keeps_all_files_and_a_power_loss_takes_the_last_seconds_and_run() {
+    fn a_kill_keeps_all_files_and_a_power_loss_drops_recent_changes_and_the_run_directory() {
         let seen = with_two(config(), |scene| async move {
             scene.on(scene.a, fs::write("/tmp/old", "1", 0o600)).await.unwrap();
             scene.on(scene.a, fs::write("/run/old", "1", 0o600)).await.unwrap();
@@ -233,7 +233,7 @@ mod simulated {
     }
 
     #[test]
-    fn what_is_mounted_shows_and_survives_the_removal_of_the_tree_around_it() {
+    fn a_mount_is_visible_and_survives_the_removal_of_the_tree_around_it() {
         let seen = with_two(config(), |scene| async move {
             let mounts = async {
                 fs::create_dir_all("/var/pod/volume", 0o700).await.unwrap();
@@ -280,22 +280,22 @@ mod simulated {
             scene.sleep(ms(2)).await;
             let all = async {
                 fs::create_dir("/var/x", 0o700).await.unwrap();
-                let answers = script("/var/x".to_owned()).await;
+                let results = script("/var/x".to_owned()).await;
                 let listener = UnixListener::bind(SOCKET).await.unwrap();
                 let mut client = UnixStream::connect(SOCKET).await.unwrap();
                 client.write_all(b"!").await.unwrap();
-                (answers, listener.accept().await.unwrap().read_u8().await.unwrap())
+                (results, listener.accept().await.unwrap().read_u8().await.unwrap())
             };
             scene.on(scene.a, all).await
         });
-        let (answers, byte) = seen.unwrap();
-        assert!(answers == ANSWERS && byte == b'!', "{answers}");
+        let (results, byte) = seen.unwrap();
+        assert!(results == EXPECTED && byte == b'!', "{results}");
     }
 
     const SOCKET: &str = "/run/agent.sock";
 
     #[test]
-    fn unix_sockets_carry_bytes_both_ways_within_their_host_alone() {
+    fn unix_sockets_are_bidirectional_and_local_to_their_host() {
         let seen = with_two(config(), |scene| async move {
             let listener = scene.on(scene.a, UnixListener::bind(SOCKET)).await.unwrap();
             let mode = scene.on(scene.a, fs::metadata(SOCKET)).await.unwrap().mode;
@@ -304,7 +304,7 @@ mod simulated {
                 let (mut read, mut write) = listener.accept().await.unwrap().into_split();
                 tokio::io::copy(&mut read, &mut write).await.unwrap()
             });
-            let answer = scene.on(scene.a, async {
+            let result = scene.on(scene.a, async {
                 let (mut read, mut write) = UnixStream::connect(SOCKET).await.unwrap().into_split();
                 // More than the buffers of both directions hold, so that writing has to wait for reading.
                 let sent = rt::task::spawn("send", async move { write.write_all(&vec![7; 1_000_000]).await.unwrap() });
@@ -313,7 +313,7 @@ mod simulated {
                 sent.await.unwrap();
                 bytes == vec![7; 1_000_000]
             });
-            (mode, elsewhere, answer.await, echo.await)
+            (mode, elsewhere, result.await, echo.await)
         });
         assert_eq!(seen.unwrap(), (0o600, Some(ErrorKind::NotFound), true, Ok(1_000_000)));
     }

@@ -1,4 +1,4 @@
-//! Handles of directories: one script, for which the real and the simulated backend must return the same.
+//! Directory handles: one script, for which the real and the simulated backend must return the same results.
 
 use crate::common::{config, kind, with_two};
 use rt::folder::{Folder, Sharing};
@@ -54,7 +54,7 @@ async fn script(base: String) {
     assert_eq!(kind(volume.remove_dir_all("up").await), Some(NotADirectory));
     assert_eq!(kind(volume.remove_dir_all("").await), Some(ResourceBusy));
 
-    // What is held may be reached through links that stay inside.
+    // `hold` follows only links that stay inside the directory.
     for path in ["up", "far", "m", "up/new", "..", "/"] {
         assert_eq!(kind(volume.hold(path, Some(0o750)).await), Some(CrossesDevices), "{path}");
     }
@@ -87,12 +87,12 @@ async fn script(base: String) {
 }
 
 #[test]
-fn real_folders_answer_as_expected() {
+fn real_directory_handles_return_the_expected_results() {
     let name = rt::random::stream("test").next_u64();
     rt::task::block_on(script(format!("{}/folders-{name:016x}", env!("CARGO_TARGET_TMPDIR"))));
 }
 
 #[test]
-fn simulated_folders_answer_as_real_ones() {
+fn simulated_directory_handles_match_real_ones() {
     with_two(config(), |scene| async move { scene.on(scene.a, script("/var/x".to_owned())).await }).unwrap();
 }

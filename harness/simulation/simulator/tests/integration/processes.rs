@@ -51,7 +51,7 @@ fn a_program_runs_until_it_is_killed_and_again_after_a_restart() {
 }
 
 #[test]
-fn a_restart_at_the_instant_of_a_kill_runs_one_process_alone() {
+fn a_restart_at_the_instant_of_a_kill_runs_only_one_process() {
     check(|scene| async move {
         let count = Arc::new(AtomicU64::new(0));
         scene.world.start(scene.b, counter(&count));
@@ -100,7 +100,7 @@ fn a_killed_host_returns_at_its_old_address() {
 }
 
 #[test]
-fn a_programs_end_is_its_processs_end() {
+fn a_process_exits_when_its_program_returns() {
     check(|scene| async move {
         let side = Arc::new(AtomicU64::new(0));
         let count = side.clone();
@@ -130,7 +130,7 @@ fn a_programs_end_is_its_processs_end() {
 }
 
 #[test]
-fn a_panic_in_any_task_ends_its_process_alone() {
+fn a_panic_in_any_task_kills_only_its_process() {
     check(|scene| async move {
         let count = Arc::new(AtomicU64::new(0));
         scene.world.start(scene.a, counter(&count));
@@ -177,13 +177,13 @@ fn a_panic_of_the_harness_ends_the_simulation() {
 }
 
 #[test]
-fn a_world_in_which_nothing_can_happen_any_more_is_an_error() {
+fn a_deadlocked_world_is_an_error() {
     let stuck = with_two(config(), |_| pending::<()>()).unwrap_err();
     assert!(stuck.message.contains("all tasks will block forever"), "{stuck}");
 }
 
 #[test]
-fn a_supervisor_can_restart_what_ended() {
+fn a_supervisor_can_restart_an_exited_process() {
     check(|scene| async move {
         scene.world.start(scene.b, || Box::pin(sleep(s(1))));
         let (world, b) = (scene.world.clone(), scene.b);
@@ -201,7 +201,7 @@ fn a_supervisor_can_restart_what_ended() {
 }
 
 #[test]
-fn a_paused_process_stands_still_and_its_clock_goes_on() {
+fn a_paused_process_stops_and_its_clock_keeps_running() {
     check(|scene| async move {
         let count = Arc::new(AtomicU64::new(0));
         scene.world.start(scene.b, counter(&count));
@@ -221,8 +221,8 @@ fn a_paused_process_stands_still_and_its_clock_goes_on() {
 #[test]
 fn a_paused_process_can_be_killed_and_its_successor_is_not_paused() {
     check(|scene| async move {
-        struct Told(Arc<AtomicU64>);
-        impl Drop for Told {
+        struct DropCounter(Arc<AtomicU64>);
+        impl Drop for DropCounter {
             fn drop(&mut self) {
                 self.0.fetch_add(1, Ordering::Relaxed);
                 // A destructor may spawn a task, but in a dead process it never runs.
@@ -231,7 +231,7 @@ fn a_paused_process_can_be_killed_and_its_successor_is_not_paused() {
         }
         let (count, dropped) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
         scene.world.start(scene.b, counter(&count));
-        let told = Told(dropped.clone());
+        let told = DropCounter(dropped.clone());
         scene.world.spawn_on(scene.b, "told", async move {
             sleep(s(1)).await;
             pending::<()>().await;
@@ -273,13 +273,13 @@ fn without_power_nothing_starts() {
 fn a_drop_sees_its_own_node() {
     type Seen = Arc<Mutex<Vec<(i64, u64)>>>;
     /// Returns the time and the random numbers that a task of this node sees.
-    fn look() -> (i64, u64) {
+    fn observe() -> (i64, u64) {
         (Timestamp::now().unix_ns, random::stream("look").next_u64())
     }
     struct Witness(Seen);
     impl Drop for Witness {
         fn drop(&mut self) {
-            self.0.lock().unwrap().push(look());
+            self.0.lock().unwrap().push(observe());
         }
     }
     check(|scene| async move {
@@ -302,7 +302,7 @@ fn a_drop_sees_its_own_node() {
         let seen = seen.lock().unwrap().clone();
         let [(a, random_a), (b, random_b)] = seen[..] else { panic!("{seen:?}") };
         assert!(a.abs_diff(right + HOUR_NS) < 10_000_000 && b.abs_diff(right - HOUR_NS) < 10_000_000);
-        assert!(random_a != random_b && ![random_a, random_b].contains(&look().1));
+        assert!(random_a != random_b && ![random_a, random_b].contains(&observe().1));
     });
 }
 
@@ -340,7 +340,7 @@ fn streams_belong_to_process_and_name() {
 }
 
 #[test]
-fn tasks_can_be_joined_aborted_and_let_go() {
+fn tasks_can_be_joined_aborted_and_detached() {
     check(|scene| async move {
         scene
             .on(scene.a, async {
@@ -426,7 +426,7 @@ fn profiles_count_polls_and_time_by_name() {
 }
 
 #[test]
-fn the_world_says_what_it_did() {
+fn the_world_reports_statistics() {
     check(|scene| async move {
         assert_eq!((scene.world.name(scene.b), scene.world.seed()), ("b".to_owned(), 1));
         let (mut client, mut server) = scene.pair().await;
@@ -452,7 +452,7 @@ fn a_host_may_be_added_at_any_time() {
 }
 
 #[test]
-fn a_task_that_hangs_stands_still_while_others_go_on() {
+fn a_hung_task_stops_while_others_keep_running() {
     check(|scene| async move {
         let (stuck, free) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
         let (stuck_too, free_too) = (stuck.clone(), free.clone());

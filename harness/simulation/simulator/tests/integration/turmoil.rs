@@ -1,4 +1,4 @@
-//! Simulator B: network, clocks, disk and the end of processes under turmoil, and repeatable runs.
+//! Simulator B: network, clocks, disk and process exits under turmoil, and repeatable runs.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -54,14 +54,14 @@ async fn exchange() -> std::io::Result<Duration> {
     Ok(start.elapsed())
 }
 
-/// Tries the same from `a` for at most three seconds. Returns `None` if there is no answer.
-async fn asked(scene: &Scene) -> Option<Result<(), ErrorKind>> {
+/// Runs `exchange` on `a` for at most three seconds. Returns `None` if there is no response.
+async fn try_exchange(scene: &Scene) -> Option<Result<(), ErrorKind>> {
     let answer = scene.on(scene.a, timeout(s(3), exchange())).await;
     answer.ok().map(|answer| answer.map(drop).map_err(|error| error.kind()))
 }
 
 #[test]
-fn streams_carry_bytes_both_ways_and_take_their_time() {
+fn streams_carry_bytes_both_ways_with_a_delay() {
     check(|scene| async move {
         serve(&scene).await;
         let (took, addresses) = scene
@@ -79,11 +79,11 @@ fn streams_carry_bytes_both_ways_and_take_their_time() {
 #[test]
 fn a_live_host_without_a_listener_refuses_and_a_dead_one_is_silent() {
     check(|scene| async move {
-        assert_eq!(asked(&scene).await, Some(Err(ErrorKind::ConnectionRefused)));
+        assert_eq!(try_exchange(&scene).await, Some(Err(ErrorKind::ConnectionRefused)));
         scene.world.kill(scene.b);
-        assert_eq!(asked(&scene).await, Some(Err(ErrorKind::ConnectionRefused)), "its kernel lives");
+        assert_eq!(try_exchange(&scene).await, Some(Err(ErrorKind::ConnectionRefused)), "its kernel lives");
         scene.world.power_off(scene.b);
-        assert_eq!(asked(&scene).await, None);
+        assert_eq!(try_exchange(&scene).await, None);
     });
 }
 
@@ -104,7 +104,7 @@ fn addresses_of_others_and_ports_that_are_taken_are_refused() {
 }
 
 #[test]
-fn a_cut_is_silence_and_what_was_said_arrives_when_it_heals() {
+fn data_sent_during_a_cut_arrives_when_it_heals() {
     check(|scene| async move {
         serve(&scene).await;
         let answered = scene.world.spawn_on(scene.a, "client", async {
@@ -115,26 +115,26 @@ fn a_cut_is_silence_and_what_was_said_arrives_when_it_heals() {
         });
         scene.sleep(ms(500)).await;
         scene.part();
-        assert_eq!(asked(&scene).await, None, "nor can one connect");
+        assert_eq!(try_exchange(&scene).await, None, "nor can one connect");
         scene.sleep(s(2)).await;
         assert!(!answered.is_finished());
         scene.join();
         scene.sleep(ms(100)).await;
         assert_eq!(answered.await.unwrap().unwrap(), 1);
-        assert_eq!(asked(&scene).await, Some(Ok(())));
+        assert_eq!(try_exchange(&scene).await, Some(Ok(())));
     });
 }
 
 #[test]
-fn one_direction_can_be_cut_or_held_while_the_other_is_heard() {
-    async fn say(mut write: OwnedWriteHalf) {
+fn one_direction_can_be_cut_or_held_while_the_other_works() {
+    async fn send_bytes(mut write: OwnedWriteHalf) {
         while write.write_all(&[1]).await.is_ok() {
             sleep(s(1)).await;
         }
     }
     /// Lets `a` and `b` send each other a byte per second, and then cuts or holds the link between `from` and `to`.
     /// Returns how many bytes each of them receives within five seconds.
-    async fn told(scene: &Scene, from: HostId, to: HostId, hold: bool) -> (u64, u64) {
+    async fn count_received(scene: &Scene, from: HostId, to: HostId, hold: bool) -> (u64, u64) {
         let heard = Arc::new(Mutex::new((0, 0)));
         let (at_a, at_b) = (heard.clone(), heard.clone());
         scene.world.start(scene.b, move || {
@@ -142,7 +142,7 @@ fn one_direction_can_be_cut_or_held_while_the_other_is_heard() {
             Box::pin(async move {
                 let listener = TcpListener::bind("0.0.0.0:80").await.unwrap();
                 let (mut read, write) = listener.accept().await.unwrap().0.into_split();
-                spawn("say", say(write));
+                spawn("say", send_bytes(write));
                 while read.read_u8().await.is_ok() {
                     heard.lock().unwrap().1 += 1;
                 }
@@ -153,7 +153,7 @@ fn one_direction_can_be_cut_or_held_while_the_other_is_heard() {
             let heard = at_a.clone();
             Box::pin(async move {
                 let (mut read, write) = TcpStream::connect("b:80").await.unwrap().into_split();
-                spawn("say", say(write));
+                spawn("say", send_bytes(write));
                 while read.read_u8().await.is_ok() {
                     heard.lock().unwrap().0 += 1;
                 }
@@ -174,8 +174,8 @@ fn one_direction_can_be_cut_or_held_while_the_other_is_heard() {
     }
     check(|scene| async move {
         for hold in [false, true] {
-            assert_eq!(told(&scene, scene.a, scene.b, hold).await, (5, 0));
-            assert_eq!(told(&scene, scene.b, scene.a, hold).await, (0, 5));
+            assert_eq!(count_received(&scene, scene.a, scene.b, hold).await, (5, 0));
+            assert_eq!(count_received(&scene, scene.b, scene.a, hold).await, (0, 5));
         }
     });
 }
@@ -197,7 +197,7 @@ fn a_slower_link_is_slower() {
 }
 
 /// Connects to `b` and waits for the end of the stream.
-fn waits_for_the_end(scene: &Scene) -> rt::task::JoinHandle<Result<usize, ErrorKind>> {
+fn wait_for_eof(scene: &Scene) -> rt::task::JoinHandle<Result<usize, ErrorKind>> {
     scene.world.spawn_on(scene.a, "client", async {
         let mut stream = TcpStream::connect("b:80").await.unwrap();
         stream.read(&mut [0]).await.map_err(|error| error.kind())
@@ -208,7 +208,7 @@ fn waits_for_the_end(scene: &Scene) -> rt::task::JoinHandle<Result<usize, ErrorK
 fn a_killed_process_closes_its_streams_and_its_successor_serves() {
     check(|scene| async move {
         serve(&scene).await;
-        let end = waits_for_the_end(&scene);
+        let end = wait_for_eof(&scene);
         scene.sleep(ms(100)).await;
         scene.world.kill(scene.b);
         assert_eq!(scene.world.wait_exit(scene.b).await.reason, ExitReason::Killed);
@@ -216,16 +216,16 @@ fn a_killed_process_closes_its_streams_and_its_successor_serves() {
         assert_eq!(end.await.unwrap(), Ok(0));
         scene.world.restart(scene.b);
         scene.sleep(ms(5)).await;
-        assert_eq!(asked(&scene).await, Some(Ok(())));
+        assert_eq!(try_exchange(&scene).await, Some(Ok(())));
     });
 }
 
 #[test]
-fn a_host_without_power_says_nothing_and_resets_old_streams_when_it_is_back() {
+fn a_host_without_power_sends_nothing_and_resets_old_streams_after_reboot() {
     check(|scene| async move {
         serve(&scene).await;
-        let silence = waits_for_the_end(&scene);
-        let told = scene.world.spawn_on(scene.a, "writer", async {
+        let silence = wait_for_eof(&scene);
+        let writer = scene.world.spawn_on(scene.a, "writer", async {
             let mut stream = TcpStream::connect("b:80").await.unwrap();
             loop {
                 sleep(s(1)).await;
@@ -237,17 +237,17 @@ fn a_host_without_power_says_nothing_and_resets_old_streams_when_it_is_back() {
         scene.sleep(ms(500)).await;
         scene.world.power_off(scene.b);
         scene.sleep(s(10)).await;
-        assert!(!silence.is_finished() && !told.is_finished());
+        assert!(!silence.is_finished() && !writer.is_finished());
         scene.world.power_on(scene.b);
         scene.sleep(s(2)).await;
-        assert_eq!(told.await.unwrap(), ErrorKind::BrokenPipe);
+        assert_eq!(writer.await.unwrap(), ErrorKind::BrokenPipe);
         assert!(!silence.is_finished(), "who says nothing is told nothing");
-        assert_eq!(asked(&scene).await, Some(Ok(())));
+        assert_eq!(try_exchange(&scene).await, Some(Ok(())));
     });
 }
 
 #[test]
-fn power_loss_keeps_what_was_synced_and_a_kill_keeps_what_was_written() {
+fn power_loss_keeps_synced_data_and_a_kill_keeps_all_writes() {
     async fn write(synced: bool) {
         let dir = Dir::open("/data").await.unwrap();
         let file = dir.create("file").await.unwrap();
@@ -290,7 +290,7 @@ fn power_loss_keeps_what_was_synced_and_a_kill_keeps_what_was_written() {
 }
 
 #[test]
-fn each_host_has_clocks_of_its_own_and_sleeps_follow_them() {
+fn each_host_has_its_own_clocks_and_sleeps_follow_them() {
     check(|scene| async move {
         let naps = [(scene.a, 1000, 10), (scene.b, 500, 20), (scene.b, 2000, 5)];
         for (host, rate, expected) in naps {
@@ -333,7 +333,7 @@ fn count(world: &World, host: HostId) -> Arc<Mutex<u64>> {
 }
 
 #[test]
-fn a_paused_process_does_nothing_while_its_clock_and_its_kernel_go_on() {
+fn a_paused_process_stops_while_its_clock_and_kernel_keep_running() {
     check(|scene| async move {
         let count = count(&scene.world, scene.b);
         scene.sleep(ms(2_500)).await;
@@ -349,7 +349,7 @@ fn a_paused_process_does_nothing_while_its_clock_and_its_kernel_go_on() {
 }
 
 #[test]
-fn a_panic_and_the_programs_end_end_the_process_and_all_its_tasks() {
+fn a_panic_or_a_return_terminates_the_process_and_all_its_tasks() {
     check(|scene| async move {
         let ends: [(&str, fn()); 2] = [("panicked", || panic!("on purpose")), ("ended", || ())];
         for (how, end) in ends {
@@ -380,7 +380,7 @@ fn a_panic_and_the_programs_end_end_the_process_and_all_its_tasks() {
 }
 
 #[test]
-fn a_host_that_restarts_at_the_instant_of_a_kill_runs_one_process_alone() {
+fn a_host_that_restarts_at_the_instant_of_a_kill_runs_only_one_process() {
     check(|scene| async move {
         let count = count(&scene.world, scene.b);
         for _ in 0..20 {
@@ -466,7 +466,7 @@ fn chaos(seed: u64, executor_seed: u64) -> String {
             }
             Box::pin(pending())
         });
-        scene.torment(|_| scene.b).await;
+        scene.inject_faults(|_| scene.b).await;
         scene.sleep(s(20)).await;
         assert_eq!(scene.world.panics(), [], "bytes are not conserved");
         let log = log.lock().unwrap();

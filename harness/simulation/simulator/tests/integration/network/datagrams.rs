@@ -69,7 +69,7 @@ fn a_full_buffer_and_a_lossy_link_drop_datagrams() {
 }
 
 #[test]
-fn an_address_has_one_socket_which_hears_only_whom_it_is_connected_to() {
+fn an_address_has_one_socket_which_receives_only_from_its_peer() {
     let seen = with_two(config(), |scene| async move {
         let (one, other, to) = pair(&scene).await;
         let twice = kind(scene.on(scene.b, UdpSocket::bind("10.0.0.2:53")).await);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-pub async fn a_fuse_resets_a_connection_in_the_middle_of_what_its_acceptor_says(scene: Scene) {
+pub async fn a_fuse_resets_a_connection_in_the_middle_of_a_response(scene: Scene) {
     let (mut client, mut server) = scene.pair().await;
     server.write_all(b"before").await.unwrap();
     scene.world.fuse(scene.b, 80, 5);
@@ -20,7 +20,7 @@ pub async fn a_fuse_resets_a_connection_in_the_middle_of_what_its_acceptor_says(
     assert_eq!(scene.world.stats().network.live_connections, 0);
 }
 
-pub async fn a_fuse_of_no_bytes_swallows_an_answer_and_not_the_question(scene: Scene) {
+pub async fn a_fuse_of_zero_bytes_drops_the_response_but_not_the_request(scene: Scene) {
     let (mut client, mut server) = scene.pair().await;
     scene.world.fuse(scene.b, 80, 0);
     client.write_u8(7).await.unwrap();
@@ -30,7 +30,7 @@ pub async fn a_fuse_of_no_bytes_swallows_an_answer_and_not_the_question(scene: S
     assert_eq!(kind(server.read_u8().await), Some(ErrorKind::ConnectionReset));
 }
 
-pub async fn a_fuse_leaves_alone_what_it_is_not_put_into(scene: Scene) {
+pub async fn a_fuse_does_not_affect_other_connections(scene: Scene) {
     let (mut client, mut server) = scene.pair().await;
     scene.world.fuse(scene.b, 81, 0);
     scene.world.fuse(scene.a, 80, 0);

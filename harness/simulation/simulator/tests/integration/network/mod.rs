@@ -20,7 +20,7 @@ use simulator::{Config, Lies, LinkConfig, Panicked, World};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Declares a test for each statement, and the lies that its check notices.
-macro_rules! sentences {
+macro_rules! statements {
     ($($check:ident: [$($lie:ident),*],)*) => {
         $(#[test]
         fn $check() {
@@ -48,23 +48,23 @@ where
     with_two(Config { lies, ..config() }, check)
 }
 
-sentences! {
-    connecting_to_a_dead_host_is_silence: [dead_host_refuses],
-    connecting_over_a_cut_is_silence_and_works_after_it_heals: [dead_host_refuses],
+statements! {
+    connecting_to_a_dead_host_gets_no_response: [dead_host_refuses],
+    connecting_over_a_cut_hangs_until_it_heals: [dead_host_refuses],
     connecting_without_a_listener_is_refused_after_one_round_trip:
         [missing_listener_is_silent, refusal_is_instant, links_have_no_delay],
     connecting_takes_one_round_trip: [links_have_no_delay],
     an_address_without_a_host_is_unreachable_after_a_while: [],
-    nothing_crosses_a_link_at_once: [links_have_no_delay],
+    every_link_has_a_delay: [links_have_no_delay],
     bytes_keep_their_order: [bytes_overtake],
     delay_belongs_to_the_directed_link: [links_have_no_delay, links_are_not_directed],
-    jitter_varies_each_packets_way: [links_have_no_jitter],
+    jitter_varies_the_delay_of_each_packet: [links_have_no_jitter],
     rate_is_shared_by_all_streams_of_a_link: [links_have_no_rate],
     the_window_is_bounded_and_reading_opens_it: [window_is_unbounded],
     loss_shows_as_delay: [loss_is_harmless],
     loss_far_ahead_of_the_last_packet_costs_one_round_trip: [loss_is_harmless],
     retransmission_backs_off: [retransmission_never_backs_off, healing_is_noticed_at_once],
-    a_partition_is_silence_and_fills_the_window: [partition_resets, window_is_unbounded],
+    a_partition_drops_packets_and_fills_the_window: [partition_resets, window_is_unbounded],
     after_a_partition_bytes_flow_at_a_retransmission: [partition_resets, healing_is_noticed_at_once],
     a_stream_fails_after_the_retry_limit: [retries_have_no_limit, retransmission_never_backs_off],
     connecting_fails_after_the_connect_limit: [retries_have_no_limit],
@@ -73,37 +73,37 @@ sentences! {
     a_one_way_cut_loses_acknowledgements: [links_are_not_directed],
     writing_to_a_closed_end_is_reset: [],
     closing_with_unread_bytes_is_a_reset: [],
-    a_killed_process_closes_its_sockets_and_the_news_travels:
+    a_killed_process_closes_its_sockets_and_peers_notice_after_the_delay:
         [killed_process_says_nothing, kill_news_is_instant],
-    what_a_killed_process_wrote_still_arrives: [],
+    data_written_before_a_kill_still_arrives: [],
     a_kill_does_not_cross_a_partition: [kill_news_is_instant, killed_process_says_nothing],
-    a_host_without_power_says_nothing: [power_loss_closes],
-    what_had_left_before_power_loss_arrives: [],
-    after_reboot_old_connections_are_answered_with_a_reset: [reboot_is_silent, power_loss_closes],
-    a_paused_processs_kernel_goes_on: [paused_kernel_stops],
-    what_enters_a_held_link_waits_and_comes_out_at_once: [hold_leaks],
+    a_host_without_power_sends_nothing: [power_loss_closes],
+    data_sent_before_power_loss_arrives: [],
+    after_reboot_old_connections_are_reset: [reboot_is_silent, power_loss_closes],
+    the_kernel_of_a_paused_process_keeps_running: [paused_kernel_stops],
+    a_held_link_queues_packets_until_released: [hold_leaks],
     a_held_handshake_waits: [hold_leaks],
     looking_up_a_name_takes_time: [resolver_is_instant],
     names_resolve_to_their_hosts: [resolver_is_wrong],
-    halves_work_and_end_apart: [],
+    stream_halves_work_and_close_independently: [],
     ports_are_taken_and_free_again: [],
-    loopback_is_a_link_of_its_own: [],
-    what_a_cut_catches_under_way_is_lost: [],
-    an_added_address_is_a_namespace_of_its_own: [added_addresses_are_the_hosts_own],
+    loopback_is_a_separate_link: [],
+    a_cut_drops_packets_in_flight: [],
+    an_added_address_has_its_own_ports: [added_addresses_are_the_hosts_own],
     an_added_address_outlives_the_process_and_not_a_reboot: [what_a_kernel_was_told_outlives_a_reboot],
     a_redirected_connection_goes_to_one_of_its_backends: [redirects_are_ignored],
-    a_connection_that_the_filter_does_not_allow_gets_no_answer:
+    a_filtered_connection_gets_no_response:
         [filters_are_ignored, what_a_kernel_was_told_outlives_a_reboot],
-    a_reset_is_told_to_both_ends_and_new_connections_work: [],
-    told_names_resolve_until_a_reboot: [what_a_kernel_was_told_outlives_a_reboot],
-    a_fuse_resets_a_connection_in_the_middle_of_what_its_acceptor_says: [fuses_never_blow, what_blows_a_fuse_arrives],
-    a_fuse_of_no_bytes_swallows_an_answer_and_not_the_question: [fuses_never_blow, what_blows_a_fuse_arrives],
-    a_fuse_leaves_alone_what_it_is_not_put_into: [],
-    what_is_withheld_waits_and_comes_out_at_once: [what_is_withheld_arrives],
-    news_are_withheld_from_one_alone_and_answers_from_nobody: [what_is_withheld_arrives, all_is_withheld],
-    each_withholding_has_a_connection_of_its_own: [what_is_withheld_arrives, all_is_withheld],
+    a_reset_reaches_both_ends_and_new_connections_work: [],
+    added_names_resolve_until_a_reboot: [what_a_kernel_was_told_outlives_a_reboot],
+    a_fuse_resets_a_connection_in_the_middle_of_a_response: [fuses_never_blow, what_blows_a_fuse_arrives],
+    a_fuse_of_zero_bytes_drops_the_response_but_not_the_request: [fuses_never_blow, what_blows_a_fuse_arrives],
+    a_fuse_does_not_affect_other_connections: [],
+    withheld_data_is_delivered_all_at_once: [what_is_withheld_arrives],
+    pushes_are_withheld_on_one_connection_and_responses_on_none: [what_is_withheld_arrives, all_is_withheld],
+    each_withholding_selects_a_different_connection: [what_is_withheld_arrives, all_is_withheld],
     the_end_of_a_stream_and_a_reset_are_withheld_too: [what_is_withheld_arrives],
-    who_gives_up_meanwhile_is_not_told_later: [],
+    a_client_that_closes_never_receives_withheld_data: [],
 }
 
 #[test]
@@ -122,28 +122,27 @@ mod checks {
     use super::*;
 
     pub use super::fuses::{
-        a_fuse_leaves_alone_what_it_is_not_put_into, a_fuse_of_no_bytes_swallows_an_answer_and_not_the_question,
-        a_fuse_resets_a_connection_in_the_middle_of_what_its_acceptor_says,
+        a_fuse_does_not_affect_other_connections, a_fuse_of_zero_bytes_drops_the_response_but_not_the_request,
+        a_fuse_resets_a_connection_in_the_middle_of_a_response,
     };
     pub use super::told::{
-        a_connection_that_the_filter_does_not_allow_gets_no_answer,
-        a_redirected_connection_goes_to_one_of_its_backends, a_reset_is_told_to_both_ends_and_new_connections_work,
-        an_added_address_is_a_namespace_of_its_own, an_added_address_outlives_the_process_and_not_a_reboot,
-        told_names_resolve_until_a_reboot,
+        a_filtered_connection_gets_no_response, a_redirected_connection_goes_to_one_of_its_backends,
+        a_reset_reaches_both_ends_and_new_connections_work, added_names_resolve_until_a_reboot,
+        an_added_address_has_its_own_ports, an_added_address_outlives_the_process_and_not_a_reboot,
     };
     pub use super::withheld::{
-        each_withholding_has_a_connection_of_its_own, news_are_withheld_from_one_alone_and_answers_from_nobody,
-        the_end_of_a_stream_and_a_reset_are_withheld_too, what_is_withheld_waits_and_comes_out_at_once,
-        who_gives_up_meanwhile_is_not_told_later,
+        a_client_that_closes_never_receives_withheld_data, each_withholding_selects_a_different_connection,
+        pushes_are_withheld_on_one_connection_and_responses_on_none, the_end_of_a_stream_and_a_reset_are_withheld_too,
+        withheld_data_is_delivered_all_at_once,
     };
 
-    pub async fn connecting_to_a_dead_host_is_silence(scene: Scene) {
+    pub async fn connecting_to_a_dead_host_gets_no_response(scene: Scene) {
         scene.world.power_off(scene.b);
         let patient = scene.on(scene.a, timeout(s(3), TcpStream::connect(B))).await;
         assert!(patient.is_err(), "{:?}", patient.map(drop_stream));
     }
 
-    pub async fn connecting_over_a_cut_is_silence_and_works_after_it_heals(scene: Scene) {
+    pub async fn connecting_over_a_cut_hangs_until_it_heals(scene: Scene) {
         let _listener = scene.listen().await;
         for (from, to) in [(scene.a, scene.b), (scene.b, scene.a)] {
             scene.world.cut(from, to);
@@ -181,7 +180,7 @@ mod checks {
         assert!(about(took, s(3)), "{took:?}");
     }
 
-    pub async fn nothing_crosses_a_link_at_once(scene: Scene) {
+    pub async fn every_link_has_a_delay(scene: Scene) {
         let instant = LinkConfig { delay: Duration::ZERO, ..lan() };
         scene.world.set_link(scene.a, scene.b, instant);
         let (mut client, mut server) = scene.pair().await;
@@ -226,7 +225,7 @@ mod checks {
         assert!(about(there, ms(70)) && about(back, ms(10)), "{there:?} {back:?}");
     }
 
-    pub async fn jitter_varies_each_packets_way(scene: Scene) {
+    pub async fn jitter_varies_the_delay_of_each_packet(scene: Scene) {
         scene.world.set_link(scene.a, scene.b, LinkConfig { jitter: ms(40), ..lan() });
         let (mut client, mut server) = scene.pair().await;
         let mut times = Vec::new();
@@ -327,7 +326,7 @@ mod checks {
         assert!(about(took, ms(200 + 400 + 800 + 10)), "{took:?}");
     }
 
-    pub async fn a_partition_is_silence_and_fills_the_window(scene: Scene) {
+    pub async fn a_partition_drops_packets_and_fills_the_window(scene: Scene) {
         scene.world.set_link(scene.a, scene.b, LinkConfig { window: 1000, ..lan() });
         let (mut client, mut server) = scene.pair().await;
         scene.part();
@@ -461,7 +460,7 @@ mod checks {
         client
     }
 
-    pub async fn a_killed_process_closes_its_sockets_and_the_news_travels(scene: Scene) {
+    pub async fn a_killed_process_closes_its_sockets_and_peers_notice_after_the_delay(scene: Scene) {
         let mut client = served(&scene).await;
         scene.world.kill(scene.b);
         let (read, took) = scene.time(timeout(s(5), client.read_u8())).await;
@@ -470,7 +469,7 @@ mod checks {
         assert_eq!(kind(scene.connect().await), Some(ErrorKind::ConnectionRefused));
     }
 
-    pub async fn what_a_killed_process_wrote_still_arrives(scene: Scene) {
+    pub async fn data_written_before_a_kill_still_arrives(scene: Scene) {
         let (mut client, server) = scene.pair().await;
         let writing = scene.world.spawn_on(scene.b, "write", async move {
             let mut server = server;
@@ -501,7 +500,7 @@ mod checks {
         assert_eq!(kind(read), Some(ErrorKind::UnexpectedEof));
     }
 
-    pub async fn a_host_without_power_says_nothing(scene: Scene) {
+    pub async fn a_host_without_power_sends_nothing(scene: Scene) {
         let mut client = served(&scene).await;
         scene.world.power_off(scene.b);
         assert!(timeout(s(300), client.read_u8()).await.is_err(), "half open");
@@ -510,7 +509,7 @@ mod checks {
         assert_eq!(kind(read), Some(ErrorKind::TimedOut), "until somebody writes");
     }
 
-    pub async fn what_had_left_before_power_loss_arrives(scene: Scene) {
+    pub async fn data_sent_before_power_loss_arrives(scene: Scene) {
         let (mut client, server) = scene.pair().await;
         scene
             .on(scene.b, async move {
@@ -530,7 +529,7 @@ mod checks {
         assert!(timeout(s(5), client.read_u8()).await.is_err());
     }
 
-    pub async fn after_reboot_old_connections_are_answered_with_a_reset(scene: Scene) {
+    pub async fn after_reboot_old_connections_are_reset(scene: Scene) {
         let mut client = served(&scene).await;
         scene.world.power_off(scene.b);
         client.write_u8(1).await.unwrap();
@@ -543,7 +542,7 @@ mod checks {
         assert_eq!(scene.world.stats().network.live_connections, 0);
     }
 
-    pub async fn a_paused_processs_kernel_goes_on(scene: Scene) {
+    pub async fn the_kernel_of_a_paused_process_keeps_running(scene: Scene) {
         let window = LinkConfig { window: 1000, ..lan() };
         scene.world.set_link(scene.a, scene.b, window);
         let (mut client, server) = scene.pair().await;
@@ -568,7 +567,7 @@ mod checks {
         drop(listener);
     }
 
-    pub async fn what_enters_a_held_link_waits_and_comes_out_at_once(scene: Scene) {
+    pub async fn a_held_link_queues_packets_until_released(scene: Scene) {
         let (mut client, mut server) = scene.pair().await;
         scene.sleep(s(1)).await;
         client.write_u8(b'0').await.unwrap();
@@ -613,7 +612,7 @@ mod checks {
         assert_eq!(client.peer_addr().unwrap().to_string(), B);
     }
 
-    pub async fn halves_work_and_end_apart(scene: Scene) {
+    pub async fn stream_halves_work_and_close_independently(scene: Scene) {
         let (client, server) = scene.pair().await;
         let (mut from_server, mut to_server) = client.into_split();
         let (mut from_client, mut to_client) = server.into_split();
@@ -644,7 +643,7 @@ mod checks {
             .await;
     }
 
-    pub async fn loopback_is_a_link_of_its_own(scene: Scene) {
+    pub async fn loopback_is_a_separate_link(scene: Scene) {
         scene.part();
         let took = scene.on(scene.a, async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -658,7 +657,7 @@ mod checks {
         assert!(took < ms(1), "{took:?}");
     }
 
-    pub async fn what_a_cut_catches_under_way_is_lost(scene: Scene) {
+    pub async fn a_cut_drops_packets_in_flight(scene: Scene) {
         let (mut client, mut server) = scene.pair().await;
         scene.sleep(s(1)).await;
         client.write_u8(1).await.unwrap();

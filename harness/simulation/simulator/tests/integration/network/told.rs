@@ -20,7 +20,7 @@ fn redirects(to: &[&str], affinity: Option<Duration>) -> Redirects {
     Redirects(OrdMap::unit(SERVICE.parse().unwrap(), Arc::new(Backends { to, affinity })))
 }
 
-/// Listens at `address` on `b` and answers each connection with `name`.
+/// Listens at `address` on `b` and responds to each connection with `name`.
 async fn serve(scene: &Scene, address: &'static str, name: u8) {
     let listener = scene.on(scene.b, TcpListener::bind(address)).await.unwrap();
     scene.world.spawn_on(scene.b, "server", async move {
@@ -31,37 +31,40 @@ async fn serve(scene: &Scene, address: &'static str, name: u8) {
     });
 }
 
-/// Returns the name of the server that answers a connection from `a` to `address`.
-async fn ask(scene: &Scene, address: &'static str) -> Result<u8, ErrorKind> {
+/// Returns the name of the server that accepts a connection from `a` to `address`.
+async fn server_name(scene: &Scene, address: &'static str) -> Result<u8, ErrorKind> {
     let asked = async move {
         TcpStream::connect(address).await.map_err(|error| error.kind())?.read_u8().await.map_err(|error| error.kind())
     };
     scene.on(scene.a, timeout(s(20), asked)).await.unwrap_or(Err(ErrorKind::TimedOut))
 }
 
-pub async fn an_added_address_is_a_namespace_of_its_own(scene: Scene) {
+pub async fn an_added_address_has_its_own_ports(scene: Scene) {
     scene.on(scene.b, async { add_address(ip(POD)) }).await.unwrap();
     serve(&scene, "0.0.0.0:80", 1).await;
-    assert_eq!(ask(&scene, POD).await, Err(ErrorKind::ConnectionRefused));
+    assert_eq!(server_name(&scene, POD).await, Err(ErrorKind::ConnectionRefused));
     serve(&scene, POD, 2).await;
-    assert_eq!((ask(&scene, B).await, ask(&scene, POD).await), (Ok(1), Ok(2)));
+    assert_eq!((server_name(&scene, B).await, server_name(&scene, POD).await), (Ok(1), Ok(2)));
     assert_eq!(
         scene.on(scene.a, async { add_address(ip(POD)) }).await.map_err(|error| error.kind()),
         Err(ErrorKind::AddrInUse)
     );
     scene.on(scene.b, async { remove_address(ip(POD)) }).await;
-    assert_eq!((ask(&scene, B).await, ask(&scene, POD).await), (Ok(1), Err(ErrorKind::HostUnreachable)));
+    assert_eq!(
+        (server_name(&scene, B).await, server_name(&scene, POD).await),
+        (Ok(1), Err(ErrorKind::HostUnreachable))
+    );
 }
 
 pub async fn an_added_address_outlives_the_process_and_not_a_reboot(scene: Scene) {
     scene.on(scene.b, async { add_address(ip(POD)) }).await.unwrap();
     serve(&scene, POD, 1).await;
     scene.world.restart(scene.b);
-    assert_eq!(ask(&scene, POD).await, Err(ErrorKind::ConnectionRefused));
+    assert_eq!(server_name(&scene, POD).await, Err(ErrorKind::ConnectionRefused));
     scene.world.power_off(scene.b);
-    assert_eq!(ask(&scene, POD).await, Err(ErrorKind::TimedOut), "a host without power says nothing");
+    assert_eq!(server_name(&scene, POD).await, Err(ErrorKind::TimedOut), "a host without power says nothing");
     scene.world.power_on(scene.b);
-    assert_eq!(ask(&scene, POD).await, Err(ErrorKind::HostUnreachable));
+    assert_eq!(server_name(&scene, POD).await, Err(ErrorKind::HostUnreachable));
 }
 
 pub async fn a_redirected_connection_goes_to_one_of_its_backends(scene: Scene) {
@@ -71,17 +74,17 @@ pub async fn a_redirected_connection_goes_to_one_of_its_backends(scene: Scene) {
     set(redirects(&["10.0.0.2:81", "10.0.0.2:82"], None)).await.unwrap();
     let mut seen = [0; 3];
     for _ in 0..40 {
-        seen[usize::from(ask(&scene, SERVICE).await.unwrap())] += 1;
+        seen[usize::from(server_name(&scene, SERVICE).await.unwrap())] += 1;
     }
     assert!(seen[1] > 5 && seen[2] > 5, "{seen:?}");
     set(redirects(&["10.0.0.2:81", "10.0.0.2:82"], Some(s(10)))).await.unwrap();
-    let first = ask(&scene, SERVICE).await;
+    let first = server_name(&scene, SERVICE).await;
     for _ in 0..10 {
         scene.sleep(s(5)).await;
-        assert_eq!(ask(&scene, SERVICE).await, first);
+        assert_eq!(server_name(&scene, SERVICE).await, first);
     }
     set(redirects(&[], None)).await.unwrap();
-    assert_eq!(ask(&scene, SERVICE).await, Err(ErrorKind::ConnectionRefused));
+    assert_eq!(server_name(&scene, SERVICE).await, Err(ErrorKind::ConnectionRefused));
     assert_eq!(
         scene.on(scene.b, TcpStream::connect(SERVICE)).await.err().map(|error| error.kind()),
         Some(ErrorKind::HostUnreachable),
@@ -89,7 +92,7 @@ pub async fn a_redirected_connection_goes_to_one_of_its_backends(scene: Scene) {
     );
 }
 
-pub async fn a_connection_that_the_filter_does_not_allow_gets_no_answer(scene: Scene) {
+pub async fn a_filtered_connection_gets_no_response(scene: Scene) {
     serve(&scene, "0.0.0.0:81", 1).await;
     let set = |peer: &str| {
         let allowed = Allowed { peers: Peers::Pods(Arc::new([ip(peer)].into())), ports: Vec::new() };
@@ -97,18 +100,18 @@ pub async fn a_connection_that_the_filter_does_not_allow_gets_no_answer(scene: S
         scene.on(scene.b, async move { set_filter(Filter(OrdMap::unit(ip(B), Arc::new(rules)))) })
     };
     set("10.0.0.1:1").await.unwrap();
-    assert_eq!(ask(&scene, "10.0.0.2:81").await, Ok(1));
+    assert_eq!(server_name(&scene, "10.0.0.2:81").await, Ok(1));
     set("10.0.0.3:1").await.unwrap();
-    assert_eq!(ask(&scene, "10.0.0.2:81").await, Err(ErrorKind::TimedOut));
+    assert_eq!(server_name(&scene, "10.0.0.2:81").await, Err(ErrorKind::TimedOut));
     let itself = scene.on(scene.b, TcpStream::connect("10.0.0.2:81")).await;
     assert!(itself.is_ok(), "a host reaches its own pods: {:?}", itself.err());
     scene.world.power_off(scene.b);
     scene.world.power_on(scene.b);
     serve(&scene, "0.0.0.0:81", 1).await;
-    assert_eq!(ask(&scene, "10.0.0.2:81").await, Ok(1), "a reboot clears the filter");
+    assert_eq!(server_name(&scene, "10.0.0.2:81").await, Ok(1), "a reboot clears the filter");
 }
 
-pub async fn told_names_resolve_until_a_reboot(scene: Scene) {
+pub async fn added_names_resolve_until_a_reboot(scene: Scene) {
     let table = OrdMap::unit("web.example".to_owned(), Arc::from([ip("10.0.0.2:1"), ip("10.0.0.3:1")]));
     let names = Names { table, dashed_under: None };
     scene.on(scene.a, async { set_names(names) }).await.unwrap();
@@ -124,12 +127,12 @@ pub async fn told_names_resolve_until_a_reboot(scene: Scene) {
     );
 }
 
-pub async fn a_reset_is_told_to_both_ends_and_new_connections_work(scene: Scene) {
+pub async fn a_reset_reaches_both_ends_and_new_connections_work(scene: Scene) {
     let (mut client, mut server) = scene.pair().await;
     client.write_u8(1).await.unwrap();
     scene.world.reset(scene.b, scene.a);
     assert_eq!(kind(client.read_u8().await), Some(ErrorKind::ConnectionReset));
     assert_eq!(kind(server.read_u8().await), Some(ErrorKind::ConnectionReset));
     serve(&scene, B, 3).await;
-    assert_eq!(ask(&scene, B).await, Ok(3));
+    assert_eq!(server_name(&scene, B).await, Ok(3));
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Returns a connection on which the acceptor has sent news that the client has received.
+/// Returns a connection on which the acceptor has pushed data that the client has received.
 async fn watched(scene: &Scene) -> (TcpStream, TcpStream) {
     let (mut client, mut server) = scene.pair().await;
     client.write_u8(b'?').await.unwrap();
@@ -13,7 +13,7 @@ async fn watched(scene: &Scene) -> (TcpStream, TcpStream) {
     (client, server)
 }
 
-pub async fn what_is_withheld_waits_and_comes_out_at_once(scene: Scene) {
+pub async fn withheld_data_is_delivered_all_at_once(scene: Scene) {
     let (mut client, mut server) = watched(&scene).await;
     server.write_u8(b'1').await.unwrap();
     let withheld = scene.world.withhold(scene.b, 80, 0).unwrap();
@@ -37,7 +37,7 @@ pub async fn what_is_withheld_waits_and_comes_out_at_once(scene: Scene) {
     assert_eq!(scene.world.withheld(scene.b), 2);
 }
 
-pub async fn news_are_withheld_from_one_alone_and_answers_from_nobody(scene: Scene) {
+pub async fn pushes_are_withheld_on_one_connection_and_responses_on_none(scene: Scene) {
     let first = watched(&scene).await;
     let second = watched(&scene).await;
     let (mut asks, mut answers) = scene.pair().await;
@@ -46,7 +46,7 @@ pub async fn news_are_withheld_from_one_alone_and_answers_from_nobody(scene: Sce
     asks.read_u8().await.unwrap();
     assert_eq!(scene.world.withhold(scene.b, 81, 0), None);
     assert_eq!(scene.world.withhold(scene.a, 80, 0), None);
-    // The second connection had news last and is number 0; the first one is number 1.
+    // The second connection pushed last and is number 0; the first one is number 1.
     let withheld = scene.world.withhold(scene.b, 80, 3).unwrap();
     let mut heard = Vec::new();
     for (mut listens, mut speaks) in [first, second, (asks, answers)] {
@@ -61,7 +61,7 @@ pub async fn news_are_withheld_from_one_alone_and_answers_from_nobody(scene: Sce
     assert_eq!(scene.world.stats().network.live_connections, 0);
 }
 
-pub async fn each_withholding_has_a_connection_of_its_own(scene: Scene) {
+pub async fn each_withholding_selects_a_different_connection(scene: Scene) {
     let mut pairs = [watched(&scene).await, watched(&scene).await];
     let withheld = [1, 1].map(|nth| scene.world.withhold(scene.b, 80, nth).unwrap());
     assert_ne!(withheld[0], withheld[1]);
@@ -96,7 +96,7 @@ pub async fn the_end_of_a_stream_and_a_reset_are_withheld_too(scene: Scene) {
     assert_eq!(kind(client.read_u8().await), Some(ErrorKind::ConnectionReset));
 }
 
-pub async fn who_gives_up_meanwhile_is_not_told_later(scene: Scene) {
+pub async fn a_client_that_closes_never_receives_withheld_data(scene: Scene) {
     let (client, mut server) = watched(&scene).await;
     let withheld = scene.world.withhold(scene.b, 80, 0).unwrap();
     server.write_u8(b'1').await.unwrap();
