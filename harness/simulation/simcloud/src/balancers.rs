@@ -162,7 +162,7 @@ impl Model {
         Ok(())
     }
 
-    /// Notes the deregistration of an instance, which gets new connections for a while longer.
+    /// Records the deregistration of an instance, which gets new connections for a while longer.
     pub(crate) fn linger(&mut self, sender: &str, instance: &str) {
         let until = later(self.now, Duration::from_secs(self.settings.linger_seconds));
         self.hidden.lingering.insert((sender.to_owned(), instance.to_owned()), until);

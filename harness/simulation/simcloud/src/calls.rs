@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A token bucket for the reads and one for the changes of each service, kept as the time at which it is full again.
+/// A token bucket for the reads and one for the changes of each service, stored as the time at which it is full.
 #[derive(Default)]
 pub(crate) struct Limits(BTreeMap<(&'static str, Rate), Timestamp>);
 
@@ -20,7 +20,7 @@ struct Rate {
     per_second: u32,
 }
 
-/// EC2's limits for an account. The model gives the other services the same.
+/// EC2's limits for an account. The model uses the same limits for the other services.
 const READS: Rate = Rate { burst: 100, per_second: 20 };
 const CHANGES: Rate = Rate { burst: 50, per_second: 5 };
 
@@ -249,7 +249,7 @@ fn subjects(change: &Change) -> Vec<&String> {
 }
 
 impl Resources {
-    /// Returns the tags of a resource of any kind, and the code with which that kind is not found.
+    /// Returns the tags of a resource of any kind, and the not-found error code of that kind.
     fn look_up(&self, id: &str) -> Option<(&Tags, &'static str)> {
         (self.instances.get(id).map(|instance| (&instance.tags, "InvalidInstanceID.NotFound")))
             .or_else(|| self.groups.get(id).map(|group| (&group.tags, "ValidationError")))

@@ -8,7 +8,7 @@ use rt::time::{Timestamp, sleep};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// AWS refuses signatures whose time is further from its own.
+/// Maximum clock skew that AWS accepts in a signature.
 const MAX_SKEW: Duration = Duration::from_secs(300);
 
 /// The [`Cloud`] of a simulated host. Requests and responses take time, so a process can die between the two.

@@ -1,4 +1,4 @@
-//! Faults that last for a while. [`Model::terminate`] and [`Model::reclaim`] strike single machines.
+//! Faults that last for a while. [`Model::terminate`] and [`Model::reclaim`] affect single machines.
 
 use crate::Model;
 use std::time::Duration;
@@ -17,15 +17,15 @@ pub enum Fault {
     Throttling,
     /// Listings have many empty pages. Each is a request that counts towards the rate and can fail.
     EmptyPages,
-    /// Some pages fail, and their listings with them.
+    /// Some pages fail, which fails the whole listing.
     BrokenListings,
     /// New attachments stay `attaching` until they are detached. The instance refuses their device names afterwards.
     StuckAttachments,
-    /// New volumes fail and disappear, which spoils their idempotency tokens.
+    /// New volumes fail and disappear, which makes their idempotency tokens unusable.
     FailedCreations,
     /// The zone's groups cannot launch instances.
     NoCapacity { zone: String },
-    /// Nothing in the zone changes state, and its machines cannot call. Listings still show them as running.
+    /// Nothing in the zone changes state, and its machines cannot reach the API. Listings still show them as running.
     LostZone { zone: String },
     /// The role lacks the permissions for all changes.
     Denied,
@@ -52,7 +52,7 @@ impl Model {
         self.faults.contains(fault)
     }
 
-    /// Draws whether a fault hits one request.
+    /// Decides at random whether a fault affects one request.
     pub(crate) fn hits(&mut self, fault: &Fault, permille: u32) -> bool {
         self.has(fault) && self.random.chance(permille)
     }

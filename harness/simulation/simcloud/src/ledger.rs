@@ -1,4 +1,4 @@
-//! The record of what really happened in the cloud, whatever its responses said.
+//! The record of what actually happened in the cloud, regardless of its responses.
 
 use cloud::{Change, Tags};
 use rt::time::Timestamp;
@@ -13,7 +13,7 @@ pub struct Entry {
 /// Something that happened in the cloud.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A request for a change was carried out, or refused with this code. It follows its immediate effects.
+    /// A change request was executed, or refused with this code. Recorded after its immediate effects.
     Call {
         change: Change,
         refused: Option<&'static str>,
@@ -44,7 +44,7 @@ pub enum Event {
     /// A machine began to shut down, on request or after a spot notice, while a load balancer sent it new connections.
     ConnectionsLost {
         instance: String,
-        /// The target group, or the Auto Scaling group for its own.
+        /// The target group, or the Auto Scaling group if the target group is attached to it.
         sender: String,
     },
     /// The machine is powered off for good. Its volumes are detached next.

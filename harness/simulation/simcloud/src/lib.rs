@@ -33,7 +33,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Limit for the age of a response. AWS promises none, and advises to retry for up to five minutes.
+/// Maximum staleness of a response. AWS promises no bound, and advises retrying for up to five minutes.
 pub const MAX_LAG: Duration = Duration::from_secs(300);
 
 const DAY_SECONDS: u64 = 24 * 3600;
@@ -110,7 +110,7 @@ struct Hidden {
     spot_notices: BTreeMap<String, Timestamp>,
     /// The start of each group's present series of failed launches.
     failing: BTreeMap<String, Timestamp>,
-    /// The end of new connections, by target group or Auto Scaling group and by deregistered instance.
+    /// Time at which new connections stop, by target group or Auto Scaling group and by deregistered instance.
     lingering: BTreeMap<(String, String), Timestamp>,
     /// Groups that have a scaling activity scheduled.
     scaling: BTreeSet<String>,
@@ -168,7 +168,7 @@ impl Model {
         }
     }
 
-    /// Makes every transition that is due by `now`, which is true time and not that of a host.
+    /// Applies every transition that is due by `now`, which is true time and not that of a host.
     pub fn advance(&mut self, now: Timestamp) {
         while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= now) {
             let ((at, _), transition) = timer.remove_entry();
@@ -223,7 +223,7 @@ impl Model {
         self.serial
     }
 
-    /// Returns a random ID, so that the order of IDs says nothing about age.
+    /// Returns a random ID, so that the order of IDs is unrelated to age.
     fn new_id(&mut self, prefix: &str) -> String {
         format!("{prefix}-0{:016x}", self.random.next_u64())
     }

@@ -1,4 +1,4 @@
-//! Instances, and the Auto Scaling groups that keep their number.
+//! Instances, and the Auto Scaling groups that maintain their number.
 
 use crate::{DAY_SECONDS, Event, Fault, Kind, Model, Refusal, find, later, require, update};
 use cloud::{Error, Group, GroupMember, Instance, InstanceState, InstanceType, LaunchFailure, Lifecycle, tags};
@@ -22,7 +22,7 @@ impl Model {
         self.naming = Some(Box::new(naming));
     }
 
-    /// Adds a group without members, with the cluster's tag. It soon launches the instances that it then lacks.
+    /// Adds an empty group with the cluster's tag. It soon launches instances to reach its desired size.
     pub fn add_group(&mut self, mut group: Group) {
         group.tags = tags::with_cluster(&group.tags, &self.cluster);
         self.schedule_scaling(&group.name);
@@ -76,7 +76,7 @@ impl Model {
             return;
         }
         let (zone, id) = (instance.zone.clone(), id.to_owned());
-        // A notice is no longer than the lingering, so the most that anybody can do then is to deregister.
+        // A spot notice is no longer than the linger time, so a controller can do no more than deregister.
         let senders = match self.spot_notice(&id) {
             Some(_) => self.balancing_group(&id).into_iter().collect(),
             None if is_requested => self.senders(&id),
@@ -149,8 +149,8 @@ impl Model {
         }
         for _ in staying.len()..desired {
             let instance_type = &group.instance_types[self.random.below(group.instance_types.len() as u64) as usize];
-            if let Some(obstacle) = self.obstacle(&group, instance_type) {
-                return self.fail_launch(name.to_owned(), obstacle);
+            if let Some(launch_error) = self.launch_error(&group, instance_type) {
+                return self.fail_launch(name.to_owned(), launch_error);
             }
             self.edit().launch_failures.remove(name);
             self.hidden.failing.remove(name);
@@ -162,7 +162,7 @@ impl Model {
     }
 
     /// Returns the message of the activity if a launch fails.
-    fn obstacle(&self, group: &Group, instance_type: &str) -> Option<&'static str> {
+    fn launch_error(&self, group: &Group, instance_type: &str) -> Option<&'static str> {
         let Some(size) = self.hidden.instance_types.get(instance_type) else {
             return Some("The instance type is not supported in your requested Availability Zone");
         };
@@ -175,11 +175,11 @@ impl Model {
         }
     }
 
-    /// Tries again later, or suspends a group that has failed for a day.
-    fn fail_launch(&mut self, group: String, obstacle: &str) {
-        let failure = LaunchFailure { at: self.now, error: Error::of_activity(obstacle, self.new_id("activity")) };
+    /// Retries later, or suspends a group that has failed for a day.
+    fn fail_launch(&mut self, group: String, launch_error: &str) {
+        let failure = LaunchFailure { at: self.now, error: Error::of_activity(launch_error, self.new_id("activity")) };
         self.edit().launch_failures.insert(group.clone(), failure);
-        if obstacle == OVER_QUOTA {
+        if launch_error == OVER_QUOTA {
             self.record(Event::QuotaReached);
         }
         let since = *self.hidden.failing.entry(group.clone()).or_insert(self.now);

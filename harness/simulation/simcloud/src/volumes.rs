@@ -105,7 +105,7 @@ impl Model {
 
     pub(crate) fn release_volumes(&mut self, instance: &str) {
         for id in self.resources.clone().volumes.keys() {
-            // The volumes of other instances refuse.
+            // This fails for volumes of other instances, which is ignored.
             drop(self.detach(id, instance));
         }
     }

@@ -1,4 +1,4 @@
-//! The model refuses what AWS refuses, and each fault shows.
+//! Tests that the model refuses what AWS refuses, and that each fault has a visible effect.
 #![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
 
 use cloud::{AttachmentState, Change, ErrorKind, Group, HealthCheck, InstanceState, InstanceType, NewBalancer};
@@ -39,14 +39,14 @@ fn wait(model: &mut Model, seconds: i64) {
 
 /// Makes a change, and waits until it is complete.
 #[track_caller]
-fn done(model: &mut Model, change: &Change) -> String {
+fn apply_and_wait(model: &mut Model, change: &Change) -> String {
     let id = model.apply(change).unwrap();
     wait(model, 60);
     id.unwrap_or_default()
 }
 
 #[track_caller]
-fn refused(model: &mut Model, change: &Change, kind: ErrorKind) {
+fn assert_refused(model: &mut Model, change: &Change, kind: ErrorKind) {
     let before = model.truth().clone();
     assert_eq!(model.apply(change).unwrap_err().kind, kind);
     assert_eq!(*model.truth(), before);
@@ -69,64 +69,64 @@ fn scale(group: &str, desired: u32) -> Change {
 #[test]
 fn a_volume_has_one_token_one_zone_and_one_instance_and_only_grows() {
     let m = &mut account();
-    let volume = done(m, &create("t", 2));
-    assert_eq!(done(m, &create("t", 2)), volume);
-    refused(m, &create("t", 3), ErrorKind::TokenUsed);
-    refused(m, &attach(&volume, "b1", "aa"), ErrorKind::Invalid);
-    refused(m, &attach(&volume, "a1", "zz"), ErrorKind::Invalid);
-    refused(m, &attach(&volume, "a1", "a"), ErrorKind::DeviceInUse);
-    done(m, &attach(&volume, "a1", "aa"));
-    refused(m, &attach(&volume, "a2", "aa"), ErrorKind::Conflict);
+    let volume = apply_and_wait(m, &create("t", 2));
+    assert_eq!(apply_and_wait(m, &create("t", 2)), volume);
+    assert_refused(m, &create("t", 3), ErrorKind::TokenUsed);
+    assert_refused(m, &attach(&volume, "b1", "aa"), ErrorKind::Invalid);
+    assert_refused(m, &attach(&volume, "a1", "zz"), ErrorKind::Invalid);
+    assert_refused(m, &attach(&volume, "a1", "a"), ErrorKind::DeviceInUse);
+    apply_and_wait(m, &attach(&volume, "a1", "aa"));
+    assert_refused(m, &attach(&volume, "a2", "aa"), ErrorKind::Conflict);
 
     let grow = |size_gib| Change::GrowVolume { volume: volume.clone(), size_gib };
-    refused(m, &grow(1), ErrorKind::Invalid);
-    (3..7).for_each(|size| drop(done(m, &grow(size))));
-    refused(m, &grow(7), ErrorKind::Quota);
+    assert_refused(m, &grow(1), ErrorKind::Invalid);
+    (3..7).for_each(|size| drop(apply_and_wait(m, &grow(size))));
+    assert_refused(m, &grow(7), ErrorKind::Quota);
 
     let delete = Change::DeleteVolume { volume: volume.clone() };
-    refused(m, &delete, ErrorKind::Conflict);
+    assert_refused(m, &delete, ErrorKind::Conflict);
     m.terminate("a1");
     wait(m, 30);
-    done(m, &delete);
-    refused(m, &delete, ErrorKind::NotFound);
-    refused(m, &create("t", 2), ErrorKind::TokenUsed);
+    apply_and_wait(m, &delete);
+    assert_refused(m, &delete, ErrorKind::NotFound);
+    assert_refused(m, &create("t", 2), ErrorKind::TokenUsed);
 }
 
 #[test]
 fn an_instance_runs_out_of_slots() {
     let m = &mut account();
     for device in ('a'..='c').map(|letter| format!("a{letter}")) {
-        let volume = done(m, &create(&device, 1));
-        done(m, &attach(&volume, "a1", &device));
+        let volume = apply_and_wait(m, &create(&device, 1));
+        apply_and_wait(m, &attach(&volume, "a1", &device));
     }
-    let volume = done(m, &create("last", 1));
-    refused(m, &attach(&volume, "a1", "ba"), ErrorKind::Quota);
+    let volume = apply_and_wait(m, &create("last", 1));
+    assert_refused(m, &attach(&volume, "a1", "ba"), ErrorKind::Quota);
 }
 
 #[test]
 fn a_stuck_attachment_and_a_failed_creation_outlast_their_faults() {
     let m = &mut account();
-    let volume = done(m, &create("t", 1));
+    let volume = apply_and_wait(m, &create("t", 1));
     let faults = [(Fault::StuckAttachments, attach(&volume, "a1", "aa")), (Fault::FailedCreations, create("u", 1))];
     for (fault, change) in faults {
         m.begin(fault.clone());
-        done(m, &change);
+        apply_and_wait(m, &change);
         m.end(&fault);
     }
     assert_eq!(m.volumes().unwrap().len(), 1);
-    refused(m, &create("u", 1), ErrorKind::TokenUsed);
+    assert_refused(m, &create("u", 1), ErrorKind::TokenUsed);
     assert_eq!(m.truth().volumes[&volume].attachment.as_ref().unwrap().state, AttachmentState::Attaching);
-    done(m, &Change::DetachVolume { volume: volume.clone(), instance: "a1".into() });
-    refused(m, &attach(&volume, "a1", "aa"), ErrorKind::DeviceInUse);
-    done(m, &attach(&volume, "a1", "ab"));
+    apply_and_wait(m, &Change::DetachVolume { volume: volume.clone(), instance: "a1".into() });
+    assert_refused(m, &attach(&volume, "a1", "aa"), ErrorKind::DeviceInUse);
+    apply_and_wait(m, &attach(&volume, "a1", "ab"));
     assert_eq!(m.ledger().last().unwrap().event, Event::Attached { volume, instance: "a1".into() });
 }
 
 #[test]
 fn a_group_replaces_a_reclaimed_instance_once_its_zone_has_capacity() {
     let m = &mut account();
-    refused(m, &scale("b", 4), ErrorKind::Invalid);
-    refused(m, &Change::TerminateInstance { instance: "b1".into(), decrement: true }, ErrorKind::Invalid);
+    assert_refused(m, &scale("b", 4), ErrorKind::Invalid);
+    assert_refused(m, &Change::TerminateInstance { instance: "b1".into(), decrement: true }, ErrorKind::Invalid);
     let [lost, full] = [Fault::LostZone { zone: "b".into() }, Fault::NoCapacity { zone: "b".into() }];
     m.begin(lost.clone());
     m.begin(full.clone());
@@ -150,35 +150,42 @@ fn the_parts_of_a_balancer_depend_on_each_other() {
     let m = &mut account();
     let (protocol, port, tags) = (Protocol::Udp, 53, || Tags::from([(tags::SERVICE.into(), "a/b".into())]));
     let new_group = Change::CreateSecurityGroup { name: "n".into(), tags: tags() };
-    let group = done(m, &new_group);
-    refused(m, &new_group, ErrorKind::Exists);
+    let group = apply_and_wait(m, &new_group);
+    assert_refused(m, &new_group, ErrorKind::Exists);
     let rules =
         (1..=61).map(|port| Rule { traffic: Traffic::Udp(port), source: "0.0.0.0/0".parse().unwrap() }).collect();
-    refused(m, &Change::AuthorizeIngress { security_group: group.clone(), rules }, ErrorKind::Quota);
+    assert_refused(m, &Change::AuthorizeIngress { security_group: group.clone(), rules }, ErrorKind::Quota);
 
     let new = |name: &str, internal| {
         Change::CreateBalancer(NewBalancer { name: name.into(), internal, security_group: group.clone(), tags: tags() })
     };
-    let balancer = done(m, &new("n", true));
-    assert_eq!(done(m, &new("n", true)), balancer);
-    refused(m, &new("n", false), ErrorKind::Exists);
-    refused(m, &new(&"n".repeat(33), true), ErrorKind::Invalid);
+    let balancer = apply_and_wait(m, &new("n", true));
+    assert_eq!(apply_and_wait(m, &new("n", true)), balancer);
+    assert_refused(m, &new("n", false), ErrorKind::Exists);
+    assert_refused(m, &new(&"n".repeat(33), true), ErrorKind::Invalid);
 
     let health_check = HealthCheck { port, path: None };
     let targets = NewTargetGroup { name: "n".into(), protocol, port, health_check, tags: tags() };
-    let targets = done(m, &Change::CreateTargetGroup(targets));
+    let targets = apply_and_wait(m, &Change::CreateTargetGroup(targets));
     let instances = vec!["a1".into(), "gone".into()];
-    refused(m, &Change::RegisterTargets { target_group: targets.clone(), instances }, ErrorKind::Conflict);
-    refused(m, &Change::SetPreserveClientIp { target_group: targets.clone(), enabled: false }, ErrorKind::Invalid);
-    done(m, &Change::CreateListener { balancer: balancer.clone(), protocol, port, target_group: targets.clone() });
+    assert_refused(m, &Change::RegisterTargets { target_group: targets.clone(), instances }, ErrorKind::Conflict);
+    assert_refused(
+        m,
+        &Change::SetPreserveClientIp { target_group: targets.clone(), enabled: false },
+        ErrorKind::Invalid,
+    );
+    apply_and_wait(
+        m,
+        &Change::CreateListener { balancer: balancer.clone(), protocol, port, target_group: targets.clone() },
+    );
 
     let delete_targets = Change::DeleteTargetGroup { target_group: targets };
     let delete_group = Change::DeleteSecurityGroup { security_group: group };
-    refused(m, &delete_targets, ErrorKind::Conflict);
+    assert_refused(m, &delete_targets, ErrorKind::Conflict);
     m.apply(&Change::DeleteBalancer { balancer }).unwrap();
-    refused(m, &delete_group, ErrorKind::Conflict);
-    done(m, &delete_targets);
-    done(m, &delete_group);
+    assert_refused(m, &delete_group, ErrorKind::Conflict);
+    apply_and_wait(m, &delete_targets);
+    apply_and_wait(m, &delete_group);
     assert_eq!(m.truth(), account().truth());
 }
 
@@ -187,8 +194,8 @@ fn groups_share_the_quota_of_vcpus_and_stay_suspended_after_a_day_of_failures() 
     let m = &mut account();
     let sizes = |m: &Model| ["a", "b"].map(|name| m.truth().groups[name].members.len());
     m.settings.max_vcpus = m.used_vcpus() + 2;
-    done(m, &scale("a", 3));
-    done(m, &scale("b", 2));
+    apply_and_wait(m, &scale("a", 3));
+    apply_and_wait(m, &scale("b", 2));
     assert_eq!((sizes(m), m.launch_failure("b").unwrap().unwrap().error.kind), ([3, 1], ErrorKind::Quota));
     wait(m, 25 * 3600);
     m.settings.max_vcpus = 100;
@@ -202,14 +209,17 @@ fn groups_share_the_quota_of_vcpus_and_stay_suspended_after_a_day_of_failures() 
 /// Returns the target groups of a new load balancer with two ports.
 fn two_ports(m: &mut Model) -> [String; 2] {
     let (protocol, tags) = (Protocol::Tcp, Tags::new);
-    let security_group = done(m, &Change::CreateSecurityGroup { name: "n".into(), tags: tags() });
+    let security_group = apply_and_wait(m, &Change::CreateSecurityGroup { name: "n".into(), tags: tags() });
     let new = NewBalancer { name: "n".into(), internal: false, security_group, tags: tags() };
-    let balancer = done(m, &Change::CreateBalancer(new));
+    let balancer = apply_and_wait(m, &Change::CreateBalancer(new));
     [80, 443].map(|port| {
         let health_check = HealthCheck { port, path: None };
         let new = NewTargetGroup { name: port.to_string(), protocol, port, health_check, tags: tags() };
-        let id = done(m, &Change::CreateTargetGroup(new));
-        done(m, &Change::CreateListener { balancer: balancer.clone(), protocol, port, target_group: id.clone() });
+        let id = apply_and_wait(m, &Change::CreateTargetGroup(new));
+        apply_and_wait(
+            m,
+            &Change::CreateListener { balancer: balancer.clone(), protocol, port, target_group: id.clone() },
+        );
         id
     })
 }
@@ -224,9 +234,9 @@ fn an_instance_counts_as_a_target_once_for_each_port() {
     let m = &mut account();
     m.settings.max_targets = 3;
     let [http, https] = two_ports(m);
-    done(m, &register(&http, &["a1", "a2"]));
-    refused(m, &register(&https, &["a1", "a2"]), ErrorKind::Quota);
-    done(m, &register(&https, &["a1"]));
+    apply_and_wait(m, &register(&http, &["a1", "a2"]));
+    assert_refused(m, &register(&https, &["a1", "a2"]), ErrorKind::Quota);
+    apply_and_wait(m, &register(&https, &["a1"]));
 }
 
 fn losses(m: &Model) -> usize {
@@ -239,10 +249,10 @@ fn a_balancer_sends_to_an_instance_for_two_minutes_after_its_deregistration() {
     for (seconds, lost) in [(119, 1), (120, 0)] {
         let m = &mut account();
         let [target_group, _] = two_ports(m);
-        done(m, &register(&target_group, &["b1"]));
+        apply_and_wait(m, &register(&target_group, &["b1"]));
         m.apply(&Change::DeregisterTargets { target_group, instances: vec!["b1".into()] }).unwrap();
         wait(m, seconds);
-        done(m, &terminate("b1"));
+        apply_and_wait(m, &terminate("b1"));
         assert_eq!(losses(m), lost);
     }
     for (group_delay_seconds, lost) in [(30, 1), (120, 0)] {
@@ -255,7 +265,7 @@ fn a_balancer_sends_to_an_instance_for_two_minutes_after_its_deregistration() {
 }
 
 #[test]
-fn a_spot_notice_takes_no_instance_out_of_the_balancers_of_its_group() {
+fn a_spot_notice_does_not_deregister_the_instance() {
     let m = &mut account();
     m.reclaim("a1");
     wait(m, 200);
@@ -266,7 +276,7 @@ fn a_spot_notice_takes_no_instance_out_of_the_balancers_of_its_group() {
 fn stale_listings_go_back_in_time_but_no_further_than_the_lag() {
     let m = &mut account();
     m.begin(Fault::Stale { lag: Duration::from_secs(120) });
-    done(m, &create("t", 1));
+    apply_and_wait(m, &create("t", 1));
     let counts = |m: &mut Model| (0..40).map(|_| m.volumes().unwrap().len()).collect::<Vec<_>>();
     assert!(counts(m).windows(2).any(|pair| pair == [1, 0]));
     wait(m, 60);
@@ -304,15 +314,15 @@ fn requests_are_limited_and_faults_refuse_them() {
         (Fault::ExpiredCredentials, ErrorKind::Credentials),
     ] {
         m.begin(fault);
-        refused(m, &create("t", 1), kind);
+        assert_refused(m, &create("t", 1), kind);
     }
 }
 
 #[test]
-fn strangers_are_not_listed_and_their_changes_are_recorded() {
+fn foreign_resources_are_not_listed_and_their_changes_are_recorded() {
     let m = &mut account();
     assert_eq!([m.instances().unwrap().len(), m.groups().unwrap().len(), m.balancers().unwrap().len()], [3, 2, 0]);
-    done(m, &scale("a", 3));
-    done(m, &scale("stranger", 0));
+    apply_and_wait(m, &scale("a", 3));
+    apply_and_wait(m, &scale("stranger", 0));
     assert_eq!(m.ledger().iter().filter(|entry| matches!(entry.event, Event::ForeignChange { .. })).count(), 1);
 }
