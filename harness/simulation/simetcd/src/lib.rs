@@ -1,7 +1,7 @@
-//! A model of etcd. Its members are those of the embedded store, which has etcd's data model, so every fault of a store's
-//! trial strikes it too. This crate adds etcd's way of reporting the progress of a watch.
+//! A model of etcd. Its members are those of the embedded store, which has etcd's data model, so every fault of a store
+//! trial affects it too. This crate adds etcd's watch progress notifications.
 //!
-//! It has no wire format, TLS, users or alarms, and takes requests that are up to 64 KiB larger than etcd's limit.
+//! It has no wire format, TLS, users or alarms, and accepts requests that are up to 64 KiB larger than etcd's limit.
 //!
 //! **Invariant:** the model and a real etcd pass the same tests (`requests_have_etcds_results`,
 //! `a_watch_reports_progress_only_after_its_events`); `real.sh` runs them on the real one.
@@ -21,8 +21,8 @@ use store::{
 };
 use tokio::sync::Notify;
 
-/// Longer than any timeout of the caller, which has to notice silence by itself.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Longer than any timeout of the caller, which must detect an unresponsive member itself.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The dialer of the model. Endpoints are the client addresses of members.
 #[derive(Debug, Default)]
@@ -43,12 +43,12 @@ impl Model {
 impl Dialer for Model {
     fn dial<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, Result<Arc<dyn Connection>, ClientError>> {
         let config = ClientConfig {
-            request_timeout: PATIENCE,
-            attempt_timeout: PATIENCE,
-            watch_idle: PATIENCE,
-            // A backoff that outlasts the request turns the client's retries off.
-            backoff: 2 * PATIENCE,
-            backoff_max: 2 * PATIENCE,
+            request_timeout: REQUEST_TIMEOUT,
+            attempt_timeout: REQUEST_TIMEOUT,
+            watch_idle: REQUEST_TIMEOUT,
+            // A backoff longer than the request timeout disables the client's retries.
+            backoff: 2 * REQUEST_TIMEOUT,
+            backoff_max: 2 * REQUEST_TIMEOUT,
             ..ClientConfig::default()
         };
         let is_stale = self.stale_reads && self.connections.fetch_add(1, Relaxed) % 2 == 1;
@@ -128,7 +128,7 @@ impl Connection for Member {
     }
 }
 
-/// A watch of all keys that passes on some, and so knows its progress.
+/// A watch of all keys that forwards only the matching events, and can therefore report progress.
 struct Filtered {
     all: Watcher,
     keys: Range<Bytes>,
