@@ -1,5 +1,5 @@
-//! Chooses the habits of a trial. Each trial has a random subset of them, so that one does not hide another, unless its
-//! scenario names them. A [`Theme`] makes some likely and the others rare.
+//! Chooses the habits (client behaviours) of a trial. Unless its scenario names them, each trial has a random subset,
+//! so that one does not mask another. A [`Theme`] makes some likely and the others rare.
 //!
 //! An idle cluster has no busy habits, so that no unrelated change wakes a component that has overlooked some work.
 
@@ -28,7 +28,7 @@ impl<'a> Habits<'a> {
         Self { config, seed }
     }
 
-    /// Returns whether the clients have a habit. An idle cluster has one that keeps it busy only if the scenario asks for it.
+    /// Returns whether the clients have a habit. An idle cluster has a busy habit only if the scenario requests it.
     pub fn has(self, habit: Habit) -> bool {
         if let Some(named) = &self.config.habits {
             return named.contains(&habit);
@@ -82,7 +82,8 @@ mod tests {
             "extensions_permille": extensions_permille,
         });
         let config = json!({
-            "scenario": "", "members": 3, "one_more_permille": 0, "client_hosts": 1, "faults_ns": 1, "calm_ns": 1, "rate": 1,
+            "scenario": "", "members": 3, "one_more_permille": 0, "client_hosts": 1, "faults_ns": 1,
+            "calm_ns": 1, "rate": 1,
             "keys": 1, "faults": true, "cluster": cluster, "habits": named,
         });
         serde_json::from_value(config).unwrap()
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_busy_in_an_idle_cluster() {
+    fn an_idle_cluster_has_no_busy_habits() {
         let idle = seeds_with(Habit::IdleCluster, 0, Value::Null);
         for habit in [Habit::ReusedNames, Habit::CrowdedNodes] {
             assert!(seeds_with(habit, 0, Value::Null).iter().all(|seed| !idle.contains(seed)), "{habit:?}");

@@ -1,4 +1,4 @@
-//! Random streams that follow from a trial's seed, whichever process draws from them.
+//! Random streams derived from a trial's seed, the same in every process.
 
 use rt::random::Random;
 

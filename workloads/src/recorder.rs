@@ -4,7 +4,7 @@
 //! listen to each event as it happens.
 //!
 //! **Invariant:** operations are numbered from 0 in the order of their invocation, and their number is their index
-//! (`operations_stand_at_their_number`).
+//! (`operation_numbers_are_their_indexes`).
 
 use record::{
     Answer, Call, Exchange, Exchanged, Operation, Outcome, Request, TestRun, UserWrite, Watch, WatchEnd, WatchMessage,
@@ -60,11 +60,11 @@ pub enum RecorderEvent<'a> {
         watch: usize,
         state: &'a Watch,
     },
-    /// A user's request to the API was answered or given up.
+    /// A user's request to the API completed or was abandoned.
     Wrote(&'a UserWrite),
-    /// A call of a Service was answered or given up.
+    /// A call of a Service completed or was abandoned.
     Called(&'a Call),
-    /// A conformance test ended.
+    /// A conformance test finished.
     Tested(&'a TestRun),
     /// A client that extends the API observed something.
     Exchanged(&'a Exchanged),
@@ -81,7 +81,7 @@ pub struct RecordedHistory {
     pub writes: Vec<UserWrite>,
     /// In order of invocation.
     pub calls: Vec<Call>,
-    /// In the order in which they ended.
+    /// In order of completion.
     pub tests: Vec<TestRun>,
     /// In order of time.
     pub exchanges: Vec<Exchange>,
@@ -102,7 +102,7 @@ pub struct OpenWatch {
 }
 
 /// The reason recorded for operations that never completed.
-const NO_ANSWER: &str = "no response before the end of the trial";
+const NO_RESPONSE: &str = "no response before the end of the trial";
 
 impl Recorder {
     /// Returns a recorder with the clock `now` and the listener `listen`.
@@ -131,7 +131,7 @@ impl Recorder {
         let at_ns = self.now_ns();
         let mut collected = self.collected();
         let id = collected.operations.len() as u64;
-        let outcome = Outcome::Unknown { why: NO_ANSWER.to_owned() };
+        let outcome = Outcome::Unknown { why: NO_RESPONSE.to_owned() };
         let operation = Operation { id, client, invoked_ns: at_ns, completed_ns: Ns::MAX, request, outcome };
         (self.shared.listen)(&RecorderEvent::Invoked(&operation));
         collected.operations.push(operation);
@@ -140,7 +140,7 @@ impl Recorder {
 
     /// Records the outcome of an operation.
     #[expect(clippy::needless_pass_by_value, reason = "an operation completes once")]
-    pub fn complete(&self, under_way: PendingOperation, outcome: Outcome) {
+    pub fn complete(&self, pending: PendingOperation, outcome: Outcome) {
         let at_ns = self.now_ns();
         let mut guard = self.collected();
         let collected = &mut *guard;
@@ -148,7 +148,7 @@ impl Recorder {
             collected.newest_revision = collected.newest_revision.max(*revision);
         }
         // After the end of the trial, there is nothing left to complete.
-        let Some(operation) = collected.operations.get_mut(under_way.id as usize) else { return };
+        let Some(operation) = collected.operations.get_mut(pending.id as usize) else { return };
         operation.completed_ns = at_ns;
         operation.outcome = outcome;
         (self.shared.listen)(&RecorderEvent::Completed(operation));
@@ -233,8 +233,8 @@ impl Recorder {
             watch.ended_ns = at_ns;
         }
         let (mut writes, mut calls) = (collected.writes, collected.calls);
-        // They were recorded when they ended. The sort is stable, so writes that began at the same time stay in the
-        // order of their ends.
+        // They were recorded on completion. The sort is stable, so writes that began at the same time stay in order of
+        // completion.
         writes.sort_by_key(|write| write.invoked_ns);
         calls.sort_by_key(|call| call.invoked_ns);
         RecordedHistory { operations, watches, writes, calls, tests: collected.tests, exchanges: collected.exchanges }
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_stand_at_their_number() {
+    fn operation_numbers_are_their_indexes() {
         let recorder = recorder();
         let (first, second) = (recorder.invoke(0, read()), recorder.invoke(1, read()));
         recorder.complete(second, done(5));
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_under_way_at_the_end_is_unknown() {
+    fn operations_in_flight_at_the_end_are_unknown() {
         let recorder = recorder();
         let _abandoned = recorder.invoke(0, read());
         let _open = recorder.open_watch(7, KeyRange::key("k"), 3);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_answer_does_not_settle_a_write_of_unknown_outcome() {
+    fn a_later_response_does_not_settle_a_write_of_unknown_outcome() {
         let recorder = recorder();
         for (completed_ns, outcome) in
             [(5, Answer::Unknown { why: String::new() }), (7, Answer::Ok { resource_version: 1 })]

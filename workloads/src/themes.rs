@@ -1,7 +1,8 @@
 //! Themes: the habits and faults that concern one part of the product.
 //!
-//! Most bugs need two habits and a fault at once. Drawn independently from dozens, they seldom meet, and everything else that is on
-//! costs time and wakes whoever forgot something. So a short trial has a theme, and only now and then a habit or fault of another.
+//! Most bugs need two habits and a fault at once. Drawn independently from dozens, they seldom coincide, and every
+//! other active habit costs time and wakes components that have missed some work. So a short trial has a theme, and
+//! only occasionally a habit or fault of another.
 //!
 //! **Invariant:** consecutive seeds go through all themes (`consecutive_seeds_go_through_all_themes`).
 
@@ -11,13 +12,14 @@ use record::{Config, Habit, Kind};
 #[derive(Debug)]
 pub struct Theme {
     pub name: &'static str,
-    /// True if users keep changing their Deployments, which costs as much as ten habits. Otherwise these are small and mostly at rest.
+    /// True if users keep changing their Deployments, which costs as much as ten habits. Otherwise the Deployments are
+    /// small and mostly unchanged.
     pub(crate) has_rollouts: bool,
     /// The habits of every trial.
     pub(crate) always: &'static [Habit],
     /// The habits of about half of the trials.
     pub(crate) often: &'static [Habit],
-    /// The kinds of faults that strike more often than others, in groups.
+    /// The kinds of faults that are injected more often than others, in groups.
     faults: &'static [&'static [Kind]],
 }
 
@@ -36,7 +38,7 @@ impl Theme {
         &THEMES[(seed % THEMES.len() as u64) as usize]
     }
 
-    /// Returns the kinds of faults that strike more often than others.
+    /// Returns the kinds of faults that are injected more often than others.
     pub fn faults(&self) -> impl Iterator<Item = Kind> {
         self.faults.iter().copied().flatten().copied()
     }
@@ -49,7 +51,7 @@ const CONTAINERS: &[Kind] = &[Kind::ContainerCrash, Kind::ContainerRuntime, Kind
 const SERVERS: &[Kind] = &[Kind::ApiStale, Kind::ApiLag, Kind::ApiWrites, Kind::PartitionOne];
 const WATCHES: &[Kind] = &[Kind::WatchCut, Kind::EventsWithheld, Kind::ApiWatches, Kind::Informers];
 
-/// Their number is prime, so that each also meets what every nth seed has.
+/// The number of themes is prime, so that each theme also coincides with settings that apply to every nth seed.
 static THEMES: [Theme; 13] = {
     use Habit::*;
     [

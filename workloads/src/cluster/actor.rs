@@ -1,7 +1,7 @@
 //! Clients that use the API as operators and Helm do, with a random API server for each request.
 
 use super::requests::{ApiWrite, JSON, MERGE};
-use super::user::{attempt_and_read, insist, perform};
+use super::user::{attempt_and_read, perform, retry_write};
 use super::{REQUEST_TIMEOUT, Setting};
 use client::{Client, ClientConfig};
 use http::Method;
@@ -12,7 +12,7 @@ use serde_json::Value;
 /// Content type of a server-side apply.
 const APPLY: &str = "application/apply-patch+yaml";
 
-/// A client that sends each request once, to a random server. So it also meets those that lag.
+/// A client that sends each request once, to a random server, so it also reaches servers that lag.
 pub(crate) struct Actor {
     pub(crate) setting: Setting,
     pub(crate) random: Random,
@@ -34,13 +34,13 @@ impl Actor {
     }
 
     /// Waits for a random time. Returns whether the faults continue.
-    pub(crate) async fn pauses(&mut self, ms: std::ops::Range<u64>) -> bool {
-        super::user::pauses(&self.setting, self.random.range(ms)).await
+    pub(crate) async fn pause_during_faults(&mut self, ms: std::ops::Range<u64>) -> bool {
+        super::user::pause_during_faults(&self.setting, self.random.range(ms)).await
     }
 
-    /// Sends a valid write to whichever server answers, until it succeeds or is refused for good.
-    pub(crate) async fn insist(&self, write: &ApiWrite) {
-        insist(&self.setting, &self.setting.client(0), write).await;
+    /// Retries a valid write on any responsive server, until it succeeds or is refused permanently.
+    pub(crate) async fn retry_write(&self, write: &ApiWrite) {
+        retry_write(&self.setting, &self.setting.client(0), write).await;
     }
 
     /// Sends a valid write.
@@ -49,14 +49,14 @@ impl Actor {
         perform(&self.setting, &server, write).await
     }
 
-    /// Sends a write that may be refused. Returns the body of the answer if it is a success.
+    /// Sends a write that may be refused. Returns the response body on success.
     pub(crate) async fn attempt(&mut self, write: &ApiWrite) -> Option<Value> {
         let server = self.server();
         let (answer, body) = attempt_and_read(&self.setting, &server, write).await;
         matches!(answer, Answer::Ok { .. }).then_some(body)
     }
 
-    /// Returns the status code and the body of the answer to a GET, if one arrives.
+    /// Returns the status code and the body of the response to a GET, if one arrives.
     pub(crate) async fn get(&mut self, path: &str) -> Option<(u16, Value)> {
         let answer = self.server().request(Method::GET, path, JSON, <_>::default()).await.ok()?;
         Some((answer.code, serde_json::from_slice(&answer.body).ok()?))

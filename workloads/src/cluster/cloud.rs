@@ -22,7 +22,8 @@ fn replicated(name: &str, replicas: u32, cpu: &str) -> Value {
     let (labels, mut container) = (json!({ELASTIC_LABEL: name}), draining("hollow/web:1"));
     container["resources"] = json!({"requests": {"cpu": cpu}});
     let pod = json!({"terminationGracePeriodSeconds": 3, "containers": [container]});
-    json!({"replicas": replicas, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}})
+    let template = json!({"metadata": {"labels": labels}, "spec": pod});
+    json!({"replicas": replicas, "selector": {"matchLabels": labels}, "template": template})
 }
 
 /// A Deployment with a budget. A node holds two of its pods.
@@ -59,12 +60,13 @@ fn database() -> Routine {
 async fn grow(setting: super::Setting) {
     let larger = change(CLAIMS, "data-ledger-0", &json!({"resources": {"requests": {"storage": "2500Mi"}}}));
     let (api, mut random) = (setting.client(0), crate::random::stream(setting.seed, "grow", 0));
-    while super::user::pauses(&setting, random.range(20_000..90_000)).await {
+    while super::user::pause_during_faults(&setting, random.range(20_000..90_000)).await {
         super::user::attempt(&setting, &api, &larger).await;
     }
 }
 
-/// Claims that often go before they have a volume, and a released PersistentVolume that names another cluster's volume.
+/// Claims that are often deleted before they are bound, and a released PersistentVolume that refers to another
+/// cluster's volume.
 fn claims() -> Routine {
     let class = |name: &str, policy: &str| {
         let class = json!({"metadata": {"name": name}, "provisioner": DRIVER, "reclaimPolicy": policy});

@@ -1,4 +1,4 @@
-//! The rights of the users: an administrator gives them before they begin.
+//! The permissions of the users, which an administrator grants before they start.
 
 use super::Setting;
 use client::{Client, ClientConfig, JSON, Method};
@@ -13,9 +13,9 @@ pub const TENANTS: &str = "tenants";
 pub const ADMINISTRATOR: &str = "administrator";
 
 /// Pause before another attempt.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Binds the role `cluster-admin` to the users, unless somebody has done so.
+/// Binds the role `cluster-admin` to the users, unless the binding exists.
 pub(crate) async fn grant(setting: &Setting) {
     let client = Client::new(ClientConfig { user_agent: ADMINISTRATOR.to_owned(), ..setting.api.clone() });
     let group = "rbac.authorization.k8s.io";
@@ -28,7 +28,7 @@ pub(crate) async fn grant(setting: &Setting) {
     loop {
         match client.request(Method::POST, &path, JSON, binding.to_string().into()).await {
             Ok(answer) if matches!(answer.code, 201 | 409) => return,
-            Ok(_) | Err(_) => sleep(RETRY).await,
+            Ok(_) | Err(_) => sleep(RETRY_DELAY).await,
         }
     }
 }

@@ -11,8 +11,8 @@
 //! An app is a Deployment with its Service and maybe a disruption budget. Each app belongs to one user, so the user's
 //! last requests define its desired state. Operators handle all pods and nodes.
 //!
-//! Users leave every third app alone, because slow reactions, such as eviction from a lost node, show only on objects
-//! that nobody changes meanwhile.
+//! Users never change every third app, because slow reactions, such as eviction from a lost node, show only on objects
+//! that stay unchanged meanwhile.
 
 mod actor;
 mod apiserver;
@@ -46,16 +46,16 @@ use rt::task::{BoxFuture, JoinHandle};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Users on each client host. With two, one that waits for a response does not hold up the other.
+/// Users on each client host. With two, one can proceed while the other waits for a response.
 pub const USERS_PER_HOST: u32 = 2;
 
-/// How many times slower everybody is in an idle cluster.
-const IDLE_TIMES: u64 = 8;
+/// Factor by which all clients slow down in an idle cluster.
+const IDLE_SLOWDOWN: u64 = 8;
 
 /// Time before the trial's end at which callers stop.
 const QUIET_NS: Ns = 3_000_000_000;
 
-/// Time limit of a user's request: a little longer than an election takes.
+/// Timeout of a user's request: a little longer than an election takes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The setup of the workload.
@@ -90,14 +90,14 @@ impl Setting {
 
     /// Returns the time until an operator's next action: longer in an idle cluster.
     fn pause_ms(&self, ms: u64) -> u64 {
-        if self.has(Habit::IdleCluster) { IDLE_TIMES * ms } else { ms }
+        if self.has(Habit::IdleCluster) { IDLE_SLOWDOWN * ms } else { ms }
     }
 
     fn client(&self, host: u32) -> Client {
         let mut config = ClientConfig { request_timeout: REQUEST_TIMEOUT, ..self.api.clone() };
         let endpoints = config.endpoints.len().max(1);
         config.endpoints.rotate_left(host as usize % endpoints);
-        // A person who gets no response looks first, and does not blindly send the same request again.
+        // A user who gets no response checks the state first, and does not blindly resend the request.
         Client::new(config).with_limits(REQUEST_TIMEOUT, 2)
     }
 }
@@ -116,7 +116,7 @@ fn start_users(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
     tasks
 }
 
-/// Runs the workload of client host `host` to its end. Dropping the future stops everything that it started.
+/// Runs the workload of client host `host` to completion. Dropping the future stops everything that it started.
 pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         grants::grant(&setting).await;

@@ -7,9 +7,9 @@ use rt::random::Random;
 /// Namespaces of the apps.
 const NAMESPACES: [&str; 2] = ["default", "team-a"];
 
-/// One in this many apps is never changed after its creation. Only such an app can show whether something works that
-/// takes longer than the time between two changes.
-const ALONE_EVERY: u32 = 3;
+/// One in this many apps is never changed after its creation. Only such an app can test behaviour that takes longer
+/// than the time between two changes.
+const UNCHANGED_ONE_IN: u32 = 3;
 
 /// An action of a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,13 +63,13 @@ pub fn namespace_of(app: u32) -> &'static str {
 }
 
 /// Returns whether an app is never changed after its creation.
-pub(crate) fn is_left_alone(app: u32) -> bool {
-    app % ALONE_EVERY == ALONE_EVERY - 1
+pub(crate) fn is_never_changed(app: u32) -> bool {
+    app % UNCHANGED_ONE_IN == UNCHANGED_ONE_IN - 1
 }
 
 /// Returns whether the app with this name is never changed after its creation.
-pub(crate) fn is_called_left_alone(name: &str) -> bool {
-    name.strip_prefix(APP).and_then(|number| number.parse().ok()).is_some_and(is_left_alone)
+pub(crate) fn is_never_changed_by_name(name: &str) -> bool {
+    name.strip_prefix(APP).and_then(|number| number.parse().ok()).is_some_and(is_never_changed)
 }
 
 /// Returns the namespaces that must be created before the apps.
@@ -90,7 +90,7 @@ impl Planner {
             let (app, version) = (new.number, new.version + 1);
             return Some(Action::Create { app, replicas: self.replicas(), version });
         }
-        let changing: Vec<&App> = self.apps.iter().filter(|app| !is_left_alone(app.number)).collect();
+        let changing: Vec<&App> = self.apps.iter().filter(|app| !is_never_changed(app.number)).collect();
         if changing.is_empty() {
             return None;
         }
@@ -124,7 +124,8 @@ impl Planner {
     }
 
     /// Returns the actions that clean up the user's apps. Afterwards every app exists and none is paused. Two thirds of
-    /// the broken ones are repaired, and a few others break now; these must be reported as past their progress deadline.
+    /// the broken ones are repaired, and a few others break now; these must be reported as past their progress
+    /// deadline.
     pub fn tidy(&mut self) -> Vec<Action> {
         let apps = self.apps.clone();
         let mut actions = Vec::new();
@@ -146,8 +147,8 @@ impl Planner {
         actions
     }
 
-    /// Learns from the combined response to all requests of `action`. If the outcome is unknown, assumes that the
-    /// action took effect; the next action finds out.
+    /// Updates the state from the combined response to all requests of `action`. Assumes that an action of unknown
+    /// outcome took effect; the next action corrects that.
     pub fn learn(&mut self, action: &Action, answer: &Answer) {
         let happened = !matches!(answer, Answer::Refused { .. });
         let Some(app) = self.apps.iter_mut().find(|app| app.number == action.app()) else { return };
@@ -211,7 +212,7 @@ impl Action {
     }
 
     /// Returns the requests that the action consists of, in order.
-    pub fn asks(&self) -> Vec<ApiWrite> {
+    pub fn requests(&self) -> Vec<ApiWrite> {
         match self {
             Action::Create { app, replicas, version } => ApiWrite::create(*app, *replicas, *version),
             Action::Scale { app, replicas } => vec![ApiWrite::scale(*app, *replicas)],
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_and_answers_give_the_same_actions() {
+    fn the_same_seed_and_responses_give_the_same_actions() {
         let play = |seed| {
             let mut planner = Planner::new([0, 1], 5, Random::from_seed(seed));
             let mut actions = Vec::new();
@@ -251,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_action_comes_up_and_none_on_what_does_not_exist() {
+    fn every_kind_of_action_is_generated_and_only_for_existing_apps() {
         let mut planner = Planner::new([7], 5, Random::from_seed(3));
         let mut kinds = BTreeSet::new();
         let mut exists = false;
@@ -266,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn an_app_that_is_left_alone_is_only_created() {
+    fn an_unchanged_app_is_only_created() {
         let mut planner = Planner::new([2, 3], 5, Random::from_seed(3));
         let mut of_it = Vec::new();
         for _ in 0..100 {
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn tidying_up_leaves_everything_there_and_nothing_paused() {
+    fn cleanup_leaves_all_apps_present_and_unpaused() {
         let mut planner = Planner::new([1, 2, 3], 5, Random::from_seed(5));
         for _ in 0..200 {
             let action = planner.next().unwrap();
@@ -291,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_change_of_what_is_gone_is_followed_by_its_creation() {
+    fn a_missing_app_is_recreated_after_a_refused_change() {
         let mut planner = Planner::new([1], 5, Random::from_seed(5));
         planner.learn(&Action::Create { app: 1, replicas: 1, version: 1 }, &done());
         let gone = Answer::Refused { code: 404, reason: "NotFound".into() };

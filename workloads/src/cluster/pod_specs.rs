@@ -4,13 +4,13 @@ use super::requests::ApiWrite;
 use rt::random::Random;
 use serde_json::{Value, json};
 
-/// Ports of nodes that pods want. There are few, so that pods compete for them.
+/// Host ports that pods request. There are few, so that pods compete for them.
 const HOST_PORTS: std::ops::Range<u64> = 9_001..9_004;
 
-/// The class of pods that may take the place of others, and that of pods that never do.
+/// The priority class of pods that may preempt others, and that of pods that never do.
 const CLASSES: [(&str, i32, &str); 2] = [("urgent", 1_000, "PreemptLowerPriority"), ("patient", 500, "Never")];
 
-/// Returns the requests that create the classes of priority.
+/// Returns the requests that create the priority classes.
 pub(crate) fn classes() -> impl Iterator<Item = ApiWrite> {
     CLASSES.into_iter().map(|(name, value, policy)| {
         let body = json!({"metadata": {"name": name}, "value": value, "preemptionPolicy": policy});
@@ -27,7 +27,7 @@ pub(crate) fn rank(spec: &mut Value, random: &mut Random) {
 
 /// Draws the spec of a pod.
 pub(crate) fn draw(random: &mut Random) -> Value {
-    // A program that ends, in a pod that does not start it again, or only after a failure.
+    // A program that exits, in a pod that restarts it never or only after a failure.
     let policy = ["Always", "Always", "Always", "OnFailure", "Never"][random.below(5) as usize];
     let mut containers = vec![if policy == "Always" { server(random) } else { job("main", random) }];
     for number in 0..random.below(3) {
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_of_every_kind_come_up() {
+    fn pods_of_every_kind_are_generated() {
         let mut random = Random::from_seed(3);
         let mut pod = || {
             let mut spec = draw(&mut random);

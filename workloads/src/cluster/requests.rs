@@ -1,6 +1,6 @@
 //! Requests of users, as kubectl sends them: method, path and body.
 
-use super::plan::{app_name, is_left_alone, namespace_of};
+use super::plan::{app_name, is_never_changed, namespace_of};
 use api::ObjectExt;
 use api::core::v1::Pod;
 use http::Method;
@@ -16,7 +16,8 @@ const STRATEGIC: &str = "application/strategic-merge-patch+json";
 /// An image that does not exist. The nodes of a trial must not be able to pull it.
 pub const MISSING_IMAGE: &str = "hollow/missing";
 
-/// `progressDeadlineSeconds` of Deployments, by turns. With the shorter one, even a `squall` lasts until C21 judges a stuck rollout.
+/// Alternating `progressDeadlineSeconds` of Deployments. With the shorter one, even a `squall` lasts long enough for
+/// C21 to check a stuck rollout.
 const PROGRESS_DEADLINES_S: [u32; 2] = [20, 60];
 
 /// `minReadySeconds` of every fourth app.
@@ -47,7 +48,7 @@ pub(crate) struct JobPod<'a> {
     pub node: Option<&'a str>,
 }
 
-fn ask(what: &'static str, object: String, method: Method, path: String, body: Option<Value>) -> ApiWrite {
+fn request(what: &'static str, object: String, method: Method, path: String, body: Option<Value>) -> ApiWrite {
     let content_type = if method == Method::PATCH { MERGE } else { JSON };
     ApiWrite { what, object, method, path, content_type, body: body.map(|body| body.to_string()).unwrap_or_default() }
 }
@@ -89,9 +90,9 @@ fn containers(app: u32, version: u32, broken: bool) -> Value {
     let ready = if app % 4 == 3 { probe("grpc", json!({"port": 8080})) } else { http() };
     let mut env = vec![json!({"name": "VERSION", "value": version.to_string()})];
     match app % 4 {
-        // Longer than the least grace period, and shorter than its own.
+        // Longer than the minimum grace period, and shorter than its own.
         0 => env.push(json!({"name": "HOLLOW_DRAIN_MS", "value": "3000"})),
-        // Faults strike while its probes and calls are under way.
+        // Faults occur while its probes and calls are in flight.
         1 => env.push(json!({"name": "HOLLOW_SLOW_MS", "value": "100"})),
         _ => {}
     }
@@ -104,7 +105,7 @@ fn containers(app: u32, version: u32, broken: bool) -> Value {
         "readinessProbe": ready,
         "livenessProbe": http(),
     })];
-    if has_company(app) {
+    if has_extra_containers(app) {
         let hook = json!({"preStop": {"exec": {"command": ["sleep", "1"]}}});
         containers.push(json!({"name": "cache", "image": "hollow/sleep:1", "lifecycle": hook}));
         containers.push(json!({"name": "worker", "image": "hollow/sleep:1"}));
@@ -112,14 +113,14 @@ fn containers(app: u32, version: u32, broken: bool) -> Value {
     containers.into()
 }
 
-/// Returns whether an app's pods have more than one container, some of which start or end before others.
-fn has_company(app: u32) -> bool {
+/// Returns whether an app's pods have more than one container, some of which start or exit before others.
+fn has_extra_containers(app: u32) -> bool {
     app % 4 == 1
 }
 
 /// Returns the init containers of an app: a sidecar that keeps running, and a container that runs first.
-fn initial_containers(app: u32) -> Value {
-    if !has_company(app) {
+fn init_containers(app: u32) -> Value {
+    if !has_extra_containers(app) {
         return json!([]);
     }
     json!([
@@ -128,10 +129,10 @@ fn initial_containers(app: u32) -> Value {
     ])
 }
 
-/// Returns the tolerations of an app's pods for lost nodes. More than half of the apps, including most of those that
-/// nobody changes, have short ones, so that their pods soon move elsewhere.
+/// Returns the tolerations of an app's pods for lost nodes. More than half of the apps, including most of the unchanged
+/// ones, have short tolerations, so that their pods soon move elsewhere.
 fn tolerations(app: u32) -> Value {
-    let soon = if is_left_alone(app) { app % 4 != 2 } else { app % 3 == 1 };
+    let soon = if is_never_changed(app) { app % 4 != 2 } else { app % 3 == 1 };
     if !soon {
         return json!([]);
     }
@@ -140,7 +141,10 @@ fn tolerations(app: u32) -> Value {
 
 /// Returns tolerations with which a pod stays on a lost node for this long.
 pub(crate) fn lost_node_tolerations(seconds: u32) -> Value {
-    let tolerates = |condition: &str| json!({"key": format!("node.kubernetes.io/{condition}"), "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds});
+    let tolerates = |condition: &str| {
+        let key = format!("node.kubernetes.io/{condition}");
+        json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds})
+    };
     json!([tolerates("not-ready"), tolerates("unreachable")])
 }
 
@@ -159,17 +163,17 @@ fn service_type(app: u32) -> &'static str {
 }
 
 /// Returns whether an app has a second Service, for a server outside of the cluster. The user writes its Endpoints.
-fn has_outside(app: u32) -> bool {
+fn has_external_service(app: u32) -> bool {
     app % 4 == 2
 }
 
 /// Returns the name of that Service and its Endpoints.
-fn outside_name(app: u32) -> String {
+fn external_service_name(app: u32) -> String {
     format!("{}-outside", app_name(app))
 }
 
-/// Returns the subsets of these Endpoints: the address for this version of the app, and the next one as not ready. They
-/// are from a range for documentation, so nobody uses them.
+/// Returns the subsets of these Endpoints: the address for this version of the app, and the next one as not ready. Both
+/// are from a range reserved for documentation, so they are unused.
 pub(crate) fn outside(version: u32) -> Value {
     let address = |version: u32| json!([{"ip": format!("192.0.2.{}", version % 250 + 1)}]);
     json!([{
@@ -183,7 +187,7 @@ impl ApiWrite {
     /// Returns a request that creates a namespace for apps.
     pub fn namespace(name: &str) -> Self {
         let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
-        ask("create", format!("namespaces {name}"), Method::POST, "/api/v1/namespaces".into(), Some(body))
+        request("create", format!("namespaces {name}"), Method::POST, "/api/v1/namespaces".into(), Some(body))
     }
 
     pub(crate) fn create(app: u32, replicas: u32, version: u32) -> Vec<Self> {
@@ -202,7 +206,7 @@ impl ApiWrite {
                     "metadata": {"labels": labels},
                     "spec": {
                         "containers": containers(app, version, false),
-                        "initContainers": initial_containers(app),
+                        "initContainers": init_containers(app),
                         "terminationGracePeriodSeconds": 5,
                         "tolerations": tolerations(app),
                     },
@@ -220,8 +224,8 @@ impl ApiWrite {
             },
         });
         let mut objects = vec![("deployments", deployment), ("services", service)];
-        if has_outside(app) {
-            let metadata = json!({"name": outside_name(app), "namespace": namespace, "labels": labels});
+        if has_external_service(app) {
+            let metadata = json!({"name": external_service_name(app), "namespace": namespace, "labels": labels});
             let service =
                 json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": {"ports": ports}});
             let endpoints =
@@ -237,11 +241,11 @@ impl ApiWrite {
             budget["spec"][if app.is_multiple_of(4) { "maxUnavailable" } else { "minAvailable" }] = json!(1);
             objects.push(("poddisruptionbudgets", budget));
         }
-        let ask = |(resource, body): (&str, Value)| {
+        let request = |(resource, body): (&str, Value)| {
             let object = format!("{resource} {namespace}/{}", body["metadata"]["name"].as_str().unwrap_or_default());
-            ask("create", object, Method::POST, collection(resource, namespace), Some(body))
+            request("create", object, Method::POST, collection(resource, namespace), Some(body))
         };
-        objects.into_iter().map(ask).collect()
+        objects.into_iter().map(request).collect()
     }
 
     fn patch(what: &'static str, app: u32, patch: Value) -> Self {
@@ -251,7 +255,7 @@ impl ApiWrite {
     /// Returns a request that creates an object.
     pub(crate) fn create_object(resource: &str, namespace: &str, name: &str, body: Value) -> Self {
         let path = collection(resource, namespace);
-        ask("create", object(resource, namespace, name), Method::POST, path, Some(body))
+        request("create", object(resource, namespace, name), Method::POST, path, Some(body))
     }
 
     /// Returns a request that deletes an object, with the fields of `DeleteOptions` in `options`.
@@ -260,7 +264,7 @@ impl ApiWrite {
         options["apiVersion"] = json!("v1");
         let path = format!("{}/{name}", collection(resource, namespace));
         let what = if options["gracePeriodSeconds"] == 0 { FORCE_DELETE } else { "delete" };
-        ask(what, object(resource, namespace, name), Method::DELETE, path, Some(options))
+        request(what, object(resource, namespace, name), Method::DELETE, path, Some(options))
     }
 
     /// Returns a request that changes lists within an object, like `kubectl patch`.
@@ -279,20 +283,20 @@ impl ApiWrite {
         Self { path: format!("{}/{subresource}", self.path), ..self }
     }
 
-    /// Returns a request that removes one finalizer, and leaves those of others alone.
-    pub(crate) fn lift(resource: &str, namespace: &str, name: &str, finalizer: &str) -> Self {
+    /// Returns a request that removes one finalizer and keeps the others.
+    pub(crate) fn remove_finalizer(resource: &str, namespace: &str, name: &str, finalizer: &str) -> Self {
         let patch = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [finalizer]}});
         Self::patch_strategically("lift", resource, namespace, name, patch)
     }
 
     /// Returns a request that changes a node.
     pub(crate) fn patch_node(what: &'static str, node: &str, patch: &Value) -> Self {
-        ask(what, format!("nodes {node}"), Method::PATCH, format!("/api/v1/nodes/{node}"), Some(patch.clone()))
+        request(what, format!("nodes {node}"), Method::PATCH, format!("/api/v1/nodes/{node}"), Some(patch.clone()))
     }
 
     pub(crate) fn patch_object(what: &'static str, resource: &str, name: &str, namespace: &str, patch: Value) -> Self {
         let path = format!("{}/{name}", collection(resource, namespace));
-        ask(what, object(resource, namespace, name), Method::PATCH, path, Some(patch))
+        request(what, object(resource, namespace, name), Method::PATCH, path, Some(patch))
     }
 
     pub(crate) fn scale(app: u32, replicas: u32) -> Self {
@@ -302,12 +306,18 @@ impl ApiWrite {
     pub(crate) fn roll(app: u32, version: u32, broken: bool) -> Vec<Self> {
         let what = if broken { "break" } else { "roll" };
         let template = json!({"spec": {"containers": containers(app, version, broken)}});
-        let mut asks = vec![Self::patch(what, app, json!({"spec": {"template": template}}))];
-        if has_outside(app) {
+        let mut requests = vec![Self::patch(what, app, json!({"spec": {"template": template}}))];
+        if has_external_service(app) {
             let endpoints = json!({"subsets": outside(version)});
-            asks.push(Self::patch_object("move", "endpoints", &outside_name(app), namespace_of(app), endpoints));
+            requests.push(Self::patch_object(
+                "move",
+                "endpoints",
+                &external_service_name(app),
+                namespace_of(app),
+                endpoints,
+            ));
         }
-        asks
+        requests
     }
 
     pub(crate) fn pause(app: u32, paused: bool) -> Self {
@@ -330,15 +340,15 @@ impl ApiWrite {
         if app.is_multiple_of(2) {
             objects.push(("poddisruptionbudgets", name));
         }
-        if has_outside(app) {
-            objects.extend([("services", outside_name(app)), ("endpoints", outside_name(app))]);
+        if has_external_service(app) {
+            objects.extend([("services", external_service_name(app)), ("endpoints", external_service_name(app))]);
         }
-        let ask = |(resource, name): (&str, String)| {
+        let request = |(resource, name): (&str, String)| {
             let path = format!("{}/{name}", collection(resource, namespace));
             let options = json!({"kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": policy});
-            ask("delete", format!("{resource} {namespace}/{name}"), Method::DELETE, path, Some(options))
+            request("delete", format!("{resource} {namespace}/{name}"), Method::DELETE, path, Some(options))
         };
-        objects.into_iter().map(ask).collect()
+        objects.into_iter().map(request).collect()
     }
 
     /// Returns a request that changes the type of an app's Service.
@@ -355,18 +365,18 @@ impl ApiWrite {
         });
         let (object, all) = (format!("networkpolicies {namespace}/{name}"), collection("networkpolicies", namespace));
         match replaces {
-            true => ask("replace", object, Method::PUT, format!("{all}/{name}"), Some(body)),
-            false => ask("create", object, Method::POST, all, Some(body)),
+            true => request("replace", object, Method::PUT, format!("{all}/{name}"), Some(body)),
+            false => request("create", object, Method::POST, all, Some(body)),
         }
     }
 
     /// Returns a request that deletes a NetworkPolicy.
     pub(crate) fn delete_policy(namespace: &str, name: &str) -> Self {
         let path = format!("{}/{name}", collection("networkpolicies", namespace));
-        ask("delete", format!("networkpolicies {namespace}/{name}"), Method::DELETE, path, None)
+        request("delete", format!("networkpolicies {namespace}/{name}"), Method::DELETE, path, None)
     }
 
-    /// Returns a request that creates the Service of the single pods, which leads to those with the label `side: front`.
+    /// Returns a request that creates the Service of the single pods, which selects the label `side: front`.
     pub(crate) fn create_single_service(name: &str) -> Self {
         let spec = json!({
             "selector": {"app": name, "side": "front"},
@@ -374,10 +384,16 @@ impl ApiWrite {
         });
         let metadata = json!({"name": name, "namespace": "default"});
         let body = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec});
-        ask("create", format!("services default/{name}"), Method::POST, collection("services", "default"), Some(body))
+        request(
+            "create",
+            format!("services default/{name}"),
+            Method::POST,
+            collection("services", "default"),
+            Some(body),
+        )
     }
 
-    /// Returns a request that creates a server of which there is one pod, without a controller.
+    /// Returns a request that creates a standalone server pod, without a controller.
     pub(crate) fn create_single(app: &str, name: &str, side: &str) -> Self {
         let body = json!({
             "apiVersion": "v1", "kind": "Pod",
@@ -393,7 +409,7 @@ impl ApiWrite {
                 }],
             },
         });
-        ask("create", format!("pods default/{name}"), Method::POST, collection("pods", "default"), Some(body))
+        request("create", format!("pods default/{name}"), Method::POST, collection("pods", "default"), Some(body))
     }
 
     /// Returns a request that moves a single pod to another side.
@@ -405,20 +421,27 @@ impl ApiWrite {
     /// Returns a request that sets a label of a namespace.
     pub(crate) fn label_namespace(name: &str, key: &str, value: &str) -> Self {
         let patch = json!({"metadata": {"labels": {key: value}}});
-        ask("relabel", object("namespaces", "", name), Method::PATCH, format!("/api/v1/namespaces/{name}"), Some(patch))
+        request(
+            "relabel",
+            object("namespaces", "", name),
+            Method::PATCH,
+            format!("/api/v1/namespaces/{name}"),
+            Some(patch),
+        )
     }
 
     /// Returns a request that marks a node as unschedulable, or schedulable again.
     pub(crate) fn cordon(node: &str, cordoned: bool) -> Self {
         let body = json!({"spec": {"unschedulable": if cordoned { Value::Bool(true) } else { Value::Null }}});
         let what = if cordoned { "cordon" } else { "uncordon" };
-        ask(what, format!("nodes {node}"), Method::PATCH, format!("/api/v1/nodes/{node}"), Some(body))
+        request(what, format!("nodes {node}"), Method::PATCH, format!("/api/v1/nodes/{node}"), Some(body))
     }
 
     /// Returns a request that creates a pod which runs once and is never restarted.
     pub(crate) fn run_once(name: &str, once: &JobPod<'_>) -> Self {
         let mut body = json!({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default", "labels": {"app": "once"}},
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": name, "namespace": "default", "labels": {"app": "once"}},
             "spec": {
                 "restartPolicy": "Never",
                 "terminationGracePeriodSeconds": 5,
@@ -437,7 +460,7 @@ impl ApiWrite {
             body["spec"]["nodeSelector"] = json!({"kubernetes.io/hostname": node});
         }
         let object = format!("pods default/{name}");
-        ask("run", object, Method::POST, "/api/v1/namespaces/default/pods".to_owned(), Some(body))
+        request("run", object, Method::POST, "/api/v1/namespaces/default/pods".to_owned(), Some(body))
     }
 
     /// Returns a request that creates a ControllerRevision whose owner is a pod.
@@ -450,7 +473,7 @@ impl ApiWrite {
             "data": {"pod": pod.uid()},
         });
         let path = format!("/apis/apps/v1/namespaces/{namespace}/controllerrevisions");
-        ask("note", format!("controllerrevisions {namespace}/{name}"), Method::POST, path, Some(body))
+        request("note", format!("controllerrevisions {namespace}/{name}"), Method::POST, path, Some(body))
     }
 
     /// Returns a request that evicts a pod, which its disruption budget may prevent.
@@ -458,13 +481,13 @@ impl ApiWrite {
         let body =
             json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod, "namespace": namespace}});
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}/eviction");
-        ask("evict", format!("pods {namespace}/{pod}"), Method::POST, path, Some(body))
+        request("evict", format!("pods {namespace}/{pod}"), Method::POST, path, Some(body))
     }
 
     /// Returns a request that deletes a pod, whatever its disruption budget.
     pub(crate) fn delete_pod(namespace: &str, pod: &str) -> Self {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}");
-        ask("delete", format!("pods {namespace}/{pod}"), Method::DELETE, path, None)
+        request("delete", format!("pods {namespace}/{pod}"), Method::DELETE, path, None)
     }
 
     /// Returns a request that removes a pod without a grace period.
@@ -475,7 +498,7 @@ impl ApiWrite {
     /// Returns a request that deletes all pods with a label.
     pub(crate) fn delete_pods(namespace: &str, label: &str, value: &str) -> Self {
         let path = format!("{}?labelSelector={label}%3D{value}", collection("pods", namespace));
-        ask("delete", format!("pods {namespace}/{label}={value}"), Method::DELETE, path, None)
+        request("delete", format!("pods {namespace}/{label}={value}"), Method::DELETE, path, None)
     }
 
     /// Returns a request that deletes the pods with a label on one node.

@@ -1,8 +1,8 @@
-//! Users that are data: first requests, random actions and last requests. One loop follows every [`Routine`].
+//! Users defined as data: first requests, random actions and last requests. The same loop runs every [`Routine`].
 
 use super::Setting;
 use super::requests::{ApiWrite, MISSING_IMAGE};
-use super::user::{insist, pauses, perform};
+use super::user::{pause_during_faults, perform, retry_write};
 use client::Client;
 use rt::random::Random;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ pub const QUEUE_LENGTH: u32 = 12;
 /// Name of the CSI driver that simulated clusters have for [`record::Habit::Disks`].
 pub const DISK_DRIVER: &str = "disks.example.com";
 
-/// Share of owners who stop before the faults do, in thousandths. No later change of theirs repairs what a fault has left.
+/// Share of owners who stop before the faults do, in thousandths, so that no later change masks the effect of a fault.
 const STOPS_EARLY_PERMILLE: u32 = 300;
 
 /// The ways to delete an owner.
@@ -25,31 +25,33 @@ pub(crate) const POLICIES: [&str; 3] = ["Background", "Foreground", "Orphan"];
 /// The requests of an owner.
 pub(crate) struct Routine {
     pub(crate) first: Vec<ApiWrite>,
-    /// Draws the requests of an action. They are sent once, whatever the answer.
+    /// Draws the requests of an action. They are sent once, whatever the response.
     pub(crate) action: fn(&mut Random) -> Vec<ApiWrite>,
     /// Time between two actions.
     pub(crate) pause_ms: Range<u64>,
-    /// Requests that let the workload come to rest when its owner stops.
+    /// Requests that let the workload settle when its owner stops.
     pub(crate) last: Vec<ApiWrite>,
 }
 
 pub(crate) async fn follow(setting: Setting, api: Client, mut random: Random, routine: Routine) {
     for write in [ApiWrite::namespace(NAMESPACE)].iter().chain(&routine.first) {
-        insist(&setting, &api, write).await;
+        retry_write(&setting, &api, write).await;
     }
     let stops_early = random.chance(STOPS_EARLY_PERMILLE);
     let until_ns = if stops_early { random.below(setting.config.faults_ns.max(1)) } else { u64::MAX };
-    while pauses(&setting, random.range(routine.pause_ms.clone())).await && setting.recorder.now_ns() < until_ns {
+    while pause_during_faults(&setting, random.range(routine.pause_ms.clone())).await
+        && setting.recorder.now_ns() < until_ns
+    {
         for write in (routine.action)(&mut random) {
             perform(&setting, &api, &write).await;
         }
     }
     for write in &routine.last {
-        insist(&setting, &api, write).await;
+        retry_write(&setting, &api, write).await;
     }
 }
 
-/// Returns a container that takes a while to end, so that a hasty replacement overlaps it.
+/// Returns a container that is slow to terminate, so that a premature replacement overlaps it.
 pub(crate) fn draining(image: &str) -> Value {
     json!({"name": "main", "image": image, "env": [{"name": "HOLLOW_DRAIN_MS", "value": "1500"}]})
 }
@@ -89,7 +91,8 @@ pub(crate) const IMAGES: [&str; 3] = ["hollow/web:1", "hollow/web:2", "hollow/we
 pub(crate) fn with_image(name: &str, image: &str) -> Value {
     let container = draining(image);
     let pod = json!({"terminationGracePeriodSeconds": 3, "containers": [container]});
-    json!({"selector": {"matchLabels": {"set": name}}, "template": {"metadata": {"labels": {"set": name}}, "spec": pod}})
+    let template = json!({"metadata": {"labels": {"set": name}}, "spec": pod});
+    json!({"selector": {"matchLabels": {"set": name}}, "template": template})
 }
 
 pub(crate) fn draw_image(random: &mut Random) -> &'static str {

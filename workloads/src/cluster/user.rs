@@ -14,19 +14,20 @@ use rt::random::Random;
 use serde_json::Value;
 use std::time::Duration;
 
-/// Pause of a user who scales a Deployment again and again, and the number of times.
+/// Pause of a user who scales a Deployment repeatedly, and the number of repetitions.
 const RESCALE_MS: std::ops::Range<u64> = 20..400;
 const RESCALES: std::ops::Range<u64> = 1..5;
 
-/// Pause of a user who wants a deleted app back at once.
-const AT_ONCE_MS: std::ops::Range<u64> = 1..100;
+/// Pause of a user who recreates a deleted app immediately.
+const RECREATE_DELAY_MS: std::ops::Range<u64> = 1..100;
 
-/// In a trial without rollouts: the largest size of an app, and how many times slower its user is. That leaves about one change.
+/// In a trial without rollouts: the maximum size of an app, and the factor by which its user slows down. That leaves
+/// about one change.
 const RESTING_REPLICAS: u32 = 2;
-const RESTING_TIMES: u64 = 12;
+const RESTING_SLOWDOWN: u64 = 12;
 
-/// Delay before a request is repeated that must succeed before the trial continues.
-pub(crate) const RETRY: Duration = Duration::from_secs(1);
+/// Delay before retrying a request that must succeed for the trial to continue.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs one user until the faults end, and then cleans up the user's apps.
 pub(crate) async fn user(setting: Setting, number: u32, api: Client) {
@@ -35,13 +36,13 @@ pub(crate) async fn user(setting: Setting, number: u32, api: Client) {
     let has_rollouts = Habits::of(&setting.config, setting.seed).has_rollouts();
     let (most, slowness) = match has_rollouts {
         true => (setting.cluster.pods / setting.cluster.apps.max(1), 1),
-        false => (RESTING_REPLICAS, RESTING_TIMES),
+        false => (RESTING_REPLICAS, RESTING_SLOWDOWN),
     };
     let mut planner = Planner::new(mine, most, stream(setting.seed, "user", number));
     let mut pace = stream(setting.seed, "user pace", number);
     if number == 0 {
         for name in namespaces() {
-            insist(&setting, &api, &ApiWrite::namespace(name)).await;
+            retry_write(&setting, &api, &ApiWrite::namespace(name)).await;
         }
     }
     // First all apps are created quickly, and then the changes come one by one.
@@ -51,11 +52,11 @@ pub(crate) async fn user(setting: Setting, number: u32, api: Client) {
     loop {
         let Some(action) = planner.next() else { return };
         let pause_ms = match action {
-            Action::Create { .. } if has_deleted && reuses => pace.range(AT_ONCE_MS),
+            Action::Create { .. } if has_deleted && reuses => pace.range(RECREATE_DELAY_MS),
             Action::Create { .. } => pace.range(50..500),
             _ => slowness * setting.pause_ms(interval_ms / 2 + pace.below(interval_ms)),
         };
-        if !pauses(&setting, pause_ms).await {
+        if !pause_during_faults(&setting, pause_ms).await {
             break;
         }
         let answer = act(&setting, &api, &action).await;
@@ -70,16 +71,16 @@ pub(crate) async fn user(setting: Setting, number: u32, api: Client) {
         }
     }
     for action in planner.tidy() {
-        for ask in action.asks() {
-            insist(&setting, &api, &ask).await;
+        for write in action.requests() {
+            retry_write(&setting, &api, &write).await;
         }
     }
 }
 
-/// Changes the size of an app a few times within a second, like somebody who looks for the right one.
+/// Changes the size of an app a few times within a second, like a user who is tuning it.
 async fn rescale(setting: &Setting, api: &Client, planner: &mut Planner, pace: &mut Random, app: u32) {
     for _ in 0..pace.range(RESCALES) {
-        if !pauses(setting, pace.range(RESCALE_MS)).await {
+        if !pause_during_faults(setting, pace.range(RESCALE_MS)).await {
             return;
         }
         let again = planner.scale(app);
@@ -93,8 +94,8 @@ async fn rescale(setting: &Setting, api: &Client, planner: &mut Planner, pace: &
 async fn act(setting: &Setting, api: &Client, action: &Action) -> Answer {
     let mut answer = Answer::Ok { resource_version: 0 };
     let mut worst = None;
-    for ask in action.asks() {
-        answer = perform(setting, api, &ask).await;
+    for write in action.requests() {
+        answer = perform(setting, api, &write).await;
         if !matches!(answer, Answer::Ok { .. }) && worst.is_none() {
             worst = Some(answer.clone());
         }
@@ -103,43 +104,43 @@ async fn act(setting: &Setting, api: &Client, action: &Action) -> Answer {
 }
 
 /// Repeats a request until it succeeds or is refused permanently.
-pub(crate) async fn insist(setting: &Setting, api: &Client, ask: &ApiWrite) {
+pub(crate) async fn retry_write(setting: &Setting, api: &Client, write: &ApiWrite) {
     // An earlier write that arrives late would undo this one.
-    let since_ns = setting.recorder.now_ns().saturating_sub(RETRY.as_nanos() as u64);
-    if setting.recorder.has_unknown_write(&ask.object, since_ns) {
-        rt::time::sleep(RETRY).await;
+    let since_ns = setting.recorder.now_ns().saturating_sub(RETRY_DELAY.as_nanos() as u64);
+    if setting.recorder.has_unknown_write(&write.object, since_ns) {
+        rt::time::sleep(RETRY_DELAY).await;
     }
     loop {
-        match perform(setting, api, ask).await {
+        match perform(setting, api, write).await {
             Answer::Ok { .. } => return,
             Answer::Refused { code, .. } if code < 429 => return,
-            Answer::Refused { .. } | Answer::Unknown { .. } => rt::time::sleep(RETRY).await,
+            Answer::Refused { .. } | Answer::Unknown { .. } => rt::time::sleep(RETRY_DELAY).await,
         }
     }
 }
 
-/// Sends a request and records it. Panics if the API server takes it for invalid, which no fault can explain.
-pub(crate) async fn perform(setting: &Setting, api: &Client, ask: &ApiWrite) -> Answer {
-    let outcome = attempt(setting, api, ask).await;
+/// Sends a request and records it. Panics if the API server rejects it as invalid, which no fault can explain.
+pub(crate) async fn perform(setting: &Setting, api: &Client, write: &ApiWrite) -> Answer {
+    let outcome = attempt(setting, api, write).await;
     let is_invalid = matches!(outcome, Answer::Refused { code: 400 | 422, .. });
-    assert!(!is_invalid, "a valid request was refused: {} {}: {outcome:?}", ask.what, ask.object);
+    assert!(!is_invalid, "a valid request was refused: {} {}: {outcome:?}", write.what, write.object);
     outcome
 }
 
 /// Sends a request that may have become invalid meanwhile, and records it.
-pub(crate) async fn attempt(setting: &Setting, api: &Client, ask: &ApiWrite) -> Answer {
-    attempt_and_read(setting, api, ask).await.0
+pub(crate) async fn attempt(setting: &Setting, api: &Client, write: &ApiWrite) -> Answer {
+    attempt_and_read(setting, api, write).await.0
 }
 
-/// Does the same as [`attempt`], and also returns the body of the response, or null if there is none.
-pub(crate) async fn attempt_and_read(setting: &Setting, api: &Client, ask: &ApiWrite) -> (Answer, Value) {
+/// Like [`attempt`], but also returns the body of the response, or null if there is none.
+pub(crate) async fn attempt_and_read(setting: &Setting, api: &Client, write: &ApiWrite) -> (Answer, Value) {
     let invoked_ns = setting.recorder.now_ns();
-    let (outcome, body) = send_and_read(api, ask.method.clone(), &ask.path, ask.content_type, &ask.body).await;
+    let (outcome, body) = send_and_read(api, write.method.clone(), &write.path, write.content_type, &write.body).await;
     setting.recorder.wrote(UserWrite {
         invoked_ns,
         completed_ns: setting.recorder.now_ns(),
-        what: ask.what.to_owned(),
-        object: ask.object.clone(),
+        what: write.what.to_owned(),
+        object: write.object.clone(),
         outcome: outcome.clone(),
     });
     (outcome, body)
@@ -182,13 +183,13 @@ fn answer_of_error(error: Error) -> Answer {
 }
 
 /// Waits until the faults end.
-pub(crate) async fn outlast_faults(setting: &Setting) {
-    pauses(setting, u64::MAX).await;
+pub(crate) async fn wait_for_end_of_faults(setting: &Setting) {
+    pause_during_faults(setting, u64::MAX).await;
 }
 
 /// Waits, but not beyond the end of the faults, because users must then clean up immediately. Returns whether the
 /// faults continue.
-pub(crate) async fn pauses(setting: &Setting, ms: u64) -> bool {
+pub(crate) async fn pause_during_faults(setting: &Setting, ms: u64) -> bool {
     let left_ns = setting.config.faults_ns.saturating_sub(setting.recorder.now_ns());
     rt::time::sleep(Duration::from_millis(ms).min(Duration::from_nanos(left_ns))).await;
     setting.recorder.now_ns() < setting.config.faults_ns

@@ -9,7 +9,8 @@
 //!            +-- readers: read everything from each member alone, from Timeline::reads_from_ns
 //! ```
 //!
-//! The number of a client tells its role: see [`client_count`], [`PROBER`], [`HOLDERS`], [`WATCHERS`], [`VISITORS`], [`READERS`].
+//! The number of a client determines its role: see [`client_count`], [`PROBER`], [`HOLDERS`], [`WATCHERS`],
+//! [`VISITORS`], [`READERS`].
 
 use crate::habits::Habits;
 use crate::random::stream;
@@ -28,28 +29,28 @@ pub use perform::{key_value, member_number, watch_event};
 
 /// The prober's client number.
 pub const PROBER: u32 = 1000;
-/// First client number of those that hold a lease, one per member.
+/// First client number of the lease holders, one per member.
 pub const HOLDERS: u32 = 1500;
 
 /// First client number of the watchers that always resume.
 pub const WATCHERS: u32 = 2000;
-/// First client number of the short watches, each of which is a client of its own.
+/// First client number of the short watches, each of which is a separate client.
 pub const VISITORS: u32 = 10_000;
 /// First client number of the readers of the final state, one per member.
 pub const READERS: u32 = 3000;
 
-/// Operations per second and client: so few that a client is seldom late after a timeout.
+/// Operations per second and client: low enough that a client seldom falls behind after a timeout.
 const RATE_PER_CLIENT: u32 = 2;
 /// With fewer clients, there would hardly be any conflicts.
-const FEWEST_CLIENTS: u32 = 6;
+const MIN_CLIENTS: u32 = 6;
 /// More clients would cost more than they contribute.
-const MOST_CLIENTS: u32 = 60;
+const MAX_CLIENTS: u32 = 60;
 
 /// Maximum number of operations that a delayed client catches up on at once: two timeouts' worth.
-const MOST_MISSED: Ns = 10;
+const MAX_MISSED: Ns = 10;
 
 /// Interval between probes. Each shows whether a write commits, so outages are known to half a second.
-const PROBE_NS: Ns = 500_000_000;
+const PROBE_INTERVAL_NS: Ns = 500_000_000;
 
 /// TTL of the leases of holders: shorter than many partitions.
 const HELD_TTL_S: i64 = 3;
@@ -57,20 +58,20 @@ const HELD_TTL_S: i64 = 3;
 /// TTL of a lease that is only queried: longer than most faults.
 const QUERIED_TTL_S: i64 = 20;
 
-/// How many times slower clients and prober are in an idle cluster.
-const IDLE_TIMES: Ns = 8;
+/// Factor by which clients and prober slow down in an idle cluster.
+const IDLE_SLOWDOWN: Ns = 8;
 
-/// Time limit of a request: longer than an election, so that most requests survive one.
+/// Timeout of a request: longer than an election, so that most requests survive one.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// Time without any message, even a bookmark, after which a watch is given up: three bookmarks were missed.
-const WATCH_IDLE: Duration = Duration::from_millis(3500);
+/// Time without any message, even a bookmark, after which a watch is abandoned: three bookmarks were missed.
+const WATCH_IDLE_TIMEOUT: Duration = Duration::from_millis(3500);
 
 const SECOND: Ns = 1_000_000_000;
 
 /// Returns the number of clients that perform operations, without the prober and the watchers.
 pub fn client_count(config: &Config) -> u32 {
-    (config.rate / RATE_PER_CLIENT).clamp(FEWEST_CLIENTS, MOST_CLIENTS)
+    (config.rate / RATE_PER_CLIENT).clamp(MIN_CLIENTS, MAX_CLIENTS)
 }
 
 /// Returns the client host on which client `client` runs.
@@ -123,11 +124,11 @@ impl Setting {
     /// Returns the average time between two operations of the same kind: longer in an idle cluster.
     fn interval_ns(&self, usual_ns: Ns) -> Ns {
         let is_idle = self.config.cluster.is_some() && self.has(Habit::IdleCluster);
-        if is_idle { IDLE_TIMES * usual_ns } else { usual_ns }
+        if is_idle { IDLE_SLOWDOWN * usual_ns } else { usual_ns }
     }
 }
 
-/// Runs the workload of client host `host` to its end. Dropping the future stops everything that it started.
+/// Runs the workload of client host `host` to completion. Dropping the future stops everything that it started.
 pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let until = timeline(&setting.config);
@@ -146,7 +147,7 @@ pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
         }
         let shared = setting.has(Habit::SharedConnections).then(|| watch::members(&setting));
         for number in (0..watch::WATCHER_COUNT).filter(mine) {
-            // Clones of a client have the same connections.
+            // Clones of a client share its connections.
             let members = shared.clone().unwrap_or_else(|| watch::members(&setting));
             let watcher = watch::watcher(setting.clone(), members, number, until.watchers_until_ns);
             tasks.push(rt::task::spawn("watcher", watcher));
@@ -186,7 +187,7 @@ async fn client(setting: Setting, number: u32, until_ns: Ns) {
         recorder.complete(under_way, outcome);
         // A delayed client catches up on the operations that it missed, up to a limit, because otherwise it might never
         // finish.
-        let latest_ns = now_ns.saturating_sub(MOST_MISSED * interval_ns);
+        let latest_ns = now_ns.saturating_sub(MAX_MISSED * interval_ns);
         due_ns = (due_ns + interval_ns / 2 + pace.below(interval_ns)).max(latest_ns);
     }
 }
@@ -202,18 +203,18 @@ async fn prober(setting: Setting, until_ns: Ns) {
         let request = Request::Txn { compares: vec![], success: vec![change], failure: vec![] };
         let under_way = recorder.invoke(PROBER, request.clone());
         recorder.complete(under_way, perform::perform(&store, &request).await);
-        due_ns = (due_ns + setting.interval_ns(PROBE_NS)).max(recorder.now_ns());
+        due_ns = (due_ns + setting.interval_ns(PROBE_INTERVAL_NS)).max(recorder.now_ns());
     }
 }
 
-/// Keeps a lease alive and queries another, through one member alone. Other clients leave a deposed leader as soon as a write
-/// fails there.
+/// Keeps a lease alive and queries another, through a single member. Other clients leave a deposed leader as soon as a
+/// write fails there.
 async fn holder(setting: Setting, member: u32, until_ns: Ns) {
     let (keeper, inquirer) = (HOLDERS + member, HOLDERS + setting.config.members + member);
     let keeps = use_leases(&setting, (keeper, member), HELD_TTL_S, |lease| Request::LeaseKeepAlive { lease }, until_ns);
-    let asks =
+    let requests =
         use_leases(&setting, (inquirer, member), QUERIED_TTL_S, |lease| Request::LeaseTimeToLive { lease }, until_ns);
-    futures::future::join(keeps, asks).await;
+    futures::future::join(keeps, requests).await;
 }
 
 /// Sends a request about a lease once a second, and grants the next lease when that one is gone.
@@ -237,7 +238,7 @@ async fn use_leases(
     }
 }
 
-/// Reads everything from each member alone, until each has answered once or the trial is over.
+/// Reads all keys from each member separately, until each has responded once or the trial is over.
 async fn final_reads(setting: Setting) {
     let until = timeline(&setting.config);
     let still_ns = until.reads_from_ns.saturating_sub(setting.recorder.now_ns());
@@ -263,7 +264,7 @@ async fn final_read(setting: Setting, member: u32, until_ns: Ns) {
         if answered {
             return;
         }
-        rt::time::sleep(Duration::from_nanos(PROBE_NS)).await;
+        rt::time::sleep(Duration::from_nanos(PROBE_INTERVAL_NS)).await;
     }
 }
 
@@ -282,7 +283,7 @@ async fn sleep_until(recorder: &Recorder, due_ns: Ns, until_ns: Ns) -> bool {
 fn connect(endpoints: Vec<String>) -> Client {
     Client::new(
         endpoints,
-        ClientConfig { request_timeout: REQUEST_TIMEOUT, watch_idle: WATCH_IDLE, ..ClientConfig::default() },
+        ClientConfig { request_timeout: REQUEST_TIMEOUT, watch_idle: WATCH_IDLE_TIMEOUT, ..ClientConfig::default() },
     )
 }
 
@@ -326,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clients_fall_silent_before_the_watchers_and_these_before_the_end() {
+    fn clients_stop_before_watchers_and_watchers_before_the_end() {
         let ends = timeline(&config(30, 30 * SECOND));
         assert_eq!(ends.ended_ns - ends.clients_until_ns, 5 * SECOND);
         for calm_ns in [0, 1, SECOND, 600 * SECOND] {
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn each_name_and_number_has_a_stream_of_its_own() {
+    fn each_name_and_number_has_its_own_stream() {
         let first = |seed, name, number| stream(seed, name, number).next_u64();
         let drawn = [first(1, "a", 0), first(1, "a", 1), first(1, "b", 0), first(2, "a", 0)];
         for (at, number) in drawn.iter().enumerate() {

@@ -5,9 +5,9 @@ use record::{Change, Compare, Expect, KeyRange, KeyValue, Outcome, Refusal, Repl
 use store::client::Client;
 use store::types;
 
-/// Performs `request` and returns its outcome. Takes no longer than the client's time limit.
+/// Performs `request` and returns its outcome. Takes no longer than the client's timeout.
 pub async fn perform(client: &Client, request: &Request) -> Outcome {
-    match ask(client, request).await {
+    match send(client, request).await {
         Ok((header, reply)) => Outcome::Ok { revision: header.revision, member: member_number(header.member), reply },
         Err(types::ClientError::Refused(kind)) => Outcome::Refused { why: refusal(kind) },
         Err(types::ClientError::Unavailable(why)) => Outcome::Refused { why: Refusal::Unavailable(why) },
@@ -15,9 +15,9 @@ pub async fn perform(client: &Client, request: &Request) -> Outcome {
     }
 }
 
-type Answer = Result<(types::Header, Reply), types::ClientError>;
+type CallResult = Result<(types::Header, Reply), types::ClientError>;
 
-async fn ask(client: &Client, request: &Request) -> Answer {
+async fn send(client: &Client, request: &Request) -> CallResult {
     match request {
         Request::Read { range, revision } => read(client, range, *revision).await,
         Request::Txn { compares, success, failure } => match (compares.as_slice(), success.as_slice()) {
@@ -47,7 +47,7 @@ async fn ask(client: &Client, request: &Request) -> Answer {
     }
 }
 
-async fn read(client: &Client, range: &KeyRange, revision: i64) -> Answer {
+async fn read(client: &Client, range: &KeyRange, revision: i64) -> CallResult {
     let (key, range_end) = bounds(range);
     let request = types::RangeRequest { key, range_end, revision, ..types::RangeRequest::default() };
     let answer = client.range(request).await?;
@@ -56,7 +56,7 @@ async fn read(client: &Client, range: &KeyRange, revision: i64) -> Answer {
 }
 
 /// Sends a single put or delete as a plain request, as clients without transactions do.
-async fn single(client: &Client, change: &Change) -> Answer {
+async fn single(client: &Client, change: &Change) -> CallResult {
     let header = match change {
         Change::Put { key, value, lease } => client.put(put(key, value, *lease)).await?.header,
         Change::Delete { key } => client.delete_range(delete(key)).await?.header,
@@ -64,7 +64,7 @@ async fn single(client: &Client, change: &Change) -> Answer {
     Ok((header, Reply::Txn { succeeded: true }))
 }
 
-async fn transaction(client: &Client, compares: &[Compare], success: &[Change], failure: &[Change]) -> Answer {
+async fn transaction(client: &Client, compares: &[Compare], success: &[Change], failure: &[Change]) -> CallResult {
     let request = types::TxnRequest {
         compare: compares.iter().map(compare).collect(),
         success: success.iter().map(operation).collect(),

@@ -10,7 +10,7 @@
 //!
 //! **Invariant:** no value is written twice (`no_value_is_written_twice`).
 //! **Invariant:** no branch of a transaction changes a key twice, which the store would refuse
-//! (`requests_are_such_as_the_store_takes`).
+//! (`generated_requests_are_valid`).
 
 use crate::recorder::Ns;
 use mark::sometimes;
@@ -24,7 +24,7 @@ pub struct Planner {
     keys: u32,
     /// Operations per second of all clients together, which is about the highest number of revisions per second.
     rate: u64,
-    /// Longest TTL of a lease: the time for which faults strike.
+    /// Longest TTL of a lease: the duration of the fault phase.
     longest_ttl_s: u64,
     random: Random,
     /// The keys that the client saw last, without duplicates, the latest at the end.
@@ -36,7 +36,7 @@ pub struct Planner {
     values_asked: u64,
     /// True if the client also uses the leases that it sees other clients use.
     pub shares_leases: bool,
-    /// True if the client writes again what it does not know the outcome of.
+    /// True if the client repeats writes whose outcome is unknown.
     pub repeats_writes: bool,
     /// The write to repeat.
     unknown: Option<Request>,
@@ -70,21 +70,21 @@ pub const ALL_UNTIL: &str = "k0";
 pub const PROBE: &str = "k/probe";
 
 /// Number of keys that a client remembers for compares. Older ones would mostly be stale.
-const REMEMBERED: usize = 8;
+const MAX_KNOWN_KEYS: usize = 8;
 /// One in this many keys is hot.
 const COLD_PER_HOT: u64 = 8;
 /// Seconds that historical reads reach back: long enough that some revisions are already compacted.
 const HISTORY_S: u64 = 14;
 /// Average number of seconds of history that most compactions leave, so that watchers can resume.
 const COMPACTION_LAG_S: u64 = 10;
-/// Share of compactions that leave next to no history, in thousandths, so that some watchers cannot resume.
-const RUDE_COMPACTION_PERMILLE: u32 = 200;
+/// Share of compactions that leave almost no history, in thousandths, so that some watchers cannot resume.
+const AGGRESSIVE_COMPACTION_PERMILLE: u32 = 200;
 /// TTL of leases, from 2 to 7 seconds: about as long as an election, and short enough for several leases in a trial.
 const TTL_S: std::ops::Range<u64> = 2..8;
 /// Share of leases with a longer TTL, which outlive several leaders, in thousandths.
 const LONG_LEASE_PERMILLE: u32 = 150;
 /// Maximum number of keep-alives of a lease before it expires: for the longest TTL, half a minute.
-const MOST_RENEWALS: u64 = 10;
+const MAX_RENEWALS: u64 = 10;
 /// One in this many values is long enough that its log record spans sectors of the disk.
 const LONG_VALUE_ONE_IN: u64 = 24;
 /// Length of a long value, in bytes.
@@ -98,7 +98,7 @@ impl Planner {
     /// Returns the planner of client `client` in a trial with this configuration.
     pub fn new(client: u32, config: &Config, random: Random) -> Self {
         let (keys, rate) = (config.keys.max(1), u64::from(config.rate.max(1)));
-        let seen = Vec::with_capacity(REMEMBERED + 1);
+        let seen = Vec::with_capacity(MAX_KNOWN_KEYS + 1);
         Self {
             client,
             keys,
@@ -125,7 +125,7 @@ impl Planner {
         }
         if let Some(unknown) = self.unknown.take() {
             sometimes!("client repeats a write of unknown outcome");
-            return self.again(unknown);
+            return self.with_new_values(unknown);
         }
         match self.random.below(1000) {
             0..220 => self.put(),
@@ -164,7 +164,7 @@ impl Planner {
                 changes.iter().for_each(|change| self.learn_change(revision, change));
             }
             (Request::LeaseGrant { lease, .. }, Reply::Lease { ttl_s }) => {
-                let renewals_left = self.random.below(MOST_RENEWALS + 1);
+                let renewals_left = self.random.below(MAX_RENEWALS + 1);
                 self.lease = Some(OwnLease { lease: *lease, ttl_s: *ttl_s, renewed_ns: now_ns, renewals_left });
             }
             (Request::LeaseKeepAlive { lease }, Reply::Lease { .. }) => {
@@ -227,7 +227,7 @@ impl Planner {
 
     fn remember(&mut self, seen: KnownKey) {
         self.seen.retain(|other| other.key != seen.key);
-        if self.seen.len() == REMEMBERED {
+        if self.seen.len() == MAX_KNOWN_KEYS {
             self.seen.remove(0);
         }
         self.seen.push(seen);
@@ -269,7 +269,7 @@ impl Planner {
 
     fn historical_read(&mut self) -> Request {
         let back = self.random.below(HISTORY_S * self.rate) as i64;
-        // A read at a future revision must be refused, not answered with the current data.
+        // A read at a future revision must be refused, not served with the current data.
         let revision = if self.random.chance(40) { self.revision + 1000 } else { (self.revision - back).max(1) };
         let range = if self.random.chance(300) { self.span() } else { KeyRange::key(self.key()) };
         Request::Read { range, revision }
@@ -292,7 +292,7 @@ impl Planner {
     }
 
     fn compact(&mut self) -> Request {
-        let rude = self.random.chance(RUDE_COMPACTION_PERMILLE);
+        let rude = self.random.chance(AGGRESSIVE_COMPACTION_PERMILLE);
         let lag = if rude { self.rate } else { COMPACTION_LAG_S * self.rate };
         let revision = self.revision - (lag / 2 + self.random.below(lag)) as i64;
         if revision <= 1 {
@@ -365,7 +365,7 @@ impl Planner {
     }
 
     /// Returns the same write with new values.
-    fn again(&mut self, write: Request) -> Request {
+    fn with_new_values(&mut self, write: Request) -> Request {
         let Request::Txn { compares, success, failure } = write else { return write };
         let mut renewed = |change| match change {
             Change::Put { key, lease, .. } => Change::Put { key, value: self.value(), lease },
@@ -376,7 +376,7 @@ impl Planner {
     }
 
     fn recent(&mut self) -> Option<KnownKey> {
-        let back = if self.random.chance(600) { 0 } else { self.random.below(REMEMBERED as u64) as usize };
+        let back = if self.random.chance(600) { 0 } else { self.random.below(MAX_KNOWN_KEYS as u64) as usize };
         let at = self.seen.len().checked_sub(1 + back.min(self.seen.len().saturating_sub(1)))?;
         self.seen.get(at).cloned()
     }
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_and_answers_give_the_same_requests() {
+    fn the_same_seed_and_responses_give_the_same_requests() {
         assert_eq!(requests(1, 500), requests(1, 500));
         assert_ne!(requests(1, 500), requests(2, 500));
     }
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_such_as_the_store_takes() {
+    fn generated_requests_are_valid() {
         for request in requests(9, 5000) {
             for branch in branches(&request) {
                 let keys: BTreeSet<&str> = branch.iter().map(key_of).collect();
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_request_comes_up() {
+    fn every_kind_of_request_is_generated() {
         let mut counts = [0_u32; 8];
         for request in requests(11, 3000) {
             let kind = match request {
@@ -572,7 +572,7 @@ mod tests {
     }
 
     #[test]
-    fn compares_are_on_what_was_just_read() {
+    fn compares_use_recent_reads() {
         let mut planner = Planner::new(0, &config(1), Random::from_seed(1));
         let range = KeyRange::key(key_name(0));
         let (create_revision, mod_revision) = (4, 7);

@@ -2,9 +2,9 @@
 //! watches that start in the past, the present or the future.
 //!
 //! A watcher uses one member at a time, chosen at random for each watch, so that it mostly resumes on another member.
-//! Sometimes it closes its watch for a while, and sometimes it reads slowly, so that the unread events meet compaction
-//! and full buffers. One of the watchers uses the product's own resuming watch instead. In some trials, the watchers of a
-//! host have one connection to each member, so that the slow one may hold up the others.
+//! Sometimes it closes its watch for a while, and sometimes it reads slowly, so that unread events are compacted or
+//! fill the buffers. One of the watchers uses the product's own resuming watch instead. In some trials, the watchers of
+//! a host share one connection to each member, so that the slow one may block the others.
 
 use super::perform::{bounds, watch_event};
 use super::{SECOND, Setting, VISITORS, WATCHERS, connect, plan, stream};
@@ -38,7 +38,7 @@ const BETWEEN_VISITS_NS: std::ops::Range<Ns> = SECOND..8 * SECOND;
 const VISITED_PAST: u64 = 60;
 const VISITED_FUTURE: u64 = 20;
 
-/// Follows one range of keys from the first revision to the end of the trial. `members` are a client for each member.
+/// Watches a key range from the first revision to the end of the trial. `members` has one client per member.
 pub(super) async fn watcher(setting: Setting, members: Vec<Client>, number: u32, until_ns: Ns) {
     let mut random = stream(setting.seed, "watcher", number);
     let mut rests = stream(setting.seed, "rests", number);
@@ -62,7 +62,7 @@ pub(super) async fn watcher(setting: Setting, members: Vec<Client>, number: u32,
     }
 }
 
-/// Opens short watches that start in the past, the present or the future. Each counts as a client of its own.
+/// Opens short watches that start in the past, the present or the future. Each counts as a separate client.
 pub(super) async fn visitor(setting: Setting, host: u32, until_ns: Ns) {
     let mut random = stream(setting.seed, "visitor", host);
     let members = members(&setting);
@@ -75,7 +75,7 @@ pub(super) async fn visitor(setting: Setting, host: u32, until_ns: Ns) {
         }
         let newest = setting.recorder.newest_revision();
         let in_the_future = random.chance(400);
-        // Only the resuming watch promises that its present is that of the whole store.
+        // Only the resuming watch guarantees to start at the current revision of the whole store.
         let resuming = random.chance(300);
         let start_revision = if resuming {
             0

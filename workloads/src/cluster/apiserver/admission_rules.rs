@@ -1,4 +1,4 @@
-//! Rules of admission that are set and lifted through one server, and tried at once through another.
+//! Admission rules that are added and removed through one server, and tested immediately through another.
 
 use crate::cluster::actor::Actor;
 use crate::cluster::requests::ApiWrite;
@@ -17,11 +17,11 @@ pub(crate) fn start(tasks: &mut Tasks) {
     }
 }
 
-/// Changes a rule until the faults end. After each change, asks for the pod that breaks it.
+/// Changes a rule until the faults end. After each change, tries to create a pod that violates it.
 async fn exercise(mut actor: Actor, rule: AdmissionRule) {
-    actor.insist(&ApiWrite::namespace(GUARDED)).await;
-    let create = ApiWrite::create_object("pods", GUARDED, rule.offender(), offender(rule));
-    while actor.pauses(CHANGE_MS).await {
+    actor.retry_write(&ApiWrite::namespace(GUARDED)).await;
+    let create = ApiWrite::create_object("pods", GUARDED, rule.offender(), violating_pod(rule));
+    while actor.pause_during_faults(CHANGE_MS).await {
         let change = change(rule, &mut actor.random);
         actor.perform(&change).await;
         if let Answer::Ok { .. } | Answer::Refused { code: 409, .. } = actor.perform(&create).await {
@@ -30,7 +30,7 @@ async fn exercise(mut actor: Actor, rule: AdmissionRule) {
     }
 }
 
-/// Draws a request that sets or lifts a rule, or a part of it.
+/// Draws a request that adds or removes a rule, or a part of it.
 fn change(rule: AdmissionRule, random: &mut Random) -> ApiWrite {
     let sets = random.chance(600);
     let (resource, namespace, spec) = match rule {
@@ -62,8 +62,8 @@ fn policy() -> Value {
     })
 }
 
-/// Returns the pod that breaks a rule. Its gate keeps it from taking room.
-fn offender(rule: AdmissionRule) -> Value {
+/// Returns a pod that violates a rule. Its scheduling gate keeps it from using node capacity.
+fn violating_pod(rule: AdmissionRule) -> Value {
     let container = json!({
         "name": "main",
         "image": "hollow/sleep:1",

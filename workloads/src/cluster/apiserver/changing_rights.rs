@@ -1,10 +1,10 @@
-//! Guests: users who have only the rights that an administrator gives and takes away while the trial runs. They ask every
-//! server all the time, also those that are cut off.
+//! Guests: users who have only the permissions that an administrator grants and revokes during the trial. They query
+//! every server continuously, including partitioned ones.
 
 use crate::cluster::Setting;
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{pauses, perform};
+use crate::cluster::user::{pause_during_faults, perform};
 use crate::random::stream;
 use crate::recorder::Recorder;
 use client::{Client, ClientConfig, JSON, Method};
@@ -16,16 +16,16 @@ use std::time::Duration;
 /// The guests.
 const GUESTS: [&str; 2] = ["guest-a", "guest-b"];
 
-/// Namespaces that they want to read.
+/// Namespaces that the guests try to read.
 const NAMESPACES: [&str; 2] = ["default", "team-a"];
 
-/// Time between two changes of their rights.
-const CHANGE_MS: std::ops::Range<u64> = 1_000..6_000;
+/// Time between two changes of the guests' permissions.
+const CHANGE_INTERVAL_MS: std::ops::Range<u64> = 1_000..6_000;
 
-/// Time between two questions of a client host.
-const ASK_MS: std::ops::Range<u64> = 200..900;
+/// Time between two requests of a client host.
+const REQUEST_INTERVAL_MS: std::ops::Range<u64> = 200..900;
 
-/// Time limit of a question.
+/// Timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -33,10 +33,10 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 /// Name of the role that is rewritten. The other one, `view`, is upstream's.
 const ROLE: &str = "guests";
 
-/// A change of the guests' rights.
+/// A change of the guests' permissions.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Change {
-    /// Binds a role to a guest in a namespace: the own one, or `view`.
+    /// Binds a role to a guest in a namespace: the custom role, or `view`.
     Bind {
         guest: usize,
         namespace: usize,
@@ -46,12 +46,12 @@ enum Change {
         guest: usize,
         namespace: usize,
     },
-    /// Writes the own role of a namespace, which allows to read ConfigMaps or something else.
+    /// Writes the custom role of a namespace, which allows reading either ConfigMaps or another resource.
     Write {
         namespace: usize,
         reads: bool,
     },
-    /// Deletes that role, while bindings name it.
+    /// Deletes the custom role while bindings still refer to it.
     Delete {
         namespace: usize,
     },
@@ -60,7 +60,7 @@ enum Change {
 /// Chooses changes, as a pure function of a seed and the responses so far.
 struct Planner {
     bound: [[bool; NAMESPACES.len()]; GUESTS.len()],
-    /// Whether the own role of each namespace exists.
+    /// Whether the custom role of each namespace exists.
     written: [bool; NAMESPACES.len()],
     random: Random,
 }
@@ -76,7 +76,7 @@ impl Planner {
         }
     }
 
-    fn ask(&self, change: Change) -> ApiWrite {
+    fn request(&self, change: Change) -> ApiWrite {
         match change {
             Change::Bind { guest, namespace, own } => {
                 let role = if own {
@@ -103,7 +103,8 @@ impl Planner {
         }
     }
 
-    /// Learns from a response. If the outcome is unknown, assumes that the change took effect; the next one finds out.
+    /// Updates the state from a response. Assumes that a change of unknown outcome took effect; the next one corrects
+    /// that.
     fn learn(&mut self, change: Change, answer: &Answer) {
         let code = match answer {
             Answer::Refused { code, .. } => Some(*code),
@@ -151,29 +152,29 @@ fn access(
     ApiWrite { what, object, method, path, content_type: JSON, body: body.unwrap_or_default() }
 }
 
-/// Gives and takes rights until the faults end. A guest tries a new right at once, on every server.
+/// Grants and revokes permissions until the faults end. A guest tests a new permission at once, on every server.
 async fn administrator(setting: Setting, api: Client) {
     let random = stream(setting.seed, "guests", 0);
     let mut planner = Planner { bound: Default::default(), written: Default::default(), random };
     let mut pace = stream(setting.seed, "guests", 1);
     let servers = Server::all(&setting, 0);
-    while pauses(&setting, pace.range(CHANGE_MS)).await {
+    while pause_during_faults(&setting, pace.range(CHANGE_INTERVAL_MS)).await {
         let change = planner.next();
-        let answer = perform(&setting, &api, &planner.ask(change)).await;
+        let answer = perform(&setting, &api, &planner.request(change)).await;
         planner.learn(change, &answer);
         if let (Change::Bind { guest, namespace, .. }, Answer::Ok { .. }) = (change, answer) {
-            futures::future::join_all(servers.iter().map(|server| server.ask(guest, NAMESPACES[namespace]))).await;
+            futures::future::join_all(servers.iter().map(|server| server.request(guest, NAMESPACES[namespace]))).await;
         }
     }
 }
 
-/// Asks the servers in the names of the guests until the faults end.
+/// Queries the servers as the guests until the faults end.
 async fn guests(setting: Setting, host: u32) {
     let mut random = stream(setting.seed, "guest", host);
     let servers = Server::all(&setting, host);
-    while pauses(&setting, random.range(ASK_MS)).await {
+    while pause_during_faults(&setting, random.range(REQUEST_INTERVAL_MS)).await {
         let Some(server) = servers.get(random.below(servers.len().max(1) as u64) as usize) else { return };
-        server.ask(random.below(2) as usize, NAMESPACES[random.below(2) as usize]).await;
+        server.request(random.below(2) as usize, NAMESPACES[random.below(2) as usize]).await;
     }
 }
 
@@ -199,14 +200,14 @@ impl Server {
     }
 
     /// Tries to read a namespace as a guest, and records whether the server allowed it.
-    async fn ask(&self, guest: usize, namespace: &str) {
-        // Any version will do, so that a server answers that hears nothing from the others.
+    async fn request(&self, guest: usize, namespace: &str) {
+        // Accepts any resource version, so that a partitioned server responds too.
         let path = format!("/api/v1/namespaces/{namespace}/configmaps?limit=1&resourceVersion=0");
         let invoked_ns = self.recorder.now_ns();
         let answer = match self.clients[guest].request(Method::GET, &path, JSON, Vec::new().into()).await {
             Ok(answer) if answer.code == 200 => Ok(String::new()),
             Ok(answer) if answer.code == 403 => Err("forbidden".to_owned()),
-            // Says nothing about rights.
+            // Reveals nothing about permissions.
             Ok(_) | Err(_) => return,
         };
         let to = Callee::Api { guest: GUESTS[guest].to_owned(), namespace: namespace.to_owned(), member: self.member };
@@ -221,13 +222,13 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn rights_are_given_and_taken_in_every_way() {
+    fn every_kind_of_permission_change_is_generated() {
         let random = Random::from_seed(3);
         let mut planner = Planner { bound: Default::default(), written: Default::default(), random };
         let mut kinds = BTreeSet::new();
         for _ in 0..200 {
             let change = planner.next();
-            kinds.insert(planner.ask(change).what);
+            kinds.insert(planner.request(change).what);
             planner.learn(change, &Answer::Ok { resource_version: 1 });
         }
         assert_eq!(kinds, BTreeSet::from(["bind", "delete", "unbind", "write"]));

@@ -25,11 +25,11 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.actor(super::competing_scalers::compete);
 }
 
-/// Writes in the name of `manager` until the faults end.
+/// Writes as `manager` until the faults end.
 async fn manage(mut actor: Actor, manager: &'static str) {
-    actor.insist(&ApiWrite::namespace(EXTENSIONS_NAMESPACE)).await;
+    actor.retry_write(&ApiWrite::namespace(EXTENSIONS_NAMESPACE)).await;
     let mut serial = 0;
-    while actor.pauses(PAUSE_MS).await {
+    while actor.pause_during_faults(PAUSE_MS).await {
         serial += 1;
         let mut write = draw(manager, serial, &mut actor.random);
         write.owners = actor.attempt(&request(&write)).await.as_ref().map(owners);
@@ -65,7 +65,7 @@ fn request(ManagedWrite { manager, mode, data, .. }: &ManagedWrite) -> ApiWrite 
     }
 }
 
-/// Returns the owners of the keys of a ConfigMap, as its managed fields name them.
+/// Returns the owners of the keys of a ConfigMap, according to its managed fields.
 fn owners(object: &Value) -> MapOwners {
     let mut owners = MapOwners::new();
     for entry in items(&object["metadata"]["managedFields"]) {

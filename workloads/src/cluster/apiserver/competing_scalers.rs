@@ -11,10 +11,10 @@ const PAUSE_MS: std::ops::Range<u64> = 1_000..12_000;
 
 /// Applies the ReplicaSet or scales it until the faults end, and reads it after each write.
 pub(crate) async fn compete(mut actor: Actor) {
-    actor.insist(&ApiWrite::namespace(EXTENSIONS_NAMESPACE)).await;
+    actor.retry_write(&ApiWrite::namespace(EXTENSIONS_NAMESPACE)).await;
     let sets = Collection(format!("/apis/apps/v1/namespaces/{EXTENSIONS_NAMESPACE}/replicasets"));
     let [chart, autoscaler] = SCALERS;
-    while actor.pauses(PAUSE_MS).await {
+    while actor.pause_during_faults(PAUSE_MS).await {
         let write = if actor.random.chance(500) {
             sets.apply(NAME, chart, actor.random.chance(500), &replica_set())
         } else {

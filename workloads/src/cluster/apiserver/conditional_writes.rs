@@ -1,4 +1,4 @@
-//! Clients that read a ConfigMap and then update or delete it on the condition that nobody else has, as controllers do.
+//! Clients that read a ConfigMap and then update or delete it with a precondition, as controllers do.
 
 use crate::cluster::actor::{Actor, Collection, identify, revision, text};
 use crate::cluster::requests::ApiWrite;
@@ -14,7 +14,7 @@ pub(crate) const WRITERS: u32 = 3;
 pub(crate) const LABEL: &str = "colour";
 
 /// Writers act at multiples of this time, so that their requests overlap.
-const BEAT_MS: u64 = 400;
+const TICK_MS: u64 = 400;
 
 pub(crate) fn start(tasks: &mut Tasks) {
     (0..WRITERS).for_each(|_| tasks.actor(write));
@@ -30,26 +30,26 @@ pub(crate) fn draw_colour(random: &mut Random) -> &'static str {
 
 /// Reads and writes until the faults end.
 async fn write(mut actor: Actor) {
-    actor.insist(&ApiWrite::namespace(COUNTERS)).await;
+    actor.retry_write(&ApiWrite::namespace(COUNTERS)).await;
     let maps = Collection(format!("/api/v1/namespaces/{COUNTERS}/configmaps"));
-    while next_beat(&mut actor).await {
+    while next_tick(&mut actor).await {
         let name = draw_name(&mut actor.random);
         let write = match read(&mut actor, &maps, &name).await {
             Some(found) => draw_write(&mut actor, &maps, &name, found),
             None => maps.create(&name, &json!({"metadata": {"name": name}})),
         };
         // Some writes wait until the object has been deleted and created again.
-        while actor.random.chance(400) && next_beat(&mut actor).await {}
+        while actor.random.chance(400) && next_tick(&mut actor).await {}
         actor.attempt(&write).await;
     }
 }
 
-async fn next_beat(actor: &mut Actor) -> bool {
-    let left_ms = BEAT_MS - actor.setting.recorder.now_ns() / 1_000_000 % BEAT_MS;
-    actor.pauses(left_ms..left_ms + 3).await
+async fn next_tick(actor: &mut Actor) -> bool {
+    let left_ms = TICK_MS - actor.setting.recorder.now_ns() / 1_000_000 % TICK_MS;
+    actor.pause_during_faults(left_ms..left_ms + 3).await
 }
 
-/// Gets an object and records the answer. Returns `None` if it does not exist, or if no server says.
+/// Gets an object and records the response. Returns `None` if it does not exist, or if no server responds.
 async fn read(actor: &mut Actor, maps: &Collection, name: &str) -> Option<Value> {
     let freshness = Freshness::Current(actor.setting.recorder.now_ns());
     let (code @ (200 | 404), body) = actor.get(&format!("{}/{name}", maps.0)).await? else { return None };

@@ -1,5 +1,5 @@
-//! Custom kinds that come and go. Boats have two versions with a conversion webhook, and a schema that changes. Two other
-//! definitions want the same kind.
+//! Custom kinds that are created and deleted. The kind Boat has two versions with a conversion webhook, and a schema
+//! that changes. Two other definitions claim the same kind as each other.
 
 use super::webhook_server;
 use crate::cluster::actor::{Actor, Collection, items, text};
@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use std::ops::Range;
 
 /// Number of clients that write boats.
-pub(crate) const SAILORS: u32 = 2;
+pub(crate) const BOAT_WRITERS: u32 = 2;
 
 /// Namespace of the boats, which is deleted now and then.
-const MARINA: &str = "marina";
+const BOAT_NAMESPACE: &str = "marina";
 
 const VERSIONS: [&str; 2] = ["v1", "v2"];
 const BOATS: u64 = 4;
@@ -25,14 +25,14 @@ const LENGTHS: Range<u64> = 1..100;
 const SHORT: u64 = 40;
 
 /// Times between two actions.
-const SAILOR_MS: Range<u64> = 10..1_200;
-const DEFINER_MS: Range<u64> = 500..5_000;
-const RIVALS_MS: Range<u64> = 2_000..12_000;
+const WRITER_INTERVAL_MS: Range<u64> = 10..1_200;
+const DEFINER_INTERVAL_MS: Range<u64> = 500..5_000;
+const RIVALS_INTERVAL_MS: Range<u64> = 2_000..12_000;
 
 pub(crate) fn start(tasks: &mut Tasks) {
     tasks.actor(define);
     tasks.actor(define_rivals);
-    (0..SAILORS).for_each(|_| tasks.actor(sail));
+    (0..BOAT_WRITERS).for_each(|_| tasks.actor(write_boats));
     if !tasks.setting.has(record::Habit::Watchers) {
         tasks.actor(super::watchers::linger);
     }
@@ -41,27 +41,27 @@ pub(crate) fn start(tasks: &mut Tasks) {
     }
 }
 
-/// Creates, changes and deletes the definition of boats and their namespace, until the faults end. Then deletes one of them,
-/// or leaves both, so that only the garbage collector can remove the logbooks of deleted boats.
+/// Creates, changes and deletes the definition of boats and their namespace, until the faults end. Then deletes one of
+/// them, or leaves both, so that only the garbage collector can remove the logbooks of deleted boats.
 async fn define(mut actor: Actor) {
     let name = format!("boats.{CUSTOM_GROUP}");
-    let deletions = [definitions().delete(&name), ApiWrite::delete_object("namespaces", "", MARINA, json!({}))];
+    let deletions = [definitions().delete(&name), ApiWrite::delete_object("namespaces", "", BOAT_NAMESPACE, json!({}))];
     loop {
-        actor.perform(&ApiWrite::namespace(MARINA)).await;
+        actor.perform(&ApiWrite::namespace(BOAT_NAMESPACE)).await;
         let definition = boats(&mut actor.random);
         if actor.attempt(&definitions().create(&name, &definition)).await.is_none() {
             redefine(&mut actor, &definitions().patch(&name, "definer", &definition)).await;
         }
         let deletion = &deletions[actor.random.below(2) as usize];
-        if !actor.pauses(DEFINER_MS).await {
+        if !actor.pause_during_faults(DEFINER_INTERVAL_MS).await {
             if actor.random.chance(600) {
-                actor.insist(deletion).await;
+                actor.retry_write(deletion).await;
             }
             return;
         }
         if actor.random.chance(300) {
             redefine(&mut actor, deletion).await;
-            actor.pauses(DEFINER_MS).await;
+            actor.pause_during_faults(DEFINER_INTERVAL_MS).await;
         }
     }
 }
@@ -81,20 +81,20 @@ async fn define_rivals(mut actor: Actor) {
             json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
         (format!("{plural}.{CUSTOM_GROUP}"), definition(plural, "Raft", &[version]))
     });
-    while actor.pauses(RIVALS_MS).await {
+    while actor.pause_during_faults(RIVALS_INTERVAL_MS).await {
         let creations = rivals.each_ref().map(|(name, rival)| (actor.server(), definitions().create(name, rival)));
         let sent = creations.iter().map(|(server, write)| crate::cluster::user::perform(&actor.setting, server, write));
         futures::future::join_all(sent).await;
         for (name, _) in &rivals {
-            actor.pauses(DEFINER_MS).await;
-            actor.insist(&definitions().delete(name)).await;
+            actor.pause_during_faults(DEFINER_INTERVAL_MS).await;
+            actor.retry_write(&definitions().delete(name)).await;
         }
     }
 }
 
-/// Writes and lists boats in either version until the faults end, and records those that the API answers with.
-async fn sail(mut actor: Actor) {
-    while actor.pauses(SAILOR_MS).await {
+/// Writes and lists boats in either version until the faults end, and records those that the API returns.
+async fn write_boats(mut actor: Actor) {
+    while actor.pause_during_faults(WRITER_INTERVAL_MS).await {
         let version = VERSIONS[actor.random.below(2) as usize];
         let boats = boats_of(version);
         let answered = if actor.random.chance(250) {
@@ -121,7 +121,7 @@ fn create_logbook(boat: &Value) -> ApiWrite {
     let name = format!("logbook-{uid}");
     ApiWrite::create_object(
         "configmaps",
-        MARINA,
+        BOAT_NAMESPACE,
         &name,
         json!({"metadata": {"name": name, "ownerReferences": [owner]}}),
     )
@@ -144,7 +144,7 @@ fn draw_write(boats: &Collection, version: &str, random: &mut Random) -> ApiWrit
     }
 }
 
-/// Returns the place of the length in a boat of this version.
+/// Returns the length field of a boat of this version.
 pub(crate) fn length_mut<'a>(boat: &'a mut Value, version: &str) -> &'a mut Value {
     length_path(version).iter().fold(boat, |value, field| &mut value[field])
 }
@@ -158,7 +158,8 @@ fn boats(random: &mut Random) -> Value {
         json!({"name": name, "served": true, "storage": name == storage, "schema": {"openAPIV3Schema": schema}})
     });
     let mut definition = definition("boats", "Boat", &versions);
-    let webhook = json!({"clientConfig": {"url": webhook_server::url(webhook_server::CONVERT)}, "conversionReviewVersions": ["v1"]});
+    let config = json!({"url": webhook_server::url(webhook_server::CONVERT)});
+    let webhook = json!({"clientConfig": config, "conversionReviewVersions": ["v1"]});
     definition["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
     definition
 }
@@ -167,12 +168,15 @@ fn definition(plural: &str, kind: &str, versions: &[Value]) -> Value {
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("{plural}.{CUSTOM_GROUP}")},
-        "spec": {"group": CUSTOM_GROUP, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions},
+        "spec": {
+            "group": CUSTOM_GROUP, "scope": "Namespaced", "names": {"plural": plural, "kind": kind},
+            "versions": versions,
+        },
     })
 }
 
 fn boats_of(version: &str) -> Collection {
-    Collection(format!("/apis/{CUSTOM_GROUP}/{version}/namespaces/{MARINA}/boats"))
+    Collection(format!("/apis/{CUSTOM_GROUP}/{version}/namespaces/{BOAT_NAMESPACE}/boats"))
 }
 
 fn definitions() -> Collection {

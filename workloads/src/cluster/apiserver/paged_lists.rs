@@ -1,4 +1,4 @@
-//! A client that reads lists page by page, each page from another server, and so slowly that some are compacted meanwhile.
+//! A client that reads paginated lists, each page from another server, so slowly that some continue tokens expire.
 
 use crate::cluster::actor::{Actor, page, text};
 use crate::cluster::tasks::Tasks;
@@ -21,7 +21,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
 
 /// Reads lists until the faults end.
 async fn read(mut actor: Actor) {
-    while actor.pauses(PAUSE_MS).await {
+    while actor.pause_during_faults(PAUSE_MS).await {
         let (path, prefix, label) = COLLECTIONS[actor.random.below(COLLECTIONS.len() as u64) as usize];
         // A list has a handful of pages in a cluster of any size.
         let limit = 1 + actor.random.range(1..3) * u64::from(actor.setting.cluster.nodes) / 2;
@@ -33,7 +33,7 @@ async fn read(mut actor: Actor) {
     }
 }
 
-/// Adds the pages of a list to `pages` until it ends.
+/// Adds the pages of a list to `pages`, up to the last one.
 async fn follow(actor: &mut Actor, query: &str, pages: &mut Vec<ListPage>) -> ListEnd {
     let mut token = String::new();
     loop {
@@ -45,11 +45,12 @@ async fn follow(actor: &mut Actor, query: &str, pages: &mut Vec<ListPage>) -> Li
                     return ListEnd::Complete;
                 }
             }
-            // Faults explain these: credentials expire, a server lags behind the grant of rights, or it is overloaded.
+            // Faults explain these: credentials expire, a server has not seen the role binding yet, or it is
+            // overloaded.
             None | Some((401 | 403 | 429 | 500.., _)) => {}
             Some((code, _)) => return ListEnd::Refused(code),
         }
-        if !actor.pauses(PAUSE_MS).await {
+        if !actor.pause_during_faults(PAUSE_MS).await {
             return ListEnd::Abandoned;
         }
     }

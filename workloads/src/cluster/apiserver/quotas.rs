@@ -1,9 +1,9 @@
-//! Users who want more pods than the quota of their namespace allows, all at once and through several servers.
+//! Users who create more pods than the quota of their namespace allows, concurrently and through several servers.
 
 use crate::cluster::Setting;
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{insist, pauses, perform};
+use crate::cluster::user::{pause_during_faults, perform, retry_write};
 use crate::random::stream;
 use client::{Client, JSON, Method};
 use futures::future::join_all;
@@ -17,9 +17,9 @@ const NAMESPACE: &str = "limited";
 const ALLOWED: std::ops::Range<u64> = 2..6;
 
 /// Time between two attempts of a user to get more pods.
-const RUSH_MS: std::ops::Range<u64> = 1_500..5_000;
+const BURST_INTERVAL_MS: std::ops::Range<u64> = 1_500..5_000;
 
-/// Number of pods that a user keeps asking for.
+/// Number of pods that a user keeps trying to create.
 const WANTED: u64 = 4;
 
 pub(crate) fn start(tasks: &mut Tasks) {
@@ -27,7 +27,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.on_every_host(exceed_quota);
 }
 
-fn ask(what: &'static str, method: Method, resource: &str, name: &str, body: Option<Value>) -> ApiWrite {
+fn request(what: &'static str, method: Method, resource: &str, name: &str, body: Option<Value>) -> ApiWrite {
     let all = format!("/api/v1/namespaces/{NAMESPACE}/{resource}");
     let path = if method == Method::POST { all } else { format!("{all}/{name}") };
     let body = body.map(|body| body.to_string()).unwrap_or_default();
@@ -38,7 +38,7 @@ fn quota(pods: u64, replaces: bool) -> ApiWrite {
     let metadata = json!({"name": "pods", "namespace": NAMESPACE});
     let body = json!({"metadata": metadata, "spec": {"hard": {"pods": pods.to_string()}}});
     let method = if replaces { Method::PUT } else { Method::POST };
-    ask(if replaces { "replace" } else { "create" }, method, "resourcequotas", "pods", Some(body))
+    request(if replaces { "replace" } else { "create" }, method, "resourcequotas", "pods", Some(body))
 }
 
 fn pod(name: &str) -> ApiWrite {
@@ -49,10 +49,10 @@ fn pod(name: &str) -> ApiWrite {
     });
     let spec = json!({"terminationGracePeriodSeconds": 1, "containers": [container]});
     let body = json!({"metadata": {"name": name, "namespace": NAMESPACE}, "spec": spec});
-    ask("create", Method::POST, "pods", name, Some(body))
+    request("create", Method::POST, "pods", name, Some(body))
 }
 
-/// Returns the source of the pauses between rushes, which is the same for everybody.
+/// Returns the random stream for the pauses between bursts, which all users share.
 fn pace(setting: &Setting) -> Random {
     stream(setting.seed, "rush pace", 0)
 }
@@ -60,21 +60,21 @@ fn pace(setting: &Setting) -> Random {
 /// Creates the namespace and its quota, and changes the quota or creates it again until the faults end.
 async fn administrator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "rush", u32::MAX);
-    insist(&setting, &api, &ApiWrite::namespace(NAMESPACE)).await;
-    insist(&setting, &api, &quota(random.range(ALLOWED), false)).await;
+    retry_write(&setting, &api, &ApiWrite::namespace(NAMESPACE)).await;
+    retry_write(&setting, &api, &quota(random.range(ALLOWED), false)).await;
     // At the users' pace, so that pods are created while a new quota is counted.
     let mut pace = pace(&setting);
-    while pauses(&setting, pace.range(RUSH_MS)).await {
+    while pause_during_faults(&setting, pace.range(BURST_INTERVAL_MS)).await {
         if random.chance(100) {
             perform(&setting, &api, &quota(random.range(ALLOWED), true)).await;
         } else if random.chance(150) {
-            perform(&setting, &api, &ask("delete", Method::DELETE, "resourcequotas", "pods", None)).await;
-            insist(&setting, &api, &quota(random.range(ALLOWED), false)).await;
+            perform(&setting, &api, &request("delete", Method::DELETE, "resourcequotas", "pods", None)).await;
+            retry_write(&setting, &api, &quota(random.range(ALLOWED), false)).await;
         }
     }
 }
 
-/// Lets two users of a host compete for the last place, each through another server.
+/// Lets two users of a host compete for the last of the quota, each through another server.
 async fn exceed_quota(setting: Setting, host: u32, api: Client) {
     let (first, second) = (2 * host, 2 * host + 1);
     let rival = compete(setting.clone(), second, setting.client(host + 1));
@@ -87,10 +87,10 @@ async fn exceed_quota(setting: Setting, host: u32, api: Client) {
 /// Creates and deletes pods until the faults end, one by one or all at once. All users begin at the same times.
 async fn compete(setting: Setting, user: u32, api: Client) {
     let (mut pace, mut random) = (pace(&setting), stream(setting.seed, "rush", user));
-    while pauses(&setting, pace.range(RUSH_MS)).await {
+    while pause_during_faults(&setting, pace.range(BURST_INTERVAL_MS)).await {
         let write = |number| {
             let name = format!("rush-{user}-{number}");
-            if random.chance(300) { ask("delete", Method::DELETE, "pods", &name, None) } else { pod(&name) }
+            if random.chance(300) { request("delete", Method::DELETE, "pods", &name, None) } else { pod(&name) }
         };
         let writes: Vec<ApiWrite> = (0..WANTED).map(write).collect();
         let at_once = if random.chance(500) { writes.len() } else { 1 };

@@ -1,8 +1,8 @@
-//! Robots: programs that show tokens of service accounts. Each renews its token long before it ends, keeps the old ones, and
-//! shows all of them to every server, also to those that are cut off.
+//! Robots: programs that authenticate with service account tokens. Each renews its token long before it expires, keeps
+//! the old ones, and presents all of them to every server, including partitioned ones.
 
 use crate::cluster::Setting;
-use crate::cluster::user::pauses;
+use crate::cluster::user::pause_during_faults;
 use crate::random::stream;
 use client::{Client, ClientConfig, JSON, Method, Token};
 use record::{Call, Callee, IssuedToken, TOKEN_SECONDS};
@@ -15,13 +15,13 @@ use std::time::Duration;
 const NAMESPACES: [&str; 2] = ["default", "team-a"];
 
 /// Time between two uses of a token by a client host.
-const SHOW_MS: std::ops::Range<u64> = 200..900;
+const USE_INTERVAL_MS: std::ops::Range<u64> = 200..900;
 
-/// Time limit of a request.
+/// Timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Number of tokens that a robot keeps: with one every few seconds, the oldest has ended for long.
-const KEPT: usize = 12;
+/// Number of tokens that a robot keeps: with one every few seconds, the oldest expired long ago.
+const MAX_TOKENS: usize = 12;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -44,16 +44,16 @@ pub(crate) async fn robot(setting: Setting, host: u32, api: Client) {
     let tokens = VecDeque::new();
     let mut robot = Robot { setting: &setting, host, api, random, account: 0, has_account: false, tokens };
     loop {
-        let pause_ms = robot.random.range(SHOW_MS);
-        if !pauses(&setting, pause_ms).await {
+        let pause_ms = robot.random.range(USE_INTERVAL_MS);
+        if !pause_during_faults(&setting, pause_ms).await {
             return;
         }
         let newest = robot.tokens.back().map_or(0, |(token, _)| token.received_ns);
-        // Half the life of the shortest ones.
+        // Half the lifetime of the shortest tokens.
         if setting.recorder.now_ns() >= newest + u64::from(TOKEN_SECONDS) * SECOND_NS / 2 {
             robot.renew().await;
         }
-        robot.show().await;
+        robot.present_token().await;
     }
 }
 
@@ -69,7 +69,7 @@ impl Robot<'_> {
         let namespace = NAMESPACES[self.random.below(NAMESPACES.len() as u64) as usize];
         let issued = if self.random.chance(500) { self.of_account().await } else { self.of_pod(namespace).await };
         self.tokens.extend(issued);
-        if self.tokens.len() > KEPT {
+        if self.tokens.len() > MAX_TOKENS {
             self.tokens.pop_front();
         }
     }
@@ -78,7 +78,7 @@ impl Robot<'_> {
         let accounts = "/api/v1/namespaces/default/serviceaccounts";
         let name = format!("robot-{}-{}", self.host, self.account);
         if self.has_account && self.random.chance(200) {
-            // Whatever comes of it, the next account has another name.
+            // Whatever the outcome, the next account has another name.
             self.send(Method::DELETE, &format!("{accounts}/{name}"), &Value::Null).await;
             (self.account, self.has_account) = (self.account + 1, false);
             return None;
@@ -110,7 +110,7 @@ impl Robot<'_> {
         uid: String,
         bound: &Value,
     ) -> Option<(IssuedToken, String)> {
-        // Some tokens live until their object is gone, the others until their time is over.
+        // Some tokens are invalidated by the deletion of their object, the others by expiry.
         let seconds = TOKEN_SECONDS * if self.random.chance(500) { 1 } else { 10 };
         let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token");
         let asked_ns = self.setting.recorder.now_ns();
@@ -121,8 +121,8 @@ impl Robot<'_> {
         Some((IssuedToken { object, uid, asked_ns, received_ns, seconds }, text))
     }
 
-    /// Shows one of the tokens to one of the servers.
-    async fn show(&mut self) {
+    /// Presents one of the tokens to one of the servers.
+    async fn present_token(&mut self) {
         let Some((token, text)) = self.tokens.get(self.random.below(self.tokens.len().max(1) as u64) as usize) else {
             return;
         };
@@ -134,10 +134,10 @@ impl Robot<'_> {
         let invoked_ns = self.setting.recorder.now_ns();
         let path = "/api/v1/namespaces/default/configmaps?limit=1&resourceVersion=0";
         let answer = match robot.request(Method::GET, path, JSON, Vec::new().into()).await {
-            // What a known account may do is another question.
+            // 403 also means that authentication succeeded.
             Ok(answer) if matches!(answer.code, 200 | 403) => Ok(String::new()),
             Ok(answer) if answer.code == 401 => Err("unauthorized".to_owned()),
-            // Says nothing about the token.
+            // Reveals nothing about the token.
             Ok(_) | Err(_) => return,
         };
         let to = Callee::Known { token: token.clone(), member: u32::try_from(member).unwrap_or_default() };

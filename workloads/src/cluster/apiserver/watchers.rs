@@ -1,4 +1,5 @@
-//! Clients that list and watch as informers do, but with selectors, slowly at times, and at another server for each request.
+//! Clients that list and watch as informers do, but with selectors, sometimes slowly, and from a different server for
+//! each request.
 
 use super::conditional_writes;
 use crate::cluster::actor::{Actor, identify, page, revision};
@@ -22,7 +23,7 @@ const PAUSE_MS: Range<u64> = 1..1_500;
 const WATCH_SECONDS: Range<u64> = 1..6;
 const LONG_WATCH_SECONDS: Range<u64> = 15..35;
 
-/// The objects that a client follows, and the path and query that ask for them.
+/// The objects that a client watches, and the path and query that select them.
 struct Subject {
     selection: Selection,
     query: String,
@@ -40,9 +41,9 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.actor(linger);
 }
 
-/// Keeps one long watch after the other open until the faults end, mostly of a custom kind if there is one.
+/// Opens long watches one after another until the faults end, mostly of a custom kind if there is one.
 pub(crate) async fn linger(mut actor: Actor) {
-    while actor.pauses(PAUSE_MS).await {
+    while actor.pause_during_faults(PAUSE_MS).await {
         let subject = if actor.setting.has(Habit::CustomKinds) && actor.random.chance(800) {
             let selection = Selection { prefix: BOAT_KEYS.into(), filter: ObjectFilter::All };
             Subject { selection, query: format!("/apis/{CUSTOM_GROUP}/v1/boats?labelSelector=") }
@@ -58,7 +59,7 @@ pub(crate) async fn linger(mut actor: Actor) {
 /// Follows one selection after the other until the faults end.
 async fn follow(mut actor: Actor) {
     let mut known = 0;
-    while actor.pauses(PAUSE_MS).await {
+    while actor.pause_during_faults(PAUSE_MS).await {
         let subject = draw(&mut actor);
         let listed = match actor.random.chance(300) {
             true => stream_list(&mut actor, &subject).await,
@@ -66,8 +67,8 @@ async fn follow(mut actor: Actor) {
         };
         let Some(listed) = listed else { continue };
         known = listed;
-        while actor.random.chance(700) && actor.pauses(PAUSE_MS).await {
-            // Some clients come back with a version from long ago, or with one that is just too old.
+        while actor.random.chance(700) && actor.pause_during_faults(PAUSE_MS).await {
+            // Some clients resume from a very old resource version, or from one that was just compacted.
             let after = match actor.random.below(10) {
                 0 => known - actor.random.below(200) as i64,
                 1..=3 => oldest_revision(&mut actor, known).await - 1,
@@ -170,7 +171,7 @@ async fn receive(actor: &mut Actor, subject: &Subject, start: &str, seconds: Ran
             received.bookmarks.push(Bookmark { revision, opened_ns, at_ns: actor.setting.recorder.now_ns() });
         }
         received.events.push(ApiEvent { change, name, revision });
-        if is_slow && !actor.pauses(1..300).await {
+        if is_slow && !actor.pause_during_faults(1..300).await {
             break;
         }
     }

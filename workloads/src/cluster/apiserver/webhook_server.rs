@@ -1,5 +1,5 @@
-//! The server of the admission and conversion webhooks. While the faults last, it is sometimes slow, hangs, fails, or answers
-//! nonsense.
+//! The server of the admission and conversion webhooks. During the faults it is sometimes slow, hangs, fails, or
+//! returns invalid responses.
 
 use super::custom_kinds::length_mut;
 use super::webhooks::{KEYS, LOADS};
@@ -30,20 +30,20 @@ pub(crate) const VALIDATING: &str = "validating";
 
 const PORT: u16 = 8443;
 
-/// Delay of a slow answer: within every time limit, and long enough for other writes to come between.
+/// Delay of a slow response: within every timeout, and long enough for other writes to interleave.
 const SLOW_MS: std::ops::Range<u64> = 100..1_500;
 
-/// Delay of a call that hangs: beyond every time limit.
-const HANG: Duration = Duration::from_secs(35);
+/// Delay of a call that hangs: longer than every timeout.
+const HANG_DELAY: Duration = Duration::from_secs(35);
 
-/// The way in which the server treats a call.
+/// How the server handles a call.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mood {
+enum Behavior {
     Prompt,
     Slow(Duration),
     Hung,
     Failing,
-    /// Answers about something else: another request, or the objects in another order.
+    /// Returns a mismatched response: for another request, or with the objects in another order.
     Confused,
 }
 
@@ -65,39 +65,39 @@ pub(crate) async fn serve(setting: Setting) {
     let server = Arc::new(Server { random: Mutex::new(stream(setting.seed, "webhooks", 0)), setting });
     let accept = async {
         while let Ok((stream, _)) = listener.accept().await {
-            drop(rt::task::spawn("webhook", Arc::clone(&server).converse(stream)));
+            drop(rt::task::spawn("webhook", Arc::clone(&server).serve_connection(stream)));
         }
     };
     let _ = timeout(left, accept).await;
 }
 
 impl Server {
-    async fn converse(self: Arc<Self>, stream: TcpStream) {
+    async fn serve_connection(self: Arc<Self>, stream: TcpStream) {
         let service = service_fn(|request| self.respond(request));
-        // API servers drop connections when they crash or lose patience.
+        // API servers drop connections when they crash or time out.
         let _ = http1::Builder::new().serve_connection(rt::http::Io::new(stream), service).await;
     }
 
     async fn respond(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, hyper::Error> {
         let path = request.uri().path().to_owned();
         let review: Value = serde_json::from_slice(&request.collect().await?.to_bytes()).unwrap_or_default();
-        let (asked, mood) = (&review["request"], self.mood());
-        match mood {
-            Mood::Prompt | Mood::Confused => {}
-            Mood::Slow(delay) => sleep(delay).await,
-            Mood::Hung => {
+        let (asked, behavior) = (&review["request"], self.behavior());
+        match behavior {
+            Behavior::Prompt | Behavior::Confused => {}
+            Behavior::Slow(delay) => sleep(delay).await,
+            Behavior::Hung => {
                 sometimes!("webhook hangs");
-                sleep(HANG).await;
+                sleep(HANG_DELAY).await;
             }
-            Mood::Failing => {
+            Behavior::Failing => {
                 let mut response = Response::new(Full::default());
                 *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
                 return Ok(response);
             }
         }
         let response = if path.ends_with(CONVERT) {
-            convert(asked, mood == Mood::Confused)
-        } else if mood == Mood::Confused {
+            convert(asked, behavior == Behavior::Confused)
+        } else if behavior == Behavior::Confused {
             json!({"uid": "another", "allowed": true})
         } else {
             let (response, admitted) = admit(&path, asked);
@@ -111,17 +111,17 @@ impl Server {
         Ok(Response::new(Full::new(answer.to_string().into())))
     }
 
-    fn mood(&self) -> Mood {
+    fn behavior(&self) -> Behavior {
         if self.setting.recorder.now_ns() >= self.setting.config.faults_ns {
-            return Mood::Prompt;
+            return Behavior::Prompt;
         }
         let mut random = rt::lock(&self.random);
         match random.below(100) {
-            0..2 => Mood::Hung,
-            2..6 => Mood::Failing,
-            6..12 => Mood::Confused,
-            12..30 => Mood::Slow(Duration::from_millis(random.range(SLOW_MS))),
-            _ => Mood::Prompt,
+            0..2 => Behavior::Hung,
+            2..6 => Behavior::Failing,
+            6..12 => Behavior::Confused,
+            12..30 => Behavior::Slow(Duration::from_millis(random.range(SLOW_MS))),
+            _ => Behavior::Prompt,
         }
     }
 }
@@ -141,8 +141,8 @@ fn convert(asked: &Value, reverses: bool) -> Value {
     json!({"uid": asked["uid"], "result": {"status": "Success"}, "convertedObjects": converted})
 }
 
-/// Returns the response to a request for admission, and the data that it admits. A mutating webhook writes the total load into
-/// the ConfigMap, and a validating one denies a heavy load.
+/// Returns the response to an admission request, and the data that it admits. A mutating webhook writes the total load
+/// into the ConfigMap, and a validating one denies a heavy load.
 fn admit(path: &str, asked: &Value) -> (Value, Option<MapData>) {
     let mut data: MapData = serde_json::from_value(asked["object"]["data"].clone()).unwrap_or_default();
     let total: u64 = KEYS.iter().filter_map(|key| data.get(*key)?.parse::<u64>().ok()).sum();

@@ -8,7 +8,7 @@ use record::{Answer, EXTENSIONS_NAMESPACE, REVIEWED_LABEL};
 use serde_json::json;
 use std::ops::Range;
 
-/// The keys of a reviewed ConfigMap. Each has its own writer, so a patch that is decided again gives another object.
+/// The keys of a reviewed ConfigMap. Each has its own writer, so a retried patch produces a different object.
 pub(crate) const KEYS: [&str; 2] = ["port", "starboard"];
 
 /// Values of the keys: so many that two writes seldom give the same data.
@@ -17,7 +17,7 @@ pub(crate) const LOADS: Range<u64> = 0..1_000_000;
 /// Name of both configurations and of the ConfigMap.
 const NAME: &str = "cargo";
 
-/// Time limit of a call: short enough that the writer still hears the result.
+/// Timeout of a call: short enough that the writer still receives the result.
 const TIMEOUT_SECONDS: u32 = 2;
 
 /// Times between two actions.
@@ -35,7 +35,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
 /// Changes a mutating and a validating configuration until the faults end.
 async fn register(mut actor: Actor) {
     let mut edition = 0;
-    while actor.pauses(REGISTRAR_MS).await {
+    while actor.pause_during_faults(REGISTRAR_MS).await {
         edition += 1;
         let phase = if actor.random.chance(500) { webhook_server::MUTATING } else { webhook_server::VALIDATING };
         let configurations = Collection(format!("/apis/admissionregistration.k8s.io/v1/{phase}webhookconfigurations"));
@@ -46,7 +46,10 @@ async fn register(mut actor: Actor) {
         let webhook = json!({
             "name": "cargo.sea.example.com",
             "clientConfig": {"url": webhook_server::url(&format!("{phase}/{edition}"))},
-            "rules": [{"operations": ["CREATE", "UPDATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}],
+            "rules": [{
+                "operations": ["CREATE", "UPDATE"], "apiGroups": [""], "apiVersions": ["v1"],
+                "resources": ["configmaps"],
+            }],
             "objectSelector": {"matchLabels": {REVIEWED_LABEL: "true"}},
             "failurePolicy": if actor.random.chance(800) { "Fail" } else { "Ignore" },
             "timeoutSeconds": TIMEOUT_SECONDS,
@@ -62,9 +65,9 @@ async fn register(mut actor: Actor) {
 
 /// Writes one key of the reviewed ConfigMap until the faults end.
 async fn write(mut actor: Actor, key: &'static str) {
-    actor.insist(&ApiWrite::namespace(EXTENSIONS_NAMESPACE)).await;
+    actor.retry_write(&ApiWrite::namespace(EXTENSIONS_NAMESPACE)).await;
     let maps = Collection::config_maps();
-    while actor.pauses(WRITER_MS).await {
+    while actor.pause_during_faults(WRITER_MS).await {
         let load = actor.random.range(LOADS).to_string();
         let map = json!({"metadata": {"name": NAME, "labels": {REVIEWED_LABEL: "true"}}, "data": {key: load}});
         let write = match actor.random.below(20) {

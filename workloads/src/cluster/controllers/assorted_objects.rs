@@ -1,5 +1,5 @@
-//! Kinds and fields that other owners leave out. Each object is a row that draws it, and all get the same actions, so that any
-//! two of them come and go in any order.
+//! Kinds and fields that other workloads do not cover. Each object has a row that generates it, and all get the same
+//! actions, so that any two of them are created and deleted in any order.
 
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::routine::{POLICIES, Routine, draining, one_of};
@@ -39,7 +39,7 @@ fn routine() -> Routine {
     Routine { first: vec![ApiWrite::namespace(ASSORTED)], action, pause_ms: 100..3_000, last: Vec::new() }
 }
 
-/// Does the same to some neighbouring rows, as `kubectl` does to the objects of a file.
+/// Applies one action to some adjacent rows, as `kubectl` does to the objects of a file.
 fn action(random: &mut Random) -> Vec<ApiWrite> {
     let rows = ROWS.iter().cycle().skip(random.below(ROWS.len() as u64) as usize).take(random.range(1..5) as usize);
     let verb = random.below(8);
@@ -87,13 +87,13 @@ fn token(_: &mut Random) -> Value {
 
 fn pod(random: &mut Random) -> Value {
     let container = draining(one_of(random, &["hollow/web:1", "hollow/web:2"]));
-    // A token would hold up the pod's start while its account is gone.
+    // A token would block the pod's start while its service account is missing.
     let spec =
         json!({"terminationGracePeriodSeconds": 2, "automountServiceAccountToken": false, "containers": [container]});
     json!({"metadata": {"labels": labels(random)}, "spec": spec})
 }
 
-/// Unlike that of a ReplicaSet, its selector can change.
+/// Draws a ReplicationController. Unlike that of a ReplicaSet, its selector can change.
 fn replication_controller(random: &mut Random) -> Value {
     let template = pod(random);
     json!({"spec": {"replicas": random.below(3), "selector": template["metadata"]["labels"], "template": template}})
@@ -120,7 +120,7 @@ fn budget(random: &mut Random) -> Value {
 fn service(random: &mut Random) -> Value {
     let type_ = one_of(random, &["ClusterIP", "NodePort", "LoadBalancer", "ExternalName"]);
     let name = (type_ == "ExternalName").then_some("db.example.com");
-    // The load balancers of apps compete for port 80, and no load balancer gets that of SSH.
+    // The load balancers of apps compete for port 80, and no load balancer gets the SSH port.
     let ports = json!([{"port": ([80, 81, 22][random.below(3) as usize])}]);
     json!({"spec": {"type": type_, "externalName": name, "selector": labels(random), "ports": ports}})
 }
@@ -130,7 +130,7 @@ fn ingress(random: &mut Random) -> Value {
     json!({"spec": {"ingressClassName": random.chance(300).then_some("other"), "defaultBackend": backend}})
 }
 
-/// Its limits are never reached.
+/// Draws a quota whose limits are never reached.
 fn object_quota(random: &mut Random) -> Value {
     let resources = ["configmaps", "secrets", "serviceaccounts", "services", "replicationcontrollers"];
     let limits = resources.iter().filter(|_| random.chance(700)).map(|resource| (format!("count/{resource}"), "50"));

@@ -1,8 +1,8 @@
-//! Users who create namespaces, fill them, delete them while a colleague still writes there, and want them again.
+//! Users who create namespaces, fill them, delete them while another client still writes there, and recreate them.
 
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{insist, pauses, perform};
+use crate::cluster::user::{pause_during_faults, perform, retry_write};
 use crate::cluster::{Setting, pod_specs};
 use crate::random::stream;
 use api::ObjectExt;
@@ -15,9 +15,9 @@ use rt::random::Random;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Time until a namespace is deleted, and until it is wanted again.
-const STAY_MS: std::ops::Range<u64> = 500..12_000;
-const AWAY_MS: std::ops::Range<u64> = 50..4_000;
+/// Time until a namespace is deleted, and until it is recreated.
+const LIFETIME_MS: std::ops::Range<u64> = 500..12_000;
+const RECREATE_DELAY_MS: std::ops::Range<u64> = 50..4_000;
 
 /// Number of tenants, each with a namespace.
 pub(crate) const TENANTS: u32 = 2;
@@ -25,8 +25,8 @@ pub(crate) const TENANTS: u32 = 2;
 /// Finalizer that keeps a namespace: on the namespace itself, or on an object in it.
 const FINALIZER: &str = "example.com/keep";
 
-/// Time before the last finalizer of a namespace is lifted. The namespace is mostly empty by then.
-const LAST_LIFT: Duration = Duration::from_secs(10);
+/// Time before the last finalizer of a namespace is removed. The namespace is mostly empty by then.
+const LAST_FINALIZER_DELAY: Duration = Duration::from_secs(10);
 
 pub(crate) fn start(tasks: &mut Tasks) {
     for number in 0..TENANTS {
@@ -34,16 +34,16 @@ pub(crate) fn start(tasks: &mut Tasks) {
     }
 }
 
-/// Creates and deletes a namespace until the faults end. It is deleted then.
+/// Creates and deletes a namespace until the faults end, and leaves it deleted.
 async fn tenant(setting: Setting, api: Client, number: u32) {
     let mut random = stream(setting.seed, "tenancy", number);
     let namespace = &format!("short-lived-{number}");
     let delete = ApiWrite::delete_object("namespaces", "", namespace, json!({}));
     let late = ApiWrite::create_object("configmaps", namespace, "late", json!({"metadata": {"name": "late"}}));
-    let lift_kept = ApiWrite::lift("configmaps", namespace, "kept", FINALIZER);
-    let lift_own = ApiWrite::lift("namespaces", "", namespace, FINALIZER);
+    let lift_kept = ApiWrite::remove_finalizer("configmaps", namespace, "kept", FINALIZER);
+    let lift_own = ApiWrite::remove_finalizer("namespaces", "", namespace, FINALIZER);
     let colleague = setting.client(1);
-    while pauses(&setting, random.range(AWAY_MS)).await {
+    while pause_during_faults(&setting, random.range(RECREATE_DELAY_MS)).await {
         let body = json!({"metadata": {"name": namespace, "finalizers": finalizers(&mut random)}});
         let mut created = perform(&setting, &api, &ApiWrite::create_object("namespaces", "", namespace, body)).await;
         if let Answer::Refused { code: 409, .. } = created {
@@ -56,24 +56,24 @@ async fn tenant(setting: Setting, api: Client, number: u32) {
         for (resource, name, body) in contents(namespace, &mut random) {
             created = perform(&setting, &api, &ApiWrite::create_object(resource, namespace, name, body)).await;
         }
-        pauses(&setting, random.range(STAY_MS)).await;
+        pause_during_faults(&setting, random.range(LIFETIME_MS)).await;
         let (deleted, _) = join(perform(&setting, &api, &delete), perform(&setting, &colleague, &late)).await;
         if matches!((created, deleted), (Answer::Ok { .. }, Answer::Ok { .. })) {
             sometimes!("user deletes a namespace that is full");
         }
-        pauses(&setting, random.range(AWAY_MS)).await;
+        pause_during_faults(&setting, random.range(RECREATE_DELAY_MS)).await;
         perform(&setting, &api, &lift_kept).await;
     }
-    // Another request to delete it would make up for a removal that the server has missed.
+    // A second delete request would mask a removal that the server has missed.
     if !api.get::<Namespace>("", namespace).await.is_ok_and(|found| found.is_terminating()) {
-        insist(&setting, &api, &delete).await;
+        retry_write(&setting, &api, &delete).await;
     }
-    insist(&setting, &api, &lift_kept).await;
-    rt::time::sleep(LAST_LIFT).await;
-    insist(&setting, &api, &lift_own).await;
+    retry_write(&setting, &api, &lift_kept).await;
+    rt::time::sleep(LAST_FINALIZER_DELAY).await;
+    retry_write(&setting, &api, &lift_own).await;
 }
 
-/// Returns what a namespace is filled with: resources, names and bodies.
+/// Returns the objects to create in a namespace: resources, names and bodies.
 fn contents(namespace: &str, random: &mut Random) -> Vec<(&'static str, &'static str, Value)> {
     let metadata = |name: &str| json!({"name": name, "namespace": namespace});
     let labels = json!({"app": "temporary"});

@@ -1,11 +1,11 @@
-//! A user who deletes what controllers have made: at once, by force, or while a finalizer holds it. Some pods are made to
-//! fail instead.
+//! A user who deletes objects that controllers created: normally, by force, or while a finalizer holds them. Some pods
+//! are marked as failed instead.
 
 use crate::cluster::Setting;
-use crate::cluster::plan::is_called_left_alone;
+use crate::cluster::plan::is_never_changed_by_name;
 use crate::cluster::requests::{ApiWrite, JSON, collection};
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{attempt, insist, pauses, perform};
+use crate::cluster::user::{attempt, pause_during_faults, perform, retry_write};
 use crate::random::stream;
 use api::ObjectMeta;
 use client::Client;
@@ -21,8 +21,8 @@ const ACTION_MS: std::ops::Range<u64> = 1_000..7_000;
 
 const FINALIZER: &str = "example.com/backup";
 
-/// Resources and namespaces in which controllers make objects.
-const PLACES: [(&str, &str); 8] = [
+/// Resources and namespaces in which controllers create objects.
+const TARGETS: [(&str, &str); 8] = [
     ("pods", READERS_NAMESPACE),
     ("pods", READERS_NAMESPACE),
     ("pods", READERS_NAMESPACE),
@@ -34,14 +34,14 @@ const PLACES: [(&str, &str); 8] = [
 ];
 
 pub(crate) fn start(tasks: &mut Tasks) {
-    tasks.user(meddle);
+    tasks.user(delete_dependents);
 }
 
 /// Deletes objects until the faults end.
-async fn meddle(setting: Setting, api: Client) {
+async fn delete_dependents(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "meddling", 0);
-    while pauses(&setting, random.range(ACTION_MS)).await {
-        let (resource, namespace) = PLACES[random.below(PLACES.len() as u64) as usize];
+    while pause_during_faults(&setting, random.range(ACTION_MS)).await {
+        let (resource, namespace) = TARGETS[random.below(TARGETS.len() as u64) as usize];
         let Some(name) = choose(&api, resource, namespace, &mut random).await else { continue };
         if (resource, namespace) == ("pods", READERS_NAMESPACE) && random.chance(300) {
             sometimes!("user makes the pod of a controller fail");
@@ -62,8 +62,8 @@ async fn meddle(setting: Setting, api: Client) {
         let hold = json!({"metadata": {"finalizers": [FINALIZER]}});
         attempt(&setting, &api, &ApiWrite::patch_strategically("hold", resource, namespace, &name, hold)).await;
         perform(&setting, &api, &delete).await;
-        pauses(&setting, random.range(ACTION_MS)).await;
-        insist(&setting, &api, &ApiWrite::lift(resource, namespace, &name, FINALIZER)).await;
+        pause_during_faults(&setting, random.range(ACTION_MS)).await;
+        retry_write(&setting, &api, &ApiWrite::remove_finalizer(resource, namespace, &name, FINALIZER)).await;
     }
 }
 
@@ -81,7 +81,7 @@ async fn choose(api: &Client, resource: &str, namespace: &str, random: &mut Rand
     let List { mut items } = serde_json::from_slice(&answer.body).ok()?;
     items.retain(|Item { metadata }| {
         let app = metadata.labels.as_ref().and_then(|labels| labels.get("app"));
-        metadata.owner_references.is_some() && !app.is_some_and(|app| is_called_left_alone(app))
+        metadata.owner_references.is_some() && !app.is_some_and(|app| is_never_changed_by_name(app))
     });
     items.get(random.below(items.len().max(1) as u64) as usize)?.metadata.name.clone()
 }

@@ -10,7 +10,8 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.routine(|_| orphaning());
 }
 
-/// Returns the routine of a ReplicaSet that is deleted without its pods. The next one adopts them, and one that was made by hand.
+/// Returns the routine of a ReplicaSet that is deleted without its pods. Its successor adopts them, and also a manually
+/// created pod.
 fn orphaning() -> Routine {
     fn set() -> ApiWrite {
         let mut spec = with_image("nomads", IMAGES[0]);

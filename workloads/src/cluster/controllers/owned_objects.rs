@@ -1,8 +1,8 @@
-//! Clients that create objects together with their owners, as operators do, and add and lift finalizers late.
+//! Clients that create objects together with their owners, as operators do, and add and remove finalizers late.
 
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{attempt, insist, pauses, perform};
+use crate::cluster::user::{attempt, pause_during_faults, perform, retry_write};
 use crate::cluster::{Setting, pod_specs};
 use crate::random::stream;
 use api::ObjectExt;
@@ -16,29 +16,29 @@ use serde_json::{Value, json};
 /// Time between two actions.
 const ACTION_MS: std::ops::Range<u64> = 300..4_000;
 
-/// Number of owners, whose names are used again.
+/// Number of owners. Their names are reused.
 const OWNERS: u64 = 3;
 
-/// Number of objects that each owner has at most.
+/// Maximum number of dependents of each owner.
 const DEPENDENTS: u64 = 3;
 
 const NAMESPACE: &str = "default";
 
-/// Finalizer that the client lifts itself.
+/// Finalizer that the client removes itself.
 const FINALIZER: &str = "example.com/tidy-up";
 
-/// Scheduling gate that the client lifts together with the finalizers.
+/// Scheduling gate that the client removes together with the finalizers.
 const GATE: &str = "example.com/quota-check";
 
 pub(crate) fn start(tasks: &mut Tasks) {
     tasks.user(operator);
 }
 
-/// Creates and deletes owners until the faults end, and then lifts all finalizers and gates.
+/// Creates and deletes owners until the faults end, and then removes all finalizers and gates.
 async fn operator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "owners", 0);
     let rival = setting.client(1);
-    while pauses(&setting, random.range(ACTION_MS)).await {
+    while pause_during_faults(&setting, random.range(ACTION_MS)).await {
         let owner = draw_owner(&mut random);
         match random.below(13) {
             0..=3 => {
@@ -50,7 +50,7 @@ async fn operator(setting: Setting, api: Client) {
             }
             4..=5 => drop(perform(&setting, &api, &delete(&owner, &mut random)).await),
             6..=7 => {
-                // Another client deletes the dependents while this one asks to keep them.
+                // Another client deletes the dependents while this one orphans them.
                 for (resource, name) in (0..DEPENDENTS).map(|number| dependent(&owner, number)) {
                     let patch = json!({"metadata": {"finalizers": [FINALIZER]}});
                     let hold = ApiWrite::patch_strategically("hold", resource, NAMESPACE, &name, patch);
@@ -62,9 +62,9 @@ async fn operator(setting: Setting, api: Client) {
                 let all = ApiWrite::delete_pods(NAMESPACE, "app", "owned");
                 futures::future::join(perform(&setting, &api, &all), perform(&setting, &rival, &all)).await;
             }
-            9..=10 => hand_over(&setting, &api, &mut random, &owner).await,
+            9..=10 => transfer_dependents(&setting, &api, &mut random, &owner).await,
             _ => {
-                for ask in lift(&owner) {
+                for ask in release_requests(&owner) {
                     if let (Answer::Ok { .. }, "lift") = (perform(&setting, &api, &ask).await, ask.what) {
                         sometimes!("client lifts a finalizer");
                     }
@@ -72,12 +72,12 @@ async fn operator(setting: Setting, api: Client) {
             }
         }
     }
-    for ask in (0..OWNERS).flat_map(|owner| lift(&owner_name(owner))) {
-        insist(&setting, &api, &ask).await;
+    for ask in (0..OWNERS).flat_map(|owner| release_requests(&owner_name(owner))) {
+        retry_write(&setting, &api, &ask).await;
     }
 }
 
-/// Creates an owner and, as soon as its UID is known, what belongs to it. Some of that has a second owner.
+/// Creates an owner and, as soon as its UID is known, its dependents. Some of them have a second owner.
 async fn create(setting: &Setting, api: &Client, random: &mut Random, owner: &str) {
     let finalizers = finalizers(random);
     let body = json!({"metadata": {"name": owner, "namespace": NAMESPACE, "finalizers": finalizers}});
@@ -85,7 +85,7 @@ async fn create(setting: &Setting, api: &Client, random: &mut Random, owner: &st
     let Ok(found) = api.get::<ConfigMap>(NAMESPACE, owner).await else { return };
     let partner = other_owner(api, owner).await;
     if random.chance(200) {
-        // A copy in another namespace has no owner there. That says nothing about the owner of the originals.
+        // A copy in another namespace has no owner there. That must not affect the originals.
         let copy = json!({"metadata": {"name": owner, "ownerReferences": [reference(&found, true, random)]}});
         perform(setting, api, &ApiWrite::create_object("configmaps", "kube-public", owner, copy)).await;
     }
@@ -110,8 +110,8 @@ async fn create(setting: &Setting, api: &Client, random: &mut Random, owner: &st
     }
 }
 
-/// Gives the dependents of an owner to another one, and deletes the old owner at once.
-async fn hand_over(setting: &Setting, api: &Client, random: &mut Random, owner: &str) {
+/// Transfers the dependents of an owner to another one, and deletes the old owner at once.
+async fn transfer_dependents(setting: &Setting, api: &Client, random: &mut Random, owner: &str) {
     let Ok(heir) = api.get::<ConfigMap>(NAMESPACE, &draw_owner(random)).await else { return };
     for (resource, name) in (0..DEPENDENTS).map(|number| dependent(owner, number)) {
         let patch = json!({"metadata": {"ownerReferences": [reference(&heir, true, random)]}});
@@ -159,11 +159,14 @@ fn dependent(owner: &str, number: u64) -> (&'static str, String) {
     (if number == 0 { "pods" } else { "configmaps" }, format!("{owner}-{number}"))
 }
 
-/// Returns the requests that lift the finalizers of an owner and its dependents, and the gate of its pod.
-fn lift(owner: &str) -> Vec<ApiWrite> {
+/// Returns the requests that remove the finalizers of an owner and its dependents, and the gate of its pod.
+fn release_requests(owner: &str) -> Vec<ApiWrite> {
     let names =
         std::iter::once(("configmaps", owner.to_owned())).chain((0..DEPENDENTS).map(|number| dependent(owner, number)));
     let (pods, pod) = dependent(owner, 0);
     let ungate = ApiWrite::patch_object("ungate", pods, &pod, NAMESPACE, json!({"spec": {"schedulingGates": null}}));
-    names.map(|(resource, name)| ApiWrite::lift(resource, NAMESPACE, &name, FINALIZER)).chain([ungate]).collect()
+    names
+        .map(|(resource, name)| ApiWrite::remove_finalizer(resource, NAMESPACE, &name, FINALIZER))
+        .chain([ungate])
+        .collect()
 }

@@ -1,12 +1,12 @@
-//! Users of Services: one applies several at once, each through another server; two want the same node port; and one moves a
-//! Service into the cluster.
+//! Users of Services: one applies several at once, each through another server; two request the same node port; and one
+//! migrates a Service into the cluster.
 
 use super::policies::SINGLE;
 use super::{service_settings, user_slices};
 use crate::cluster::Setting;
 use crate::cluster::requests::{ApiWrite, outside};
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{attempt, insist, outlast_faults, pauses, perform};
+use crate::cluster::user::{attempt, pause_during_faults, perform, retry_write, wait_for_end_of_faults};
 use crate::random::stream;
 use api::ObjectExt;
 use api::discovery::v1::EndpointSlice;
@@ -20,7 +20,7 @@ use std::time::Duration;
 const NAMESPACE: &str = "default";
 const NAMES: [&str; 2] = ["left", "right"];
 
-/// The Services that want the same node port or cluster IP, these two, and their finalizer.
+/// The Services that compete for a node port or cluster IP, the contested values, and their finalizer.
 const RIVALS: [&str; 2] = ["blue", "green"];
 const NODE_PORT: u16 = 30_010;
 const CLUSTER_IP: &str = "10.96.0.77";
@@ -30,7 +30,7 @@ const FINALIZER: &str = "example.com/load-balancer";
 const MIGRATED: &str = "migrated";
 
 /// Selects the slices that are made from pods, and not from Endpoints.
-const OF_CONTROLLER: &str = "endpointslice.kubernetes.io/managed-by=endpointslice-controller.k8s.io";
+const MANAGED_BY_SELECTOR: &str = "endpointslice.kubernetes.io/managed-by=endpointslice-controller.k8s.io";
 
 /// Name of a pod that these Services select and that is never ready.
 const UNREADY: &str = "unready";
@@ -38,9 +38,9 @@ const UNREADY: &str = "unready";
 /// Time between two actions.
 const ACTION_MS: std::ops::Range<u64> = 1_000..8_000;
 
-/// Time from the end of the faults to the last change. Most rollouts are over by then, so that no later change makes up for one
-/// that a proxy has missed.
-const LAST_CHANGE: Duration = Duration::from_secs(20);
+/// Time from the end of the faults to the last change. Most rollouts are over by then, so that no later change masks
+/// one that a proxy has missed.
+const LAST_CHANGE_DELAY: Duration = Duration::from_secs(20);
 
 pub(crate) fn start(tasks: &mut Tasks) {
     tasks.user(change);
@@ -54,7 +54,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
 async fn change(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "services", 0);
     let servers = [api.clone(), setting.client(1)];
-    while pauses(&setting, random.range(ACTION_MS)).await {
+    while pause_during_faults(&setting, random.range(ACTION_MS)).await {
         let writes = match random.below(3) {
             0 => NAMES.map(create),
             1 => NAMES.map(|name| ApiWrite::delete_object("services", NAMESPACE, name, json!({}))),
@@ -63,38 +63,40 @@ async fn change(setting: Setting, api: Client) {
         join_all(servers.iter().zip(&writes).map(|(server, write)| perform(&setting, server, write))).await;
     }
     for write in NAMES.map(create).iter().chain([&unready_pod()]) {
-        insist(&setting, &api, write).await;
+        retry_write(&setting, &api, write).await;
     }
     until_last_change(&setting).await;
-    // A proxy applies the first change at once, and those that follow it closely together.
+    // A proxy applies the first change at once, and batches those that follow closely.
     for write in [edits(&mut random), edits(&mut random)].iter().flatten() {
-        insist(&setting, &api, write).await;
+        retry_write(&setting, &api, write).await;
     }
 }
 
-/// Creates and deletes two Services that want the same node port or address, until the faults end. A finalizer holds them for a while, as that
-/// of a cloud's load balancer does.
+/// Creates and deletes two Services that request the same node port or address, until the faults end. A finalizer holds
+/// them for a while, as that of a cloud's load balancer does.
 async fn compete_for_port(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "services", 1);
-    let lift = |name| ApiWrite::lift("services", NAMESPACE, name, FINALIZER);
-    while pauses(&setting, random.range(ACTION_MS)).await {
+    let remove_finalizer = |name| ApiWrite::remove_finalizer("services", NAMESPACE, name, FINALIZER);
+    while pause_during_faults(&setting, random.range(ACTION_MS)).await {
         let name = RIVALS[random.below(2) as usize];
         let delete = ApiWrite::delete_object("services", NAMESPACE, name, json!({}));
-        perform(&setting, &api, &if random.chance(600) { delete } else { lift(name) }).await;
+        perform(&setting, &api, &if random.chance(600) { delete } else { remove_finalizer(name) }).await;
         for name in RIVALS {
             let (port, ip) = if random.chance(700) { (Some(NODE_PORT), None) } else { (None, Some(CLUSTER_IP)) };
-            let spec = json!({"type": "NodePort", "clusterIP": ip, "selector": {"set": UNREADY}, "ports": [{"port": 80, "nodePort": port}]});
+            let ports = json!([{"port": 80, "nodePort": port}]);
+            let spec = json!({"type": "NodePort", "clusterIP": ip, "selector": {"set": UNREADY}, "ports": ports});
             let body = json!({"metadata": {"name": name, "finalizers": [FINALIZER]}, "spec": spec});
             // A port or address that is taken makes the request invalid.
             attempt(&setting, &api, &ApiWrite::create_object("services", NAMESPACE, name, body)).await;
         }
     }
     for name in RIVALS {
-        insist(&setting, &api, &lift(name)).await;
+        retry_write(&setting, &api, &remove_finalizer(name)).await;
     }
 }
 
-/// Points a Service first at a server outside of the cluster, and later at pods. After the faults, deletes its EndpointSlices.
+/// Points a Service first at a server outside of the cluster, and later at pods. After the faults, deletes its
+/// EndpointSlices.
 async fn migrate(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "services", 2);
     let metadata = json!({"name": MIGRATED});
@@ -104,27 +106,28 @@ async fn migrate(setting: Setting, api: Client) {
     let mut objects = [("services", service), ("endpoints", endpoints)];
     objects.rotate_left(random.below(2) as usize);
     for (resource, body) in objects {
-        insist(&setting, &api, &ApiWrite::create_object(resource, NAMESPACE, MIGRATED, body)).await;
-        pauses(&setting, random.range(ACTION_MS)).await;
+        retry_write(&setting, &api, &ApiWrite::create_object(resource, NAMESPACE, MIGRATED, body)).await;
+        pause_during_faults(&setting, random.range(ACTION_MS)).await;
     }
-    pauses(&setting, random.below(setting.config.faults_ns.max(1)) / 1_000_000).await;
+    pause_during_faults(&setting, random.below(setting.config.faults_ns.max(1)) / 1_000_000).await;
     let selector = json!({"spec": {"selector": {"app": SINGLE}}});
-    insist(&setting, &api, &ApiWrite::patch_object("change", "services", MIGRATED, NAMESPACE, selector)).await;
-    outlast_faults(&setting).await;
+    retry_write(&setting, &api, &ApiWrite::patch_object("change", "services", MIGRATED, NAMESPACE, selector)).await;
+    wait_for_end_of_faults(&setting).await;
     until_last_change(&setting).await;
-    let label_selector = format!("kubernetes.io/service-name={MIGRATED},{OF_CONTROLLER}");
+    let label_selector = format!("kubernetes.io/service-name={MIGRATED},{MANAGED_BY_SELECTOR}");
     let Ok(slices) =
         api.list::<EndpointSlice>(NAMESPACE, &ListOptions { label_selector, ..ListOptions::default() }).await
     else {
         return;
     };
     for slice in &slices.items {
-        insist(&setting, &api, &ApiWrite::delete_object("endpointslices", NAMESPACE, slice.name(), json!({}))).await;
+        retry_write(&setting, &api, &ApiWrite::delete_object("endpointslices", NAMESPACE, slice.name(), json!({})))
+            .await;
     }
 }
 
 async fn until_last_change(setting: &Setting) {
-    rt::time::sleep(LAST_CHANGE.min(Duration::from_nanos(setting.config.calm_ns / 5))).await;
+    rt::time::sleep(LAST_CHANGE_DELAY.min(Duration::from_nanos(setting.config.calm_ns / 5))).await;
 }
 
 fn create(name: &str) -> ApiWrite {

@@ -1,5 +1,5 @@
-//! Visitors: clients that call pods at their own addresses. They follow the pods of the cluster. They call some as soon as
-//! these have an address, and knock at some that do not answer, so that a pod which is open for a moment is found out.
+//! Visitors: clients that watch the cluster's pods and call them at their pod IPs. They call some as soon as these have
+//! an address, and repeatedly probe some that do not respond, to detect a pod that is briefly reachable.
 
 use super::policies::SINGLE;
 use super::service_calls::call;
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Time between two visits of a client host.
 const VISIT_MS: std::ops::Range<u64> = 1_000..3_000;
 
-/// Time limit of a visit: short, because most of those that fail are forbidden.
+/// Timeout of a visit: short, because most of those that fail are forbidden.
 const VISIT_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// Probability that a new pod is visited at once, in thousandths.
@@ -25,11 +25,11 @@ const NEW_PERMILLE: u32 = 300;
 
 /// Attempts to reach a new pod, which may have its address some time before it listens, and the time between them.
 const ATTEMPTS: u32 = 15;
-const ATTEMPT_EVERY: Duration = Duration::from_millis(20);
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Time for which a visitor knocks at a single pod, and the time limit of each knock.
-const KNOCKS_FOR: Duration = Duration::from_secs(2);
-const KNOCK_TIMEOUT: Duration = Duration::from_millis(150);
+/// Time for which a visitor probes a single pod, and the timeout of each probe.
+const PROBE_DURATION: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Visits pods from one host until shortly before the end.
 pub(crate) async fn visitor(setting: Setting, host: u32, api: Client) {
@@ -56,7 +56,7 @@ pub(crate) async fn visitor(setting: Setting, host: u32, api: Client) {
         let removed = changes.iter().flatten().filter(|change| change.new::<Pod>().is_none());
         for pod in removed.filter_map(|change| change.old::<Pod>()).filter(|pod| is_single(pod)) {
             let Some(address) = address(&pod) else { continue };
-            let visit = knock(setting.clone(), host, pod.uid().to_owned(), address);
+            let visit = probe(setting.clone(), host, pod.uid().to_owned(), address);
             visits.push(rt::task::spawn("visit", visit).abort_on_drop());
         }
         if Instant::now() < due {
@@ -67,7 +67,7 @@ pub(crate) async fn visitor(setting: Setting, host: u32, api: Client) {
         let pods: Vec<_> = caches.all::<Pod>().filter_map(|pod| Some((pod, address(pod)?))).collect();
         let singles: Vec<_> = pods.iter().filter(|(pod, _)| is_single(pod)).collect();
         if let Some((pod, at)) = singles.get(random.below(singles.len().max(1) as u64) as usize) {
-            let visit = knock(setting.clone(), host, pod.uid().to_owned(), at.clone());
+            let visit = probe(setting.clone(), host, pod.uid().to_owned(), at.clone());
             visits.push(rt::task::spawn("visit", visit).abort_on_drop());
         }
         let visit = match random.below(4) {
@@ -102,8 +102,8 @@ fn address(pod: &Pod) -> Option<String> {
     status.pod_ip.as_ref().filter(|ip| !is_over && !ip.is_empty()).map(|ip| format!("{ip}:{POD_PORT}"))
 }
 
-/// Calls a new pod until it answers or does not answer in time. Records only the last attempt: those before it were
-/// refused, because the pod did not listen yet.
+/// Calls a new pod until it responds or the call times out. Records only the last attempt: earlier ones were refused,
+/// because the pod was not listening yet.
 async fn visit_new(setting: Setting, host: u32, uid: String, address: String) {
     for _ in 0..ATTEMPTS {
         let invoked_ns = setting.recorder.now_ns();
@@ -114,23 +114,23 @@ async fn visit_new(setting: Setting, host: u32, uid: String, address: String) {
             let to = Callee::Pod { uid };
             return setting.recorder.called(Call { invoked_ns, completed_ns, client: host, to, answer });
         }
-        sleep(ATTEMPT_EVERY).await;
+        sleep(ATTEMPT_INTERVAL).await;
     }
 }
 
-/// Calls a pod again and again until it answers. Records only the last attempt.
-async fn knock(setting: Setting, host: u32, uid: String, address: String) {
+/// Calls a pod repeatedly until it responds. Records only the last attempt.
+async fn probe(setting: Setting, host: u32, uid: String, address: String) {
     let began = Instant::now();
     loop {
         let invoked_ns = setting.recorder.now_ns();
-        let answer = call(&address, KNOCK_TIMEOUT).await;
+        let answer = call(&address, PROBE_TIMEOUT).await;
         let completed_ns = setting.recorder.now_ns();
-        if answer.is_ok() || began.elapsed() >= KNOCKS_FOR {
+        if answer.is_ok() || began.elapsed() >= PROBE_DURATION {
             let to = Callee::Pod { uid };
             return setting.recorder.called(Call { invoked_ns, completed_ns, client: host, to, answer });
         }
-        // A pod that refuses does so at once.
-        sleep(ATTEMPT_EVERY).await;
+        // A refusal is immediate, so wait before retrying.
+        sleep(ATTEMPT_INTERVAL).await;
     }
 }
 

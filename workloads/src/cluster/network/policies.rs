@@ -1,11 +1,11 @@
-//! The operator of the network, who writes NetworkPolicies, keeps a few single pods whose names and labels come again,
+//! The network operator, who writes NetworkPolicies, keeps a few standalone pods whose names and labels are reused,
 //! labels namespaces, and changes the types of Services.
 
 use crate::cluster::Setting;
-use crate::cluster::plan::{app_name, is_left_alone, namespace_of};
+use crate::cluster::plan::{app_name, is_never_changed, namespace_of};
 use crate::cluster::pod_specs::requirement;
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::user::{insist, pauses, perform};
+use crate::cluster::user::{pause_during_faults, perform, retry_write};
 use crate::random::stream;
 use api::core::v1::Pod;
 use client::Client;
@@ -25,15 +25,15 @@ pub(crate) const SINGLE: &str = "single";
 /// Number of single pods.
 const SINGLES: u32 = 3;
 
-/// Values of the label `side` of the single pods. Their Service leads to those in front.
+/// Values of the label `side` of the single pods. Their Service selects `front`.
 const SIDES: [&str; 2] = ["front", "back"];
 
-/// The policies that exist at times, by namespace and name. The first is about the single pods, and the others about any.
-/// There are few, because what two policies forbid hides what a third one should.
+/// The possible policies, by namespace and name. The first selects the single pods, and the others any pods. There are
+/// few, because overlapping policies would mask each other's effects.
 const POLICIES: [(&str, &str); 3] = [("default", "first"), ("team-a", "first"), ("default", "second")];
 
-/// Numbers of the ingress rules that a policy can have, and of those that select peers by labels. These depend on every pod's
-/// address, so the last policy has one.
+/// Numbers of the ingress rules that a policy can have, and of those that select peers by labels. The latter depend on
+/// every pod's address, so the last policy has one.
 const ALL_RULES: std::ops::Range<u64> = 0..14;
 const SELECTING_RULES: std::ops::Range<u64> = 8..12;
 
@@ -69,11 +69,11 @@ struct Planner {
 
 impl Planner {
     fn new(apps: u32, random: Random) -> Self {
-        let apps = (0..apps).filter(|app| !is_left_alone(*app)).collect();
+        let apps = (0..apps).filter(|app| !is_never_changed(*app)).collect();
         Self { apps, policies: [false; POLICIES.len()], singles: [None; SINGLES as usize], random }
     }
 
-    /// Returns the first actions: they create the single pods and a policy about some of them.
+    /// Returns the first actions: they create the single pods and a policy that selects some of them.
     fn first(&mut self) -> Vec<Action> {
         let pods = (0..SINGLES).map(|pod| Action::Create { pod, side: pod as usize % SIDES.len() });
         let spec = json!({"podSelector": {"matchLabels": {"app": SINGLE, "side": SIDES[1]}}});
@@ -83,7 +83,7 @@ impl Planner {
         first
     }
 
-    /// Returns the next actions. A pod often comes together with a policy about it, as from one file.
+    /// Returns the next actions. A pod is often created together with a policy that selects it, as from one file.
     fn next(&mut self) -> Vec<Action> {
         let pod = self.random.below(SINGLES.into()) as u32;
         let Some(side) = self.singles[pod as usize] else {
@@ -111,7 +111,7 @@ impl Planner {
         vec![next]
     }
 
-    /// Returns the last actions, whose effect callers see when nothing else happens any more.
+    /// Returns the last actions, whose effect callers see once the cluster is idle.
     fn last(&mut self) -> Vec<Action> {
         let sides = self.singles.map(|side| side.map_or(0, |side| (side + 1) % SIDES.len()));
         let pods = (0..SINGLES).zip(sides).zip(self.singles);
@@ -130,7 +130,7 @@ impl Planner {
         Action::RelabelNamespace { namespace, side: self.random.below(SIDES.len() as u64) as usize }
     }
 
-    /// Draws a policy about pods of its namespace: all, those of an app, or the single ones of a side.
+    /// Draws a policy for pods of its namespace: all, those of an app, or the single ones of a side.
     fn policy(&mut self, number: usize) -> Action {
         self.policy_among(number, ALL_RULES)
     }
@@ -163,8 +163,8 @@ impl Planner {
         Action::Policy { number, spec: json!({"podSelector": pods, "policyTypes": ["Ingress"], "ingress": ingress}) }
     }
 
-    /// Learns from the response to an action. If the outcome is unknown, assumes that it took effect; the next action
-    /// finds out.
+    /// Updates the state from the response to an action. Assumes that an action of unknown outcome took effect; the
+    /// next action corrects that.
     fn learn(&mut self, action: &Action, answer: &Answer) {
         let code = match answer {
             Answer::Refused { code, .. } => Some(*code),
@@ -178,7 +178,7 @@ impl Planner {
             },
             Action::DeletePolicy { number } if code.is_none_or(|code| code == 404) => self.policies[*number] = false,
             Action::Create { pod, side } if code.is_none() => self.singles[*pod as usize] = Some(*side),
-            // A pod of this name that still terminates is in the way for a while.
+            // A terminating pod of this name blocks the creation for a while.
             Action::Delete { pod } | Action::Relabel { pod, .. } if code == Some(404) => {
                 self.singles[*pod as usize] = None;
             }
@@ -193,7 +193,7 @@ impl Planner {
         }
     }
 
-    fn ask(&self, action: &Action) -> ApiWrite {
+    fn request(&self, action: &Action) -> ApiWrite {
         let name = |pod: &u32| format!("{SINGLE}-{pod}");
         match action {
             Action::Policy { number, spec } => {
@@ -215,14 +215,14 @@ impl Planner {
 pub(crate) async fn operator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "operator", 2);
     let mut planner = Planner::new(setting.cluster.apps, stream(setting.seed, "network", 0));
-    insist(&setting, &api, &ApiWrite::create_single_service(SINGLE)).await;
+    retry_write(&setting, &api, &ApiWrite::create_single_service(SINGLE)).await;
     let has_policies = setting.has(Habit::NetworkPolicies);
     let is_wanted =
         |action: &Action| has_policies || !matches!(action, Action::Policy { .. } | Action::DeletePolicy { .. });
     let (mut actions, mut pause_ms) = (planner.first(), random.range(FIRST_MS));
-    while pauses(&setting, pause_ms).await {
+    while pause_during_faults(&setting, pause_ms).await {
         for action in actions.into_iter().filter(is_wanted) {
-            let answer = perform(&setting, &api, &planner.ask(&action)).await;
+            let answer = perform(&setting, &api, &planner.request(&action)).await;
             planner.learn(&action, &answer);
         }
         (actions, pause_ms) = (planner.next(), setting.pause_ms(random.range(ACTION_MS)));
@@ -232,15 +232,15 @@ pub(crate) async fn operator(setting: Setting, api: Client) {
         create_former_holder(&setting, &api, single).await;
     }
     for action in planner.last().into_iter().filter(is_wanted) {
-        insist(&setting, &api, &planner.ask(&action)).await;
+        retry_write(&setting, &api, &planner.request(&action)).await;
     }
     for single in singles.take(1) {
-        insist(&setting, &api, &ApiWrite::delete_pod("default", &former_holder(single))).await;
+        retry_write(&setting, &api, &ApiWrite::delete_pod("default", &former_holder(single))).await;
     }
 }
 
-/// Creates a pod that has ended, and whose status has the address that a single pod has now. On a node, that takes a few hundred
-/// pods.
+/// Creates a terminated pod whose status has the address that a single pod has now. On a real node, an address is
+/// reused only after a few hundred pods.
 async fn create_former_holder(setting: &Setting, api: &Client, single: u32) {
     let Ok(holder) = api.get::<Pod>("default", &format!("{SINGLE}-{single}")).await else { return };
     let Some(address) = holder.status.and_then(|status| status.pod_ip) else { return };
@@ -248,9 +248,9 @@ async fn create_former_holder(setting: &Setting, api: &Client, single: u32) {
     let containers = json!([{"name": "main", "image": "hollow/job:1"}]);
     let spec = json!({"schedulingGates": [{"name": "example.com/never"}], "containers": containers});
     let pod = json!({"metadata": {"name": name}, "spec": spec});
-    insist(setting, api, &ApiWrite::create_object("pods", "default", name, pod)).await;
+    retry_write(setting, api, &ApiWrite::create_object("pods", "default", name, pod)).await;
     let status = json!({"status": {"phase": "Failed", "podIP": address, "podIPs": [{"ip": address}]}});
-    insist(setting, api, &ApiWrite::patch_object("end", "pods", name, "default", status).of_subresource("status"))
+    retry_write(setting, api, &ApiWrite::patch_object("end", "pods", name, "default", status).of_subresource("status"))
         .await;
 }
 
@@ -264,7 +264,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_kind_of_action_comes_up_and_names_come_again() {
+    fn every_kind_of_action_is_generated_and_names_are_reused() {
         let mut planner = Planner::new(4, Random::from_seed(3));
         let mut kinds = BTreeSet::new();
         let mut created = 0;
@@ -283,10 +283,10 @@ mod tests {
     fn a_policy_that_is_gone_is_created_and_one_that_exists_is_replaced() {
         let mut planner = Planner::new(4, Random::from_seed(3));
         let action = planner.policy(0);
-        assert_eq!(planner.ask(&action).what, "create");
+        assert_eq!(planner.request(&action).what, "create");
         planner.learn(&action, &Answer::Refused { code: 409, reason: "AlreadyExists".into() });
-        assert_eq!(planner.ask(&action).what, "replace");
+        assert_eq!(planner.request(&action).what, "replace");
         planner.learn(&action, &Answer::Refused { code: 404, reason: "NotFound".into() });
-        assert_eq!(planner.ask(&action).what, "create");
+        assert_eq!(planner.request(&action).what, "create");
     }
 }

@@ -13,14 +13,14 @@ use record::{Call, Callee};
 use rt::net::TcpStream;
 use std::time::Duration;
 
-/// Time limit of a call, including the DNS lookup.
+/// Timeout of a call, including the DNS lookup.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Factor by which callers slow down when the faults are over, because most calls should meet a fault.
-const CALM_TIMES: u64 = 5;
+const CALM_SLOWDOWN: u64 = 5;
 
-/// Time for which a caller remembers a cluster IP.
-const IP_NS: u64 = 30_000_000_000;
+/// Time for which a caller caches a cluster IP.
+const IP_CACHE_TTL_NS: u64 = 30_000_000_000;
 
 /// Number of callers per host: enough to keep up the rate when some of them wait for a timeout.
 const CALLERS: u32 = 4;
@@ -47,7 +47,7 @@ async fn one(setting: Setting, host: u32, number: u32, api: Client) {
     let mut known: Option<(u32, String, u64)> = None;
     loop {
         let calm = setting.recorder.now_ns() >= setting.config.faults_ns;
-        let pause_ms = interval_ms * if calm { CALM_TIMES } else { 1 };
+        let pause_ms = interval_ms * if calm { CALM_SLOWDOWN } else { 1 };
         rt::time::sleep(Duration::from_millis(pause_ms / 2 + random.below(pause_ms))).await;
         if setting.recorder.now_ns() >= until_ns || setting.cluster.apps == 0 {
             return;
@@ -65,7 +65,7 @@ async fn one(setting: Setting, host: u32, number: u32, api: Client) {
                 None => api.get::<Service>(namespace, &name).await.ok().and_then(|service| service.spec?.cluster_ip),
             };
             let Some(ip) = ip else { continue };
-            known = Some((app, ip.clone(), now_ns + IP_NS));
+            known = Some((app, ip.clone(), now_ns + IP_CACHE_TTL_NS));
             format!("{ip}:80")
         };
         let invoked_ns = setting.recorder.now_ns();
@@ -80,13 +80,13 @@ async fn one(setting: Setting, host: u32, number: u32, api: Client) {
     }
 }
 
-/// Sends a request to `address`. Returns the UID of the pod that answers.
+/// Sends a request to `address`. Returns the UID of the pod that responds.
 pub(crate) async fn call(address: &str, limit: Duration) -> Result<String, String> {
-    let answer = rt::time::timeout(limit, ask(address)).await;
+    let answer = rt::time::timeout(limit, send_request(address)).await;
     answer.unwrap_or_else(|_| Err("no response in time".to_owned()))
 }
 
-async fn ask(address: &str) -> Result<String, String> {
+async fn send_request(address: &str) -> Result<String, String> {
     let failed = |error: &dyn std::fmt::Display| error.to_string();
     let stream = TcpStream::connect(address).await.map_err(|error| failed(&error))?;
     let (mut sender, connection) = http1::handshake(rt::http::Io::new(stream)).await.map_err(|error| failed(&error))?;

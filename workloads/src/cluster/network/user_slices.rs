@@ -1,4 +1,5 @@
-//! A Service without a selector whose owner writes its EndpointSlices, as a service mesh does. They overlap and disagree.
+//! A Service without a selector whose owner writes its EndpointSlices, as a service mesh does. The slices overlap and
+//! disagree.
 
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::routine::{NAMESPACE, Routine, create, delete, one_of};
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 const SERVICES: [&str; 2] = ["mesh", "other-mesh"];
 const SLICES: [&str; 3] = ["mesh-1", "mesh-2", "mesh-3"];
 
-/// From a range for documentation, so nobody uses them.
+/// Addresses from a range reserved for documentation, so they are unused.
 const ADDRESSES: [&str; 3] = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
 
 pub(crate) fn routine() -> Routine {

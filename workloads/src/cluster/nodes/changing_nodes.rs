@@ -1,9 +1,9 @@
-//! The keeper of the nodes, who labels and taints them, and removes some for a while.
+//! A node administrator, who labels and taints nodes, and removes some for a while.
 
 use crate::cluster::Setting;
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{RETRY, insist, pauses, perform};
+use crate::cluster::user::{RETRY_DELAY, pause_during_faults, perform, retry_write};
 use crate::cluster::workloads::patience;
 use crate::random::stream;
 use api::core::v1::{Node, Pod, Taint};
@@ -18,12 +18,12 @@ use serde_json::json;
 const ACTION_MS: std::ops::Range<u64> = 2_000..9_000;
 
 /// Times until a node that was removed is registered again: before its pods are collected, or mostly after that.
-const AWAY_MS: [std::ops::Range<u64>; 3] = [200..3_000, 3_000..20_000, 20_000..60_000];
+const REJOIN_DELAY_MS: [std::ops::Range<u64>; 3] = [200..3_000, 3_000..20_000, 20_000..60_000];
 
-/// Prefix of the keys of the keeper's taints and labels.
+/// Prefix of the keys of this administrator's taints and labels.
 const PREFIX: &str = "example.com/";
 
-/// Attempts at a change of taints while others change the node, too.
+/// Maximum number of attempts to change taints while other clients also update the node.
 const ATTEMPTS: u32 = 5;
 
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
@@ -32,14 +32,14 @@ const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 pub type RestartAgent = dyn Fn(usize) + Send + Sync;
 
 pub(crate) fn start(tasks: &mut Tasks) {
-    tasks.user(keeper);
+    tasks.user(administer_nodes);
     tasks.user(unlabel_under_pod);
 }
 
-/// Changes nodes until the faults end. All nodes are registered and without the keeper's taints then.
-async fn keeper(setting: Setting, api: Client) {
+/// Changes nodes until the faults end. Leaves all nodes registered and without the added taints.
+async fn administer_nodes(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "keeper", 0);
-    while pauses(&setting, random.range(ACTION_MS)).await {
+    while pause_during_faults(&setting, random.range(ACTION_MS)).await {
         let number = random.below(setting.nodes.len().max(1) as u64) as usize;
         let Some(node) = setting.nodes.get(number) else { return };
         match random.below(10) {
@@ -55,7 +55,7 @@ async fn keeper(setting: Setting, api: Client) {
     }
     for node in &setting.nodes {
         while !set_taints(&setting, &api, node, PREFIX, &[]).await {
-            rt::time::sleep(RETRY).await;
+            rt::time::sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -72,14 +72,14 @@ async fn unlabel_under_pod(setting: Setting, api: Client) {
     let create = ApiWrite::create_object("pods", "default", NAME, json!({"metadata": {"name": NAME}, "spec": spec}));
     // The node may not be registered yet.
     while !matches!(perform(&setting, &api, &label(Some("ssd"))).await, Answer::Ok { .. }) {
-        if !pauses(&setting, ACTION_MS.start).await {
+        if !pause_during_faults(&setting, ACTION_MS.start).await {
             return;
         }
     }
-    insist(&setting, &api, &create).await;
+    retry_write(&setting, &api, &create).await;
     let runs = |pod: &Pod| pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
     if patience::until(&setting, &api, ("default", NAME), runs).await {
-        insist(&setting, &api, &label(None)).await;
+        retry_write(&setting, &api, &label(None)).await;
     }
 }
 
@@ -94,8 +94,8 @@ fn draw_taints(random: &mut Random) -> Vec<Taint> {
     effects.map(taint).collect()
 }
 
-/// Replaces those taints of a node whose keys begin with `prefix`, like `kubectl taint`. Returns whether the node has the wanted
-/// ones now, or does not exist.
+/// Replaces the taints of a node whose keys begin with `prefix`, like `kubectl taint`. Returns whether the node has the
+/// wanted ones now, or does not exist.
 pub(crate) async fn set_taints(setting: &Setting, api: &Client, node: &str, prefix: &str, wanted: &[Taint]) -> bool {
     for _ in 0..ATTEMPTS {
         let found = match api.get::<Node>("", node).await {
@@ -124,7 +124,7 @@ pub(crate) async fn set_taints(setting: &Setting, api: &Client, node: &str, pref
     false
 }
 
-/// Removes a node and has it registered again later. Mostly chooses one that is out of order, as people do.
+/// Removes a node and re-registers it later. Mostly chooses an unhealthy one, as people do.
 async fn remove(setting: &Setting, api: &Client, random: &mut Random, number: usize) {
     let Some(restart) = &setting.restart_agent else { return };
     let node = &setting.nodes[number];
@@ -133,8 +133,8 @@ async fn remove(setting: &Setting, api: &Client, random: &mut Random, number: us
         return;
     }
     let deleted = perform(setting, api, &ApiWrite::delete_object("nodes", "", node, json!({}))).await;
-    let away_ms = AWAY_MS[random.below(AWAY_MS.len() as u64) as usize].clone();
-    pauses(setting, random.range(away_ms)).await;
+    let away_ms = REJOIN_DELAY_MS[random.below(REJOIN_DELAY_MS.len() as u64) as usize].clone();
+    pause_during_faults(setting, random.range(away_ms)).await;
     if matches!(deleted, Answer::Refused { .. }) {
         return;
     }

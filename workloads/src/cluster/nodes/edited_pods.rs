@@ -1,4 +1,4 @@
-//! Pods that are edited while they run, pods that misbehave by themselves, and a Deployment that is recreated at each edit.
+//! Pods that are edited while they run, pods that misbehave, and a Deployment that is recreated at each edit.
 
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::routine::{NAMESPACE, Routine, change, create, create_pod, draining, one_of};
@@ -48,7 +48,8 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
 fn recreated(image: &str) -> Value {
     let labels = json!({"app": "recreated"});
     let container = draining(image);
-    let template = json!({"metadata": {"labels": labels}, "spec": {"terminationGracePeriodSeconds": 3, "containers": [container]}});
+    let pod = json!({"terminationGracePeriodSeconds": 3, "containers": [container]});
+    let template = json!({"metadata": {"labels": labels}, "spec": pod});
     json!({"strategy": {"type": "Recreate"}, "selector": {"matchLabels": labels}, "template": template})
 }
 
@@ -60,7 +61,9 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
         "name": "main",
         "image": "hollow/web:1",
         "ports": [{"name": "http", "containerPort": 8080}],
-        "resizePolicy": [{"resourceName": "cpu", "restartPolicy": one_of(random, &["NotRequired", "RestartContainer"])}],
+        "resizePolicy": [
+            {"resourceName": "cpu", "restartPolicy": one_of(random, &["NotRequired", "RestartContainer"])},
+        ],
         "resources": {"requests": {"cpu": "20m"}},
         "env": variable("HOLLOW_DRAIN_MS", "1500"),
     });
@@ -68,7 +71,7 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
     match random.below(11) {
         0 => main["image"] = "hollow/crash:1".into(),
         1 => (main["image"], main["livenessProbe"]) = ("hollow/hang:1".into(), probe(2)),
-        // Only the startup probe keeps the liveness probe from ending it, also after it has exited by itself.
+        // Only the startup probe keeps the liveness probe from killing it, also after it has exited by itself.
         2 | 8 => {
             (main["image"], main["startupProbe"], main["livenessProbe"]) =
                 ("hollow/crash:1".into(), probe(10), probe(2));
@@ -80,7 +83,11 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
             main["livenessProbe"] = through_runtime;
         }
         4 => {
-            let init = |name: &str, image: &str| json!({"name": name, "image": image, "env": variable("HOLLOW_RUN_MS", "1500")});
+            let init = |name: &str, image: &str| {
+                json!({
+                    "name": name, "image": image, "env": variable("HOLLOW_RUN_MS", "1500"),
+                })
+            };
             spec["initContainers"] = json!([
                 init("first", "hollow/job:1"),
                 init("second", one_of(random, &["hollow/job:1", "hollow/fail:1"]))
@@ -102,7 +109,7 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
             main["readinessProbe"] = json!({"httpGet": {"path": "/readyz", "port": 8080}, "periodSeconds": 5});
         }
         9 => {
-            // In a container that hangs, the hook never ends.
+            // In a container that hangs, the hook never completes.
             main["image"] = one_of(random, &["hollow/web:1", "hollow/hang:1"]).into();
             main["lifecycle"] = json!({"postStart": {"exec": {"command": ["false"]}}});
         }

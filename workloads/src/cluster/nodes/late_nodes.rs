@@ -1,4 +1,4 @@
-//! Nodes that a provisioner registers for machines that never join, and removes for good. Pods wait for them meanwhile.
+//! Nodes that a provisioner registers for machines that never join, and later deletes. Pods wait for them meanwhile.
 
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::routine::{NAMESPACE, Routine, create_pod, draining, one_of};

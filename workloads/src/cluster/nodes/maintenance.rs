@@ -1,10 +1,10 @@
-//! Operators who drain nodes, evict and delete pods, and run some once.
+//! Operators who drain nodes, evict and delete pods, and create run-once pods.
 
 use crate::cluster::Setting;
-use crate::cluster::plan::is_called_left_alone;
+use crate::cluster::plan::is_never_changed_by_name;
 use crate::cluster::requests::{ApiWrite, JobPod};
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{insist, pauses, perform};
+use crate::cluster::user::{pause_during_faults, perform, retry_write};
 use crate::random::stream;
 use api::core::v1::{Node, Pod};
 use api::{ObjectExt, is_node_ready};
@@ -25,7 +25,7 @@ const DRAIN_PAUSE: Duration = Duration::from_secs(5);
 const CORDON_MS: std::ops::Range<u64> = 5_000..40_000;
 
 /// Maximum number of pods that are deleted at the end, so that several apps lose some and none loses all.
-const LAST_DELETED: usize = 6;
+const MAX_FINAL_DELETIONS: usize = 6;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -37,21 +37,20 @@ pub(crate) fn start(tasks: &mut Tasks) {
 /// Runs the operator of the nodes, who drains one after the other until the faults end, and then uncordons them all.
 async fn node_operator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "operator", 0);
-    while pauses(&setting, setting.pause_ms(random.range(OPERATOR_MS))).await {
+    while pause_during_faults(&setting, setting.pause_ms(random.range(OPERATOR_MS))).await {
         drain(&setting, &api, &mut random).await;
     }
     for node in &setting.nodes {
-        insist(&setting, &api, &ApiWrite::cordon(node, false)).await;
+        retry_write(&setting, &api, &ApiWrite::cordon(node, false)).await;
     }
 }
 
-/// Runs the operator of the pods, who evicts and deletes some, creates some that run once, and writes notes about some,
-/// until the faults end.
-/// Then deletes the pods of one node, which must be replaced as if nothing had ever been wrong.
+/// Runs the pod operator, who evicts and deletes pods, creates run-once pods, and attaches notes to some, until the
+/// faults end. Then deletes the pods of one node, which must be replaced normally.
 async fn pod_operator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "operator", 1);
     let (mut runs, mut notes) = (0, 0);
-    while pauses(&setting, setting.pause_ms(random.range(OPERATOR_MS))).await {
+    while pause_during_faults(&setting, setting.pause_ms(random.range(OPERATOR_MS))).await {
         match random.below(10) {
             0..=4 => delete_or_evict(&setting, &api, &mut random, true).await,
             5..=6 => delete_or_evict(&setting, &api, &mut random, false).await,
@@ -67,20 +66,20 @@ async fn pod_operator(setting: Setting, api: Client) {
             }
         }
     }
-    delete_of_a_node(&setting, &api, &mut random).await;
+    delete_pods_of_node(&setting, &api, &mut random).await;
 }
 
 /// Deletes the pods of one node, except those of apps that are never changed. Thus several Services change at the same
 /// time.
-async fn delete_of_a_node(setting: &Setting, api: &Client, random: &mut Random) {
+async fn delete_pods_of_node(setting: &Setting, api: &Client, random: &mut Random) {
     let Ok(mut pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
-    pods.items.retain(|pod| !app_of(pod).is_some_and(|app| is_called_left_alone(app)) && node_of(pod).is_some());
+    pods.items.retain(|pod| !app_of(pod).is_some_and(|app| is_never_changed_by_name(app)) && node_of(pod).is_some());
     if pods.items.is_empty() {
         return;
     }
     let chosen = random.below(pods.items.len() as u64) as usize;
     let node = node_of(&pods.items[chosen]);
-    for pod in pods.items.iter().filter(|pod| node_of(pod) == node).take(LAST_DELETED) {
+    for pod in pods.items.iter().filter(|pod| node_of(pod) == node).take(MAX_FINAL_DELETIONS) {
         perform(setting, api, &ApiWrite::delete_pod(pod.namespace(), pod.name())).await;
     }
 }
@@ -102,7 +101,7 @@ fn run_once(setting: &Setting, number: u32, random: &mut Random) -> ApiWrite {
 /// Deletes or evicts a few random pods of one app that may be changed.
 async fn delete_or_evict(setting: &Setting, api: &Client, random: &mut Random, evict: bool) {
     let Ok(mut pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
-    pods.items.retain(|pod| !app_of(pod).is_some_and(|app| is_called_left_alone(app)));
+    pods.items.retain(|pod| !app_of(pod).is_some_and(|app| is_never_changed_by_name(app)));
     if pods.items.is_empty() {
         return;
     }
@@ -119,7 +118,7 @@ async fn delete_or_evict(setting: &Setting, api: &Client, random: &mut Random, e
     }
 }
 
-/// Writes a note that belongs to a pod, and has to go with it: an object of a kind that no code has a type for.
+/// Creates a note that a pod owns and that must be garbage collected with it: an object of a kind without a Rust type.
 async fn note(setting: &Setting, api: &Client, random: &mut Random, number: u32) {
     let Ok(pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
     if pods.items.is_empty() {
@@ -157,6 +156,6 @@ async fn drain(setting: &Setting, api: &Client, random: &mut Random) {
         }
         rt::time::sleep(DRAIN_PAUSE).await;
     }
-    pauses(setting, random.range(CORDON_MS)).await;
-    insist(setting, api, &ApiWrite::cordon(node, false)).await;
+    pause_during_faults(setting, random.range(CORDON_MS)).await;
+    retry_write(setting, api, &ApiWrite::cordon(node, false)).await;
 }

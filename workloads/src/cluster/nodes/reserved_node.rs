@@ -4,7 +4,7 @@ use super::changing_nodes::set_taints;
 use crate::cluster::Setting;
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{RETRY, insist, pauses};
+use crate::cluster::user::{RETRY_DELAY, pause_during_faults, retry_write};
 use crate::cluster::workloads::patience::until;
 use crate::random::stream;
 use api::core::v1::{Pod, Taint};
@@ -12,7 +12,7 @@ use client::Client;
 use futures::future::{join, join_all};
 use serde_json::json;
 
-/// Key of the taint. The keeper of the nodes leaves it alone.
+/// Key of the taint. The node administrator does not touch it.
 const RESERVED: &str = "example.org/reserved";
 
 /// Number of users.
@@ -32,7 +32,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.user(reserve);
 }
 
-/// Puts pods on the last node until the faults end. The node keeps its taint after that.
+/// Creates pods on the last node until the faults end. The node keeps its taint after that.
 async fn reserve(setting: Setting, api: Client) {
     let [_, .., node] = &setting.nodes[..] else { return };
     join(taint(&setting, &api, node), join_all((0..USERS).map(|user| visit(&setting, &api, node, user)))).await;
@@ -43,13 +43,13 @@ async fn taint(setting: &Setting, api: &Client, node: &str) {
     let taints = [Taint { key: RESERVED.to_owned(), effect: "NoExecute".to_owned(), ..Taint::default() }];
     loop {
         while !set_taints(setting, api, node, RESERVED, &taints).await {
-            rt::time::sleep(RETRY).await;
+            rt::time::sleep(RETRY_DELAY).await;
         }
-        if !pauses(setting, random.range(TAINTED_MS)).await {
+        if !pause_during_faults(setting, random.range(TAINTED_MS)).await {
             return;
         }
         set_taints(setting, api, node, RESERVED, &[]).await;
-        pauses(setting, random.range(UNTAINTED_MS)).await;
+        pause_during_faults(setting, random.range(UNTAINTED_MS)).await;
     }
 }
 
@@ -58,7 +58,9 @@ async fn visit(setting: &Setting, api: &Client, node: &str, user: u32) {
     let (mut random, name) = (stream(setting.seed, "reservation", 1 + user), format!("tolerant-{user}"));
     let delete = ApiWrite::force_pod("default", &name);
     loop {
-        let toleration = json!({"key": RESERVED, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": random.range(TOLERATED_S)});
+        let seconds = random.range(TOLERATED_S);
+        let toleration =
+            json!({"key": RESERVED, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds});
         let spec = json!({
             "nodeSelector": {"kubernetes.io/hostname": node},
             "tolerations": [toleration],
@@ -66,12 +68,12 @@ async fn visit(setting: &Setting, api: &Client, node: &str, user: u32) {
         });
         let create =
             ApiWrite::create_object("pods", "default", &name, json!({"metadata": {"name": name}, "spec": spec}));
-        insist(setting, api, &create).await;
-        if !pauses(setting, random.range(REPLACED_MS)).await {
+        retry_write(setting, api, &create).await;
+        if !pause_during_faults(setting, random.range(REPLACED_MS)).await {
             return;
         }
-        insist(setting, api, &delete).await;
-        insist(setting, api, &create).await;
+        retry_write(setting, api, &delete).await;
+        retry_write(setting, api, &create).await;
         if !until(setting, api, ("default", &name), |_: &Pod| false).await {
             return;
         }

@@ -2,7 +2,7 @@
 
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{insist, pauses, perform};
+use crate::cluster::user::{pause_during_faults, perform, retry_write};
 use crate::cluster::{Setting, pod_specs};
 use crate::random::stream;
 use api::ObjectExt;
@@ -16,14 +16,14 @@ use serde_json::json;
 /// Time between two actions.
 const ACTION_MS: std::ops::Range<u64> = 500..6_000;
 
-/// Time between two attempts to create a pod while the old one is in the way.
+/// Time between two attempts to create a pod while the old one still exists.
 const ATTEMPT_MS: std::ops::Range<u64> = 20..400;
 
 /// Probability that a user forces the deletion instead of waiting any longer, in thousandths.
-const IMPATIENT_PERMILLE: u32 = 250;
+const FORCE_PERMILLE: u32 = 250;
 
 /// Probability that a user first deletes a pod with a grace period that outlasts the trial, in thousandths.
-const SECOND_THOUGHTS_PERMILLE: u32 = 200;
+const LONG_GRACE_PERMILLE: u32 = 200;
 
 /// Number of names.
 const NAMES: u64 = 4;
@@ -32,19 +32,19 @@ const NAMES: u64 = 4;
 const NAMESPACES: [&str; 2] = ["default", "team-a"];
 
 pub(crate) fn start(tasks: &mut Tasks) {
-    tasks.user(namesakes);
+    tasks.user(reuse_names);
 }
 
-/// Deletes and creates pods until the faults end. All names are in use then.
-async fn namesakes(setting: Setting, api: Client) {
+/// Deletes and creates pods until the faults end. Leaves all names in use.
+async fn reuse_names(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "namesakes", 0);
     for class in pod_specs::classes() {
-        insist(&setting, &api, &class).await;
+        retry_write(&setting, &api, &class).await;
     }
-    while pauses(&setting, random.range(ACTION_MS)).await {
+    while pause_during_faults(&setting, random.range(ACTION_MS)).await {
         let number = random.below(NAMES);
         let (name, namespace) = (format!("again-{number}"), NAMESPACES[number as usize % NAMESPACES.len()]);
-        if random.chance(SECOND_THOUGHTS_PERMILLE) {
+        if random.chance(LONG_GRACE_PERMILLE) {
             shorten_grace(&setting, &api, &mut random, (namespace, &name)).await;
         }
         let options = match random.below(10) {
@@ -61,12 +61,12 @@ async fn namesakes(setting: Setting, api: Client) {
         let mut attempts = 0;
         while let Answer::Refused { code: 409 | 429.., .. } = perform(&setting, &api, &create).await {
             attempts += 1;
-            if random.chance(IMPATIENT_PERMILLE) {
+            if random.chance(FORCE_PERMILLE) {
                 let force = ApiWrite::force_pod(namespace, &name);
                 perform(&setting, &api, &force).await;
                 continue;
             }
-            if !pauses(&setting, random.range(ATTEMPT_MS)).await {
+            if !pause_during_faults(&setting, random.range(ATTEMPT_MS)).await {
                 break;
             }
         }
@@ -84,6 +84,6 @@ async fn shorten_grace(setting: &Setting, api: &Client, random: &mut Random, (na
         ApiWrite::delete_object("pods", namespace, name, options)
     };
     perform(setting, api, &delete(3_600)).await;
-    pauses(setting, random.range(ATTEMPT_MS)).await;
-    insist(setting, api, &delete(random.below(3))).await;
+    pause_during_faults(setting, random.range(ATTEMPT_MS)).await;
+    retry_write(setting, api, &delete(random.below(3))).await;
 }

@@ -1,4 +1,4 @@
-//! Pods with rules about each other: affinity, anti-affinity, topology spread constraints and host ports.
+//! Pods with inter-pod constraints: affinity, anti-affinity, topology spread constraints and host ports.
 
 use crate::cluster::pod_specs::requirement;
 use crate::cluster::requests::ApiWrite;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 /// Number of single pods: more than there are nodes, so that some wait.
 const PODS: u64 = 8;
 
-/// So few that pods often meet others of their team.
+/// Few teams, so that pods often share a team.
 const TEAMS: [&str; 2] = ["red", "green"];
 const TOPOLOGIES: [&str; 2] = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"];
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -18,7 +18,7 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 /// Label of the namespace, by which some terms select it.
 const OPEN: &str = "example.com/open";
 
-/// Priority class below the default. Its pods are preempted by those whose rules they stand in the way of.
+/// Priority class below the default. Its pods are preempted by pods whose constraints they violate.
 const MINOR: &str = "minor";
 
 pub(crate) fn start(tasks: &mut Tasks) {
@@ -28,9 +28,10 @@ pub(crate) fn start(tasks: &mut Tasks) {
 fn routine(random: &mut Random) -> Routine {
     let labels = json!({"team": "yellow"});
     let mut pod = plain();
-    let rule = one_of(random, &[spread, repel]);
+    let rule = one_of(random, &[spread, add_anti_affinity]);
     rule(&mut pod, "yellow", one_of(random, &TOPOLOGIES));
-    let set = json!({"replicas": random.range(2..5), "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
+    let template = json!({"metadata": {"labels": labels}, "spec": pod});
+    let set = json!({"replicas": random.range(2..5), "selector": {"matchLabels": labels}, "template": template});
     let class = json!({"metadata": {"name": MINOR}, "value": -3});
     let first =
         vec![ApiWrite::create_object("priorityclasses", "", MINOR, class), create("replicasets", "yellow", &set)];
@@ -69,7 +70,7 @@ fn plain() -> Value {
 fn draw(random: &mut Random) -> Value {
     let (mut spec, team, topology) = (plain(), one_of(random, &TEAMS), one_of(random, &TOPOLOGIES));
     match random.below(10) {
-        0..=1 => repel(&mut spec, team, topology),
+        0..=1 => add_anti_affinity(&mut spec, team, topology),
         2..=3 => {
             let mut term = term(team, topology);
             term["namespaceSelector"] = json!(random.chance(300).then(|| json!({"matchLabels": {OPEN: "yes"}})));
@@ -97,7 +98,7 @@ fn term(team: &str, topology: &str) -> Value {
     json!({"topologyKey": topology, "labelSelector": {"matchLabels": {"team": team}}})
 }
 
-fn repel(spec: &mut Value, team: &str, topology: &str) {
+fn add_anti_affinity(spec: &mut Value, team: &str, topology: &str) {
     spec["affinity"]["podAntiAffinity"][REQUIRED] = json!([term(team, topology)]);
 }
 

@@ -1,10 +1,9 @@
-//! Users who want more pods than the nodes have room for, so that some wait until others end, and some take the
-//! place of others.
+//! Users who create more pods than the nodes can hold, so that some stay pending and some preempt others.
 
 use crate::cluster::Setting;
 use crate::cluster::requests::{ApiWrite, JobPod};
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{insist, pauses, perform};
+use crate::cluster::user::{pause_during_faults, perform, retry_write};
 use crate::random::stream;
 use client::Client;
 use mark::sometimes;
@@ -14,23 +13,24 @@ use serde_json::json;
 /// Time between two actions.
 const ACTION_MS: std::ops::Range<u64> = 500..3_500;
 
-/// Pods per node. Together they need twice the room that there is.
+/// Pods per node. Together they need twice the available capacity.
 const PER_NODE: u64 = 5;
 
-/// CPU requests. They differ, so that room which is too small for one pod, or is kept for it, would do for another.
+/// CPU requests. They differ, so that capacity which is too small for one pod, or is reserved for it, fits another.
 const SIZES: [&str; 4] = ["500m", "1100m", "1100m", "2600m"];
 
-/// CPU request that fits a node only if the scheduler has forgotten every large pod.
+/// CPU request that fits a node only if the scheduler's cache holds no large pod.
 const MOST_OF_A_NODE: &str = "3000m";
 
 /// Share of the actions that are deletions, in thousandths: so few that some pods always wait.
 const DELETE_PERMILLE: u32 = 350;
 
-/// Share of the new pods that are deleted again a moment later, in thousandths. Some wait for their victims to end then.
-const REGRET_PERMILLE: u32 = 250;
+/// Share of the new pods that are deleted a moment later, in thousandths. Some are still waiting for their preemption
+/// victims to terminate.
+const QUICK_DELETE_PERMILLE: u32 = 250;
 
-/// The priority classes of every other pod, with their values and policies. They are below the default, so only these pods are
-/// preempted, and some of them lose the room that they have just made.
+/// The priority classes of every other pod, with their values and policies. They are below the default, so only these
+/// pods are preempted, and some of them lose the capacity that they have just freed.
 const CLASSES: [(&str, i32, &str); 3] =
     [("spare", -10, "PreemptLowerPriority"), ("batch", -5, "PreemptLowerPriority"), ("polite", -7, "Never")];
 
@@ -38,14 +38,14 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.user(crowd);
 }
 
-/// Creates and deletes large pods until the faults end. Then deletes them all, so that whatever waits gets its room,
-/// and asks each node for that room.
+/// Creates and deletes large pods until the faults end. Then deletes them all, so that pending pods can be scheduled,
+/// and requests the freed capacity on each node.
 async fn crowd(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "crowd", 0);
     let all = PER_NODE * setting.nodes.len() as u64;
     for (name, value, policy) in CLASSES {
         let class = json!({"metadata": {"name": name}, "value": value, "preemptionPolicy": policy});
-        insist(&setting, &api, &ApiWrite::create_object("priorityclasses", "", name, class)).await;
+        retry_write(&setting, &api, &ApiWrite::create_object("priorityclasses", "", name, class)).await;
     }
     if random.chance(500) {
         // Preemption then has to choose between victims that the budget allows and others.
@@ -56,23 +56,23 @@ async fn crowd(setting: Setting, api: Client) {
     for number in 0..all {
         perform(&setting, &api, &create(number, &mut random)).await;
     }
-    while pauses(&setting, random.range(ACTION_MS)).await {
+    while pause_during_faults(&setting, random.range(ACTION_MS)).await {
         let number = random.below(all.max(1));
-        let (deletes, regrets) = (random.chance(DELETE_PERMILLE), random.chance(REGRET_PERMILLE));
+        let (deletes, regrets) = (random.chance(DELETE_PERMILLE), random.chance(QUICK_DELETE_PERMILLE));
         if !deletes {
             perform(&setting, &api, &create(number, &mut random)).await;
         }
-        if deletes || (regrets && pauses(&setting, ACTION_MS.start).await) {
+        if deletes || (regrets && pause_during_faults(&setting, ACTION_MS.start).await) {
             perform(&setting, &api, &delete(number)).await;
         }
     }
     sometimes!("large pods make room at once");
     for number in 0..all {
-        insist(&setting, &api, &delete(number)).await;
+        retry_write(&setting, &api, &delete(number)).await;
     }
     for node in &setting.nodes {
         let pod = JobPod { seconds: 1, code: 0, cpu: MOST_OF_A_NODE, node: Some(node) };
-        insist(&setting, &api, &ApiWrite::run_once(&format!("all-of-{node}"), &pod)).await;
+        retry_write(&setting, &api, &ApiWrite::run_once(&format!("all-of-{node}"), &pod)).await;
     }
 }
 
@@ -91,14 +91,17 @@ fn create(number: u64, random: &mut Random) -> ApiWrite {
     let container = json!({
         "name": "main",
         "image": if random.chance(200) { "hollow/job:1" } else { "hollow/sleep:1" },
-        // So that a pod takes its room for a while after its deletion.
+        // Keeps the pod's resources in use for a while after its deletion.
         "lifecycle": {"preStop": {"exec": {"command": ["sleep", "8"]}}},
         "resources": {"requests": {"cpu": cpu, "memory": "64Mi"}},
     });
     let class = number.is_multiple_of(2).then(|| CLASSES[random.below(CLASSES.len() as u64) as usize].0);
     let body = json!({
         "metadata": {"name": name, "namespace": "default", "labels": {"app": "large"}},
-        "spec": {"restartPolicy": "OnFailure", "terminationGracePeriodSeconds": 10, "priorityClassName": class, "containers": [container]},
+        "spec": {
+            "restartPolicy": "OnFailure", "terminationGracePeriodSeconds": 10, "priorityClassName": class,
+            "containers": [container],
+        },
     });
     ApiWrite::create_object("pods", "default", name, body)
 }

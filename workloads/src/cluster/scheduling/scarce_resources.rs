@@ -1,4 +1,4 @@
-//! Pods that compete for what a node has too little of: memory, an extended resource, and a claim for a single pod.
+//! Pods that compete for scarce resources: memory, an extended resource, and a claim for a single pod.
 
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::routine::{NAMESPACE, Routine, create, create_pod, delete, draining, one_of};
@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 const RESIZED: [&str; 3] = ["resized-0", "resized-1", "resized-2"];
 const RIVALS: [&str; 4] = ["rival-0", "rival-1", "rival-2", "rival-3"];
 
-/// Requests of the resized pods. No two or three of them come within 1Gi of a node's 16Gi, so small pods decide nothing.
+/// Requests of the resized pods. No two or three of them come within 1Gi of a node's 16Gi, so small pods do not affect
+/// the outcome.
 const SIZES: [&str; 6] = ["1Gi", "1Gi", "5Gi", "9Gi", "9Gi", "64Gi"];
 
 /// An extended resource that users advertise themselves.
@@ -31,7 +32,7 @@ pub(crate) fn start_memory_pressure(tasks: &mut Tasks) {
 
 fn resizes(random: &mut Random) -> Routine {
     let first = RESIZED.map(|name| create_resized(name, random)).into();
-    // A deferred resize closes its node to new pods. Only the end of the others lets that of the first pod through.
+    // A deferred resize closes its node to new pods. The first pod's resize proceeds only once the others are deleted.
     let last = RESIZED[1..].iter().map(|name| ApiWrite::delete_pod(NAMESPACE, name)).collect();
     Routine { first, action: resize_some, pause_ms: 500..6_000, last }
 }

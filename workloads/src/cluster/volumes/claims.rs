@@ -1,9 +1,9 @@
-//! Claims that compete for the volumes of an administrator, one that is deleted while its pod runs, and one that is restored.
+//! Claims that compete for pre-provisioned volumes, one that is deleted while its pod runs, and one that is restored.
 
 use crate::cluster::Setting;
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::routine::{NAMESPACE, Routine, create, create_pod, delete, draining, one_of};
-use crate::cluster::user::{attempt_and_read, insist, pauses, perform};
+use crate::cluster::user::{attempt_and_read, pause_during_faults, perform, retry_write};
 use crate::random::stream;
 use rt::random::Random;
 use serde_json::{Value, json};
@@ -33,11 +33,11 @@ pub(crate) fn routine() -> Routine {
     }
 }
 
-/// Creates a claim and at once a volume that is reserved for its UID, as a restore from a backup does. Deletes both later.
+/// Creates a claim and then a volume that is reserved for its UID, as a restore from a backup does. Deletes both later.
 pub(crate) async fn restore(setting: Setting) {
     const NAME: &str = "restored";
     let (api, mut random) = (setting.client(0), stream(setting.seed, "restore", 0));
-    while pauses(&setting, random.range(RESTORE_MS)).await {
+    while pause_during_faults(&setting, random.range(RESTORE_MS)).await {
         let (_, created) =
             attempt_and_read(&setting, &api, &create("persistentvolumeclaims", NAME, &claim(NAME))).await;
         if let Some(uid) = created["metadata"]["uid"].as_str() {
@@ -45,9 +45,9 @@ pub(crate) async fn restore(setting: Setting) {
             perform(&setting, &api, &create_volume(NAME, json!({"storageClassName": NAME, "claimRef": reservation})))
                 .await;
         }
-        pauses(&setting, random.range(RESTORE_MS)).await;
-        insist(&setting, &api, &delete("persistentvolumeclaims", NAME, "Background")).await;
-        insist(&setting, &api, &ApiWrite::delete_object("persistentvolumes", "", NAME, json!({}))).await;
+        pause_during_faults(&setting, random.range(RESTORE_MS)).await;
+        retry_write(&setting, &api, &delete("persistentvolumeclaims", NAME, "Background")).await;
+        retry_write(&setting, &api, &ApiWrite::delete_object("persistentvolumes", "", NAME, json!({}))).await;
     }
 }
 

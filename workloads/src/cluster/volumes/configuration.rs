@@ -45,7 +45,7 @@ fn create_all(random: &mut Random) -> Vec<ApiWrite> {
     Source::ALL.map(create).into()
 }
 
-/// Draws a version of a source. All its keys have a value that no other version has, and one key comes and goes.
+/// Draws a version of a source. All its keys have a value unique to this version, and one key is optional.
 fn content(source: Source, random: &mut Random) -> Value {
     // Hexadecimal digits are valid base64 as well.
     let value = format!("{:016x}", random.next_u64());

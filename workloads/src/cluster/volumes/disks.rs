@@ -14,8 +14,8 @@ pub(crate) fn start(tasks: &mut Tasks) {
     }
 }
 
-/// Returns the routine of a StatefulSet whose pods are replaced often, so that their disks move. Another disk serves two pods that
-/// run once on different nodes, and stay after their end.
+/// Returns the routine of a StatefulSet whose pods are replaced often, so that their disks move. Another disk serves
+/// two pods that run once on different nodes, and are kept after they complete.
 fn on_disks() -> Routine {
     let class = json!({"metadata": {"name": "disks"}, "provisioner": DISK_DRIVER});
     let mut spec = with_image("vault", IMAGES[0]);
@@ -44,6 +44,9 @@ fn backup(node: &str) -> ApiWrite {
     let container =
         json!({"name": "main", "image": "hollow/job:1", "volumeMounts": [{"name": "data", "mountPath": "/data"}]});
     let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": "archive"}});
-    let spec = json!({"restartPolicy": "Never", "nodeSelector": {"kubernetes.io/hostname": node}, "containers": [container], "volumes": [volume]});
+    let spec = json!({
+        "restartPolicy": "Never", "nodeSelector": {"kubernetes.io/hostname": node}, "containers": [container],
+        "volumes": [volume],
+    });
     create_pod(&format!("backup-{node}"), &json!({"app": "backup"}), &spec)
 }

@@ -55,13 +55,14 @@ fn job(random: &mut Random) -> Value {
     match random.below(5) {
         0 | 2 if !is_indexed => job["template"]["spec"]["restartPolicy"] = "OnFailure".into(),
         1 => {
-            let on_code = json!({"action": one_of(random, &["FailJob", "Count"]), "onExitCodes": {"operator": "In", "values": [1]}});
+            let codes = json!({"operator": "In", "values": [1]});
+            let on_code = json!({"action": one_of(random, &["FailJob", "Count"]), "onExitCodes": codes});
             let on_disruption = json!({"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]});
             job["podFailurePolicy"] = json!({"rules": [on_disruption, on_code]});
             job["podReplacementPolicy"] = "Failed".into();
         }
         2 => job["successPolicy"] = json!({"rules": [{"succeededCount": 1}]}),
-        // The pods share a queue, and the first success says that it is empty.
+        // The pods share a work queue, and the first success means that it is empty.
         3 if !is_indexed => job["completions"] = Value::Null,
         3 => (job["backoffLimitPerIndex"], job["maxFailedIndexes"]) = (0.into(), random.below(2).into()),
         _ => {}
@@ -70,7 +71,10 @@ fn job(random: &mut Random) -> Value {
 }
 
 fn template(run_ms: u64, code: u8) -> Value {
-    let env = json!([{"name": "HOLLOW_RUN_MS", "value": run_ms.to_string()}, {"name": "HOLLOW_EXIT_CODE", "value": code.to_string()}]);
+    let env = json!([
+        {"name": "HOLLOW_RUN_MS", "value": run_ms.to_string()},
+        {"name": "HOLLOW_EXIT_CODE", "value": code.to_string()},
+    ]);
     let container = json!({"name": "main", "image": "hollow/job:1", "env": env});
     json!({"spec": {"restartPolicy": "Never", "terminationGracePeriodSeconds": 2, "containers": [container]}})
 }

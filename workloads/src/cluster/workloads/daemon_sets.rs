@@ -15,7 +15,7 @@ fn daemon_set(random: &mut Random) -> ApiWrite {
     spec["updateStrategy"] = json!({"rollingUpdate": {"maxSurge": surge, "maxUnavailable": 1 - surge}});
     spec["minReadySeconds"] = one_of(random, &[0, 0, 2]).into();
     spec["revisionHistoryLimit"] = one_of(random, &[0, 10]).into();
-    // As a network plug-in does, without which no node becomes ready.
+    // Like a network plugin, which must run before a node becomes ready.
     let early = json!([{"key": "node.kubernetes.io/not-ready", "operator": "Exists"}]);
     spec["template"]["spec"]["tolerations"] = json!(random.chance(500).then_some(early));
     create("daemonsets", "logs", &spec)

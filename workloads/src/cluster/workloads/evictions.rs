@@ -3,7 +3,7 @@
 use crate::cluster::Setting;
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{insist, pauses, perform};
+use crate::cluster::user::{pause_during_faults, perform, retry_write};
 use crate::random::stream;
 use api::ObjectExt;
 use api::core::v1::Pod;
@@ -21,7 +21,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.user(evictor);
 }
 
-/// Tries to evict all pods of a budget again and again, until the faults end.
+/// Repeatedly tries to evict all pods of a budget, until the faults end.
 async fn evictor(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "evictor", 0);
     let (metadata, labels) = (json!({"name": DRAINED}), json!({"set": DRAINED}));
@@ -29,12 +29,12 @@ async fn evictor(setting: Setting, api: Client) {
     let template = json!({"metadata": {"labels": labels}, "spec": pod});
     let set = json!({"replicas": 4, "selector": {"matchLabels": labels}, "template": template});
     let budget = json!({"minAvailable": 2, "selector": {"matchLabels": labels}});
-    insist(&setting, &api, &ApiWrite::namespace(DRAINED)).await;
+    retry_write(&setting, &api, &ApiWrite::namespace(DRAINED)).await;
     for (resource, spec) in [("replicasets", set), ("poddisruptionbudgets", budget)] {
         let create = ApiWrite::create_object(resource, DRAINED, DRAINED, json!({"metadata": metadata, "spec": spec}));
-        insist(&setting, &api, &create).await;
+        retry_write(&setting, &api, &create).await;
     }
-    while pauses(&setting, random.range(ROUND_MS)).await {
+    while pause_during_faults(&setting, random.range(ROUND_MS)).await {
         let Ok(pods) = api.list::<Pod>(DRAINED, &ListOptions::default()).await else { continue };
         if random.chance(300) {
             // The evictions arrive before the controller has considered the change.
@@ -43,7 +43,7 @@ async fn evictor(setting: Setting, api: Client) {
                 .await;
         }
         for pod in pods.items.iter().filter(|pod| !pod.is_terminating()) {
-            if pauses(&setting, random.range(EVICTION_MS)).await {
+            if pause_during_faults(&setting, random.range(EVICTION_MS)).await {
                 perform(&setting, &api, &ApiWrite::evict(DRAINED, pod.name())).await;
             }
         }

@@ -1,13 +1,13 @@
 //! Users who wait for the result of each change, as `kubectl wait` and `kubectl rollout status` do.
 //!
-//! Other users keep changing things, and each change wakes a component that has forgotten something. What a patient user
-//! waits for stays as it is until the end of the trial, when the guarantees of liveness are judged.
+//! Other users keep making changes, and each change wakes a component that has missed some work, which hides the bug.
+//! The objects that these users wait for stay unchanged until the end of the trial, when liveness is checked.
 
 use crate::cluster::Setting;
 use crate::cluster::plan::{app_name, namespace_of};
 use crate::cluster::requests::{ApiWrite, MISSING_IMAGE};
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{insist, pauses};
+use crate::cluster::user::{pause_during_faults, retry_write};
 use crate::random::stream;
 use api::Object;
 use api::apps::v1::Deployment;
@@ -15,8 +15,8 @@ use api::core::v1::Pod;
 use client::Client;
 use serde_json::json;
 
-/// Time between two looks at an object.
-const LOOK_MS: u64 = 700;
+/// Interval at which an object is polled.
+const POLL_INTERVAL_MS: u64 = 700;
 
 /// Time between two pods of [`large_pods`].
 const PAUSE_MS: std::ops::Range<u64> = 100..2_000;
@@ -32,7 +32,7 @@ pub(crate) async fn until<T: Object>(
     (namespace, name): (&str, &str),
     is_done: impl Fn(&T) -> bool,
 ) -> bool {
-    while pauses(setting, LOOK_MS).await {
+    while pause_during_faults(setting, POLL_INTERVAL_MS).await {
         if api.get::<T>(namespace, name).await.map_or_else(|error| error.is_not_found(), |found| is_done(&found)) {
             return true;
         }
@@ -42,10 +42,10 @@ pub(crate) async fn until<T: Object>(
 
 /// Waits until the rollout of an app is complete, unless it is paused or cannot run.
 pub(crate) async fn await_rollout(setting: &Setting, api: &Client, app: u32) {
-    until(setting, api, (namespace_of(app), &app_name(app)), is_at_rest).await;
+    until(setting, api, (namespace_of(app), &app_name(app)), is_settled).await;
 }
 
-fn is_at_rest(deployment: &Deployment) -> bool {
+fn is_settled(deployment: &Deployment) -> bool {
     let (Some(spec), Some(status)) = (&deployment.spec, &deployment.status) else { return false };
     let mut images = spec.template.spec.iter().flat_map(|pod| &pod.containers).filter_map(|it| it.image.as_ref());
     let counts = [status.replicas, status.updated_replicas, status.available_replicas];
@@ -54,8 +54,8 @@ fn is_at_rest(deployment: &Deployment) -> bool {
     is_complete || spec.paused == Some(true) || images.any(|image| image.starts_with(MISSING_IMAGE))
 }
 
-/// Replaces a pod each time that it has been bound, until the faults end. It needs more than half of a certain node, so it fits
-/// only if the scheduler has forgotten its predecessors.
+/// Replaces a pod each time that it has been bound, until the faults end. It needs more than half of a certain node, so
+/// it fits only if the scheduler has removed its predecessors from its cache.
 async fn large_pods(setting: Setting, api: Client) {
     const NAME: &str = "half-a-node";
     let mut random = stream(setting.seed, "patience", 0);
@@ -66,12 +66,13 @@ async fn large_pods(setting: Setting, api: Client) {
     let delete = ApiWrite::force_pod("default", NAME);
     let is_bound = |pod: &Pod| pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some());
     loop {
-        insist(&setting, &api, &create).await;
-        if !until(&setting, &api, ("default", NAME), is_bound).await || !pauses(&setting, random.range(PAUSE_MS)).await
+        retry_write(&setting, &api, &create).await;
+        if !until(&setting, &api, ("default", NAME), is_bound).await
+            || !pause_during_faults(&setting, random.range(PAUSE_MS)).await
         {
             return;
         }
-        insist(&setting, &api, &delete).await;
+        retry_write(&setting, &api, &delete).await;
     }
 }
 
@@ -85,7 +86,7 @@ mod tests {
             let template = json!({"spec": {"containers": [{"name": "web", "image": image}]}});
             let spec = json!({"replicas": 2, "paused": paused, "selector": {}, "template": template});
             let status = json!({"replicas": 2, "updatedReplicas": 2, "availableReplicas": available});
-            is_at_rest(&serde_json::from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap())
+            is_settled(&serde_json::from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap())
         };
         assert!(!rests("hollow/web:1", false, 1));
         assert!(rests("hollow/web:1", false, 2) && rests("hollow/web:1", true, 1) && rests(MISSING_IMAGE, false, 1));

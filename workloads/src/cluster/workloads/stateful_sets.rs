@@ -13,7 +13,7 @@ use serde_json::json;
 pub(crate) fn start(tasks: &mut Tasks) {
     tasks.routine(stateful);
     tasks.routine(|_| claims::routine());
-    tasks.routine(|_| before_its_class());
+    tasks.routine(|_| late_storage_class());
 }
 
 fn stateful(random: &mut Random) -> Routine {
@@ -57,12 +57,15 @@ fn database(random: &mut Random) -> ApiWrite {
     create("statefulsets", "db", &spec)
 }
 
-/// Returns the routine of a StatefulSet whose storage class comes last. Until then its pod is pending, and its owner deletes its
-/// claim in the hope that a new one does better.
-fn before_its_class() -> Routine {
+/// Returns the routine of a StatefulSet whose storage class is created last. Until then its pod is pending, and its
+/// owner deletes the claim to retry with a new one.
+fn late_storage_class() -> Routine {
     let mut spec = with_image("early", IMAGES[0]);
     spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claims::claim("late")}]);
-    let class = json!({"metadata": {"name": "late"}, "provisioner": local_path::DRIVER, "volumeBindingMode": "WaitForFirstConsumer"});
+    let class = json!({
+        "metadata": {"name": "late"}, "provisioner": local_path::DRIVER,
+        "volumeBindingMode": "WaitForFirstConsumer",
+    });
     Routine {
         first: vec![create("statefulsets", "early", &spec)],
         action: |_| vec![delete("persistentvolumeclaims", "data-early-0", "Background")],

@@ -1,9 +1,9 @@
-//! A Deployment that has a pod on every node and that nobody changes, so that the loss of any node tests a failover.
+//! A Deployment that has a pod on every node and is never changed, so that the loss of any node tests a failover.
 
 use crate::cluster::Setting;
 use crate::cluster::requests::{ApiWrite, lost_node_tolerations};
 use crate::cluster::tasks::Tasks;
-use crate::cluster::user::{insist, pauses};
+use crate::cluster::user::{pause_during_faults, retry_write};
 use api::core::v1::Node;
 use api::is_node_ready;
 use client::Client;
@@ -28,7 +28,7 @@ async fn create(setting: Setting, api: Client) {
     };
     for node in &setting.nodes {
         while !api.get::<Node>("", node).await.is_ok_and(|node| accepts_pods(&node)) {
-            if !pauses(&setting, POLL_MS).await {
+            if !pause_during_faults(&setting, POLL_MS).await {
                 return;
             }
         }
@@ -52,5 +52,5 @@ async fn create(setting: Setting, api: Client) {
         "template": {"metadata": {"labels": labels}, "spec": pod},
     });
     let deployment = json!({"metadata": {"name": NAME}, "spec": spec});
-    insist(&setting, &api, &ApiWrite::create_object("deployments", "default", NAME, deployment)).await;
+    retry_write(&setting, &api, &ApiWrite::create_object("deployments", "default", NAME, deployment)).await;
 }
