@@ -1,4 +1,4 @@
-//! The differences that do not count, from the rules in `workloads/differences.txt`.
+//! The accepted differences, from the rules in `workloads/differences.txt`.
 
 use crate::{Difference, Summary};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
@@ -21,7 +21,7 @@ struct Exception {
 
 const LIST: &str = include_str!("../../differences.txt");
 
-/// The beginnings of the rules that other comparisons read.
+/// Prefixes of the rules that other comparisons read.
 const OTHER_SCOPES: [&str; 2] = ["pods | ", "cel | "];
 
 static TABLE: LazyLock<Vec<Exception>> = LazyLock::new(|| {

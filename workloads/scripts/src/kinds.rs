@@ -14,7 +14,7 @@ pub struct Kind {
     pub name: String,
     /// The API version and the resource, such as `apps/v1/deployments`.
     pub at: String,
-    /// True if its objects are outside namespaces.
+    /// True if its objects are cluster-scoped.
     pub global: bool,
     /// The path of its pod spec, if it has one.
     pub pod: Option<String>,
@@ -71,7 +71,7 @@ impl Kind {
         format!("/{root}/{version}{scope}/{plural}/{name}").trim_end_matches('/').to_owned()
     }
 
-    /// Returns the name in the cluster. Names outside namespaces begin with the ID of their play.
+    /// Returns the name in the cluster. Cluster-scoped names begin with the ID of their play.
     pub fn full_name(&self, id: &str, name: &str) -> String {
         if self.global { format!("{id}-{name}").trim_end_matches('-').to_owned() } else { name.to_owned() }
     }

@@ -77,7 +77,9 @@ fn command(action: &Action) -> Option<String> {
             format!("delete --raw {path} -f - <<<{}", json(options))
         }
         Verb::Evict => {
-            let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": body});
+            let eviction = json!({
+                "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": body,
+            });
             format!("create --raw {} -f - <<<{}", word(&(kind.path(ID, &name) + "/eviction")), json(eviction))
         }
         Verb::Clear | Verb::Turn | Verb::Backup | Verb::Restore | Verb::Sleep => return None,
@@ -103,14 +105,14 @@ fn matching(kind: &Kind, pattern: &str) -> String {
     )
 }
 
-/// Returns a text as one word of the shell.
+/// Quotes a string as a single shell word.
 fn quoted(text: &str) -> String {
     let is_plain = |text: &str| text.chars().all(|it| it.is_ascii_alphanumeric() || "-./".contains(it));
     let literal = |it: &str| if is_plain(it) { it.to_owned() } else { format!("'{}'", it.replace('\'', r"'\''")) };
     substituted(text, literal, |it| format!("\"{it}\""))
 }
 
-/// Converts the variables of a script to expansions of the shell, and passes the text between them to `literal`.
+/// Converts the variables of a script to shell expansions, and passes the text between them to `literal`.
 fn substituted(text: &str, literal: impl Fn(&str) -> String, expansion: impl Fn(String) -> String) -> String {
     let text = (1..=9).fold(text.to_owned(), |text, it| text.replace(&format!("$story-n{it}"), &format!("$n{it}")));
     let text = text.replace("$story", ID);

@@ -1,4 +1,4 @@
-//! Short scripts of what users do, played on any cluster and judged by comparison.
+//! Short scripts of user actions, played on any cluster and checked by comparison.
 //!
 //! ```text
 //! Script ─▶ Player ──requests──▶ cluster ──changes──▶ Feed ─▶ Summary ─┬─▶ differences
@@ -33,13 +33,13 @@ pub use summary::{Difference, Summary, subject};
 /// The reason why a script could not be read or played.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
-    /// A script, a recording or the cluster is not fit for use.
+    /// A script, a recording or the cluster is invalid.
     #[error("{0}")]
     Invalid(String),
     /// A request got no response.
     #[error(transparent)]
     Request(#[from] client::Error),
-    /// The cluster did not come to rest. The text names the object that changed last.
+    /// The cluster did not settle. The text names the object that changed last.
     #[error("the cluster does not come to rest: {0} keeps changing")]
     Restless(String),
 }

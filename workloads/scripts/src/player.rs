@@ -1,4 +1,4 @@
-//! Plays a script step by step: act, wait for rest, summarise.
+//! Plays a script step by step: act, wait for the cluster to settle, summarise.
 
 use crate::kinds::{self, Kind, merge, without_nulls};
 use crate::view::{Observation, View, name, uid};
@@ -13,11 +13,11 @@ use std::time::Duration;
 
 /// The ID of a play that has a cluster to itself. An ID is the namespace, and the value of `$story`.
 pub const ID: &str = "s0";
-/// The time without changes after which a cluster is at rest: more than the first backoff of a Job, and the longest
-/// of the scheduler.
+/// The time without changes after which a cluster has settled: more than the first backoff of a Job, and than the
+/// scheduler's longest backoff.
 pub const QUIET: Duration = Duration::from_secs(12);
-/// A cluster that still changes after this time does not come to rest.
-const REST_LIMIT: Duration = Duration::from_secs(120);
+/// A cluster that still changes after this time is reported as not settling.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Precision of the time of the last change.
 const TICK: Duration = Duration::from_millis(500);
 pub(crate) const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json";
@@ -53,7 +53,7 @@ pub struct Feed {
 #[derive(Default)]
 struct State {
     view: View,
-    /// The last object that changed since the player looked.
+    /// The last object that changed since the player's previous check.
     changed: Option<Arc<Value>>,
     /// All observations as lines of JSON, if the play is recorded.
     journal: Option<String>,
@@ -117,7 +117,7 @@ impl Player {
         self.feed.clone()
     }
 
-    /// Performs step 0: creates the script's custom kinds, the namespace and the nodes. Wait for rest afterwards.
+    /// Performs step 0: creates the script's custom kinds, the namespace and the nodes. Call `rest` afterwards.
     ///
     /// # Errors
     /// `Request` if a request got no response.
@@ -136,7 +136,7 @@ impl Player {
     /// Begins the step of this number, and performs its actions. Steps in a row with the same number count as one.
     ///
     /// # Errors
-    /// `Request` if a request got no response. A refusal is no error: its code is in the summary.
+    /// `Request` if a request got no response. A refusal is not an error: its code is in the summary.
     pub async fn act(&self, number: usize, step: &Step) -> Result<(), Error> {
         if lock(&self.feed.state).view.step != number {
             self.feed.observe(Observation::Step(number));
@@ -158,7 +158,7 @@ impl Player {
             sleep(TICK).await;
             waited = match lock(&self.feed.state).changed.take() {
                 None => waited + TICK,
-                Some(_) if start.elapsed() < REST_LIMIT + quiet => Duration::ZERO,
+                Some(_) if start.elapsed() < SETTLE_TIMEOUT + quiet => Duration::ZERO,
                 Some(object) => return Err(Error::Restless(format!("{}/{}", text(&object["kind"]), name(&object)))),
             };
         }
@@ -176,7 +176,7 @@ impl Player {
         summary
     }
 
-    /// Adds the course of each step to later summaries: the values that statuses took, and the times that changed.
+    /// Adds the history of each step to later summaries: the values that statuses took, and the times that changed.
     pub fn keep_course(&self) {
         lock(&self.feed.state).view.course = Some(BTreeSet::new());
     }
@@ -245,7 +245,7 @@ impl Player {
             && let Some((target, after)) = rest.split_once(')')
         {
             let (kind, pattern) = target.split_once('/').unwrap_or_default();
-            // Kubernetes' garbage collector goes by UIDs alone, so plays must not share one.
+            // Kubernetes' garbage collector identifies objects only by UID, so plays must not share one.
             let absent = format!("{}-no-{kind}-{pattern}", self.feed.id);
             body = [before, self.find(kind, pattern).first().map_or(absent.as_str(), |it| uid(it)), after].concat();
         }
@@ -297,7 +297,9 @@ fn request(action: &Action, kind: &Kind, id: &str, target: &Value) -> Option<Req
         Verb::Clear if kind.global => return None,
         Verb::Clear => (Method::DELETE, format!("{}?labelSelector={name}", kind.path(id, "")), JSON, options),
         Verb::Evict => {
-            let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": body});
+            let eviction = json!({
+                "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": body,
+            });
             (Method::POST, path + "/eviction", JSON, eviction)
         }
         Verb::Turn | Verb::Backup | Verb::Restore | Verb::Sleep => return None,

@@ -20,18 +20,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The plays rest for different times, so that they disagree if a timer or a lagging controller decides the result.
-const PACES: [Duration; 2] = [QUIET, Duration::from_secs(16)];
+/// The plays wait for different times, so that they disagree if a timer or a lagging controller decides the result.
+const QUIET_PERIODS: [Duration; 2] = [QUIET, Duration::from_secs(16)];
 /// Time between the starts of plays, which spreads the load.
 const STAGGER: Duration = Duration::from_millis(700);
-/// Kubernetes' controllers look for new kinds every 30 seconds.
-const DISCOVERY: Duration = Duration::from_secs(35);
+/// Kubernetes' controllers discover new kinds every 30 seconds.
+const DISCOVERY_DELAY: Duration = Duration::from_secs(35);
 /// Kubernetes keeps up if each of its queues has been empty within this time.
 const MAX_LAG: Duration = Duration::from_secs(6);
-/// With more lag than this, recording is given up.
-const HOPELESS_LAG: Duration = Duration::from_secs(300);
+/// With more lag than this, recording is aborted.
+const ABORT_LAG: Duration = Duration::from_secs(300);
 /// Time between readings of the queues.
-const POLL: Duration = Duration::from_millis(1500);
+const POLL_INTERVAL: Duration = Duration::from_millis(1500);
 /// Longer than any recording takes.
 const WATCH_S: u64 = 86_400;
 
@@ -46,7 +46,7 @@ pub struct Journal {
 #[derive(Serialize, Deserialize)]
 struct Play {
     id: String,
-    /// Lines of JSON, up to the last step that came to rest.
+    /// JSON lines, up to the last step that settled.
     observations: String,
 }
 
@@ -54,7 +54,7 @@ struct Play {
 /// complete. `components` serve the metrics of the controller manager and the scheduler.
 ///
 /// # Errors
-/// `Invalid` if the cluster is not such a one, or if a watch broke. `Request` if a request got no response.
+/// `Invalid` if the cluster is of another kind or in use, or if a watch broke. `Request` if a request got no response.
 pub async fn play(
     client: &Client,
     components: Vec<Client>,
@@ -62,8 +62,8 @@ pub async fn play(
     mut keep: impl FnMut(Journal) -> Result<(), Error>,
 ) -> Result<(), Error> {
     check_cluster(&get(client, "/version").await?, &get(client, "/api/v1/nodes?limit=1").await?)?;
-    sleep(if define_kinds(client, scripts).await? { DISCOVERY } else { QUIET }).await;
-    let ids: Vec<_> = (0..scripts.len() * PACES.len()).map(|number| format!("play{number:04}")).collect();
+    sleep(if define_kinds(client, scripts).await? { DISCOVERY_DELAY } else { QUIET }).await;
+    let ids: Vec<_> = (0..scripts.len() * QUIET_PERIODS.len()).map(|number| format!("play{number:04}")).collect();
     let players: Vec<_> =
         ids.iter().map(|id| Player::new(client.clone(), id, StandIn::start(client.clone()))).collect();
     let feeds: Arc<BTreeMap<_, _>> = Arc::new(ids.iter().cloned().zip(players.iter().map(Player::feed)).collect());
@@ -80,7 +80,7 @@ pub async fn play(
     let mut running = FuturesUnordered::new();
     let mut players = ids.into_iter().zip(players);
     for script in scripts {
-        let plays = PACES.into_iter().zip(players.by_ref()).map(|(quiet, (id, player))| {
+        let plays = QUIET_PERIODS.into_iter().zip(players.by_ref()).map(|(quiet, (id, player))| {
             let (gate, queues) = (&gate, &queues);
             async move {
                 let turn = gate.lock().await;
@@ -101,7 +101,7 @@ pub async fn play(
     Ok(())
 }
 
-/// The time since which each work queue of Kubernetes has been empty. Without it, lag would look like rest.
+/// The time since which each work queue of Kubernetes has been empty. It distinguishes lag from a settled state.
 #[derive(Clone)]
 struct Queues(Arc<Mutex<Instant>>);
 
@@ -128,21 +128,21 @@ impl Queues {
             if let Some(oldest) = emptied.values().min() {
                 *lock(&self.0) = *oldest;
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits until Kubernetes keeps up. Returns true if it did not.
+    /// Waits until Kubernetes has caught up. Returns true if it was lagging.
     async fn catch_up(&self) -> Result<bool, Error> {
         let lag = || lock(&self.0).elapsed();
         let has_lagged = lag() > MAX_LAG;
         while lag() > MAX_LAG {
-            if lag() > HOPELESS_LAG {
+            if lag() > ABORT_LAG {
                 return Err(Error::Invalid(
                     "Kubernetes does not empty its queues; try again on a quieter machine".into(),
                 ));
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(has_lagged)
     }
@@ -164,7 +164,7 @@ fn check_cluster(version: &Value, nodes: &Value) -> Result<(), Error> {
     Err(Error::Invalid(format!("{problem}; use `cargo compare`, which starts a new one")))
 }
 
-/// Reports the changes of a kind to their plays. Returns only if it cannot go on without a gap.
+/// Reports the changes of a kind to their plays. Returns only if it cannot continue without a gap.
 async fn follow(client: Client, kind: &'static Kind, feeds: Arc<BTreeMap<String, Feed>>) -> Option<()> {
     let mut version = "0".to_owned();
     loop {
@@ -195,7 +195,7 @@ async fn play_once(player: Player, script: &Script, quiet: Duration, queues: &Qu
             player.act(number, step).await?;
         }
     }
-    // Controllers that never rest would slow down the other plays.
+    // Controllers that never settle would slow down the other plays.
     player.act(0, &Action::new(Verb::Delete, "Namespace", "", Value::Null).into()).await?;
     Ok(observations)
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use zlib_rs::{DeflateConfig, InflateConfig, compress_bound, compress_slice, decompress_slice};
 
-/// Limit on an unpacked recording. The usual size is 100 kB.
+/// Maximum size of an unpacked recording. The usual size is 100 kB.
 const MAX_BYTES: usize = 64 << 20;
 
 /// A script, cut to the steps on which two plays on Kubernetes agreed, with the result of each.
@@ -15,7 +15,7 @@ const MAX_BYTES: usize = 64 << 20;
 pub struct Recording {
     /// The script.
     pub script: Script,
-    /// For each step from 0, the objects that changed. A title without facts has gone.
+    /// For each step from 0, the objects that changed. A title without facts means a deleted object.
     pub(crate) changes: Vec<Summary>,
     /// The objects that `restore` creates, so that Seaworthy takes over those of Kubernetes.
     pub(crate) backup: Vec<Value>,
@@ -27,7 +27,7 @@ impl Recording {
     /// Plays the script with a new player on a [`StandIn`](crate::StandIn). Returns the first difference of each field.
     ///
     /// # Errors
-    /// Those of the player.
+    /// Returns the player's errors.
     pub async fn replay(&self, player: &Player) -> Result<Vec<Difference>, Error> {
         let (model, mut expected) = (Model::Kubernetes(&self.script.name), Summary::default());
         let (mut differences, mut fields) = (Vec::new(), BTreeSet::new());

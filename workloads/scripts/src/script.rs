@@ -13,7 +13,7 @@ const MAX_NODES: usize = 9;
 /// Longer than every timer of a controller.
 const MAX_SLEEP_S: u64 = 7200;
 
-/// A few nodes, and steps after each of which the cluster comes to rest.
+/// A few nodes, and steps after each of which the cluster settles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Script {
     /// The title of a story, or the seed of a generated script.
@@ -24,7 +24,7 @@ pub struct Script {
     pub steps: Vec<Step>,
 }
 
-/// Actions that follow each other without a rest.
+/// Actions that run back to back, without waiting for the cluster to settle.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     /// The actions, in order.
@@ -48,7 +48,7 @@ pub struct Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verb {
-    /// Creates the usual object of the kind, changed by the body.
+    /// Creates the default object of the kind, modified by the body.
     Create,
     /// Sends the same object as `Create`, by server-side apply with force.
     Apply,
@@ -179,9 +179,14 @@ impl fmt::Display for Action {
 /// Returns the scripts in stories/, named `FILE: TITLE`.
 pub fn stories() -> Vec<Script> {
     macro_rules! files {
-        ($($name:ident)*) => { [$((stringify!($name), include_str!(concat!("../stories/", stringify!($name), ".yaml")))),*] };
+        ($($name:ident)*) => {
+            [$((stringify!($name), include_str!(concat!("../stories/", stringify!($name), ".yaml")))),*]
+        };
     }
-    let files = files!(autoscaler budget cronjob daemonset deployment endpoints garbage job migration quota scheduler statefulset storage);
+    let files = files!(
+        autoscaler budget cronjob daemonset deployment endpoints garbage job migration quota scheduler statefulset
+        storage
+    );
     let of_file = |(file, text): (&'static str, &str)| {
         let scripts = Script::parse(text).expect("a test parses the stories");
         scripts.into_iter().map(move |script| Script { name: format!("{file}: {}", script.name), ..script })
@@ -201,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn errors_name_the_mistake() {
         for (step, expected) in [
             ("{make Pod/a: {}}", "a, step 1: unknown verb `make`"),
             ("{create Pot/a: {}}", "unknown kind \"Pot\""),

@@ -7,7 +7,7 @@ use serde_json::Value;
 ///
 /// `fails` gets each candidate, with the index of the step that it lacks, if any. A candidate that fails is kept.
 pub fn shrink(mut script: Script, mut fails: impl FnMut(&Script, Option<usize>) -> bool) -> Script {
-    // The search continues where it succeeded, and ends after a whole round without success.
+    // The search continues where it succeeded, and stops after a whole round without success.
     let mut position = 0;
     loop {
         let mut all = candidates(&script);
@@ -17,7 +17,7 @@ pub fn shrink(mut script: Script, mut fails: impl FnMut(&Script, Option<usize>) 
     }
 }
 
-/// Lists the scripts that lack one thing. Later steps go first, because they depend on earlier ones.
+/// Lists the scripts with one element removed. Later steps come first, because they depend on earlier ones.
 fn candidates(script: &Script) -> Vec<(Script, Option<usize>)> {
     let mut all = Vec::new();
     let mut add = |removed, change: &dyn Fn(&mut Script)| {
@@ -36,7 +36,7 @@ fn candidates(script: &Script) -> Vec<(Script, Option<usize>)> {
             if actions.len() > 1 {
                 add(None, &|it| drop(it.steps[step].actions.remove(index)));
             }
-            // An empty patch is as good as no step, which has been tried.
+            // An empty patch is equivalent to no step, which has been tried.
             let is_useful = |body: &Value| action.verb != Verb::Patch || *body != serde_json::json!({});
             for body in without_a_field(&action.body).into_iter().filter(is_useful) {
                 add(None, &|it| it.steps[step].actions[index].body = body.clone());

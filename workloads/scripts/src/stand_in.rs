@@ -13,10 +13,10 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// Half of the time after which a node counts as lost.
-const HEARTBEAT: Duration = Duration::from_secs(25);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
 /// Controllers finish reacting to a change before the nodes do, as with containers that take time to start and stop.
-const REACTION: Duration = Duration::from_millis(1500);
-/// A pod with such a grace period terminates until the script ends it.
+const REACTION_DELAY: Duration = Duration::from_millis(1500);
+/// A pod with this grace period stays terminating until the script ends it.
 const LINGERING_S: i64 = 600;
 
 /// Nodes without containers, which behave the same on any control plane.
@@ -70,9 +70,9 @@ impl Kubelets {
     async fn run(mut self, mut messages: UnboundedReceiver<Message>) {
         let mut renewed = Instant::now();
         loop {
-            if let Ok(first) = timeout(HEARTBEAT.saturating_sub(renewed.elapsed()), messages.recv()).await {
+            if let Ok(first) = timeout(HEARTBEAT_INTERVAL.saturating_sub(renewed.elapsed()), messages.recv()).await {
                 let Some(first) = first else { return };
-                sleep(REACTION).await;
+                sleep(REACTION_DELAY).await;
                 self.receive(first).await;
                 while let Ok(message) = messages.try_recv() {
                     self.receive(message).await;
@@ -81,7 +81,7 @@ impl Kubelets {
             let is_live = |it: &&Arc<Value>| self.modes.get(uid(it)).is_none_or(|mode| mode != "lost");
             let (nodes, pods): (Vec<_>, Vec<_>) =
                 self.objects.values().filter(is_live).cloned().partition(|it| it["kind"] == "Node");
-            let is_due = renewed.elapsed() >= HEARTBEAT;
+            let is_due = renewed.elapsed() >= HEARTBEAT_INTERVAL;
             for node in &nodes {
                 if is_due {
                     renewed = Instant::now();
@@ -126,9 +126,12 @@ impl Kubelets {
         }
     }
 
-    /// Reports a node as ready again, and has the statuses of its pods reported again.
+    /// Marks a node as ready again, and resends the statuses of its pods.
     async fn recover(&mut self, node: &str) {
-        let ready = json!({"type": "Ready", "status": "True", "reason": "KubeletReady", "lastHeartbeatTime": now(), "lastTransitionTime": now()});
+        let ready = json!({
+            "type": "Ready", "status": "True", "reason": "KubeletReady", "lastHeartbeatTime": now(),
+            "lastTransitionTime": now(),
+        });
         let status = json!({"status": {"conditions": [ready]}});
         self.send(Method::PATCH, &format!("/api/v1/nodes/{node}/status"), MERGE_PATCH, &status).await;
         for pod in self.objects.values().filter(|it| it["spec"]["nodeName"] == node) {
@@ -179,7 +182,10 @@ fn pod_status(pod: &Value, mode: &str, address: &str) -> Value {
     let ready = state["running"].is_object() && mode != "unready";
     let restarts = if mode == "crashing" { 3 } else { 0 };
     let containers = pod["spec"]["containers"].as_array().into_iter().flatten().map(|it| {
-        json!({"name": it["name"], "image": it["image"], "imageID": "", "state": state, "ready": ready, "restartCount": restarts})
+        json!({
+            "name": it["name"], "image": it["image"], "imageID": "", "state": state, "ready": ready,
+            "restartCount": restarts,
+        })
     });
     json!({
         "phase": phase,

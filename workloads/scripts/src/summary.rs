@@ -1,4 +1,4 @@
-//! The state of a play without the values that chance decides, and the differences between two such states.
+//! The state of a play without its nondeterministic values, and the differences between two such states.
 
 use crate::Model;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub struct Summary {
     pub objects: BTreeMap<String, Vec<Arc<str>>>,
 }
 
-/// A field that has other values than in the model.
+/// A field whose values differ from those in the model.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Difference {
     /// The number of the step.

@@ -36,14 +36,14 @@ pub(crate) struct View {
     /// The present objects by UID.
     objects: BTreeMap<String, Entry>,
     /// The step that created each UID.
-    born: BTreeMap<String, usize>,
+    created_in: BTreeMap<String, usize>,
     /// Replacements of the random words in names.
     words: BTreeMap<String, String>,
     /// The steps whose actions selected each UID.
     selected: BTreeMap<String, Vec<usize>>,
     responses: Vec<(String, u16)>,
     created_pods: Vec<String>,
-    /// The course of the current step as (object, field, value), if it is kept.
+    /// The history of the current step as (object, field, value), if it is kept.
     pub course: Option<BTreeSet<(String, String, String)>>,
 }
 
@@ -75,7 +75,7 @@ impl View {
                 self.events.insert((field, text(&event["type"]).to_owned()));
             }
             Observation::Changed(object) => {
-                if !self.born.contains_key(uid(&object)) {
+                if !self.created_in.contains_key(uid(&object)) {
                     self.register(&object);
                 }
                 if let Some(mut course) = self.course.take() {
@@ -98,7 +98,7 @@ impl View {
     fn register(&mut self, object: &Value) {
         let (metadata, name, step) = (&object["metadata"], name(object), self.step);
         let last_word = |name: &str| name.rsplit('-').next().unwrap_or_default().to_owned();
-        self.born.insert(uid(object).to_owned(), step);
+        self.created_in.insert(uid(object).to_owned(), step);
         if object["kind"] == "Pod" {
             self.created_pods.push(name.to_owned());
         }
@@ -115,7 +115,7 @@ impl View {
         }
     }
 
-    /// Returns the objects whose names match, oldest first. `web-*:2` means the first two that have not ended.
+    /// Returns the objects whose names match, oldest first. `web-*:2` means the first two that have not terminated.
     /// Generated names decide the order only among objects with the same history.
     pub fn find(&self, kind: &str, pattern: &str) -> Vec<Arc<Value>> {
         let (pattern, limit) = pattern.split_once(':').map_or((pattern, None), |(it, limit)| (it, limit.parse().ok()));
@@ -124,7 +124,7 @@ impl View {
         found.retain(|it| limit.is_none() || !has_ended(it));
         found.sort_by_cached_key(|&it| {
             let history = (it["metadata"]["deletionTimestamp"].is_string(), self.selected.get(uid(it)));
-            (self.born.get(uid(it)), self.mask(name(it)), text(&it["spec"]["nodeName"]), history, name(it))
+            (self.created_in.get(uid(it)), self.mask(name(it)), text(&it["spec"]["nodeName"]), history, name(it))
         });
         found.into_iter().take(limit.unwrap_or(usize::MAX)).cloned().collect()
     }
@@ -148,7 +148,7 @@ impl View {
         summary
     }
 
-    /// Returns what a new version of an object changes: values of its status, messages too, and times.
+    /// Returns the changes in a new version of an object: status values, including messages, and times.
     fn course_of(&self, object: &Value) -> Vec<(String, String, String)> {
         let leaves = |object: &Value| BTreeSet::from_iter(self.leaves(object, Detail::Full));
         let before = self.objects.get(uid(object)).map(|it| leaves(&it.object)).unwrap_or_default();
@@ -167,7 +167,7 @@ impl View {
     }
 
     pub(crate) fn has_seen(&self, object: &Value) -> bool {
-        self.born.contains_key(uid(object))
+        self.created_in.contains_key(uid(object))
     }
 
     pub(crate) fn has_same_facts(&self, object: &Value) -> bool {
@@ -176,7 +176,7 @@ impl View {
 
     fn facts(&self, object: &Value) -> (String, Arc<str>) {
         let mut lines = self.leaves(object, Detail::Repeatable);
-        lines.push(format!("{EXISTS}\tsince step {}", self.born.get(uid(object)).unwrap_or(&0)));
+        lines.push(format!("{EXISTS}\tsince step {}", self.created_in.get(uid(object)).unwrap_or(&0)));
         lines.sort_unstable();
         (self.title(object), lines.join("\n").into())
     }
@@ -196,7 +196,7 @@ impl View {
         lines
     }
 
-    /// Lists the leaves of a value. Lists have no order, and their items go by their names or types.
+    /// Lists the leaves of a value. Lists are unordered, and their items are keyed by name or type.
     fn flatten(&self, value: &Value, path: &mut String, generation: &Value, detail: Detail, lines: &mut Vec<String>) {
         let length = path.len();
         match value {
@@ -233,7 +233,7 @@ impl View {
     pub fn mask(&self, string: &str) -> String {
         let has = |at: usize, byte: u8| string.as_bytes().get(at) == Some(&byte);
         if string.len() == 36 && [8, 13, 18, 23].iter().all(|at| has(*at, b'-')) {
-            return self.born.get(string).map_or("UID".to_owned(), |step| format!("UID{step}"));
+            return self.created_in.get(string).map_or("UID".to_owned(), |step| format!("UID{step}"));
         } else if is_time(string) {
             return "TIME".to_owned();
         } else if string.starts_with("10.") && string.parse::<Ipv4Addr>().is_ok() {

@@ -1,4 +1,4 @@
-//! Records what real Kubernetes makes of scripts. `cargo compare` runs it, and starts the cluster.
+//! Records how real Kubernetes responds to scripts. `cargo compare` starts the cluster and runs this program.
 
 use anstream::println;
 use anyhow::{Context, anyhow, ensure};
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Kubernetes is slow on a busy machine.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Records what real Kubernetes makes of scripts
+/// Record how real Kubernetes responds to scripts
 #[derive(Parser)]
 enum Command {
     /// Play scripts twice on a throw-away cluster, and write a journal of each into a directory

@@ -19,7 +19,7 @@ struct Pools {
 
 #[derive(Deserialize)]
 struct Section {
-    /// Fields that get no values, by the reason.
+    /// Fields that get no values, grouped by reason.
     skip: BTreeMap<String, BTreeSet<String>>,
     values: BTreeMap<String, Vec<Value>>,
 }
@@ -55,8 +55,8 @@ fn is_skipped(target: Target, ty: &Type, field: &Field) -> bool {
     sections(target).iter().flat_map(|it| it.skip.values()).any(|fields| names.iter().any(|it| fields.contains(it)))
 }
 
-/// Returns whether a field is always there, so that only its content changes.
-fn is_frame(field: &Field) -> bool {
+/// Returns whether a field is always present, so that only its content changes.
+fn is_always_present(field: &Field) -> bool {
     matches!(field.name, "metadata" | "spec" | "template" | "jobTemplate")
 }
 
@@ -78,7 +78,7 @@ fn is_settable(target: Target, ty: &Type, field: &Field) -> bool {
 pub fn sites(target: Target, ty: &'static Type, value: &Value, parent: &str) -> Vec<Site> {
     let mut found = Vec::new();
     for field in ty.fields.iter().filter(|field| !is_skipped(target, ty, field)) {
-        if !is_frame(field) && is_settable(target, ty, field) {
+        if !is_always_present(field) && is_settable(target, ty, field) {
             found.push(Site { parent: parent.to_owned(), ty, field });
         }
         let Some(inner) = value.get(field.name).filter(|_| pool(target, ty, field).is_none()) else { continue };
@@ -175,7 +175,7 @@ mod tests {
 
     const TARGET: Target = Target::Simulator;
 
-    /// The fields that scripts can come to, as `Type.field`.
+    /// The fields that scripts can reach, as `Type.field`.
     #[derive(Default)]
     struct Fields {
         walked: BTreeSet<&'static str>,
@@ -189,7 +189,7 @@ mod tests {
                 return;
             }
             self.want(ty);
-            for field in ty.fields.iter().filter(|it| is_frame(it) || is_settable(TARGET, ty, it)) {
+            for field in ty.fields.iter().filter(|it| is_always_present(it) || is_settable(TARGET, ty, it)) {
                 self.with_values.insert(names(ty, field).remove(0));
                 match (object_type(field), pool(TARGET, ty, field)) {
                     (Some(inner), Some(values)) => values.iter().for_each(|it| self.of_value(inner, it)),

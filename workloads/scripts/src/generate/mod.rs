@@ -5,8 +5,8 @@
 //!         subjects.yml     └─ fields by the schema, values from pools.yml, checked by the API's validation
 //! ```
 //!
-//! Bugs need objects that meet. So a script has few kinds, names and values (Groce et al., "Swarm Testing", 2012), and
-//! returns to the objects and fields that it has already changed.
+//! Bugs need objects that interact. So a script has few kinds, names and values (Groce et al., "Swarm Testing", 2012),
+//! and returns to the objects and fields that it has already changed.
 //!
 //! **Invariant:** the pods of a script stay on its own nodes (`scripts_can_share_a_cluster`).
 
@@ -25,9 +25,9 @@ use std::sync::LazyLock;
 
 /// Steps after the objects are created.
 const STEPS: usize = 9;
-/// Limit on attempts to find a step or a field that fits.
+/// Maximum number of attempts to find a step or a field that fits.
 const ATTEMPTS: usize = 40;
-/// Values to try for a field, so that fields with few valid values get their turn.
+/// Number of values to try for a field, so that fields with few valid values are also changed.
 const VALUES: usize = 4;
 /// Share of the edits that validation is meant to refuse, in thousandths.
 const REFUSED_PERMILLE: u32 = 100;
@@ -36,7 +36,7 @@ const NODE_WAIT_S: u64 = 80;
 /// Time in which Kubernetes empties a namespace, in several rounds.
 const NAMESPACE_WAIT_S: u64 = 60;
 
-/// The place where a script is played.
+/// The kind of cluster on which a script is played.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Target {
@@ -321,7 +321,7 @@ impl Generator {
         short
     }
 
-    /// Changes one field, until `accept` takes the result.
+    /// Changes one field, retrying until `accept` accepts the result.
     fn change<T>(&mut self, object: &Object, mut accept: impl FnMut(&Value) -> Option<T>) -> Option<T> {
         let sites = fields::sites(self.target, object.ty(), &object.stored, "");
         let mut weights: Vec<u64> = sites.iter().map(|site| self.weight(object, site)).collect();
@@ -329,7 +329,7 @@ impl Generator {
             let index = weighted(&mut self.random, weights.iter().copied())?;
             for _ in 0..VALUES {
                 let new = fields::changed(&mut self.random, self.target, &object.stored, &sites[index]);
-                if let Some(result) = Some(&new).filter(|new| can_rest(object, new)).and_then(&mut accept) {
+                if let Some(result) = Some(&new).filter(|new| can_settle(object, new)).and_then(&mut accept) {
                     self.favoured.insert(sites[index].field.name);
                     return Some(result);
                 }
@@ -370,8 +370,8 @@ impl Generator {
     }
 }
 
-/// Returns false for a template whose pods may be created, and rejected or evicted, without end, in Kubernetes too.
-fn can_rest(object: &Object, new: &Value) -> bool {
+/// Returns false for a template whose pods may be created and then rejected or evicted forever, in Kubernetes too.
+fn can_settle(object: &Object, new: &Value) -> bool {
     let Some(path) = object.kind.pod.as_ref().filter(|_| object.kind.name != "Pod") else { return true };
     let pod = path.split('.').fold(new, |value, key| &value[key]);
     let mut tolerations = pod["tolerations"].as_array().into_iter().flatten();

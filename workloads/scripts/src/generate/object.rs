@@ -1,4 +1,4 @@
-//! The generator's estimate of an object in the cluster, which tells it whether the server accepts a change.
+//! The generator's estimate of an object in the cluster, used to predict whether the server accepts a change.
 
 use super::fields::strategic_diff;
 use crate::kinds::Kind;
@@ -6,7 +6,7 @@ use api::patch::PatchKind;
 use api::schema::{self, Type};
 use serde_json::{Value, json};
 
-/// Takes the place of `$story`, which is no valid name, while objects are validated.
+/// Replaces `$story`, which is not a valid name, while objects are validated.
 const STORY: &str = "story0";
 
 /// An object that a script can act on.
@@ -29,7 +29,7 @@ pub struct Object {
 }
 
 impl Object {
-    /// Returns the object that `create` makes of a body.
+    /// Returns the object that `create` builds from a body.
     pub fn new(kind: &'static Kind, name: &str, short: Value) -> Self {
         let (stored, previous) = (Value::Null, Value::Null);
         let object =
