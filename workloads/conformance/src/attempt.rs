@@ -1,7 +1,7 @@
-//! Writes whose answer depends on configuration: webhooks, policies and schemas.
+//! Writes whose response depends on configuration: webhooks, policies and schemas.
 //!
-//! Each API server learns of such configuration by itself. In a storm, a request may reach one that has not yet, so these
-//! checks repeat it until the answer is the expected one. A write that must be refused is then a dry run.
+//! Each API server observes such configuration independently. Under faults, a request may reach one that lags, so these
+//! checks retry until they get the expected response. A write that must be refused is then a dry run.
 
 use crate::containers::name_of;
 use crate::context::Context;
@@ -15,14 +15,14 @@ use std::time::Duration;
 /// A write that a test expects to be refused.
 pub struct Attempt {
     pub method: Method,
-    /// Path, maybe with a query.
+    /// Path, optionally with a query.
     pub path: String,
     pub content_type: &'static str,
     pub content: String,
 }
 
-/// Time for an answer: longer than a webhook may take.
-const ANSWER: Duration = Duration::from_secs(40);
+/// Timeout for a response: longer than a webhook may take.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 impl Attempt {
     /// Returns an attempt to create an object.
@@ -30,7 +30,7 @@ impl Attempt {
         Self { method: Method::POST, path: objects.path().to_owned(), content_type: JSON, content: new.to_string() }
     }
 
-    /// Returns an attempt to do something else with an object, or with its subresource.
+    /// Returns an attempt to send another request for an object or its subresource.
     pub fn on(objects: &Objects<'_>, name: &str, method: Method, content: &Value) -> Self {
         let content = if content.is_null() { String::new() } else { content.to_string() };
         Self { method, path: format!("{}/{name}", objects.path()), content_type: JSON, content }
@@ -38,11 +38,11 @@ impl Attempt {
 }
 
 impl Context {
-    /// Fails unless the API refuses a write with this status code and a message that contains all `texts`. Dry runs wait up
-    /// to `limit` for that to become so.
+    /// Fails unless the API refuses a write with this status code and a message that contains all `texts`. Dry runs are
+    /// retried for up to `limit`.
     ///
     /// # Errors
-    /// The API accepts it, or refuses it for another reason.
+    /// Fails if the API accepts the write, or refuses it for another reason.
     #[track_caller]
     pub(crate) fn refuses<'a>(
         &'a self,
@@ -62,7 +62,7 @@ impl Context {
                 let separator = if attempt.path.contains('?') { '&' } else { '?' };
                 let answer = self.attempt(&attempt, &format!("{separator}dryRun=All")).await;
                 if !is_expected(&answer) {
-                    wait.again_after(&shown(&answer)).await?;
+                    wait.again_after(&describe(&answer)).await?;
                 } else if self.is_stormy() {
                     return Ok(());
                 } else {
@@ -70,22 +70,22 @@ impl Context {
                 }
             }
             let answer = self.attempt(&attempt, "").await;
-            if is_expected(&answer) { Ok(()) } else { Err(untrue.with(&shown(&answer))) }
+            if is_expected(&answer) { Ok(()) } else { Err(untrue.with(&describe(&answer))) }
         })
     }
 
-    /// Sends a write once, because an internal error may be the expected answer.
+    /// Sends a write once, because an internal error may be the expected response.
     async fn attempt(&self, attempt: &Attempt, query: &str) -> Result<(), Error> {
         let Attempt { method, path, content_type, content } = attempt;
-        let (api, path) = (self.api.with_limits(ANSWER, 1), format!("{path}{query}"));
+        let (api, path) = (self.api.with_limits(RESPONSE_TIMEOUT, 1), format!("{path}{query}"));
         api.request(method.clone(), &path, content_type, content.clone().into()).await?.success().map(drop)
     }
 
-    /// Creates an object for which `is` holds, and returns it. Until `limit` is over, it tries again after a refusal, and
-    /// deletes an object for which `is` does not hold.
+    /// Creates an object that satisfies `is`, and returns it. For up to `limit`, retries after a refusal, and deletes
+    /// objects that do not satisfy `is`.
     ///
     /// # Errors
-    /// It does not succeed in time.
+    /// Fails on timeout.
     #[track_caller]
     pub(crate) fn admits<'a>(
         &'a self,
@@ -100,9 +100,9 @@ impl Context {
                 let last = match objects.create(new).await {
                     Ok(created) if is(&created) => return Ok(created),
                     Ok(created) => objects.delete(name_of(new)).await.map(|_| created)?,
-                    // In a storm, an earlier attempt may arrive after its object was deleted.
+                    // Under faults, an earlier attempt may arrive after its object was deleted.
                     Err(error) if error.is_already_exists() && self.is_stormy() => objects.delete(name_of(new)).await?,
-                    Err(error) => shown(&Err(error)),
+                    Err(error) => describe(&Err(error)),
                 };
                 wait.again_after(&last).await?;
             }
@@ -110,6 +110,6 @@ impl Context {
     }
 }
 
-fn shown(answer: &Result<(), Error>) -> Value {
+fn describe(answer: &Result<(), Error>) -> Value {
     answer.as_ref().map_or_else(|error| format!("{}: {error}", error.code()).into(), |()| "success".into())
 }

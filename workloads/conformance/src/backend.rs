@@ -1,7 +1,7 @@
-//! Servers that the API server calls: webhooks and aggregated APIs. Upstream runs them in pods. Here the test itself serves
-//! them, behind a Service whose only endpoint is the test's own address.
+//! Servers that the API server calls: webhooks and aggregated APIs. Upstream runs them in pods. Here the test itself
+//! serves them, behind a Service whose only endpoint is the test's own address.
 //!
-//! They speak TLS if the build has it, and plain HTTP otherwise, as everything in the simulator does.
+//! They use TLS if the build has it, and plain HTTP otherwise, as everything in the simulator does.
 
 use crate::context::{Context, SOON};
 use crate::failure::{Failure, Outcome};
@@ -22,11 +22,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A server of a test, as the API server finds it.
+/// A test's server, in the form in which the API server refers to it.
 pub struct Backend {
     /// A reference to its Service: namespace, name and port.
     pub service: Value,
-    /// Its authority as a `caBundle`, or null without TLS.
+    /// Its CA as a `caBundle`, or null without TLS.
     pub authority: Value,
 }
 
@@ -35,11 +35,11 @@ pub struct Call {
     pub head: Parts,
     /// Null if it is not JSON.
     pub body: Value,
-    /// Common name of the caller's certificate, if a trusted authority signed it.
+    /// Common name of the caller's certificate, if a trusted CA signed it.
     pub caller: Option<String>,
 }
 
-/// The answer of a backend.
+/// The response of a backend.
 pub struct Reply {
     pub code: StatusCode,
     pub body: Value,
@@ -48,18 +48,18 @@ pub struct Reply {
 
 type Handler = Arc<dyn Fn(&Call) -> Reply + Send + Sync>;
 
-/// Port of the Service. It differs from the default and from the endpoint's, so that a mix-up shows.
+/// Port of the Service. It differs from the default and from the endpoint's, so that a mix-up is detected.
 const SERVICE_PORT: u16 = 8443;
 /// The EndpointSlices of the API servers.
 const SERVER_SLICES: &str =
     "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices?labelSelector=kubernetes.io/service-name=kubernetes";
-/// Stands for this machine where the API server runs on it, because endpoints may not be in 127.0.0.0/16.
+/// Address of this machine if the API server runs on it, because endpoints may not be in 127.0.0.0/16.
 const LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);
-/// Time for a connection to an API server, before the next one is tried.
-const CONNECT: Duration = Duration::from_secs(3);
-/// Longer than clients keep unused connections, so that none is closed under a request.
-const IDLE: Duration = Duration::from_secs(600);
-/// Certificates are valid this long before and after now, which covers clocks that differ.
+/// Timeout for connecting to an API server, before the next one is tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longer than clients keep idle connections, so that none is closed during a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// Certificates are valid this long before and after now, to allow for clock skew.
 const VALID_NS: i64 = 24 * 3_600_000_000_000;
 
 impl Reply {
@@ -79,14 +79,14 @@ impl Backend {
 }
 
 impl Context {
-    /// Serves requests with `handler` until the test has ended and its objects are gone. `callers` is the authority of
-    /// client certificates in PEM, if they matter.
+    /// Serves requests with `handler` until the test has finished and its objects are gone. `callers` is the CA of
+    /// client certificates in PEM, if they are checked.
     ///
     /// # Errors
-    /// The test cannot listen, or the API refuses the Service.
+    /// Fails if the test cannot listen, or the API refuses the Service.
     pub(crate) async fn serve(&self, callers: Option<&str>, handler: Handler) -> Outcome<Backend> {
         let name = self.name("backend");
-        let (tls, authority) = match secured(&format!("{name}.{}.svc", self.namespace()), callers) {
+        let (tls, authority) = match server_tls(&format!("{name}.{}.svc", self.namespace()), callers) {
             Ok((tls, authority)) => (tls, STANDARD.encode(authority).into()),
             Err(TlsError::Unsupported) => (ServerTls::default(), Value::Null),
             Err(error) => return Err(error.to_string().into()),
@@ -121,7 +121,7 @@ impl Context {
         let mut wait = self.wait("an API server accepts a connection", SOON);
         loop {
             for endpoint in &self.settings.api.endpoints {
-                if let Ok(Ok(stream)) = timeout(CONNECT, TcpStream::connect(endpoint)).await
+                if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(endpoint)).await
                     && let Ok(own) = stream.local_addr()
                 {
                     return if own.ip().is_loopback() { self.local_server_ip().await } else { Ok(own.ip()) };
@@ -131,8 +131,8 @@ impl Context {
         }
     }
 
-    /// Returns an address of this machine for an API server that runs on it. Clusters with real pods refuse endpoints on loopback,
-    /// but their server gives its pods another address.
+    /// Returns an address of this machine for an API server that runs on it. Clusters with real pods refuse endpoints
+    /// on loopback, but their server gives its pods another address.
     async fn local_server_ip(&self) -> Outcome<IpAddr> {
         let slices = self.read(SERVER_SLICES).await?;
         let endpoints = list(&slices["items"]).iter().flat_map(|slice| list(&slice["endpoints"]));
@@ -146,8 +146,8 @@ impl Context {
     }
 }
 
-/// Returns the TLS settings of a server named `host`, and the certificate of its new authority.
-fn secured(host: &str, callers: Option<&str>) -> Result<(ServerTls, String), TlsError> {
+/// Returns the TLS settings of a server named `host`, and the certificate of its new CA.
+fn server_tls(host: &str, callers: Option<&str>) -> Result<(ServerTls, String), TlsError> {
     let now_ns = Timestamp::now().unix_ns;
     let validity =
         Validity { from: Timestamp { unix_ns: now_ns - VALID_NS }, until: Timestamp { unix_ns: now_ns + VALID_NS } };
@@ -166,18 +166,18 @@ async fn accept(listener: TcpListener, tls: ServerTls, handler: Handler) {
             continue;
         };
         connections.retain(|connection| !connection.is_finished());
-        let connection = converse(stream, tls.clone(), Arc::clone(&handler));
+        let connection = handle_connection(stream, tls.clone(), Arc::clone(&handler));
         connections.push(spawn("conformance-connection", connection).abort_on_drop());
     }
 }
 
-/// Serves a connection. Its errors are the API server's to report.
-async fn converse(stream: TcpStream, tls: ServerTls, handler: Handler) {
+/// Serves a connection. Errors are ignored, because the API server reports them.
+async fn handle_connection(stream: TcpStream, tls: ServerTls, handler: Handler) {
     let _ = stream.set_nodelay(true);
     let Ok(stream) = stream.secure(&tls).await else { return };
     let caller = stream.peer_subject().map(|subject| subject.common_name.clone());
     let answer = move |request| answer(request, caller.clone(), Arc::clone(&handler));
-    let _ = Connections::new(IDLE).serve(stream, answer, std::future::pending()).await;
+    let _ = Connections::new(IDLE_TIMEOUT).serve(stream, answer, std::future::pending()).await;
 }
 
 async fn answer(request: Request<impl BodyExt>, caller: Option<String>, handler: Handler) -> Answer<String> {

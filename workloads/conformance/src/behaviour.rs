@@ -25,7 +25,7 @@ pub struct Behaviour {
     pub test: Option<Test>,
 }
 
-/// What a test needs from a cluster. Each level includes those before it.
+/// A test's requirements on the cluster. Each level includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Needs {
     /// The API and its controllers.
@@ -53,7 +53,7 @@ impl Behaviour {
     }
 }
 
-/// Makes the table of a module's tests: names of behaviours, each with its function.
+/// Builds the table of a module's tests: names of behaviours, each with its function.
 macro_rules! table {
     ($($name:literal => $test:expr),* $(,)?) => {
         pub(crate) const TESTS: &[(&str, crate::behaviour::Test)] = &[$(($name, |context| {
@@ -83,7 +83,7 @@ fn written() -> impl Iterator<Item = (&'static str, Test)> {
     TESTS.iter().copied().flatten().copied().flatten().copied()
 }
 
-/// A behaviour in each line: group, source, needs, release and name. `facts/NOTICE` names the source.
+/// One behaviour per line: group, source, needs, release and name. `facts/NOTICE` names the source.
 const TABLE: &str = include_str!("../facts/behaviours.tsv");
 
 /// Returns all behaviours, in upstream's order.

@@ -1,4 +1,4 @@
-//! Checks that many tests make.
+//! Checks shared by many tests.
 
 use crate::context::Context;
 use crate::failure::{Failure, Outcome, ensure, equal};
@@ -8,15 +8,15 @@ use client::Error;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Time that an event takes at most.
-const EVENT: Duration = Duration::from_secs(30);
+/// Timeout for an event.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the version of an object or list.
 pub fn version(object: &Value) -> &str {
     object["metadata"]["resourceVersion"].as_str().unwrap_or_default()
 }
 
-/// Returns the number that a version is. Clients may compare versions only because each is one.
+/// Parses the resource version as a number, which clients may rely on to compare versions.
 pub fn number(object: &Value) -> Option<u128> {
     let version = version(object);
     version.parse().ok().filter(|_| version.bytes().all(|byte| byte.is_ascii_digit()))
@@ -25,7 +25,7 @@ pub fn number(object: &Value) -> Option<u128> {
 /// Fails unless the version of an object is a number of at most 128 bits.
 ///
 /// # Errors
-/// It is not.
+/// Fails if the version is missing or not such a number.
 #[track_caller]
 pub fn has_version(object: &Value) -> Outcome {
     ensure(number(object).is_some(), format!("the resource version {:?} is not a number", version(object)))
@@ -34,17 +34,17 @@ pub fn has_version(object: &Value) -> Outcome {
 /// Fails unless an object has a larger version than it had `before`.
 ///
 /// # Errors
-/// It has not.
+/// Fails if the version has not increased.
 #[track_caller]
 pub fn is_newer(object: &Value, before: &Value) -> Outcome {
     let newer = number(object).is_some_and(|now| number(before).is_some_and(|before| now > before));
     ensure(newer, format!("the resource version {:?} is not larger than {:?}", version(object), version(before)))
 }
 
-/// Fails unless the answer is that there is no such object.
+/// Fails unless the response is `NotFound`.
 ///
 /// # Errors
-/// There is one, or the API refuses the request for another reason.
+/// Fails if the object exists, or the API refuses the request for another reason.
 #[track_caller]
 pub fn is_missing(answer: Result<Value, Error>) -> Outcome {
     match answer {
@@ -54,10 +54,10 @@ pub fn is_missing(answer: Result<Value, Error>) -> Outcome {
     }
 }
 
-/// Fails unless an object is gone, or will go when nobody holds it any more.
+/// Fails unless an object is gone or is being deleted.
 ///
 /// # Errors
-/// It exists and is not being deleted, or the API refuses the request.
+/// Fails if it exists and is not being deleted, or the API refuses the request.
 #[track_caller]
 pub fn is_deleted(answer: Result<Value, Error>) -> Outcome {
     match answer {
@@ -69,7 +69,7 @@ pub fn is_deleted(answer: Result<Value, Error>) -> Outcome {
 /// Fails unless an object is gone, or is being deleted and has finalizers.
 ///
 /// # Errors
-/// It is neither, or the API refuses the request.
+/// Fails if it is in any other state, or the API refuses the request.
 #[track_caller]
 pub fn is_gone_or_held(answer: Result<Value, Error>) -> Outcome {
     match answer {
@@ -86,12 +86,12 @@ pub fn is_gone_or_held(answer: Result<Value, Error>) -> Outcome {
 /// Fails unless a second object of the same name is refused.
 ///
 /// # Errors
-/// It is created, or refused for another reason.
+/// Fails if it is created, or refused for another reason.
 pub async fn exists_already(objects: &Objects<'_>, created: &Value, new: &Value) -> Outcome {
     match objects.create(new).await {
         Err(error) if error.is_already_exists() => Ok(()),
         Err(error) => Err(error.into()),
-        // In a storm, a request that is repeated returns what exists.
+        // Under faults, a retried create returns the existing object.
         Ok(second) => {
             equal("the UID of a second object", &second["metadata"]["uid"], created["metadata"]["uid"].clone())
         }
@@ -101,7 +101,7 @@ pub async fn exists_already(objects: &Objects<'_>, created: &Value, new: &Value)
 /// Fails unless the three discovery documents that lead to a resource name it.
 ///
 /// # Errors
-/// One does not, or cannot be read.
+/// Fails if a document lacks the resource, or cannot be read.
 pub async fn is_discovered(context: &Context, api_version: &str, plural: &str) -> Outcome {
     let (group, _) = api_version.split_once('/').ok_or("a resource of the core group has no document of its group")?;
     let has_version = |group: &Value| has(&group["versions"], "groupVersion", api_version);
@@ -119,10 +119,10 @@ pub fn has(list: &Value, field: &str, value: &str) -> bool {
     list.as_array().into_iter().flatten().any(|item| item[field] == value)
 }
 
-/// Annotates an object by a patch and by an update, checks the answers, and returns the last one.
+/// Annotates an object by a patch and by an update, checks the responses, and returns the last one.
 ///
 /// # Errors
-/// The API refuses one of them, or an answer lacks the change.
+/// Fails if the API refuses a request, or a response lacks the change.
 pub async fn is_annotated(objects: &Objects<'_>, created: &Value) -> Outcome<Value> {
     let name = created["metadata"]["name"].as_str().unwrap_or_default();
     let patch = json!({"metadata": {"annotations": {"patched": "true"}}});
@@ -134,14 +134,14 @@ pub async fn is_annotated(objects: &Objects<'_>, created: &Value) -> Outcome<Val
     Ok(updated)
 }
 
-/// Fails unless a watch that began after the creation of objects shows nothing but changes, until that of
-/// [`is_annotated`] comes.
+/// Fails unless a watch that began after the creation of objects delivers only modifications, up to that of
+/// [`is_annotated`].
 ///
 /// # Errors
-/// Another event comes, or none in time.
+/// Fails if another event arrives, or none in time.
 pub async fn shows_annotation(watch: &mut Watch<'_>) -> Outcome {
     loop {
-        let event = watch.next(EVENT).await?;
+        let event = watch.next(EVENT_TIMEOUT).await?;
         ensure(event.kind == "MODIFIED", format!("the watch shows {} instead of a change", event.kind))?;
         if event.object["metadata"]["annotations"]["patched"] == "true" {
             return Ok(());
@@ -152,20 +152,20 @@ pub async fn shows_annotation(watch: &mut Watch<'_>) -> Outcome {
 /// Fails unless a watch shows the creation of an object, and later the changes of [`is_annotated`].
 ///
 /// # Errors
-/// One of them does not come in time.
+/// Fails if an event does not arrive in time.
 pub async fn shows_creation_and_annotation(watch: &mut Watch<'_>) -> Outcome {
-    watch.until("shows a creation", EVENT, |event| event.kind == "ADDED").await?;
+    watch.until("shows a creation", EVENT_TIMEOUT, |event| event.kind == "ADDED").await?;
     for name in ["patched", "updated"] {
         let is = |event: &Event| event.kind == "MODIFIED" && event.object["metadata"]["annotations"][name] == "true";
-        watch.until(&format!("shows the {name} annotation"), EVENT, is).await?;
+        watch.until(&format!("shows the {name} annotation"), EVENT_TIMEOUT, is).await?;
     }
     Ok(())
 }
 
-/// Labels an object with its own name by a patch, and checks the answer. Returns the query that selects the object.
+/// Labels an object with its own name by a patch, and checks the response. Returns the query that selects the object.
 ///
 /// # Errors
-/// The API refuses it, or the answer lacks the label.
+/// Fails if the API refuses the patch, or the response lacks the label.
 pub async fn is_labelled(objects: &Objects<'_>, object: &Value, kind: Patch) -> Outcome<String> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let patched = objects.patch(name, kind, &json!({"metadata": {"labels": {name: "patched"}}})).await?;
@@ -185,7 +185,7 @@ pub fn add_condition(conditions: &mut Value, condition: &Value) {
 /// Fails unless a list has this number of items.
 ///
 /// # Errors
-/// It has another one.
+/// Fails if the number differs.
 #[track_caller]
 pub fn count(what: &str, items: &[Value], expected: usize) -> Outcome {
     if items.len() == expected {

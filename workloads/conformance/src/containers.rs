@@ -1,4 +1,4 @@
-//! What a test learns from containers: their logs, and what commands in them write.
+//! Access to containers: their logs, and the output of commands in them.
 
 use crate::context::{Context, POD_START};
 use crate::failure::{Failure, Outcome, ensure};
@@ -14,7 +14,7 @@ use std::panic::Location;
 use std::time::Duration;
 use streams::{COMMAND_PROTOCOL, Messages};
 
-/// What a command in a container wrote, and how it ended.
+/// The output and exit code of a command in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ran {
     pub stdout: String,
@@ -22,17 +22,17 @@ pub struct Ran {
     pub code: i32,
 }
 
-/// Time that a command may take. Those of tests take seconds at most.
-const COMMAND: Duration = Duration::from_secs(120);
+/// Timeout for a command. The commands of tests take seconds at most.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Time that a pod has to end and disappear.
+/// Timeout for a pod to terminate and disappear.
 pub const POD_END: Duration = Duration::from_secs(180);
 
 impl Context {
-    /// Returns what a container has written so far. `container` is empty if the pod has only one.
+    /// Returns a container's log so far. `container` is empty if the pod has only one.
     ///
     /// # Errors
-    /// The API refuses it, for example because the container has not started.
+    /// Fails if the API refuses the request, for example because the container has not started.
     pub async fn logs(&self, pod: &str, container: &str) -> Outcome<String> {
         let path = format!("{}/{pod}/log?container={container}", self.objects("v1", "pods").path());
         let answer = self.api.request(Method::GET, &path, "application/json", bytes::Bytes::new()).await?;
@@ -42,7 +42,7 @@ impl Context {
     /// Waits until a container has written `text`.
     ///
     /// # Errors
-    /// It has not within `limit`; the message has what it wrote instead.
+    /// Fails after `limit`; the message contains the actual log.
     #[track_caller]
     pub fn wait_for_log(
         &self,
@@ -67,7 +67,7 @@ impl Context {
     /// Runs a command in a container, as `kubectl exec` does, and returns its result, whatever its exit code.
     ///
     /// # Errors
-    /// It cannot be run, or takes longer than two minutes.
+    /// Fails if the command cannot be run, or takes longer than two minutes.
     pub async fn exec(&self, pod: &str, container: &str, command: &[&str]) -> Outcome<Ran> {
         let mut path = format!("{}/{pod}/exec?stdout=true&stderr=true", self.objects("v1", "pods").path());
         if !container.is_empty() {
@@ -80,7 +80,7 @@ impl Context {
             let messages = self.messages(&path, COMMAND_PROTOCOL).await?;
             messages.output().await.map_err(|error| Failure::from(error.to_string()))
         };
-        let output = timeout(self.patient(COMMAND), run).await;
+        let output = timeout(self.patient(COMMAND_TIMEOUT), run).await;
         let output = output.map_err(|_| Failure::from(format!("{command:?} does not end in {pod}")))??;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let code = output.exit.map_err(|why| Failure::from(format!("{command:?} cannot be run in {pod}: {why}")))?;
@@ -90,7 +90,7 @@ impl Context {
     /// Runs a script in a container with `sh` and returns its output.
     ///
     /// # Errors
-    /// It fails.
+    /// Fails if the script fails.
     #[track_caller]
     pub fn shell(&self, pod: &str, container: &str, script: &str) -> impl Future<Output = Outcome<String>> + Send {
         let failed = Failure::from(format!("{script:?} fails in {pod}"));
@@ -103,7 +103,7 @@ impl Context {
     /// Opens a WebSocket at a path of the API.
     ///
     /// # Errors
-    /// The server does not agree to it.
+    /// Fails if the server refuses the upgrade.
     pub async fn messages(&self, path: &str, protocol: &str) -> Outcome<Messages> {
         let api = &self.settings.api;
         let address = api.endpoints.first().ok_or("no API server is known")?;
@@ -119,10 +119,10 @@ impl Context {
         opened.map_err(|error| format!("{path}: {error}").into())
     }
 
-    /// Creates a pod and waits until it is running and ready. Returns it as it is then.
+    /// Creates a pod, waits until it is running and ready, and returns it.
     ///
     /// # Errors
-    /// This is not so in time.
+    /// Fails on timeout.
     #[track_caller]
     pub fn run_pod(&self, pod: &Value) -> impl Future<Output = Outcome<Value>> + Send {
         let at = Location::caller();
@@ -135,8 +135,8 @@ impl Context {
         pods.wait_for(name_of(&created), "is ready", POD_START, is_ready).await
     }
 
-    /// Creates a pod whose containers end, waits until all have succeeded, and returns the log of `container`, which is
-    /// empty if there is only one. Then deletes the pod and waits until it is gone.
+    /// Creates a pod whose containers exit, waits until all have succeeded, and returns the log of `container`, which
+    /// is empty if there is only one. Then deletes the pod and waits until it is gone.
     ///
     /// # Errors
     /// A container fails, or takes too long.
@@ -161,7 +161,7 @@ impl Context {
         log
     }
 
-    /// Does the same and fails unless the log contains each of `texts`.
+    /// Like `output_of`, but fails unless the log contains each of `texts`.
     ///
     /// # Errors
     /// A container fails, or does not write them.
@@ -181,12 +181,12 @@ pub fn name_of(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
-/// Returns whether all containers of a pod have ended for good.
+/// Returns whether all containers of a pod have terminated and will not restart.
 pub fn has_ended(pod: &Value) -> bool {
     matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"))
 }
 
-/// Escapes a text for a query.
+/// Escapes a string for a URL query.
 pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).collect()
 }
@@ -194,7 +194,7 @@ pub fn escape(text: &str) -> String {
 /// Fails unless `text` contains `part`.
 ///
 /// # Errors
-/// It does not.
+/// Fails if `part` is missing.
 #[track_caller]
 pub fn contains(what: &str, text: &str, part: &str) -> Outcome {
     ensure(text.contains(part), format!("{what} lacks {part:?}: {text:?}"))

@@ -1,4 +1,4 @@
-//! What a test acts through: a client, a namespace of its own, names that nobody else uses, and patience.
+//! The context of a test: a client, its own namespace, unique names, and timeouts.
 
 use crate::containers::name_of;
 use crate::failure::{Failure, Outcome};
@@ -19,14 +19,14 @@ pub struct Settings {
     pub api: ClientConfig,
     /// Text that makes the names of this run unique in the cluster.
     pub run: String,
-    /// The faults that strike meanwhile, if any.
+    /// The faults that are injected during the run, if any.
     pub storm: Option<Storm>,
     /// Runs programs for the tests of kubectl, which fail without it.
     pub programs: Option<Programs>,
 }
 
-/// Faults that strike while tests run. Requests of unknown outcome are then repeated, and no wait ends before the cluster had
-/// time to recover.
+/// Faults that are injected while tests run. Requests of unknown outcome are then retried, and no wait times out before
+/// the cluster has had time to recover.
 #[derive(Clone, Copy, Debug)]
 pub struct Storm {
     /// Time at which the last fault ends.
@@ -35,7 +35,7 @@ pub struct Storm {
     pub settles: Duration,
 }
 
-/// What a test acts through.
+/// A test's handle to the cluster.
 pub struct Context {
     pub(crate) api: Client,
     pub(crate) settings: Settings,
@@ -47,24 +47,24 @@ pub struct Context {
     backends: Mutex<Vec<AbortOnDrop<()>>>,
 }
 
-/// Time that the cluster has to start a pod.
+/// Timeout for a pod to start.
 pub const POD_START: Duration = Duration::from_secs(300);
-/// Time that a pod has to end.
+/// Timeout for a pod to terminate.
 pub const POD_END: Duration = Duration::from_secs(300);
-/// Time that controllers have for anything that does not start pods.
+/// Timeout for controller actions that do not start pods.
 pub const SOON: Duration = Duration::from_secs(60);
-/// Time for what must be so already: none in calm weather.
+/// Timeout for conditions that must already hold: zero without faults.
 pub const NOW: Duration = Duration::ZERO;
 
-/// First and longest interval between two looks at something that is awaited.
-const LOOK_FIRST: Duration = Duration::from_millis(20);
-const LOOK_LONGEST: Duration = Duration::from_secs(1);
+/// First and longest polling interval.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Context {
     /// Creates a namespace for the test with this number, and waits until pods can be created in it.
     ///
     /// # Errors
-    /// The cluster does not make it usable in time.
+    /// Fails if the namespace does not become usable in time.
     pub async fn new(settings: &Settings, number: usize) -> Outcome<Self> {
         let namespace = format!("conformance-{}-{number}", settings.run);
         let api = Client::new(settings.api.clone());
@@ -83,7 +83,7 @@ impl Context {
     /// Creates a namespace with these labels, and waits until pods can be created in it.
     ///
     /// # Errors
-    /// It exists, or the cluster does not make it usable in time.
+    /// Fails if the namespace exists, or does not become usable in time.
     pub async fn create_namespace(&self, name: &str, labels: &Value) -> Outcome<Value> {
         let new = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}});
         let created = self.cluster("v1", "namespaces").create(&new).await?;
@@ -96,7 +96,7 @@ impl Context {
     /// Creates an object outside the test's namespace, which is deleted after the test.
     ///
     /// # Errors
-    /// The API refuses it.
+    /// Fails if the API refuses the request.
     pub async fn create_for_test(&self, objects: &Objects<'_>, new: &Value) -> Result<Value, Error> {
         let created = objects.create(new).await?;
         self.delete_afterwards(objects, name_of(&created));
@@ -113,8 +113,8 @@ impl Context {
         rt::lock(&self.backends).push(backend);
     }
 
-    /// Deletes what the test has created outside its namespace, newest first. Then deletes the namespace with all that is in
-    /// it, and does not wait for the end.
+    /// Deletes the objects that the test created outside its namespace, newest first. Then deletes the namespace,
+    /// without waiting for its removal.
     pub async fn remove(&self) {
         let leftovers = std::mem::take(&mut *rt::lock(&self.leftovers));
         for (path, name) in leftovers.into_iter().rev() {
@@ -124,7 +124,7 @@ impl Context {
                 let _ = objects.wait_gone(&name, "", SOON).await;
             }
         }
-        // What is left behind disturbs nobody, because its names are unique.
+        // Best effort: leftovers have unique names and do not affect other tests.
         let _ = self.cluster("v1", "namespaces").delete(&self.namespace).await;
     }
 
@@ -133,15 +133,15 @@ impl Context {
         &self.namespace
     }
 
-    /// Returns a name that begins with `prefix` and that nothing else in the cluster has.
+    /// Returns a name that begins with `prefix` and is unique in the cluster.
     pub fn name(&self, prefix: &str) -> String {
         let number = self.names.fetch_add(1, Ordering::Relaxed);
         let own = self.namespace.trim_start_matches("conformance-");
         format!("{prefix}-{own}-{number}")
     }
 
-    /// Returns metadata of an object whose name the server completes. In a storm it has a name already, because a create
-    /// of unknown outcome can only be repeated with one.
+    /// Returns metadata with `generateName`. Under faults it has a fixed name instead, because a create of unknown
+    /// outcome can only be retried with one.
     pub fn generated_name(&self, prefix: &str) -> Value {
         if self.is_stormy() { json!({"name": self.name(prefix)}) } else { json!({"generateName": prefix}) }
     }
@@ -156,7 +156,7 @@ impl Context {
         Objects::new(self, api_version, Some(namespace), plural)
     }
 
-    /// Returns the objects of a resource that has no namespaces, or those of all namespaces.
+    /// Returns the objects of a cluster-scoped resource, or those of all namespaces.
     pub fn cluster(&self, api_version: &str, plural: &str) -> Objects<'_> {
         Objects::new(self, api_version, None, plural)
     }
@@ -166,23 +166,23 @@ impl Context {
         Client::new(change(self.settings.api.clone()))
     }
 
-    /// Returns what runs programs.
+    /// Returns the runner of external programs.
     pub(crate) fn programs(&self) -> Option<&Programs> {
         self.settings.programs.as_ref()
     }
 
-    /// Returns whether faults strike while the test runs.
+    /// Returns whether faults are injected while the test runs.
     pub fn is_stormy(&self) -> bool {
         self.settings.storm.is_some()
     }
 
-    /// Returns the time that something may take from now on which takes at most `limit` in calm weather.
+    /// Extends `limit`, a timeout without faults, by the time that the cluster needs to recover from them.
     pub fn patient(&self, limit: Duration) -> Duration {
         let Some(Storm { ends, settles }) = self.settings.storm else { return limit };
         (ends - Instant::now()) + settles
     }
 
-    /// Begins to wait for something. `what` completes the sentence "timed out waiting until".
+    /// Starts a wait. `what` completes the sentence "timed out waiting until".
     ///
     /// ```text
     /// let mut wait = context.wait("the pod runs", POD_START);
@@ -193,16 +193,16 @@ impl Context {
     #[track_caller]
     pub fn wait(&self, what: &str, limit: Duration) -> Wait {
         let timed_out = Failure::from(format!("timed out waiting until {what}"));
-        Wait { deadline: Instant::now() + self.patient(limit), pause: LOOK_FIRST, timed_out }
+        Wait { deadline: Instant::now() + self.patient(limit), pause: MIN_POLL_INTERVAL, timed_out }
     }
 }
 
-/// Returns the time as objects write it, in whole seconds.
+/// Returns the current time in the format of API objects, in whole seconds.
 pub fn timestamp() -> String {
     Clock::new().now().wall.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// A wait for something that has to be looked at again and again.
+/// A polling loop with a deadline.
 pub struct Wait {
     deadline: Instant,
     pause: Duration,
@@ -210,25 +210,25 @@ pub struct Wait {
 }
 
 impl Wait {
-    /// Pauses until the next look.
+    /// Sleeps until the next poll.
     ///
     /// # Errors
-    /// The time is over.
+    /// Fails if the deadline has passed.
     pub async fn again(&mut self) -> Outcome {
         self.again_after(&Value::Null).await
     }
 
-    /// Does the same; `last` is what was seen, for the message.
+    /// Like `again`; `last` is the last observed value, for the error message.
     ///
     /// # Errors
-    /// The time is over.
+    /// Fails if the deadline has passed.
     pub async fn again_after(&mut self, last: &Value) -> Outcome {
         if Instant::now() >= self.deadline {
             let timed_out = self.timed_out.clone();
             return Err(if last.is_null() { timed_out } else { timed_out.with(last) });
         }
         sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(LOOK_LONGEST);
+        self.pause = (self.pause * 2).min(MAX_POLL_INTERVAL);
         Ok(())
     }
 }

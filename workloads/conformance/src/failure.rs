@@ -1,4 +1,4 @@
-//! Why a test failed, and where it stood.
+//! The reason and source location of a test failure.
 
 use serde_json::Value;
 use std::fmt;
@@ -14,19 +14,19 @@ pub struct Failure {
 /// The result of a test, or of a step of it.
 pub type Outcome<T = ()> = Result<T, Failure>;
 
-/// Longest part of an object that a message shows.
-const SHOWN: usize = 2000;
+/// Maximum length of an object in a message.
+const MAX_SHOWN_LENGTH: usize = 2000;
 
 impl Failure {
-    /// Moves a failure within a helper to the line that called it.
+    /// Attributes a failure within a helper to the line that called it.
     pub(crate) fn seen_at(self, at: &'static Location<'static>) -> Self {
         Self { at, ..self }
     }
 
-    /// Appends the last state of what was awaited.
+    /// Appends the last observed state.
     pub(crate) fn with(mut self, last: &Value) -> Self {
         let text = last.to_string();
-        let shown: String = text.chars().take(SHOWN).collect();
+        let shown: String = text.chars().take(MAX_SHOWN_LENGTH).collect();
         self.why = format!("{}; last seen: {shown}", self.why);
         self
     }

@@ -1,16 +1,16 @@
-//! Kubernetes' conformance tests, told anew: each behaviour that the suite of release 1.35 names, as a function that acts
-//! through a [`Context`].
+//! A reimplementation of Kubernetes' conformance tests: each behaviour that the suite of release 1.35 names, as a
+//! function that uses a [`Context`].
 //!
 //! ```text
 //! facts/behaviours.tsv ──▶ Behaviour ◀── by name ── tests of a group: apps, auth, network, ...
-//!                              └──▶ run(settings, behaviours) ──▶ Report: passed, failed, not written, each with its time
+//!                              └──▶ run(settings, behaviours) ──▶ Report: passed, failed or not written, with times
 //! ```
 //!
-//! The same functions run against any cluster (`cargo conformance`) and in the simulator, there also while faults strike.
-//! Then the context repeats requests of unknown outcome and waits longer, so that a storm may delay what a test expects, but
-//! never excuse its absence.
+//! The same functions run against any cluster (`cargo conformance`) and in the simulator, there also while faults are
+//! injected (a "storm"). The context then retries requests of unknown outcome and waits longer, so faults may delay an
+//! expected result but never excuse its absence.
 //!
-//! Objects are plain JSON here: what is tested is what a cluster answers, whichever types its clients have.
+//! Objects are plain JSON here, because the tests check a cluster's responses independently of any client's types.
 //!
 //! **Invariant:** every test belongs to a row of the table, and no row has two (`each_test_has_its_row`).
 

@@ -1,4 +1,4 @@
-//! The requests that every resource answers.
+//! The operations that every resource supports.
 
 use crate::checks::{has_version, is_discovered, is_newer, number, version};
 use crate::context::Context;
@@ -18,18 +18,18 @@ pub struct Managed {
     pub spec: Value,
     /// The change to test, as the part of the object that it sets.
     pub change: Value,
-    /// The same for the subresource `status`, if there is one.
+    /// The change to the subresource `status`, if there is one.
     pub status_change: Option<Value>,
 }
 
-/// Time that an object has to go after it was deleted.
-const GONE: Duration = Duration::from_secs(30);
-const EVENT: Duration = Duration::from_secs(60);
+/// Timeout for a deleted object to disappear.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(30);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates, reads, updates, patches, lists and deletes an object, and checks that watches show each change.
 ///
 /// # Errors
-/// The cluster behaves otherwise.
+/// Fails if any step has an unexpected result.
 pub async fn can_be_managed(context: &Context, managed: &Managed) -> Outcome {
     let Managed { group, kind, plural, is_namespaced, spec, change, status_change } = managed;
     let api_version = format!("{group}/v1");
@@ -73,7 +73,7 @@ pub async fn can_be_managed(context: &Context, managed: &Managed) -> Outcome {
             let Some(tested) = tested else { continue };
             for kind in [Patch::Strategic, Patch::Apply, Patch::Merge, Patch::Json] {
                 objects.delete(&name).await?;
-                objects.wait_gone(&name, "", GONE).await?;
+                objects.wait_gone(&name, "", DELETION_TIMEOUT).await?;
                 watches.show("DELETED", &patched).await?;
                 let created = objects.create(&new).await?;
                 watches.show("ADDED", &created).await?;
@@ -95,11 +95,11 @@ pub async fn can_be_managed(context: &Context, managed: &Managed) -> Outcome {
             ensure_same(context, managed, &name, &found[0])?;
         }
         objects.delete_all(&selected).await?;
-        objects.wait_gone(&name, "", GONE).await?;
+        objects.wait_gone(&name, "", DELETION_TIMEOUT).await?;
         watches.show("DELETED", &patched).await
     };
     let outcome = outcome.await;
-    // The object may belong to no namespace that is deleted after the test.
+    // The object may be cluster-scoped, so that deleting the test's namespace does not remove it.
     let _ = objects.delete_all(&selected).await;
     outcome
 }
@@ -139,7 +139,7 @@ fn add_operations(path: &str, change: &Value, current: &Value, operations: &mut 
     }
 }
 
-/// Makes the change of a patch whose lists replace those of the object.
+/// Applies a patch whose lists replace those of the object.
 fn merge(object: &mut Value, change: &Value) {
     match (object, change) {
         (Value::Object(object), Value::Object(change)) => {
@@ -155,7 +155,7 @@ struct Watches<'a> {
 }
 
 impl<'a> Watches<'a> {
-    /// Adds a watch from now on, when nothing is there yet.
+    /// Adds a watch that starts now, before the object exists.
     async fn open(&mut self, objects: &Objects<'a>, label: &str) -> Outcome {
         let selector = format!("labelSelector=conformance={label}");
         let now = objects.read(&format!("?{selector}")).await?;
@@ -165,11 +165,11 @@ impl<'a> Watches<'a> {
         Ok(())
     }
 
-    /// Waits until all watches have shown this event. Before it, and after it, others may change the object.
+    /// Waits until all watches have delivered this event. Other clients may change the object before and after it.
     async fn show(&mut self, kind: &str, object: &Value) -> Outcome {
         for (watch, last) in &mut self.all {
             loop {
-                let event = watch.next(EVENT).await?;
+                let event = watch.next(EVENT_TIMEOUT).await?;
                 equal("the UID in an event", &event.object["metadata"]["uid"], object["metadata"]["uid"].clone())?;
                 let now = number(&event.object);
                 ensure(*last <= now, format!("an event has version {now:?}, and the one before it {last:?}"))?;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 /// Image of containers that run until they are stopped and do nothing.
 pub const PAUSE: &str = "registry.k8s.io/pause:3.10.1";
 
-/// Image of a container that has a command for each purpose of a test, and by default does nothing.
+/// Image with subcommands for many tests. By default it does nothing.
 pub const AGNHOST: &str = "registry.k8s.io/e2e-test-images/agnhost:2.59";
 /// An earlier version of the same image.
 pub const AGNHOST_BEFORE: &str = "registry.k8s.io/e2e-test-images/agnhost:2.55";
@@ -14,7 +14,8 @@ pub const AGNHOST_BEFORE: &str = "registry.k8s.io/e2e-test-images/agnhost:2.55";
 pub const NGINX: &str = "registry.k8s.io/e2e-test-images/nginx:1.14-4";
 /// Image of a shell and its commands.
 pub const BUSYBOX: &str = "registry.k8s.io/e2e-test-images/busybox:1.37.0-1";
-/// Image that nobody can pull. Without a tag its container would get the pull policy `Always`, and keep it for later images.
+/// An image that cannot be pulled. Without a tag its container would get the pull policy `Always`, and keep it for
+/// later images.
 pub const MISSING: &str = "hollow/missing:1";
 
 /// Returns a pod with one container that runs until it is stopped.
@@ -52,7 +53,7 @@ pub fn shell(name: &str, script: &str) -> Value {
     json!({"name": name, "image": BUSYBOX, "command": ["sh", "-c", script]})
 }
 
-/// Returns a pod whose containers are never started again.
+/// Returns a pod whose containers are never restarted.
 pub fn one_shot(name: &str, containers: &[Value], volumes: &[Value]) -> Value {
     json!({
         "apiVersion": "v1",
@@ -67,9 +68,9 @@ pub fn one_shot(name: &str, containers: &[Value], volumes: &[Value]) -> Value {
     })
 }
 
-/// Returns a script that runs `look` every second for as long as the container lives, errors included.
-pub fn again_and_again(look: &str) -> String {
-    format!("while :; do {look} 2>&1; sleep 1; done")
+/// Returns a script that runs `command` every second for as long as the container lives, ignoring errors.
+pub fn repeat_forever(command: &str) -> String {
+    format!("while :; do {command} 2>&1; sleep 1; done")
 }
 
 /// Makes a pod comply with the level `restricted` of pod security.
@@ -92,7 +93,7 @@ pub fn container_status<'a>(pod: &'a Value, container: &str) -> &'a Value {
     all.find(|status| status["name"] == container).unwrap_or(&Value::Null)
 }
 
-/// Returns how often the containers of a pod were started again.
+/// Returns the total restart count of the containers of a pod.
 pub fn restarts(pod: &Value) -> u64 {
     let lists = ["containerStatuses", "initContainerStatuses"];
     let all = lists.iter().flat_map(|list| pod["status"][list].as_array().into_iter().flatten());

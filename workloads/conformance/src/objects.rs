@@ -1,6 +1,6 @@
 //! The objects of a resource, as a client sees them: plain JSON.
 //!
-//! In a storm, a request whose outcome is unknown is sent again, and what the first attempt did counts as its success.
+//! Under faults, a request whose outcome is unknown is retried, and an effect of the first attempt counts as success.
 
 use crate::context::Context;
 use crate::failure::{Failure, Outcome};
@@ -64,7 +64,7 @@ impl<'a> Objects<'a> {
     /// Creates an object and returns it as stored.
     ///
     /// # Errors
-    /// The API refuses it.
+    /// Fails if the API refuses the request.
     pub async fn create(&self, new: &Value) -> Result<Value, Error> {
         let Sent { answer, again } = self.send(Method::POST, &self.path, JSON, new).await?;
         match (body(answer), new["metadata"]["name"].as_str()) {
@@ -81,10 +81,10 @@ impl<'a> Objects<'a> {
         self.read(&format!("/{name}")).await
     }
 
-    /// Reads what is below the collection's path, such as `/name/status` or `?labelSelector=a=b`.
+    /// Reads a path relative to the collection, such as `/name/status` or `?labelSelector=a=b`.
     ///
     /// # Errors
-    /// The API refuses it.
+    /// Fails if the API refuses the request.
     pub async fn read(&self, rest: &str) -> Result<Value, Error> {
         body(self.send(Method::GET, &format!("{}{rest}", self.path), JSON, &Value::Null).await?.answer)
     }
@@ -92,7 +92,7 @@ impl<'a> Objects<'a> {
     /// Lists objects. `query` is empty, or begins with a question mark.
     ///
     /// # Errors
-    /// The API refuses it.
+    /// Fails if the API refuses the request.
     pub async fn list(&self, query: &str) -> Result<Vec<Value>, Error> {
         match self.read(query).await?["items"].take() {
             Value::Array(items) => Ok(items),
@@ -100,7 +100,7 @@ impl<'a> Objects<'a> {
         }
     }
 
-    /// Replaces an object, which has its name and maybe its version.
+    /// Replaces an object, which has its name and optionally its resource version.
     ///
     /// # Errors
     /// `Status` of code 409 if it has changed since.
@@ -129,18 +129,18 @@ impl<'a> Objects<'a> {
         }
     }
 
-    /// Reads an object, changes it and replaces it, again if somebody else was faster.
+    /// Reads an object, changes it and replaces it, retrying on conflict.
     ///
     /// # Errors
-    /// The API refuses it for another reason than a conflict.
+    /// Fails if the API refuses the request for a reason other than a conflict.
     pub async fn change(&self, name: &str, change: impl Fn(&mut Value)) -> Result<Value, Error> {
         self.change_sub(name, "", change).await
     }
 
-    /// Does the same with a subresource such as `status`.
+    /// Like `change`, but for a subresource such as `status`.
     ///
     /// # Errors
-    /// The API refuses it for another reason than a conflict.
+    /// Fails if the API refuses the request for a reason other than a conflict.
     pub async fn change_sub(&self, name: &str, subresource: &str, change: impl Fn(&mut Value)) -> Result<Value, Error> {
         let rest = if subresource.is_empty() { String::new() } else { format!("/{subresource}") };
         loop {
@@ -156,7 +156,7 @@ impl<'a> Objects<'a> {
     /// Patches an object, or one of its subresources if `name` is `NAME/SUBRESOURCE`.
     ///
     /// # Errors
-    /// The API refuses it.
+    /// Fails if the API refuses the request.
     pub async fn patch(&self, name: &str, kind: Patch, patch: &Value) -> Result<Value, Error> {
         let path = format!("{}/{name}", self.path);
         body(self.send(Method::PATCH, &path, kind.content_type(), patch).await?.answer)
@@ -165,12 +165,12 @@ impl<'a> Objects<'a> {
     /// Creates a subresource such as `eviction` or `binding`.
     ///
     /// # Errors
-    /// The API refuses it.
+    /// Fails if the API refuses the request.
     pub async fn create_sub(&self, name: &str, subresource: &str, new: &Value) -> Result<Value, Error> {
         body(self.send(Method::POST, &format!("{}/{name}/{subresource}", self.path), JSON, new).await?.answer)
     }
 
-    /// Deletes an object in the way that its kind prefers. Returns the answer.
+    /// Deletes an object with the default options of its kind. Returns the response.
     ///
     /// # Errors
     /// `Status` of code 404 if there is none.
@@ -178,7 +178,7 @@ impl<'a> Objects<'a> {
         self.delete_with(name, &json!({})).await
     }
 
-    /// Deletes an object with these `DeleteOptions`, or without any if they are null. Returns the answer.
+    /// Deletes an object with these `DeleteOptions`, or without any if they are null. Returns the response.
     ///
     /// # Errors
     /// `Status` of code 404 if there is none.
@@ -194,15 +194,15 @@ impl<'a> Objects<'a> {
     /// Deletes all objects that `query` selects, such as `?labelSelector=a=b`.
     ///
     /// # Errors
-    /// The API refuses it.
+    /// Fails if the API refuses the request.
     pub async fn delete_all(&self, query: &str) -> Result<Value, Error> {
         self.delete_all_with(query, &json!({})).await
     }
 
-    /// Does the same with these `DeleteOptions`.
+    /// Like `delete_all`, but with these `DeleteOptions`.
     ///
     /// # Errors
-    /// The API refuses it.
+    /// Fails if the API refuses the request.
     pub async fn delete_all_with(&self, query: &str, options: &Value) -> Result<Value, Error> {
         let path = format!("{}{query}", self.path);
         body(self.send(Method::DELETE, &path, JSON, &delete_options(options)).await?.answer)
@@ -220,7 +220,7 @@ impl<'a> Objects<'a> {
     /// completes "timed out waiting for an event that".
     ///
     /// # Errors
-    /// None comes within `limit`, or the server reports an error.
+    /// Fails if no such event arrives within `limit`, or the server reports an error.
     #[track_caller]
     pub fn wait_for_event(
         &self,
@@ -233,10 +233,10 @@ impl<'a> Objects<'a> {
         async move { self.watch(query).await?.find(timed_out, limit, is).await }
     }
 
-    /// Waits until an object exists and `is` holds for it. `what` completes the sentence "timed out waiting until NAME".
+    /// Waits until an object exists and satisfies `is`. `what` completes the sentence "timed out waiting until NAME".
     ///
     /// # Errors
-    /// This is not so within `limit`; the message has what there is instead.
+    /// Fails after `limit`; the message contains the last observed state.
     #[track_caller]
     pub fn wait_for(
         &self,
@@ -259,10 +259,10 @@ impl<'a> Objects<'a> {
         }
     }
 
-    /// Waits until an object does not exist, or is another one than that with `uid`, if it is not empty.
+    /// Waits until an object does not exist or, if `uid` is not empty, has another UID.
     ///
     /// # Errors
-    /// It is still there after `limit`.
+    /// Fails if it still exists after `limit`.
     #[track_caller]
     pub fn wait_gone(&self, name: &str, uid: &str, limit: Duration) -> impl Future<Output = Outcome> + Send {
         let mut wait = self.context.wait(&format!("{name} is gone"), limit);
@@ -282,7 +282,7 @@ impl<'a> Objects<'a> {
     /// Waits until `are` holds for the list that `query` selects. `what` completes "timed out waiting until".
     ///
     /// # Errors
-    /// This is not so within `limit`; the message has what there is instead.
+    /// Fails after `limit`; the message contains the last observed state.
     #[track_caller]
     pub fn wait_for_list(
         &self,
@@ -328,7 +328,7 @@ fn delete_options(options: &Value) -> Value {
     all
 }
 
-/// Returns whether `object` has everything that `wanted` has, apart from what each write changes.
+/// Returns whether `object` contains all of `wanted`, apart from the fields that every write changes.
 fn has(object: &Value, wanted: &Value) -> bool {
     const CHANGING: [&str; 3] = ["resourceVersion", "generation", "managedFields"];
     match (object, wanted) {
@@ -347,7 +347,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_has_what_was_written_whatever_the_server_added() {
+    fn fields_added_by_the_server_are_ignored() {
         let stored = json!({"metadata": {"resourceVersion": "8", "uid": "u"}, "spec": {"list": [{"a": 1, "b": 2}]}});
         assert!(has(&stored, &json!({"metadata": {"resourceVersion": "7"}, "spec": {"list": [{"a": 1}]}})));
         assert!(!has(&stored, &json!({"spec": {"list": [{"a": 2}]}})));

@@ -1,4 +1,4 @@
-//! Programs of the machine, such as kubectl. Whoever runs the tests starts them, so that this crate touches no processes.
+//! External programs such as kubectl. The caller of the tests starts them, so that this crate spawns no processes.
 
 use crate::context::Context;
 use crate::failure::{Failure, Outcome, ensure};
@@ -6,10 +6,10 @@ use rt::task::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 
-/// What a program did.
+/// The exit code and output of a program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
-    /// Exit code, or -1 if a signal ended it.
+    /// Exit code, or -1 if a signal killed it.
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
@@ -17,12 +17,12 @@ pub struct Ended {
 
 type Run = dyn Fn(Vec<String>, String) -> BoxFuture<'static, Result<Ended, String>> + Send + Sync;
 
-/// Runs programs, whose kubectl finds the cluster under test without being told.
+/// A runner of programs, whose kubectl is preconfigured for the cluster under test.
 #[derive(Clone)]
 pub struct Programs(Arc<Run>);
 
 impl Programs {
-    /// Wraps a function that runs a program with its arguments and input, and returns why it cannot be started.
+    /// Wraps a function that runs a program with its arguments and input, or returns why it cannot be started.
     pub fn new(
         run: impl Fn(Vec<String>, String) -> BoxFuture<'static, Result<Ended, String>> + Send + Sync + 'static,
     ) -> Self {
@@ -40,7 +40,7 @@ impl Context {
     /// Runs a program with its arguments and input.
     ///
     /// # Errors
-    /// There is no such program, or there are none at all because the cluster is simulated.
+    /// Fails if there is no such program, or if the cluster is simulated.
     #[track_caller]
     pub fn run(&self, words: &[&str], input: &str) -> impl Future<Output = Outcome<Ended>> + Send + use<> {
         let none = Failure::from("the tests were started without programs, which this one needs");
@@ -50,10 +50,10 @@ impl Context {
         async move { running.ok_or(none)?.await.map_err(|why| cannot.with(&why.into())) }
     }
 
-    /// Runs kubectl in the test's namespace and returns what it prints.
+    /// Runs kubectl in the test's namespace and returns its output.
     ///
     /// # Errors
-    /// It fails.
+    /// Fails if kubectl fails.
     #[track_caller]
     pub fn kubectl(&self, arguments: &[&str], input: &str) -> impl Future<Output = Outcome<String>> + Send + use<> {
         let words = [&["kubectl", "--namespace", self.namespace()], arguments].concat();
@@ -66,7 +66,8 @@ impl Context {
     }
 }
 
-/// Fails unless `text` has a line for each row, in this order: the next one with the row's first words has the others, too.
+/// Fails unless `text` has a line for each row, in order: the next line that contains the row's first string must
+/// contain the others too.
 ///
 /// # Errors
 /// A row has no such line.
@@ -74,7 +75,7 @@ impl Context {
 pub fn ensure_lines(text: &str, rows: &[&[&str]]) -> Outcome {
     let mut lines = text.lines().peekable();
     for row in rows {
-        // Several rows may be about the same line.
+        // Several rows may match the same line.
         while lines.next_if(|line| !line.contains(row[0])).is_some() {}
         let has = lines.peek().is_some_and(|line| row.iter().all(|words| line.contains(words)));
         ensure(has, format!("no line has {row:?} in:\n{text}"))?;
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_looked_for_in_their_order() {
+    fn rows_are_matched_in_order() {
         let text = "Name: a\nLabels: app=b\n        role=c\n";
         assert!(ensure_lines(text, &[&["Name:", "a"], &["Labels:", "app=b"], &["role=c"]]).is_ok());
         assert!(ensure_lines(text, &[&["Labels:"], &["app=b"]]).is_ok());

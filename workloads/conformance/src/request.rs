@@ -1,4 +1,4 @@
-//! Requests of any kind. In a storm, one whose outcome is unknown is sent again.
+//! Requests of any kind. Under faults, a request whose outcome is unknown is retried.
 
 use crate::context::Context;
 use bytes::Bytes;
@@ -8,13 +8,13 @@ use rt::time::{Instant, sleep};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Pause before a request is repeated in a storm.
-const REPEAT_AFTER: Duration = Duration::from_millis(500);
+/// Delay before a request is retried under faults.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Time for which a request is repeated in a storm, in addition to the patience that the settings ask for.
-const REPEAT_FOR: Duration = Duration::from_secs(60);
+/// Time for which a request is retried under faults, in addition to the recovery time in the settings.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An answer to a request that was maybe sent several times.
+/// The response to a request that may have been sent several times.
 pub(crate) struct Sent {
     pub(crate) answer: Response,
     /// True if an earlier attempt may have taken effect.
@@ -22,10 +22,11 @@ pub(crate) struct Sent {
 }
 
 impl Context {
-    /// Sends a request that no method of [`Objects`](crate::Objects) makes, and returns the answer, whatever its status code.
+    /// Sends a request that [`Objects`](crate::Objects) has no method for, and returns the response, whatever its
+    /// status code.
     ///
     /// # Errors
-    /// Nobody answers.
+    /// Fails if no server responds.
     pub async fn request(
         &self,
         method: Method,
@@ -41,15 +42,15 @@ impl Context {
         self.send(method, path, all, content.into()).await.map(|sent| sent.answer)
     }
 
-    /// Reads what is at any path, such as `/version`.
+    /// Reads any path, such as `/version`.
     ///
     /// # Errors
-    /// The API refuses it, or the answer is not JSON.
+    /// Fails if the API refuses the request, or the response is not JSON.
     pub async fn read(&self, path: &str) -> Result<Value, Error> {
         body(self.request(Method::GET, path, &[], Bytes::new()).await?)
     }
 
-    /// Sends a request. In a storm, it is repeated until somebody answers for certain.
+    /// Sends a request. Under faults, retries it until the outcome is definite.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -57,7 +58,7 @@ impl Context {
         headers: HeaderMap,
         content: Bytes,
     ) -> Result<Sent, Error> {
-        let deadline = Instant::now() + self.patient(REPEAT_FOR);
+        let deadline = Instant::now() + self.patient(RETRY_TIMEOUT);
         let mut again = false;
         loop {
             let answer = self.api.request_with(method.clone(), path, headers.clone(), content.clone()).await;
@@ -69,24 +70,24 @@ impl Context {
             if is_final || !self.is_stormy() || Instant::now() >= deadline {
                 return answer.map(|answer| Sent { answer, again });
             }
-            // Whatever is not refused for certain may have taken effect.
+            // Without a definite refusal, the request may have taken effect.
             again = true;
-            sleep(REPEAT_AFTER).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
 
-/// Returns whether an answer of code 404 may come from a server that has not yet heard of an API group that a test has
-/// added. One about a missing object names it.
+/// Returns whether a 404 may come from a server that has not yet seen an API group that a test has added. A 404 for a
+/// missing object names the object.
 pub(crate) fn is_unknown_group(path: &str, message: &str) -> bool {
     let group = path.strip_prefix("/apis/").and_then(|rest| rest.split('/').next());
     group.is_some_and(|group| group.ends_with(".example.com")) && !message.contains("\" not found")
 }
 
-/// Returns the JSON of an answer.
+/// Returns the JSON body of a response.
 ///
 /// # Errors
-/// `Status` if the server answered with a failure.
+/// `Status` if the server responded with a failure.
 pub(crate) fn body(answer: Response) -> Result<Value, Error> {
     let body = answer.success()?;
     serde_json::from_slice(&body).map_err(|error| Error::Malformed(format!("the answer is not JSON: {error}")))

@@ -1,4 +1,4 @@
-//! Runs tests: most in parallel, those that must be alone one after the other at the end.
+//! Runs tests: most in parallel, and then the serial ones one at a time.
 
 use crate::behaviour::{Behaviour, Test};
 use crate::context::{Context, Settings};
@@ -16,7 +16,7 @@ pub struct Report {
     pub took: Duration,
 }
 
-/// What a test found.
+/// The verdict of a test.
 #[derive(Clone, Debug)]
 pub enum Verdict {
     Passed,
@@ -25,20 +25,20 @@ pub enum Verdict {
     NotWritten,
 }
 
-/// Time that a test may take in calm weather: the slowest wait for minutes several times.
-const TEST_LIMIT: Duration = Duration::from_secs(900);
+/// Timeout of a test without faults: the slowest wait for minutes several times.
+const TEST_TIMEOUT: Duration = Duration::from_secs(900);
 
-/// Runs the tests of `behaviours`, up to `parallel` at the same time, and returns a report for each, in the order in which
-/// they ended. `tell` hears of each at once.
+/// Runs the tests of `behaviours`, up to `parallel` at the same time, and returns a report for each, in order of
+/// completion. Calls `on_report` with each report immediately.
 pub async fn run(
     settings: &Settings,
     behaviours: &[&'static Behaviour],
     parallel: usize,
-    mut tell: impl FnMut(&Report),
+    mut on_report: impl FnMut(&Report),
 ) -> Vec<Report> {
     let mut reports = Vec::new();
     let mut keep = |report: Report| {
-        tell(&report);
+        on_report(&report);
         reports.push(report);
     };
     let (mut shared, mut alone) = (Vec::new(), Vec::new());
@@ -59,7 +59,7 @@ pub async fn run(
                 let task = async move {
                     let _seat = seats.acquire().await;
                     let report = run_one(settings, number, behaviour, test).await;
-                    // Whoever asked has gone if nobody listens.
+                    // Sending fails only if the caller is gone.
                     let _ = done.send(report).await;
                 };
                 rt::task::spawn("conformance", task).abort_on_drop()
@@ -76,12 +76,12 @@ pub async fn run(
 
 async fn run_one(settings: Settings, number: usize, behaviour: &'static Behaviour, test: Test) -> Report {
     let begun = Instant::now();
-    // In a task of its own, because a test that panics is a test that failed.
+    // Runs in a separate task, so that a panic counts as a failure of the test.
     let task = rt::task::spawn("conformance-test", async move {
         let context = Context::new(&settings, number).await?;
-        let outcome = timeout(TEST_LIMIT, test(&context)).await;
+        let outcome = timeout(TEST_TIMEOUT, test(&context)).await;
         context.remove().await;
-        outcome.unwrap_or_else(|_| Err(Failure::from(format!("it takes longer than {} s", TEST_LIMIT.as_secs()))))
+        outcome.unwrap_or_else(|_| Err(Failure::from(format!("it takes longer than {} s", TEST_TIMEOUT.as_secs()))))
     });
     let verdict = match task.await {
         Ok(Ok(())) => Verdict::Passed,

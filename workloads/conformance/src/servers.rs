@@ -1,8 +1,8 @@
-//! Scripts that serve the network, for containers with the image of [`BUSYBOX`].
+//! Shell scripts that act as network servers, for containers with the image of [`BUSYBOX`].
 //!
 //! [`BUSYBOX`]: crate::manifests::BUSYBOX
 
-/// Answers one request. The request line is in the container's log.
+/// Handles one request. The request line is written to the container's log.
 const ANSWER: &str = r#"#!/bin/sh
 read -r method path version
 echo "$method $path" >&2
@@ -25,17 +25,17 @@ printf 'HTTP/1.1 %s\r\nConnection: close\r\nContent-Length: %d\r\n\r\n' "$status
 
 /// Returns a script that serves HTTP at a port and logs each request.
 ///
-/// | path | answer |
+/// | path | response |
 /// |---|---|
 /// | `/read` | all that was sent to any path with `POST` |
 /// | `/healthz` | `ok` for ten seconds, and then the status 500 |
 /// | any other | the name of the host |
 pub fn http(port: u16) -> String {
-    answering(port, "$(hostname)")
+    http_with_body(port, "$(hostname)")
 }
 
-/// Does the same; any other path is answered with `body`, a word of the shell in which `$method` and `$path` are known.
-pub fn answering(port: u16, body: &str) -> String {
+/// Like [`http`], but any other path returns `body`, a shell word that may use `$method` and `$path`.
+pub fn http_with_body(port: u16, body: &str) -> String {
     let answer = ANSWER.replace("DEFAULT", body);
     format!(
         "date +%s >/tmp/started; >/tmp/received; cat >/tmp/answer <<'END'\n{answer}END\nchmod +x /tmp/answer; \
@@ -43,7 +43,7 @@ pub fn answering(port: u16, body: &str) -> String {
     )
 }
 
-/// Answers one gRPC health check: HTTP/2 frames of settings, headers, a message that says `SERVING`, and the status 0.
+/// Handles one gRPC health check: HTTP/2 frames of settings, headers, a `SERVING` message, and the status 0.
 const HEALTHY: &str = r#"#!/bin/sh
 bytes() { dd bs=1 count="$1" 2>/dev/null; }
 bytes 24 >/dev/null
@@ -60,7 +60,7 @@ printf '\000\000\017\001\005\000\000\000\001\000\013grpc-status\0010'
 exec cat >/dev/null
 "#;
 
-/// Returns a script that answers gRPC health checks at a port.
+/// Returns a script that serves gRPC health checks at a port.
 pub fn healthy_grpc(port: u16) -> String {
     format!("cat >/tmp/healthy <<'END'\n{HEALTHY}END\nchmod +x /tmp/healthy; exec nc -ll -p {port} -e /tmp/healthy")
 }
@@ -70,8 +70,8 @@ pub fn hostname(port: u16) -> String {
     format!("mkdir -p /tmp/www; hostname >/tmp/www/index.html; exec httpd -f -p {port} -h /tmp/www")
 }
 
-/// Returns a script that answers each request at these ports with a text of HTML, for containers with the image of [`SOCAT`].
-/// Those with `tls` are secured with the certificate and key in `/certificate/both.pem`.
+/// Returns a script that serves an HTML page at each of these ports, for containers with the image of [`SOCAT`]. Pages
+/// with `tls` use the certificate and key in `/certificate/both.pem`.
 pub fn pages(pages: &[Page]) -> String {
     let mut script = String::new();
     for &Page { port, tls, text } in pages {
@@ -89,7 +89,7 @@ pub fn pages(pages: &[Page]) -> String {
     script + "wait"
 }
 
-/// What is served at a port.
+/// The page that is served at a port.
 #[derive(Clone, Copy, Debug)]
 pub struct Page {
     pub port: u16,
@@ -97,10 +97,10 @@ pub struct Page {
     pub text: &'static str,
 }
 
-/// Image of containers that speak UDP and TLS. It has busybox, too.
+/// Image of containers that support UDP and TLS. It has busybox, too.
 pub const SOCAT: &str = "alpine/socat:1";
 
-/// Returns a script that answers each datagram at a port with the name of the host, for containers with the image of
+/// Returns a script that replies to each datagram at a port with the host name, for containers with the image of
 /// [`SOCAT`].
 pub fn hostname_by_udp(port: u16) -> String {
     format!("exec socat UDP-RECVFROM:{port},fork EXEC:hostname")

@@ -1,4 +1,4 @@
-//! What the values of fields mean: lists and quantities.
+//! Helpers that interpret field values: lists and quantities.
 
 use serde_json::Value;
 

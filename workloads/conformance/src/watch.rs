@@ -1,4 +1,4 @@
-//! A watch that goes on where it was if its connection breaks, as upstream's tests do it.
+//! A watch that resumes after its connection breaks, as in upstream's tests.
 
 use crate::context::Context;
 use crate::failure::{Failure, Outcome};
@@ -26,16 +26,16 @@ pub struct Watch<'a> {
     lines: Lines,
 }
 
-/// Time that an event may take.
-const EVENT: Duration = Duration::from_secs(60);
+/// Timeout for an event.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A watch that shows nothing for longer is opened again.
-const SILENCE: Duration = Duration::from_secs(300);
+/// A watch that is idle for longer is reopened.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The same in a storm, in which a server may be gone without a word.
-const SILENCE_IN_STORM: Duration = Duration::from_secs(10);
+/// The idle timeout under faults, when a server may disappear without closing the connection.
+const IDLE_TIMEOUT_UNDER_FAULTS: Duration = Duration::from_secs(10);
 
-const REOPEN_AFTER: Duration = Duration::from_millis(500);
+const REOPEN_DELAY: Duration = Duration::from_millis(500);
 
 impl<'a> Watch<'a> {
     pub(crate) async fn open(context: &'a Context, path: &str, query: &str) -> Result<Self, Error> {
@@ -46,7 +46,7 @@ impl<'a> Watch<'a> {
     /// Returns the next event.
     ///
     /// # Errors
-    /// None comes within `limit`, or the server reports an error.
+    /// Fails if no event arrives within `limit`, or the server reports an error.
     #[track_caller]
     pub fn next(&mut self, limit: Duration) -> impl Future<Output = Outcome<Event>> + Send {
         let timed_out = Failure::from("timed out waiting for an event");
@@ -57,7 +57,7 @@ impl<'a> Watch<'a> {
     /// Skips events until `is` holds for one, and returns that. `what` completes "timed out waiting for an event that".
     ///
     /// # Errors
-    /// None comes within `limit`, or the server reports an error.
+    /// Fails if no such event arrives within `limit`, or the server reports an error.
     #[track_caller]
     pub fn until(
         &mut self,
@@ -69,16 +69,16 @@ impl<'a> Watch<'a> {
         self.find(timed_out, limit, is)
     }
 
-    /// Skips events until one of this kind comes, with exactly this object if it is given.
+    /// Skips events until one of this kind arrives, with exactly this object if it is given.
     ///
     /// # Errors
-    /// None comes within a minute, as upstream's tests wait.
+    /// Fails if none arrives within a minute, the timeout of upstream's tests.
     #[track_caller]
     pub fn expect(&mut self, kind: &str, object: Option<&Value>) -> impl Future<Output = Outcome> + Send {
         let wanted = object.map_or_else(String::new, Value::to_string);
         let timed_out = Failure::from(format!("timed out waiting for the event {kind} {wanted}"));
         let is = move |event: &Event| event.kind == kind && object.is_none_or(|object| *object == event.object);
-        async move { self.find(timed_out, EVENT, is).await.map(drop) }
+        async move { self.find(timed_out, EVENT_TIMEOUT, is).await.map(drop) }
     }
 
     pub(crate) async fn find(
@@ -99,14 +99,14 @@ impl<'a> Watch<'a> {
         timeout(limit, found).await.unwrap_or(Err(timed_out))
     }
 
-    /// Does the same with the next event, without skipping any.
+    /// Like `expect`, but checks the next event without skipping any.
     ///
     /// # Errors
-    /// It is another one, or none comes within a minute.
+    /// Fails if the event differs, or none arrives within a minute.
     #[track_caller]
     pub fn expect_next(&mut self, kind: &str, object: Option<&Value>) -> impl Future<Output = Outcome> + Send {
         let other = Failure::from(format!("the next event is not {kind}"));
-        let next = self.next(EVENT);
+        let next = self.next(EVENT_TIMEOUT);
         async move {
             let event = next.await?;
             let is = event.kind == kind && object.is_none_or(|object| *object == event.object);
@@ -114,10 +114,10 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Fails if an event comes within `time`.
+    /// Fails if an event arrives within `time`.
     ///
     /// # Errors
-    /// One does.
+    /// Fails on the first event.
     pub async fn silent_for(&mut self, time: Duration) -> Outcome {
         match timeout(time, self.event()).await {
             Ok(event) => Err(format!("an event came that nobody expected: {:?}", event?).into()),
@@ -143,7 +143,7 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Opens the watch again after the last event.
+    /// Reopens the watch after the last event.
     async fn reopen(&mut self) -> Outcome {
         let own = |parameter: &&str| self.version.is_none() || !parameter.starts_with("resourceVersion=");
         let mut query: Vec<&str> = self.query.split('&').filter(own).collect();
@@ -155,10 +155,10 @@ impl<'a> Watch<'a> {
     }
 }
 
-/// Opens a watch. In a storm, this is repeated until a server answers for certain.
+/// Opens a watch. Under faults, retries until a server gives a definite response.
 async fn lines(context: &Context, path: &str) -> Result<Lines, Error> {
-    let deadline = Instant::now() + context.patient(EVENT);
-    let silence = if context.is_stormy() { SILENCE_IN_STORM } else { SILENCE };
+    let deadline = Instant::now() + context.patient(EVENT_TIMEOUT);
+    let silence = if context.is_stormy() { IDLE_TIMEOUT_UNDER_FAULTS } else { IDLE_TIMEOUT };
     loop {
         let error = match context.api.lines(path, silence).await {
             Ok(lines) => return Ok(lines),
@@ -169,6 +169,6 @@ async fn lines(context: &Context, path: &str) -> Result<Lines, Error> {
         if !may_pass || !context.is_stormy() || Instant::now() >= deadline {
             return Err(error);
         }
-        sleep(REOPEN_AFTER).await;
+        sleep(REOPEN_DELAY).await;
     }
 }

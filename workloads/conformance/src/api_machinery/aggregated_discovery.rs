@@ -1,4 +1,4 @@
-//! Discovery of everything with one request.
+//! Aggregated discovery: all resources with one request.
 
 use super::definition::{Definition, anything};
 use super::discovery::RESOURCES;
@@ -11,15 +11,18 @@ use http::header::{ACCEPT, CONTENT_TYPE};
 use serde_json::Value;
 
 table! {
-    "AggregatedDiscovery should support raw aggregated discovery endpoint Accept headers" => one_document_has_all_resources,
-    "AggregatedDiscovery should support aggregated discovery interface" => clients_that_also_read_older_documents_get_the_newest,
-    "AggregatedDiscovery should support raw aggregated discovery request for CRDs" => |context| custom_resources_are_shown(context, NEWEST),
-    "AggregatedDiscovery should support aggregated discovery interface for CRDs" => |context| custom_resources_are_shown(context, ANY),
+    "AggregatedDiscovery should support raw aggregated discovery endpoint Accept headers"
+        => one_document_has_all_resources,
+    "AggregatedDiscovery should support aggregated discovery interface" => the_newest_accepted_format_is_served,
+    "AggregatedDiscovery should support raw aggregated discovery request for CRDs"
+        => |context| custom_resources_are_listed(context, NEWEST),
+    "AggregatedDiscovery should support aggregated discovery interface for CRDs"
+        => |context| custom_resources_are_listed(context, ANY),
 }
 
 const NEWEST: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// What client-go accepts: the newest format, the one before it, and the documents that are not aggregated.
+/// The Accept header of client-go: the newest format, the previous one, and unaggregated documents.
 pub(super) const ANY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
     application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,application/json";
 
@@ -56,12 +59,12 @@ async fn one_document_has_all_resources(context: &Context) -> Outcome {
     ensure_all(&groups(context, "/api", NEWEST).await?, true)
 }
 
-async fn clients_that_also_read_older_documents_get_the_newest(context: &Context) -> Outcome {
+async fn the_newest_accepted_format_is_served(context: &Context) -> Outcome {
     ensure_all(&groups(context, "/api", ANY).await?, true)?;
     ensure_all(&groups(context, "/apis", ANY).await?, false)
 }
 
-async fn custom_resources_are_shown(context: &Context, accept: &'static str) -> Outcome {
+async fn custom_resources_are_listed(context: &Context, accept: &'static str) -> Outcome {
     let definition = Definition::new(context, &["v1"], &anything());
     definition.create().await?;
     wait_for_resource(context, accept, &definition.group, "v1", &definition.plural).await

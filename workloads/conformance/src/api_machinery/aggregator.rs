@@ -17,7 +17,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 table! {
-    "Aggregator Should be able to support the 1.17 Sample API Server using the current Aggregator [LinuxOnly]" => another_server_provides_an_api,
+    "Aggregator Should be able to support the 1.17 Sample API Server using the current Aggregator [LinuxOnly]"
+        => another_server_provides_an_api,
 }
 
 const VERSION: &str = "v1alpha1";
@@ -66,7 +67,7 @@ async fn another_server_provides_an_api(context: &Context) -> Outcome {
         flunders.delete("first").await?;
     }
 
-    is_changed(&services, &available).await?;
+    check_updates(&services, &available).await?;
     context.admits(&flunders, &new, NOW, &|_| true).await?;
     count("flunders exist after the changes", &flunders.list("").await?, 1)?;
     let selected = format!("?labelSelector=conformance={}", context.namespace());
@@ -75,7 +76,7 @@ async fn another_server_provides_an_api(context: &Context) -> Outcome {
     count("APIServices are left", &services.list(&selected).await?, 0)
 }
 
-/// Returns the authority of the certificate with which the API server calls others, unless it speaks no TLS.
+/// Returns the CA of the API server's front-proxy client certificate, or `None` without TLS.
 async fn front_proxy_authority(context: &Context) -> Outcome<Option<String>> {
     if context.settings.api.tls.is_plain() {
         return Ok(None);
@@ -87,7 +88,7 @@ async fn front_proxy_authority(context: &Context) -> Outcome<Option<String>> {
 }
 
 /// Patches, lists and replaces an APIService, and writes its status. Labels it with the test's namespace.
-async fn is_changed(services: &Objects<'_>, service: &Value) -> Outcome {
+async fn check_updates(services: &Objects<'_>, service: &Value) -> Outcome {
     let (name, status) = (name_of(service), format!("{}/status", name_of(service)));
     let patched = services.patch(name, Patch::Merge, &json!({"spec": {"versionPriority": 400}})).await?;
     equal("the patched priority", &patched["spec"]["versionPriority"], 400)?;
@@ -116,10 +117,10 @@ async fn is_changed(services: &Objects<'_>, service: &Value) -> Outcome {
     ensure(has(&conditions, "type", "StatusPatched"), format!("the patch is missing in {conditions}"))
 }
 
-/// Stands for upstream's sample API server: it keeps Flunders in memory.
+/// A replacement for upstream's sample API server that keeps Flunders in memory.
 struct Sample {
     api_version: String,
-    /// With TLS, it believes the user in a request's headers only if the front proxy's certificate comes with it.
+    /// With TLS, the user in a request's headers is trusted only together with the front proxy's certificate.
     has_tls: bool,
     /// By namespace and name.
     flunders: Mutex<BTreeMap<(String, String), Value>>,
@@ -172,7 +173,9 @@ impl Sample {
     fn discovery(&self) -> Value {
         let verbs = ["create", "delete", "get", "list"];
         let flunders = json!({"name": "flunders", "kind": "Flunder", "namespaced": true, "verbs": verbs});
-        json!({"apiVersion": "v1", "kind": "APIResourceList", "groupVersion": self.api_version, "resources": [flunders]})
+        json!({
+            "apiVersion": "v1", "kind": "APIResourceList", "groupVersion": self.api_version, "resources": [flunders],
+        })
     }
 }
 

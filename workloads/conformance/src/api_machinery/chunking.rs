@@ -1,4 +1,4 @@
-//! Lists that are read in pages.
+//! Paginated lists.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -10,15 +10,16 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Servers with support for API chunking should return chunks of results for list calls" => a_list_comes_in_pages,
-    "Servers with support for API chunking should support continue listing from the last key if the original version has been compacted away, though the list is inconsistent [Slow]"
-        => a_list_goes_on_after_its_version_has_expired,
+    "Servers with support for API chunking should return chunks of results for list calls" => a_list_is_paginated,
+    "Servers with support for API chunking should support continue listing from the last key if the original version \
+     has been compacted away, though the list is inconsistent [Slow]"
+        => a_list_continues_after_its_version_has_expired,
 }
 
 const TEMPLATES: usize = 400;
 
 /// Twice the interval at which upstream compacts its history.
-const EXPIRY: Duration = Duration::from_secs(600);
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(600);
 
 async fn create_templates(templates: &Objects<'_>) -> Outcome {
     for number in 0..TEMPLATES {
@@ -37,8 +38,8 @@ fn name(number: usize) -> String {
     format!("template-{number:04}")
 }
 
-/// Reads a page of a list, of which `seen` objects came before, and checks everything about it but its version. Returns
-/// its metadata and the number of objects seen so far.
+/// Reads the page that follows `seen` objects, and checks everything but its resource version. Returns its metadata and
+/// the number of objects seen so far.
 async fn page(templates: &Objects<'_>, limit: usize, token: &str, seen: usize) -> Outcome<(Value, usize)> {
     let mut page = templates.read(&format!("?limit={limit}&continue={token}")).await?;
     let items = list(&page["items"]);
@@ -70,7 +71,7 @@ async fn rest(templates: &Objects<'_>, limit: usize, first: Value, mut seen: usi
     ensure(seen == TEMPLATES, format!("the pages have {seen} objects, not {TEMPLATES}"))
 }
 
-async fn a_list_comes_in_pages(context: &Context) -> Outcome {
+async fn a_list_is_paginated(context: &Context) -> Outcome {
     let templates = context.objects("v1", "podtemplates");
     create_templates(&templates).await?;
     for _ in 0..3 {
@@ -81,14 +82,14 @@ async fn a_list_comes_in_pages(context: &Context) -> Outcome {
     ensure(all.len() == TEMPLATES, format!("the whole list has {} objects, not {TEMPLATES}", all.len()))
 }
 
-async fn a_list_goes_on_after_its_version_has_expired(context: &Context) -> Outcome {
+async fn a_list_continues_after_its_version_has_expired(context: &Context) -> Outcome {
     let templates = context.objects("v1", "podtemplates");
     create_templates(&templates).await?;
     let limit = TEMPLATES / 10;
     let (first, seen) = page(&templates, limit, "", 0).await?;
 
     let path = format!("{}?limit={limit}&continue={}", templates.path(), token_of(&first));
-    let mut wait = context.wait("the first token expires", EXPIRY);
+    let mut wait = context.wait("the first token expires", EXPIRY_TIMEOUT);
     let token = loop {
         let answer = context.request(Method::GET, &path, &[], "").await?;
         if answer.code >= 400 {

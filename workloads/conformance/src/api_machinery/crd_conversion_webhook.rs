@@ -10,8 +10,10 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 table! {
-    "CustomResourceConversionWebhook [Privileged:ClusterAdmin] should be able to convert from CR v1 to CR v2" => an_object_is_read_in_another_version,
-    "CustomResourceConversionWebhook [Privileged:ClusterAdmin] should be able to convert a non homogeneous list of CRs" => a_list_of_objects_stored_in_two_versions_is_converted,
+    "CustomResourceConversionWebhook [Privileged:ClusterAdmin] should be able to convert from CR v1 to CR v2"
+        => an_object_is_read_in_another_version,
+    "CustomResourceConversionWebhook [Privileged:ClusterAdmin] should be able to convert a non homogeneous list of CRs"
+        => a_list_of_objects_stored_in_two_versions_is_converted,
 }
 
 async fn an_object_is_read_in_another_version(context: &Context) -> Outcome {
@@ -50,7 +52,8 @@ fn ensure_converted(definition: &Definition<'_>, version: &str, object: &Value) 
     equal("hostPort, host and port", &json!([object["hostPort"], object["host"], object["port"]]), expected)
 }
 
-/// Creates a resource that has `hostPort` in `v1`, and `host` and `port` in `v2`, all selectable. Returns when it converts.
+/// Creates a resource that has `hostPort` in `v1`, and `host` and `port` in `v2`, all selectable. Returns once
+/// conversion works.
 pub(super) async fn converted_definition(context: &Context) -> Outcome<Definition<'_>> {
     let backend = context.serve(None, Arc::new(review)).await?;
     let mut definition = Definition::new(context, &["v1", "v2"], &strings(&["hostPort"]));
@@ -69,7 +72,7 @@ pub(super) async fn converted_definition(context: &Context) -> Outcome<Definitio
     Ok(definition)
 }
 
-/// Answers a ConversionReview. Like upstream's webhook, it fails if an object is in the desired version already.
+/// Handles a ConversionReview. Like upstream's webhook, it fails if an object is already in the desired version.
 fn review(call: &Call) -> Reply {
     let request = &call.body["request"];
     let desired = &request["desiredAPIVersion"];

@@ -1,6 +1,6 @@
-//! The schemas of custom resources in the OpenAPI documents, and what kubectl makes of them.
+//! The schemas of custom resources in the OpenAPI documents, and how kubectl uses them.
 //!
-//! Where there is no kubectl, as in the simulator, the tests send the requests that it would send, and explain nothing.
+//! Without kubectl, as in the simulator, the tests send the requests that it would send, and skip `kubectl explain`.
 
 use super::definition::{Definition, anything, definitions, new_group};
 use crate::attempt::Attempt;
@@ -14,15 +14,28 @@ use crate::values::list;
 use serde_json::{Value, json};
 
 table! {
-    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD with validation schema" => a_schema_validates_and_explains,
-    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD without validation schema" => an_empty_schema_allows_everything,
-    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD preserving unknown fields at the schema root" => unknown_fields_may_be_at_the_root,
-    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD preserving unknown fields in an embedded object" => unknown_fields_may_be_in_a_field,
-    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for multiple CRDs of different groups" => two_groups_are_published,
-    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for multiple CRDs of same group but different versions" => two_versions_of_a_group_are_published,
-    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for multiple CRDs of same group and version but different kinds" => two_kinds_of_a_version_are_published,
-    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] updates the published spec when one version gets renamed" => a_renamed_version_is_published_under_its_new_name,
-    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] removes definition from spec when one version gets changed to not be served" => a_version_that_is_not_served_is_not_published,
+    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD with validation schema"
+        => a_schema_validates_and_explains,
+    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD without validation schema"
+        => an_empty_schema_allows_everything,
+    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD preserving unknown fields at the schema root"
+        => unknown_fields_may_be_at_the_root,
+    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD preserving unknown fields in an embedded \
+     object"
+        => unknown_fields_may_be_in_a_field,
+    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for multiple CRDs of different groups"
+        => two_groups_are_published,
+    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for multiple CRDs of same group but different \
+     versions"
+        => two_versions_of_a_group_are_published,
+    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for multiple CRDs of same group and version but \
+     different kinds"
+        => two_kinds_of_a_version_are_published,
+    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] updates the published spec when one version gets renamed"
+        => a_renamed_version_is_published_under_its_new_name,
+    "CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] removes definition from spec when one version gets \
+     changed to not be served"
+        => a_version_that_is_not_served_is_not_published,
 }
 
 fn ship() -> Value {
@@ -127,7 +140,7 @@ async fn a_schema_validates_and_explains(context: &Context) -> Outcome {
         let ended = context.run(&["kubectl", "explain", &format!("{}.spec.cargo", definition.plural)], "").await?;
         contains("kubectl's error", &ended.stderr, r#"field "cargo" does not exist"#)?;
     }
-    withdraw(context, &definition).await
+    unpublish(context, &definition).await
 }
 
 async fn an_empty_schema_allows_everything(context: &Context) -> Outcome {
@@ -135,7 +148,7 @@ async fn an_empty_schema_allows_everything(context: &Context) -> Outcome {
     publish(context, &definition, Some(&json!({"type": "object"}))).await?;
     accepts(context, &definition, &definition.object("v1", "example", json!({"a": {"b": [{"c": "d"}]}}))).await?;
     explains(context, &definition.plural, &["DESCRIPTION:", "<empty>"]).await?;
-    withdraw(context, &definition).await
+    unpublish(context, &definition).await
 }
 
 async fn unknown_fields_may_be_at_the_root(context: &Context) -> Outcome {
@@ -145,7 +158,7 @@ async fn unknown_fields_may_be_at_the_root(context: &Context) -> Outcome {
     publish(context, &definition, None).await?;
     accepts(context, &definition, &definition.object("v1", "example", json!({"a": {"b": [{"c": "d"}]}}))).await?;
     explains(context, &definition.plural, &["KIND:", &definition.kind]).await?;
-    withdraw(context, &definition).await
+    unpublish(context, &definition).await
 }
 
 async fn unknown_fields_may_be_in_a_field(context: &Context) -> Outcome {
@@ -156,7 +169,7 @@ async fn unknown_fields_may_be_in_a_field(context: &Context) -> Outcome {
     let new = definition.object("v1", "example", json!({"spec": {"a": null, "b": [{"c": "d"}]}}));
     accepts(context, &definition, &new).await?;
     explains(context, &definition.plural, &["DESCRIPTION:", "A buoy for testing."]).await?;
-    withdraw(context, &definition).await
+    unpublish(context, &definition).await
 }
 
 async fn two_groups_are_published(context: &Context) -> Outcome {
@@ -166,7 +179,7 @@ async fn two_groups_are_published(context: &Context) -> Outcome {
 async fn two_versions_of_a_group_are_published(context: &Context) -> Outcome {
     let definition = Definition::new(context, &["v2", "v3"], &ship());
     publish(context, &definition, Some(&ship())).await?;
-    withdraw(context, &definition).await?;
+    unpublish(context, &definition).await?;
     let group = new_group(context);
     both_are_published(context, (group.clone(), "v4"), (group, "v5")).await
 }
@@ -183,8 +196,8 @@ async fn both_are_published(context: &Context, first: (String, &str), second: (S
     publish(context, &ships, Some(&ship())).await?;
     publish(context, &buoys, Some(&buoy())).await?;
     wait_published(context, &ships, &[first.1], Some(&ship()), &[]).await?;
-    withdraw(context, &ships).await?;
-    withdraw(context, &buoys).await
+    unpublish(context, &ships).await?;
+    unpublish(context, &buoys).await
 }
 
 async fn a_renamed_version_is_published_under_its_new_name(context: &Context) -> Outcome {
@@ -194,7 +207,7 @@ async fn a_renamed_version_is_published_under_its_new_name(context: &Context) ->
     definitions(context).patch(definition.name(), Patch::Json, &patch).await?;
     wait_published(context, &definition, &["v2", "v4"], Some(&ship()), &["v3"]).await?;
     definition.manifest["spec"]["versions"][1]["name"] = "v4".into();
-    withdraw(context, &definition).await
+    unpublish(context, &definition).await
 }
 
 async fn a_version_that_is_not_served_is_not_published(context: &Context) -> Outcome {
@@ -205,7 +218,7 @@ async fn a_version_that_is_not_served_is_not_published(context: &Context) -> Out
     let after = all.change(definition.name(), |object| object["spec"]["versions"][1]["served"] = false.into()).await?;
     is_newer(&after, &before)?;
     wait_published(context, &definition, &["v5"], Some(&ship()), &["v6alpha1"]).await?;
-    withdraw(context, &definition).await
+    unpublish(context, &definition).await
 }
 
 fn versions<'a>(definition: &'a Definition<'_>) -> Vec<&'a str> {
@@ -219,7 +232,7 @@ async fn publish(context: &Context, definition: &Definition<'_>, schema: Option<
 }
 
 /// Deletes a definition and waits until none of its versions is published.
-async fn withdraw(context: &Context, definition: &Definition<'_>) -> Outcome {
+async fn unpublish(context: &Context, definition: &Definition<'_>) -> Outcome {
     definition.delete().await?;
     wait_published(context, definition, &[], None, &versions(definition)).await
 }
@@ -237,7 +250,9 @@ async fn wait_published(
     loop {
         let document = context.read("/openapi/v2").await?;
         let own = |version: &&str| {
-            own_part(&document["definitions"][format!("{}.{version}.{}", group.join("."), definition.kind)])
+            without_server_fields(
+                &document["definitions"][format!("{}.{version}.{}", group.join("."), definition.kind)],
+            )
         };
         let (found, left): (Vec<Value>, Vec<Value>) =
             (present.iter().map(own).collect(), absent.iter().map(own).collect());
@@ -249,8 +264,8 @@ async fn wait_published(
     }
 }
 
-/// Returns a published schema without what the server adds to each.
-fn own_part(published: &Value) -> Value {
+/// Returns a published schema without the fields that the server adds.
+fn without_server_fields(published: &Value) -> Value {
     let Some(mut schema) = published.as_object().cloned() else { return Value::Null };
     schema.remove("x-kubernetes-group-version-kind");
     schema.remove("x-kubernetes-selectable-fields");

@@ -12,7 +12,9 @@ use crate::watch::Watch;
 use serde_json::json;
 
 table! {
-    "CustomResourceFieldSelectors [Privileged:ClusterAdmin] CustomResourceFieldSelectors MUST list and watch custom resources matching the field selector" => lists_and_watches_select_by_custom_fields,
+    "CustomResourceFieldSelectors [Privileged:ClusterAdmin] CustomResourceFieldSelectors MUST list and watch custom \
+     resources matching the field selector"
+        => lists_and_watches_select_by_custom_fields,
 }
 
 /// Versions and selectors, each with the objects that it selects at first.
@@ -25,7 +27,7 @@ const SELECTED: [(&str, &str, &[&str]); 4] = [
 
 async fn lists_and_watches_select_by_custom_fields(context: &Context) -> Outcome {
     let definition = converted_definition(context).await?;
-    // A watch may end with an error if its server cannot reach the webhook.
+    // A watch may fail if its server cannot reach the webhook.
     let mut watches = if context.is_stormy() { Vec::new() } else { open_watches(&definition).await? };
     let objects = definition.objects("v2");
     let new = [
@@ -40,7 +42,7 @@ async fn lists_and_watches_select_by_custom_fields(context: &Context) -> Outcome
         let items = definition.objects(version).list(&format!("?fieldSelector={selector}")).await?;
         equal(&format!("the list for {selector}"), &json!(names(&items)), expected)?;
     }
-    all_show(&mut watches, "ADDED").await?;
+    expect_on_all(&mut watches, "ADDED").await?;
 
     objects.delete_all_with("?fieldSelector=host=host1,port=80", &json!({"gracePeriodSeconds": 0})).await?;
     objects.change("b", |object| object["host"] = "host2".into()).await?;
@@ -49,7 +51,7 @@ async fn lists_and_watches_select_by_custom_fields(context: &Context) -> Outcome
         equal(&format!("the list for {selector}"), &json!(names(&items)), json!([]))?;
     }
     equal("the remaining objects", &json!(names(&objects.list("").await?)), json!(["b", "c"]))?;
-    all_show(&mut watches, "DELETED").await?;
+    expect_on_all(&mut watches, "DELETED").await?;
     definition.delete().await
 }
 
@@ -65,7 +67,7 @@ async fn open_watches<'a>(definition: &Definition<'a>) -> Outcome<Vec<(Watch<'a>
     Ok(watches)
 }
 
-async fn all_show(watches: &mut [(Watch<'_>, &[&str])], kind: &str) -> Outcome {
+async fn expect_on_all(watches: &mut [(Watch<'_>, &[&str])], kind: &str) -> Outcome {
     for (watch, expected) in watches {
         for name in *expected {
             let event = watch.next(SOON).await?;

@@ -10,17 +10,19 @@ use serde_json::json;
 use std::time::Duration;
 
 table! {
-    "CustomResourceDefinition Watch [Privileged:ClusterAdmin] CustomResourceDefinition Watch watch on custom resource definition objects" => a_watch_shows_only_the_object_that_it_names,
+    "CustomResourceDefinition Watch [Privileged:ClusterAdmin] CustomResourceDefinition Watch watch on custom resource \
+     definition objects"
+        => a_watch_shows_only_the_object_that_it_names,
 }
 
-/// Time in which an event for the wrong watch would come.
-const QUIET: Duration = Duration::from_secs(1);
+/// Time to wait for an unexpected event on the wrong watch.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 async fn a_watch_shows_only_the_object_that_it_names(context: &Context) -> Outcome {
     let definition = Definition::new(context, &["v1beta1"], &anything()).cluster_scoped();
     definition.create().await?;
     let objects = definition.objects("v1beta1");
-    // A watch without a version that a storm breaks would start again from the present.
+    // If a fault broke a watch without a resource version, it would restart from the present.
     let from = if context.is_stormy() {
         format!("&resourceVersion={}", version(&objects.read("").await?))
     } else {
@@ -51,7 +53,7 @@ async fn a_watch_shows_only_the_object_that_it_names(context: &Context) -> Outco
         watch.expect_next("DELETED", None).await?;
     }
     for (_, watch) in &mut watches {
-        watch.silent_for(QUIET).await?;
+        watch.silent_for(QUIET_PERIOD).await?;
     }
     definition.delete().await
 }

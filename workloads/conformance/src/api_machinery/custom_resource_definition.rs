@@ -10,14 +10,24 @@ use crate::objects::Patch;
 use serde_json::{Value, json};
 
 table! {
-    "CustomResourceDefinition resources [Privileged:ClusterAdmin] Simple CustomResourceDefinition creating/deleting custom resource definition objects works" => definitions_come_and_go,
-    "CustomResourceDefinition resources [Privileged:ClusterAdmin] Simple CustomResourceDefinition listing custom resource definition objects works" => definitions_are_listed_and_deleted_by_label,
-    "CustomResourceDefinition resources [Privileged:ClusterAdmin] Simple CustomResourceDefinition getting/updating/patching custom resource definition status sub-resource works" => the_status_of_a_definition_can_be_written,
-    "CustomResourceDefinition resources [Privileged:ClusterAdmin] should include custom resource definition resources in discovery documents" => discovery_shows_definitions,
-    "CustomResourceDefinition resources [Privileged:ClusterAdmin] custom resource defaulting for requests and from storage works" => defaults_apply_to_requests_and_to_what_is_stored,
+    "CustomResourceDefinition resources [Privileged:ClusterAdmin] Simple CustomResourceDefinition creating/deleting \
+     custom resource definition objects works"
+        => definitions_are_created_and_deleted,
+    "CustomResourceDefinition resources [Privileged:ClusterAdmin] Simple CustomResourceDefinition listing custom \
+     resource definition objects works"
+        => definitions_are_listed_and_deleted_by_label,
+    "CustomResourceDefinition resources [Privileged:ClusterAdmin] Simple CustomResourceDefinition \
+     getting/updating/patching custom resource definition status sub-resource works"
+        => the_status_of_a_definition_can_be_written,
+    "CustomResourceDefinition resources [Privileged:ClusterAdmin] should include custom resource definition resources \
+     in discovery documents"
+        => discovery_shows_definitions,
+    "CustomResourceDefinition resources [Privileged:ClusterAdmin] custom resource defaulting for requests and from \
+     storage works"
+        => defaults_apply_to_requests_and_stored_objects,
 }
 
-async fn definitions_come_and_go(context: &Context) -> Outcome {
+async fn definitions_are_created_and_deleted(context: &Context) -> Outcome {
     let definition = Definition::new(context, &["v1beta1"], &anything()).cluster_scoped();
     definition.create().await?;
     definition.delete().await
@@ -78,7 +88,7 @@ async fn discovery_shows_definitions(context: &Context) -> Outcome {
     is_discovered(context, "apiextensions.k8s.io/v1", "customresourcedefinitions").await
 }
 
-async fn defaults_apply_to_requests_and_to_what_is_stored(context: &Context) -> Outcome {
+async fn defaults_apply_to_requests_and_stored_objects(context: &Context) -> Outcome {
     let definition = Definition::new(context, &["v1beta1"], &strings(&["a", "b"])).cluster_scoped();
     definition.create().await?;
     let (all, objects) = (definitions(context), definition.objects("v1beta1"));
@@ -96,7 +106,7 @@ async fn defaults_apply_to_requests_and_to_what_is_stored(context: &Context) -> 
     let properties = json!({"a": {"type": "string"}, "b": {"type": "string", "default": "B"}});
     all.patch(definition.name(), Patch::Json, &json!([{"op": "replace", "path": path, "value": properties}])).await?;
     let second = objects.wait_for("second", "is read with the new default", SOON, |object| object["b"] == "B").await?;
-    // A create that a storm repeats is answered by a read, which shows the default even if it was not stored.
+    // Under faults, a retried create falls back to a read, which shows the default even if it was not stored.
     if !context.is_stormy() {
         equal("the default that was stored", &second["a"], "A")?;
     }

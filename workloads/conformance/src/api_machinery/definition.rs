@@ -8,7 +8,7 @@ use crate::objects::Objects;
 use crate::values::list;
 use serde_json::{Value, json};
 
-/// A CustomResourceDefinition whose names no other has.
+/// A CustomResourceDefinition with unique names.
 pub(super) struct Definition<'a> {
     context: &'a Context,
     pub(super) group: String,
@@ -40,12 +40,12 @@ pub(super) fn strings(fields: &[&str]) -> Value {
 }
 
 impl<'a> Definition<'a> {
-    /// Describes a namespaced resource in a group of its own. The first of `versions` is stored.
+    /// Describes a namespaced resource in a new group. The first of `versions` is the storage version.
     pub(super) fn new(context: &'a Context, versions: &[&str], schema: &Value) -> Self {
         Self::in_group(context, new_group(context), versions, schema)
     }
 
-    /// Does the same in a given group.
+    /// Like `new`, but in a given group.
     pub(super) fn in_group(context: &'a Context, group: String, versions: &[&str], schema: &Value) -> Self {
         let kind = context.name("Thing");
         let plural = format!("{}s", kind.to_lowercase());
@@ -66,7 +66,7 @@ impl<'a> Definition<'a> {
         Self { context, group, kind, plural, manifest }
     }
 
-    /// Makes the resource one without namespaces.
+    /// Makes the resource cluster-scoped.
     pub(super) fn cluster_scoped(mut self) -> Self {
         self.manifest["spec"]["scope"] = "Cluster".into();
         self
@@ -101,7 +101,7 @@ impl<'a> Definition<'a> {
         for version in list(&self.manifest["spec"]["versions"]).iter().filter_map(|version| version["name"].as_str()) {
             let path = format!("/apis/{}/{version}", self.group);
             loop {
-                // Not through the context, which takes an unknown group in a storm for a server that lags.
+                // Bypasses the context, which under faults attributes an unknown group to a lagging server and retries.
                 let answer = self.context.api.request(client::Method::GET, &path, client::JSON, "".into()).await;
                 let last = answer.and_then(crate::request::body);
                 let shown = match &last {

@@ -1,4 +1,4 @@
-//! Which groups, versions and resources the API says that it has.
+//! Discovery of groups, versions and resources.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -34,13 +34,15 @@ pub(super) const RESOURCES: [(&str, &str, &str); 19] = [
 ];
 
 /// Groups that tests add and remove while this one runs.
-const PASSING: &str = ".example.com";
+const TRANSIENT_GROUP_SUFFIX: &str = ".example.com";
 
 async fn each_group_prefers_one_of_its_versions(context: &Context) -> Outcome {
     let groups = context.read("/apis/").await?;
     let groups = list(&groups["groups"]);
     ensure(!groups.is_empty(), "there are no groups")?;
-    for name in groups.iter().filter_map(|group| group["name"].as_str()).filter(|name| !name.ends_with(PASSING)) {
+    for name in
+        groups.iter().filter_map(|group| group["name"].as_str()).filter(|name| !name.ends_with(TRANSIENT_GROUP_SUFFIX))
+    {
         let group = context.read(&format!("/apis/{name}/")).await?;
         let preferred = &group["preferredVersion"]["groupVersion"];
         let versions = list(&group["versions"]);

@@ -1,4 +1,4 @@
-//! Fields that the API does not know, or that an object has twice.
+//! Validation of unknown and duplicate fields.
 
 use super::definition::{Definition, anything, strings};
 use crate::attempt::Attempt;
@@ -10,13 +10,20 @@ use http::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
 table! {
-    "FieldValidation should detect unknown and duplicate fields of a typed object" => strict_requests_have_each_known_field_once,
-    "FieldValidation should detect unknown metadata fields of a typed object" => strict_requests_have_only_known_metadata,
-    "FieldValidation should create/apply a valid CR for CRD with validation schema" => a_valid_custom_resource_is_applied,
-    "FieldValidation should create/apply a CR with unknown fields for CRD with no validation schema" => no_field_is_unknown_without_a_schema,
-    "FieldValidation should create/apply an invalid CR with extra properties for CRD with validation schema" => an_undeclared_field_cannot_be_applied,
-    "FieldValidation should detect unknown metadata fields in both the root and embedded object of a CR" => unknown_metadata_cannot_be_applied,
-    "FieldValidation should detect duplicates in a CR when preserving unknown fields" => a_duplicate_field_cannot_be_applied,
+    "FieldValidation should detect unknown and duplicate fields of a typed object"
+        => strict_requests_have_each_known_field_once,
+    "FieldValidation should detect unknown metadata fields of a typed object"
+        => strict_requests_have_only_known_metadata,
+    "FieldValidation should create/apply a valid CR for CRD with validation schema"
+        => a_valid_custom_resource_is_applied,
+    "FieldValidation should create/apply a CR with unknown fields for CRD with no validation schema"
+        => no_field_is_unknown_without_a_schema,
+    "FieldValidation should create/apply an invalid CR with extra properties for CRD with validation schema"
+        => an_undeclared_field_cannot_be_applied,
+    "FieldValidation should detect unknown metadata fields in both the root and embedded object of a CR"
+        => unknown_metadata_cannot_be_applied,
+    "FieldValidation should detect duplicates in a CR when preserving unknown fields"
+        => a_duplicate_field_cannot_be_applied,
 }
 
 /// Creates a Deployment with additional text in its metadata and spec, and fails unless it is refused for `reason`.

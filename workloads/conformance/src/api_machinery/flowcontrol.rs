@@ -11,19 +11,20 @@ use std::time::Duration;
 
 table! {
     "API priority and fairness should support FlowSchema API operations" => flow_schemas_can_be_managed,
-    "API priority and fairness should support PriorityLevelConfiguration API operations" => priority_levels_can_be_managed,
+    "API priority and fairness should support PriorityLevelConfiguration API operations"
+        => priority_levels_can_be_managed,
 }
 
 const API_VERSION: &str = "flowcontrol.apiserver.k8s.io/v1";
 
-const EVENT: Duration = Duration::from_secs(30);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A kind whose objects are managed, and a field of its spec that is changed.
 struct Managed {
     kind: &'static str,
     plural: &'static str,
     spec: Value,
-    /// Where the field is, as a JSON pointer.
+    /// JSON pointer to the field.
     field: &'static str,
     /// A patch that sets the field to `patched`.
     patch: Value,
@@ -111,7 +112,7 @@ async fn can_be_managed(context: &Context, managed: &Managed) -> Outcome {
         equal("the updated annotation", &updated["metadata"]["annotations"]["updated"], "true")?;
         equal("the updated field", updated.pointer(field).unwrap_or(&Value::Null), managed.updated)?;
         loop {
-            let event = watch.next(EVENT).await?;
+            let event = watch.next(EVENT_TIMEOUT).await?;
             ensure(event.kind == "MODIFIED", format!("the watch shows {}, not MODIFIED", event.kind))?;
             if event.object["metadata"]["annotations"]["patched"] == "true" {
                 break;
@@ -145,7 +146,7 @@ async fn can_be_managed(context: &Context, managed: &Managed) -> Outcome {
         ensure(left == 0, format!("{left} objects are left, not 0"))
     };
     let outcome = outcome.await;
-    // They belong to no namespace that is deleted after the test.
+    // They are cluster-scoped, so deleting the test's namespace does not remove them.
     objects.delete_all(&selected).await?;
     outcome
 }

@@ -1,4 +1,4 @@
-//! What becomes of objects whose owner is deleted.
+//! Garbage collection of objects whose owner is deleted.
 
 use crate::behaviour::table;
 use crate::context::{Context, SOON};
@@ -12,27 +12,29 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Garbage collector should delete pods created by rc when not orphaning" => pods_go_after_their_owner,
+    "Garbage collector should delete pods created by rc when not orphaning" => pods_are_deleted_after_their_owner,
     "Garbage collector should orphan pods created by rc if delete options say so [Serial]" => orphaned_pods_stay,
-    "Garbage collector should delete RS created by deployment when not orphaning" => replica_sets_go_after_their_owner,
+    "Garbage collector should delete RS created by deployment when not orphaning"
+        => replica_sets_are_deleted_after_their_owner,
     "Garbage collector should orphan RS created by deployment when deleteOptions.PropagationPolicy is Orphan"
         => orphaned_replica_sets_stay,
     "Garbage collector should keep the rc around until all its pods are deleted if the deleteOptions says so [Serial]"
         => an_owner_waits_for_its_pods,
-    "Garbage collector should not delete dependents that have both valid owner and owner that's waiting for dependents to be deleted [Serial]"
+    "Garbage collector should not delete dependents that have both valid owner and owner that's waiting for \
+     dependents to be deleted [Serial]"
         => pods_with_another_owner_stay,
-    "Garbage collector should not be blocked by dependency circle" => owners_in_a_circle_go,
+    "Garbage collector should not be blocked by dependency circle" => an_ownership_cycle_is_deleted,
 }
 
-/// Time that the collector has for a few objects, and for many.
-const FEW: Duration = Duration::from_secs(120);
-const MANY: Duration = Duration::from_secs(180);
-/// Time that the collector has after the deletion of an owner that waits for its dependents.
-const FOREGROUND: Duration = Duration::from_secs(90);
-/// Time that a controller has to create all of its pods.
-const REPLICAS: Duration = Duration::from_secs(120);
-/// Time in which the collector would have deleted what it must not delete.
-const NOT_DELETED: Duration = Duration::from_secs(30);
+/// Timeouts for collecting a few objects, and many.
+const FEW_OBJECTS_TIMEOUT: Duration = Duration::from_secs(120);
+const MANY_OBJECTS_TIMEOUT: Duration = Duration::from_secs(180);
+/// Timeout for a foreground deletion.
+const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(90);
+/// Timeout for a controller to create all of its pods.
+const REPLICAS_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time to wait for an incorrect deletion by the collector.
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(30);
 
 fn controller(name: &str, replicas: usize) -> Value {
     let labels = json!({"owner": name});
@@ -67,8 +69,8 @@ fn template(labels: &Value) -> Value {
 }
 
 /// Returns how many pods a test may create: half of what the nodes hold, from 10 to 100.
-async fn many(context: &Context) -> Outcome<usize> {
-    /// Places for pods that belong to no test.
+async fn max_pods(context: &Context) -> Outcome<usize> {
+    /// Pod capacity reserved for pods that belong to no test.
     const RESERVED: i128 = 10;
     let nodes = schedulable(context).await?;
     let free = |node: &Value| match thousandths(&node["status"]["allocatable"]["pods"]) {
@@ -79,7 +81,7 @@ async fn many(context: &Context) -> Outcome<usize> {
     Ok(usize::try_from(free / 2).unwrap_or(usize::MAX).clamp(10, 100))
 }
 
-/// Deletes this very object and lets its dependents go as `policy` says.
+/// Deletes exactly this object, with the propagation policy `policy`.
 async fn delete(objects: &Objects<'_>, object: &Value, policy: &str) -> Outcome {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let options = json!({"propagationPolicy": policy, "preconditions": {"uid": object["metadata"]["uid"]}});
@@ -88,39 +90,39 @@ async fn delete(objects: &Objects<'_>, object: &Value, policy: &str) -> Outcome 
 
 async fn wait_for_replicas(controllers: &Objects<'_>, name: &str) -> Outcome<Value> {
     let has = |controller: &Value| controller["status"]["replicas"] == controller["spec"]["replicas"];
-    controllers.wait_for(name, "has all of its pods", REPLICAS, has).await
+    controllers.wait_for(name, "has all of its pods", REPLICAS_TIMEOUT, has).await
 }
 
-async fn pods_go_after_their_owner(context: &Context) -> Outcome {
+async fn pods_are_deleted_after_their_owner(context: &Context) -> Outcome {
     let (controllers, pods) = (context.objects("v1", "replicationcontrollers"), context.objects("v1", "pods"));
     let owner = controllers.create(&controller("owner", 2)).await?;
-    // Not for all of them, so that the controller may still be at work when it is deleted.
+    // Does not wait for all pods, so that the controller may still be creating some when it is deleted.
     pods.wait_for_list("", "there is a pod", SOON, |pods| !pods.is_empty()).await?;
     delete(&controllers, &owner, "Background").await?;
-    controllers.wait_for_list("", "the controller is gone", FEW, <[Value]>::is_empty).await?;
-    pods.wait_for_list("", "the pods are gone", FEW, <[Value]>::is_empty).await.map(drop)
+    controllers.wait_for_list("", "the controller is gone", FEW_OBJECTS_TIMEOUT, <[Value]>::is_empty).await?;
+    pods.wait_for_list("", "the pods are gone", FEW_OBJECTS_TIMEOUT, <[Value]>::is_empty).await.map(drop)
 }
 
 async fn orphaned_pods_stay(context: &Context) -> Outcome {
     let (controllers, pods) = (context.objects("v1", "replicationcontrollers"), context.objects("v1", "pods"));
-    let replicas = many(context).await?;
+    let replicas = max_pods(context).await?;
     let owner = controllers.create(&controller("owner", replicas)).await?;
     wait_for_replicas(&controllers, "owner").await?;
     delete(&controllers, &owner, "Orphan").await?;
-    controllers.wait_for_list("", "the controller is gone", MANY, <[Value]>::is_empty).await?;
-    sleep(NOT_DELETED).await;
+    controllers.wait_for_list("", "the controller is gone", MANY_OBJECTS_TIMEOUT, <[Value]>::is_empty).await?;
+    sleep(OBSERVATION_PERIOD).await;
     let left = pods.list("").await?.len();
     ensure(left == replicas, format!("{left} pods are left, not {replicas}"))
 }
 
-async fn replica_sets_go_after_their_owner(context: &Context) -> Outcome {
+async fn replica_sets_are_deleted_after_their_owner(context: &Context) -> Outcome {
     let (deployments, sets) = (context.objects("apps/v1", "deployments"), context.objects("apps/v1", "replicasets"));
     let owner = deployments.create(&deployment("owner")).await?;
     sets.wait_for_list("", "there is a ReplicaSet", SOON, |sets| !sets.is_empty()).await?;
     delete(&deployments, &owner, "Background").await?;
     for objects in [&deployments, &sets, &context.objects("v1", "pods")] {
         let what = format!("{} is empty", objects.path());
-        objects.wait_for_list("", &what, FEW, <[Value]>::is_empty).await?;
+        objects.wait_for_list("", &what, FEW_OBJECTS_TIMEOUT, <[Value]>::is_empty).await?;
     }
     Ok(())
 }
@@ -136,7 +138,7 @@ async fn orphaned_replica_sets_stay(context: &Context) -> Outcome {
     };
     sets.wait_for(name, "has all of its pods", SOON, has_all).await?;
     delete(&deployments, &owner, "Orphan").await?;
-    deployments.wait_for_list("", "the Deployment is gone", FEW, <[Value]>::is_empty).await?;
+    deployments.wait_for_list("", "the Deployment is gone", FEW_OBJECTS_TIMEOUT, <[Value]>::is_empty).await?;
 
     let left = sets.list("").await?;
     ensure(left.len() == 1, format!("{} ReplicaSets are left, not 1", left.len()))?;
@@ -148,17 +150,17 @@ async fn orphaned_replica_sets_stay(context: &Context) -> Outcome {
 
 async fn an_owner_waits_for_its_pods(context: &Context) -> Outcome {
     let controllers = context.objects("v1", "replicationcontrollers");
-    let owner = controllers.create(&controller("owner", many(context).await?)).await?;
+    let owner = controllers.create(&controller("owner", max_pods(context).await?)).await?;
     wait_for_replicas(&controllers, "owner").await?;
     delete(&controllers, &owner, "Foreground").await?;
-    controllers.wait_gone("owner", "", FOREGROUND).await?;
+    controllers.wait_gone("owner", "", FOREGROUND_TIMEOUT).await?;
     let left = context.objects("v1", "pods").list("").await?;
     ensure(left.is_empty(), format!("{} pods outlive their owner", left.len()))
 }
 
 async fn pods_with_another_owner_stay(context: &Context) -> Outcome {
     let (controllers, pods) = (context.objects("v1", "replicationcontrollers"), context.objects("v1", "pods"));
-    let replicas = many(context).await?;
+    let replicas = max_pods(context).await?;
     let half = replicas / 2;
     let goes = controllers.create(&controller("goes", replicas)).await?;
     let stays = controllers.create(&controller("stays", 0)).await?;
@@ -176,7 +178,7 @@ async fn pods_with_another_owner_stay(context: &Context) -> Outcome {
         pods.patch(name, Patch::Strategic, &patch).await?;
     }
     delete(&controllers, &goes, "Foreground").await?;
-    controllers.wait_gone("goes", "", FOREGROUND).await?;
+    controllers.wait_gone("goes", "", FOREGROUND_TIMEOUT).await?;
 
     let left = pods.list("").await?;
     ensure(left.len() == half, format!("{} pods are left, not {half}", left.len()))?;
@@ -188,7 +190,7 @@ async fn pods_with_another_owner_stay(context: &Context) -> Outcome {
     Ok(())
 }
 
-async fn owners_in_a_circle_go(context: &Context) -> Outcome {
+async fn an_ownership_cycle_is_deleted(context: &Context) -> Outcome {
     let pods = context.objects("v1", "pods");
     let mut circle = Vec::new();
     for name in ["pod-0", "pod-1", "pod-2"] {
@@ -208,5 +210,5 @@ async fn owners_in_a_circle_go(context: &Context) -> Outcome {
         pods.patch(owned["metadata"]["name"].as_str().unwrap_or_default(), Patch::Strategic, &patch).await?;
     }
     delete(&pods, &circle[0], "Foreground").await?;
-    pods.wait_for_list("", "all pods are gone", MANY, <[Value]>::is_empty).await.map(drop)
+    pods.wait_for_list("", "all pods are gone", MANY_OBJECTS_TIMEOUT, <[Value]>::is_empty).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! The life of namespaces.
+//! The lifecycle of namespaces.
 
 use crate::behaviour::table;
 use crate::checks::{has_version, is_newer};
@@ -11,34 +11,35 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Namespaces should ensure that all pods are removed when a namespace is deleted [Serial]" => pods_go_with_their_namespace,
+    "Namespaces should ensure that all pods are removed when a namespace is deleted [Serial]"
+        => pods_are_deleted_with_their_namespace,
     "Namespaces should ensure that all services are removed when a namespace is deleted [Serial]"
-        => services_go_with_their_namespace,
+        => services_are_deleted_with_their_namespace,
     "Namespaces should patch a Namespace [Serial]" => a_namespace_can_be_patched,
     "Namespaces should apply changes to a namespace status [Serial]" => the_status_of_a_namespace_can_be_changed,
     "Namespaces should apply an update to a Namespace [Serial]" => a_namespace_can_be_updated,
     "Namespaces should apply a finalizer to a Namespace [Serial]" => finalizers_are_added_and_removed,
-    "OrderedNamespaceDeletion namespace deletion should delete pod first" => pods_go_before_everything_else,
+    "OrderedNamespaceDeletion namespace deletion should delete pod first" => pods_are_deleted_first,
 }
 
-/// Time that a namespace has to go, besides the grace period of its pods.
-const GONE: Duration = Duration::from_secs(60);
-/// The same for a namespace in which something holds its deletion up.
-const HELD_UP: Duration = Duration::from_secs(300);
-const GRACE: Duration = Duration::from_secs(30);
+/// Timeout for the deletion of a namespace, in addition to the grace period of its pods.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for the deletion of a namespace that a finalizer blocks.
+const BLOCKED_DELETION_TIMEOUT: Duration = Duration::from_secs(300);
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-fn runs(pod: &Value) -> bool {
+fn is_running(pod: &Value) -> bool {
     pod["status"]["phase"] == "Running"
 }
 
-/// Creates a pod that has the usual time to end.
+/// Creates a pod with the default grace period.
 async fn create_pod(context: &Context, namespace: &str, finalizers: &Value) -> Outcome {
     let pods = context.objects_in(namespace, "v1", "pods");
     let mut new = pod("pod", &json!({}));
     new["metadata"]["finalizers"] = finalizers.clone();
-    new["spec"]["terminationGracePeriodSeconds"] = GRACE.as_secs().into();
+    new["spec"]["terminationGracePeriodSeconds"] = GRACE_PERIOD.as_secs().into();
     pods.create(&new).await?;
-    pods.wait_for("pod", "runs", POD_START, runs).await.map(drop)
+    pods.wait_for("pod", "runs", POD_START, is_running).await.map(drop)
 }
 
 /// Deletes a namespace, creates it again, and fails if the object called `name` is still in it.
@@ -52,14 +53,14 @@ async fn ensure_emptied(context: &Context, namespace: &str, plural: &str, name: 
     ensure(found.is_err(), format!("{name} has outlived its namespace"))
 }
 
-async fn pods_go_with_their_namespace(context: &Context) -> Outcome {
+async fn pods_are_deleted_with_their_namespace(context: &Context) -> Outcome {
     let namespace = context.name("deleted");
     context.create_namespace(&namespace, &json!({})).await?;
     create_pod(context, &namespace, &json!([])).await?;
-    ensure_emptied(context, &namespace, "pods", "pod", GONE + GRACE).await
+    ensure_emptied(context, &namespace, "pods", "pod", DELETION_TIMEOUT + GRACE_PERIOD).await
 }
 
-async fn services_go_with_their_namespace(context: &Context) -> Outcome {
+async fn services_are_deleted_with_their_namespace(context: &Context) -> Outcome {
     let namespace = context.name("deleted");
     context.create_namespace(&namespace, &json!({})).await?;
     let service = json!({
@@ -69,7 +70,7 @@ async fn services_go_with_their_namespace(context: &Context) -> Outcome {
         "spec": {"selector": {"foo": "bar", "baz": "blah"}, "ports": [{"port": 80, "targetPort": 80}]},
     });
     context.objects_in(&namespace, "v1", "services").create(&service).await?;
-    ensure_emptied(context, &namespace, "services", "service", GONE).await
+    ensure_emptied(context, &namespace, "services", "service", DELETION_TIMEOUT).await
 }
 
 async fn a_namespace_can_be_patched(context: &Context) -> Outcome {
@@ -141,7 +142,7 @@ async fn finalizers_are_added_and_removed(context: &Context) -> Outcome {
     Ok(namespaces.delete(&name).await.map(drop)?)
 }
 
-async fn pods_go_before_everything_else(context: &Context) -> Outcome {
+async fn pods_are_deleted_first(context: &Context) -> Outcome {
     let namespaces = context.cluster("v1", "namespaces");
     let name = context.name("ordered");
     context.create_namespace(&name, &json!({})).await?;
@@ -154,9 +155,9 @@ async fn pods_go_before_everything_else(context: &Context) -> Outcome {
         namespace["status"]["phase"] == "Terminating"
             && condition(namespace, "NamespaceDeletionContentFailure").is_some()
     };
-    namespaces.wait_for(&name, "reports that its deletion is held up", HELD_UP, is_stuck).await?;
+    namespaces.wait_for(&name, "reports that its deletion is held up", BLOCKED_DELETION_TIMEOUT, is_stuck).await?;
     let pods = context.objects_in(&name, "v1", "pods");
-    let mut wait = context.wait("the pod is being deleted", HELD_UP);
+    let mut wait = context.wait("the pod is being deleted", BLOCKED_DELETION_TIMEOUT);
     loop {
         maps.get("map").await?;
         let pod = pods.get("pod").await?;
@@ -167,6 +168,6 @@ async fn pods_go_before_everything_else(context: &Context) -> Outcome {
     }
 
     pods.change("pod", |pod| pod["metadata"]["finalizers"] = json!([])).await?;
-    pods.wait_gone("pod", "", HELD_UP).await?;
-    namespaces.wait_gone(&name, "", HELD_UP + SOON).await
+    pods.wait_gone("pod", "", BLOCKED_DELETION_TIMEOUT).await?;
+    namespaces.wait_gone(&name, "", BLOCKED_DELETION_TIMEOUT + SOON).await
 }

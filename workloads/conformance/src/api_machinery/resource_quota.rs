@@ -1,4 +1,4 @@
-//! Quotas: what counts, and when it counts no more.
+//! ResourceQuotas: which objects count, and when their usage is released.
 
 use crate::behaviour::table;
 use crate::checks::{has_version, is_newer, version};
@@ -13,37 +13,39 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "ResourceQuota should create a ResourceQuota and ensure its status is promptly calculated." => a_quota_counts_at_once,
+    "ResourceQuota should create a ResourceQuota and ensure its status is promptly calculated."
+        => a_quota_counts_at_once,
     "ResourceQuota should create a ResourceQuota and capture the life of a service." => services_count,
     "ResourceQuota should create a ResourceQuota and capture the life of a secret." => secrets_count,
     "ResourceQuota should create a ResourceQuota and capture the life of a pod." => pods_count,
     "ResourceQuota should create a ResourceQuota and capture the life of a configMap." => config_maps_count,
-    "ResourceQuota should create a ResourceQuota and capture the life of a replication controller." => controllers_count,
+    "ResourceQuota should create a ResourceQuota and capture the life of a replication controller."
+        => controllers_count,
     "ResourceQuota should create a ResourceQuota and capture the life of a replica set." => replica_sets_count,
-    "ResourceQuota should verify ResourceQuota with terminating scopes." => pods_with_a_deadline_count_apart,
-    "ResourceQuota should verify ResourceQuota with best effort scope." => pods_without_requests_count_apart,
+    "ResourceQuota should verify ResourceQuota with terminating scopes." => pods_with_a_deadline_count_separately,
+    "ResourceQuota should verify ResourceQuota with best effort scope." => pods_without_requests_count_separately,
     "ResourceQuota should be able to update and delete ResourceQuota." => a_quota_can_be_updated_and_deleted,
     "ResourceQuota should manage the lifecycle of a ResourceQuota" => a_quota_can_be_managed,
     "ResourceQuota should apply changes to a resourcequota status" => a_changed_status_is_restored,
 }
 
 /// Time in which a number of objects must not change to count as settled.
-const SETTLED: Duration = Duration::from_secs(5);
-/// The same for ConfigMaps, which controllers add to new namespaces.
-const SETTLED_MAPS: Duration = Duration::from_secs(15);
-/// Time in which a quota would have counted what it must not count.
-const NOT_COUNTED: Duration = Duration::from_secs(10);
-/// Interval at which upstream counts everything again, and a minute more.
-const RECOUNT: Duration = Duration::from_secs(360);
-const EVENT: Duration = Duration::from_secs(120);
-/// Time that the number of objects has to settle.
-const SETTLING: Duration = Duration::from_secs(60);
-/// Time that a quota has to count something.
-const COUNTED: Duration = Duration::from_secs(300);
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
+/// The quiet period for ConfigMaps, which controllers add to new namespaces.
+const CONFIG_MAP_QUIET_PERIOD: Duration = Duration::from_secs(15);
+/// Time to wait for a quota to count something incorrectly.
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(10);
+/// Upstream's resync interval, plus one minute.
+const RESYNC_TIMEOUT: Duration = Duration::from_secs(360);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout for the number of objects to settle.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for a quota to update its usage.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Returns the number of objects once it has not changed for some time.
 async fn settled(context: &Context, objects: &Objects<'_>, quiet: Duration) -> Outcome<usize> {
-    let mut wait = context.wait("the number of objects settles", SETTLING);
+    let mut wait = context.wait("the number of objects settles", SETTLE_TIMEOUT);
     let (mut number, mut since) = (objects.list("").await?.len(), Instant::now());
     while since.elapsed() < quiet {
         wait.again().await?;
@@ -101,16 +103,20 @@ fn is_used(quota: &Value, used: &Value) -> bool {
     used.as_object().into_iter().flatten().all(is)
 }
 
-/// Waits until a quota has counted this, whatever else it counts.
+/// Waits until a quota's usage includes `used`.
 async fn wait_used(context: &Context, name: &str, used: &Value) -> Outcome {
     let what = format!("has counted {used}");
-    context.objects("v1", "resourcequotas").wait_for(name, &what, COUNTED, |quota| is_used(quota, used)).await.map(drop)
+    context
+        .objects("v1", "resourcequotas")
+        .wait_for(name, &what, USAGE_TIMEOUT, |quota| is_used(quota, used))
+        .await
+        .map(drop)
 }
 
-/// Creates the broad quota and waits until it has counted itself and this.
+/// Creates the broad quota and waits until its usage includes itself and `used`.
 async fn start(context: &Context, quota: &Value, used: &Value) -> Outcome<usize> {
     let quotas = context.objects("v1", "resourcequotas");
-    let others = settled(context, &quotas, SETTLED).await?;
+    let others = settled(context, &quotas, QUIET_PERIOD).await?;
     quotas.create(quota).await?;
     wait_used(context, "quota", &json!({"resourcequotas": (others + 1).to_string()})).await?;
     wait_used(context, "quota", used).await?;
@@ -158,11 +164,12 @@ async fn one_more_counts(context: &Context, plural: &str, new: &Value, quiet: Du
 async fn secrets_count(context: &Context) -> Outcome {
     let data = json!({"data-1": "value-1\n", "data-2": "value-2\n", "data-3": "value-3\n"});
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "secret"}, "stringData": data});
-    one_more_counts(context, "secrets", &secret, SETTLED).await
+    one_more_counts(context, "secrets", &secret, QUIET_PERIOD).await
 }
 
 async fn config_maps_count(context: &Context) -> Outcome {
-    one_more_counts(context, "configmaps", &config_map("map", &json!({}), &json!({"a": "b"})), SETTLED_MAPS).await
+    one_more_counts(context, "configmaps", &config_map("map", &json!({}), &json!({"a": "b"})), CONFIG_MAP_QUIET_PERIOD)
+        .await
 }
 
 async fn pods_count(context: &Context) -> Outcome {
@@ -204,7 +211,7 @@ async fn pods_count(context: &Context) -> Outcome {
     wait_used(context, "quota", &used).await
 }
 
-/// Creates an owner of no pods, deletes it, and checks that it counts just as long as it exists.
+/// Creates a controller without pods, deletes it, and checks that it counts just as long as it exists.
 async fn owner_counts(context: &Context, api_version: &str, kind: &str, plural: &str, counted: &str) -> Outcome {
     start(context, &broad_quota(), &json!({counted: "0"})).await?;
     let owners = context.objects(api_version, plural);
@@ -219,7 +226,7 @@ async fn owner_counts(context: &Context, api_version: &str, kind: &str, plural: 
     });
     owners.create(&owner).await?;
     wait_used(context, "quota", &json!({counted: "1"})).await?;
-    // By default, a ReplicationController orphans its pods, which it survives for a while.
+    // By default, a ReplicationController orphans its pods, which delays its removal.
     owners.delete_with("owner", &json!({"propagationPolicy": "Background"})).await?;
     wait_used(context, "quota", &json!({counted: "0"})).await
 }
@@ -233,7 +240,7 @@ async fn replica_sets_count(context: &Context) -> Outcome {
     owner_counts(context, "apps/v1", "ReplicaSet", "replicasets", "count/replicasets.apps").await
 }
 
-/// Creates a quota that counts only what is in a scope, and waits until it has counted nothing.
+/// Creates a scoped quota, and waits until it reports zero usage.
 async fn create_scoped(context: &Context, name: &str, scope: &str, hard: &Value) -> Outcome {
     let mut quota = quota(name, hard);
     quota["spec"]["scopes"] = json!([scope]);
@@ -241,11 +248,11 @@ async fn create_scoped(context: &Context, name: &str, scope: &str, hard: &Value)
     wait_used(context, name, &json!({"pods": "0"})).await
 }
 
-/// Checks for some time that a quota has counted this and nothing else.
+/// Checks for some time that a quota's usage stays at `used`.
 async fn stays_used(context: &Context, name: &str, used: &Value) -> Outcome {
     let quotas = context.objects("v1", "resourcequotas");
     let begun = Instant::now();
-    while begun.elapsed() < NOT_COUNTED {
+    while begun.elapsed() < OBSERVATION_PERIOD {
         let quota = quotas.get(name).await?;
         ensure(is_used(&quota, used), format!("{name} has counted {}, not {used}", quota["status"]["used"]))?;
         sleep(Duration::from_millis(500)).await;
@@ -253,7 +260,7 @@ async fn stays_used(context: &Context, name: &str, used: &Value) -> Outcome {
     Ok(())
 }
 
-async fn pods_with_a_deadline_count_apart(context: &Context) -> Outcome {
+async fn pods_with_a_deadline_count_separately(context: &Context) -> Outcome {
     let hard = json!({
         "pods": "5",
         "requests.cpu": "1",
@@ -287,7 +294,7 @@ async fn pods_with_a_deadline_count_apart(context: &Context) -> Outcome {
     Ok(())
 }
 
-async fn pods_without_requests_count_apart(context: &Context) -> Outcome {
+async fn pods_without_requests_count_separately(context: &Context) -> Outcome {
     create_scoped(context, "best-effort", "BestEffort", &json!({"pods": "5"})).await?;
     create_scoped(context, "not-best-effort", "NotBestEffort", &json!({"pods": "5"})).await?;
     let (requests, limits) = (json!({"cpu": "500m", "memory": "200Mi"}), json!({"cpu": "1", "memory": "400Mi"}));
@@ -352,7 +359,7 @@ async fn a_changed_status_is_restored(context: &Context) -> Outcome {
     let quotas = context.objects("v1", "resourcequotas");
     let name = context.name("quota");
     let selector = format!("labelSelector=conformance={name}");
-    // Begins before a change is made, which it therefore shows.
+    // Opened before the change, so that it reports the change.
     let watch = async || -> Outcome<_> {
         let listed = context.cluster("v1", "resourcequotas").read(&format!("?{selector}")).await?;
         Ok(quotas.watch(&format!("{selector}&resourceVersion={}", version(&listed))).await?)
@@ -368,22 +375,22 @@ async fn a_changed_status_is_restored(context: &Context) -> Outcome {
     ensure_hard(&quotas.get(&name).await?["spec"]["hard"], "500m", "500Mi")?;
     let set = |quota: &mut Value| quota["status"] = json!({"hard": quota["spec"]["hard"]});
     quotas.change_sub(&name, "status", set).await?;
-    events.until("shows the updated status", EVENT, |event| shows(event, "500m", "500Mi")).await?;
+    events.until("shows the updated status", EVENT_TIMEOUT, |event| shows(event, "500m", "500Mi")).await?;
 
     let mut events = watch().await?;
     let patch = json!({"spec": {"hard": {"cpu": "1", "memory": "1Gi"}}});
     let hard = quotas.patch(&name, Patch::Strategic, &patch).await?["spec"]["hard"].clone();
     let status = format!("{name}/status");
     quotas.patch(&status, Patch::Strategic, &json!({"status": {"hard": hard}})).await?;
-    events.until("shows the patched status", EVENT, |event| shows(event, "1", "1Gi")).await?;
+    events.until("shows the patched status", EVENT_TIMEOUT, |event| shows(event, "1", "1Gi")).await?;
     ensure_hard(&quotas.read(&format!("/{status}")).await?["status"]["hard"], "1", "1Gi")?;
 
     let mut events = watch().await?;
     let patch = json!({"status": {"hard": {"cpu": "2", "memory": "2Gi"}}});
     let patched = quotas.patch(&status, Patch::Strategic, &patch).await?;
     ensure_hard(&patched["status"]["hard"], "2", "2Gi")?;
-    events.until("shows a status that differs from the spec", EVENT, |event| shows(event, "2", "2Gi")).await?;
+    events.until("shows a status that differs from the spec", EVENT_TIMEOUT, |event| shows(event, "2", "2Gi")).await?;
     let is_restored =
         |quota: &Value| is_hard(&quota["spec"]["hard"], "1", "1Gi") && is_hard(&quota["status"]["hard"], "1", "1Gi");
-    quotas.wait_for(&name, "has its old status again", RECOUNT, is_restored).await.map(drop)
+    quotas.wait_for(&name, "has its old status again", RESYNC_TIMEOUT, is_restored).await.map(drop)
 }

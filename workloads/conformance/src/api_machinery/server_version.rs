@@ -5,10 +5,10 @@ use crate::context::Context;
 use crate::failure::{Outcome, ensure};
 
 table! {
-    "server version should find the server version" => the_server_tells_its_version,
+    "server version should find the server version" => the_server_reports_its_version,
 }
 
-async fn the_server_tells_its_version(context: &Context) -> Outcome {
+async fn the_server_reports_its_version(context: &Context) -> Outcome {
     let version = context.read("/version").await?;
     let major = version["major"].as_str().unwrap_or_default();
     ensure(matches!(major.as_bytes(), [b'1'..=b'9']), format!("{major:?} is not a major version"))?;

@@ -9,10 +9,10 @@ use serde_json::json;
 
 table! {
     "Servers with support for Table transformation should return a 406 for a backend which does not implement metadata"
-        => what_has_no_metadata_is_no_table,
+        => an_object_without_metadata_cannot_be_a_table,
 }
 
-async fn what_has_no_metadata_is_no_table(context: &Context) -> Outcome {
+async fn an_object_without_metadata_cannot_be_a_table(context: &Context) -> Outcome {
     let review = json!({
         "apiVersion": "authorization.k8s.io/v1",
         "kind": "SelfSubjectAccessReview",

@@ -13,10 +13,14 @@ use crate::objects::{Objects, Patch};
 use serde_json::{Value, json};
 
 table! {
-    "ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should validate against a Deployment" => a_policy_validates_deployments,
-    "ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should allow expressions to refer variables." => expressions_refer_to_variables,
-    "ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should support ValidatingAdmissionPolicy API operations" => policies_can_be_managed,
-    "ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should support ValidatingAdmissionPolicyBinding API operations" => bindings_can_be_managed,
+    "ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should validate against a Deployment"
+        => a_policy_validates_deployments,
+    "ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should allow expressions to refer variables."
+        => expressions_refer_to_variables,
+    "ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should support ValidatingAdmissionPolicy API operations"
+        => policies_can_be_managed,
+    "ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should support ValidatingAdmissionPolicyBinding API operations"
+        => bindings_can_be_managed,
 }
 
 const API_VERSION: &str = "admissionregistration.k8s.io/v1";
@@ -26,10 +30,13 @@ const BINDING: (&str, &str) = ("ValidatingAdmissionPolicyBinding", "validatingad
 
 async fn a_policy_validates_deployments(context: &Context) -> Outcome {
     let validations = json!([
-        // This message fails, because it adds a number to a string.
+        // This message expression fails, because it adds a number to a string.
         {"expression": "object.spec.replicas > 0", "messageExpression": "'got ' + object.spec.replicas"},
         {"expression": "object.spec.replicas > 1", "messageExpression": "'got ' + string(object.spec.replicas)"},
-        {"expression": format!("namespaceObject.metadata.name == '{}'", context.namespace()), "message": "wrong namespace"},
+        {
+            "expression": format!("namespaceObject.metadata.name == '{}'", context.namespace()),
+            "message": "wrong namespace",
+        },
     ]);
     let denied = [(0, "failed expression: object.spec.replicas > 0"), (1, "got 1")];
     enforces(context, json!({"validations": validations}), &denied, 2).await
@@ -71,7 +78,10 @@ fn own_deployments(context: &Context) -> Value {
     json!({
         "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": context.namespace()}},
         "resourceRules": [
-            {"operations": ["CREATE", "UPDATE"], "apiGroups": ["apps"], "apiVersions": ["v1"], "resources": ["deployments"]},
+            {
+                "operations": ["CREATE", "UPDATE"], "apiGroups": ["apps"], "apiVersions": ["v1"],
+                "resources": ["deployments"],
+            },
         ],
     })
 }
@@ -95,7 +105,7 @@ async fn policies_can_be_managed(context: &Context) -> Outcome {
         "matchConstraints": own_deployments(context),
     });
     let policies = context.cluster(API_VERSION, POLICY.1);
-    let created = is_changed(context, POLICY, &spec, "failurePolicy", ["Ignore".into(), "Fail".into()]).await?;
+    let created = check_updates(context, POLICY, &spec, "failurePolicy", ["Ignore".into(), "Fail".into()]).await?;
     let status = format!("{}/status", name_of(&created));
     let read = policies.get(&status).await?;
     equal("the kind of the status", &json!([read["apiVersion"], read["kind"]]), json!([API_VERSION, POLICY.0]))?;
@@ -113,13 +123,14 @@ async fn policies_can_be_managed(context: &Context) -> Outcome {
     };
     let updated = policies.change_sub(name_of(&created), "status", update).await?;
     ensure(condition(&updated, "Updated").is_some(), "the updated condition is missing")?;
-    are_deleted(context, &policies, &created).await
+    check_deletion(context, &policies, &created).await
 }
 
 async fn bindings_can_be_managed(context: &Context) -> Outcome {
     let spec = json!({"policyName": format!("{}.example.com", context.name("missing")), "validationActions": ["Deny"]});
-    let created = is_changed(context, BINDING, &spec, "validationActions", [json!(["Warn"]), json!(["Deny"])]).await?;
-    are_deleted(context, &context.cluster(API_VERSION, BINDING.1), &created).await
+    let created =
+        check_updates(context, BINDING, &spec, "validationActions", [json!(["Warn"]), json!(["Deny"])]).await?;
+    check_deletion(context, &context.cluster(API_VERSION, BINDING.1), &created).await
 }
 
 fn selector(context: &Context) -> String {
@@ -127,7 +138,7 @@ fn selector(context: &Context) -> String {
 }
 
 /// Creates three objects, and sets a field of the last one's spec by a patch and by an update. Returns that object.
-async fn is_changed(
+async fn check_updates(
     context: &Context,
     (kind, plural): (&str, &str),
     spec: &Value,
@@ -167,7 +178,7 @@ async fn is_changed(
 }
 
 /// Deletes one of the three objects by its name, and the others by their label.
-async fn are_deleted(context: &Context, objects: &Objects<'_>, one: &Value) -> Outcome {
+async fn check_deletion(context: &Context, objects: &Objects<'_>, one: &Value) -> Outcome {
     let selected = format!("?{}", selector(context));
     objects.delete(name_of(one)).await?;
     is_gone_or_held(objects.get(name_of(one)).await)?;

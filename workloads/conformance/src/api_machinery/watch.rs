@@ -1,4 +1,4 @@
-//! What watches show, and in which order.
+//! The events that watches deliver, and their order.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -11,21 +11,22 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Watchers should observe add, update, and delete watch notifications on configmaps" => each_watch_sees_what_it_selects,
-    "Watchers should be able to start watching from a specific resource version" => a_watch_starts_where_it_is_told,
+    "Watchers should observe add, update, and delete watch notifications on configmaps"
+        => each_watch_sees_the_selected_objects,
+    "Watchers should be able to start watching from a specific resource version" => a_watch_starts_at_the_given_version,
     "Watchers should be able to restart watching from the last resource version observed by the previous watch"
-        => a_watch_goes_on_where_another_ended,
+        => a_watch_resumes_from_the_last_version,
     "Watchers should observe an object deletion if it stops meeting the requirements of the selector"
-        => what_is_selected_no_more_is_deleted,
+        => an_unselected_object_is_reported_as_deleted,
     "Watchers should receive events on concurrent watches in same order" => all_watches_have_the_same_order,
 }
 
 /// Label by which the watches select.
 const LABEL: &str = "watch-this-configmap";
 
-const EVENT: Duration = Duration::from_secs(60);
-/// Time in which an event would have come.
-const SILENCE: Duration = Duration::from_secs(10);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time to wait for an unexpected event.
+const QUIET_PERIOD: Duration = Duration::from_secs(10);
 
 async fn watch<'a>(maps: &Objects<'a>, version: &str, labels: &str) -> Outcome<Watch<'a>> {
     Ok(maps.watch(&format!("labelSelector={LABEL}%20in%20({labels})&resourceVersion={version}")).await?)
@@ -35,7 +36,7 @@ async fn mutate(maps: &Objects<'_>, name: &str, mutation: &str) -> Outcome<Value
     Ok(maps.patch(name, Patch::Merge, &json!({"data": {"mutation": mutation}})).await?)
 }
 
-async fn each_watch_sees_what_it_selects(context: &Context) -> Outcome {
+async fn each_watch_sees_the_selected_objects(context: &Context) -> Outcome {
     let maps = context.objects("v1", "configmaps");
     let mut watch_a = watch(&maps, "", "a").await?;
     let mut watch_b = watch(&maps, "", "b").await?;
@@ -59,10 +60,10 @@ async fn each_watch_sees_what_it_selects(context: &Context) -> Outcome {
     maps.delete("map-b").await?;
     watch_b.expect("DELETED", None).await?;
     watch_both.expect("DELETED", None).await?;
-    watch_a.silent_for(SILENCE).await
+    watch_a.silent_for(QUIET_PERIOD).await
 }
 
-async fn a_watch_starts_where_it_is_told(context: &Context) -> Outcome {
+async fn a_watch_starts_at_the_given_version(context: &Context) -> Outcome {
     let maps = context.objects("v1", "configmaps");
     maps.create(&config_map("map", &json!({LABEL: "version"}), &json!({}))).await?;
     let first = mutate(&maps, "map", "1").await?;
@@ -74,13 +75,13 @@ async fn a_watch_starts_where_it_is_told(context: &Context) -> Outcome {
     watch.expect_next("DELETED", None).await
 }
 
-async fn a_watch_goes_on_where_another_ended(context: &Context) -> Outcome {
+async fn a_watch_resumes_from_the_last_version(context: &Context) -> Outcome {
     let maps = context.objects("v1", "configmaps");
     let mut ended = watch(&maps, "", "restarted").await?;
     let map = maps.create(&config_map("map", &json!({LABEL: "restarted"}), &json!({}))).await?;
     mutate(&maps, "map", "1").await?;
     ended.expect("ADDED", Some(&map)).await?;
-    let last = ended.until("shows the change", EVENT, |event| event.kind == "MODIFIED").await?;
+    let last = ended.until("shows the change", EVENT_TIMEOUT, |event| event.kind == "MODIFIED").await?;
     drop(ended);
     let second = mutate(&maps, "map", "2").await?;
     let version = last.object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
@@ -90,7 +91,7 @@ async fn a_watch_goes_on_where_another_ended(context: &Context) -> Outcome {
     watch.expect_next("DELETED", None).await
 }
 
-async fn what_is_selected_no_more_is_deleted(context: &Context) -> Outcome {
+async fn an_unselected_object_is_reported_as_deleted(context: &Context) -> Outcome {
     let maps = context.objects("v1", "configmaps");
     let label =
         async |value: &str| maps.patch("map", Patch::Merge, &json!({"metadata": {"labels": {LABEL: value}}})).await;
@@ -103,7 +104,7 @@ async fn what_is_selected_no_more_is_deleted(context: &Context) -> Outcome {
     watch.expect("DELETED", None).await?;
 
     mutate(&maps, "map", "2").await?;
-    watch.silent_for(SILENCE).await?;
+    watch.silent_for(QUIET_PERIOD).await?;
 
     let restored = label("changing").await?;
     let third = mutate(&maps, "map", "3").await?;
@@ -122,7 +123,7 @@ async fn all_watches_have_the_same_order(context: &Context) -> Outcome {
     let produce = async {
         let mut number = 0;
         loop {
-            // Creates, changes and deletes, of which two maps are always under way.
+            // Creates, changes and deletes ConfigMaps, two of which are always in use.
             let name = |number: usize| format!("map-{number}");
             maps.create(&config_map(&name(number), &json!({}), &json!({}))).await?;
             if let Some(before) = number.checked_sub(1) {
@@ -141,7 +142,7 @@ async fn all_watches_have_the_same_order(context: &Context) -> Outcome {
             watches.push(maps.watch(&format!("resourceVersion={version}")).await?);
             let mut seen = Vec::new();
             for watch in &mut watches {
-                let event = watch.next(EVENT).await?;
+                let event = watch.next(EVENT_TIMEOUT).await?;
                 seen.push(event.object["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned());
             }
             ensure(seen.iter().all(|other| *other == seen[0]), format!("watches see other versions next: {seen:?}"))?;

@@ -13,14 +13,14 @@ use std::time::Duration;
 table! {
     "CronJob should support CronJob API operations" => the_api_has_all_operations,
     "CronJob should schedule multiple jobs concurrently" => jobs_overlap,
-    "CronJob should not schedule jobs when suspended [Slow]" => a_suspended_one_starts_nothing,
-    "CronJob should not schedule new jobs when ForbidConcurrent [Slow]" => a_running_job_holds_up_the_next,
+    "CronJob should not schedule jobs when suspended [Slow]" => a_suspended_cron_job_starts_no_jobs,
+    "CronJob should not schedule new jobs when ForbidConcurrent [Slow]" => a_running_job_blocks_the_next,
     "CronJob should replace jobs when ReplaceConcurrent" => a_running_job_is_replaced,
 }
 
 const MINUTELY: &str = "minutely";
 /// Time in which a Job has to start, or must not.
-const TICKS: Duration = Duration::from_secs(300);
+const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn cron_job(name: &str, labels: &Value) -> Value {
     let pod = json!({
@@ -93,14 +93,16 @@ async fn launch(context: &Context, policy: &str, active: usize) -> Outcome<Vec<V
     cron["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]["command"] = json!(["sleep", "3600"]);
     crons.create(&cron).await?;
     crons
-        .wait_for(MINUTELY, "has its active Jobs", TICKS, |cron| list(&cron["status"]["active"]).len() >= active)
+        .wait_for(MINUTELY, "has its active Jobs", SCHEDULE_TIMEOUT, |cron| {
+            list(&cron["status"]["active"]).len() >= active
+        })
         .await?;
     Ok(context.objects("batch/v1", "jobs").list("").await?)
 }
 
 async fn stays_at(context: &Context, policy: &str, jobs: usize) -> Outcome {
     count("Jobs exist", &launch(context, policy, jobs).await?, jobs)?;
-    rt::time::sleep(TICKS).await;
+    rt::time::sleep(SCHEDULE_TIMEOUT).await;
     count("Jobs exist after several ticks", &context.objects("batch/v1", "jobs").list("").await?, jobs)
 }
 
@@ -108,11 +110,11 @@ async fn jobs_overlap(context: &Context) -> Outcome {
     ensure(launch(context, "Allow", 2).await?.len() >= 2, "the active Jobs do not exist")
 }
 
-async fn a_suspended_one_starts_nothing(context: &Context) -> Outcome {
+async fn a_suspended_cron_job_starts_no_jobs(context: &Context) -> Outcome {
     stays_at(context, "Allow", 0).await
 }
 
-async fn a_running_job_holds_up_the_next(context: &Context) -> Outcome {
+async fn a_running_job_blocks_the_next(context: &Context) -> Outcome {
     stays_at(context, "Forbid", 1).await
 }
 
@@ -120,5 +122,9 @@ async fn a_running_job_is_replaced(context: &Context) -> Outcome {
     let first = launch(context, "Replace", 1).await?;
     let is_new = |job: &Value| first.iter().all(|old| old["metadata"]["uid"] != job["metadata"]["uid"]);
     let jobs = context.objects("batch/v1", "jobs");
-    count("Jobs exist", &jobs.wait_for_list("", "the next Job starts", TICKS, |all| all.iter().any(is_new)).await?, 1)
+    count(
+        "Jobs exist",
+        &jobs.wait_for_list("", "the next Job starts", SCHEDULE_TIMEOUT, |all| all.iter().any(is_new)).await?,
+        1,
+    )
 }

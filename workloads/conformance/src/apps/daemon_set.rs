@@ -1,7 +1,7 @@
 //! DaemonSets.
 
 use crate::apps::replicas::{
-    REVISION, ROLLOUT, has_status, image, is_deleted_as_collection, name_of, set_image, status, stays, template,
+    REVISION, ROLLOUT_TIMEOUT, has_status, image, is_deleted_as_collection, name_of, set_image, status, stays, template,
 };
 use crate::behaviour::table;
 use crate::context::{Context, SOON};
@@ -13,10 +13,11 @@ use crate::values::names;
 use serde_json::{Value, json};
 
 table! {
-    "Daemon set should run and stop simple daemon [Serial]" => a_deleted_pod_comes_back,
+    "Daemon set should run and stop simple daemon [Serial]" => a_deleted_pod_is_recreated,
     "Daemon set should run and stop complex daemon [Serial]" => pods_follow_the_labels_of_nodes,
     "Daemon set should retry creating failed daemon pods [Serial]" => a_failed_pod_is_replaced,
-    "Daemon set should update pod when spec was updated and update strategy is RollingUpdate [Serial]" => pods_are_updated_one_by_one,
+    "Daemon set should update pod when spec was updated and update strategy is RollingUpdate [Serial]"
+        => pods_are_updated_one_by_one,
     "Daemon set should rollback without unnecessary restarts [Serial]" => a_rollback_keeps_the_old_pods,
     "Daemon set should list and delete a collection of DaemonSets [Serial]" => sets_are_listed_and_deleted_together,
     "Daemon set should verify changes to a daemon set status [Serial]" => the_status_can_be_changed,
@@ -53,14 +54,14 @@ async fn runs_everywhere(context: &Context, wanted: &str) -> Outcome<Vec<Value>>
     runs_on(context, &names(&nodes), wanted).await
 }
 
-/// Waits until exactly these nodes have a ready pod of an image, and the status says so.
+/// Waits until exactly these nodes have a ready pod of an image, and the status agrees.
 async fn runs_on(context: &Context, nodes: &[&str], wanted: &str) -> Outcome<Vec<Value>> {
     let serves = |pod: &Value, node: &str| {
         pod["spec"]["nodeName"] == node && stays(pod) && is_ready(pod) && image(pod) == wanted
     };
     let are =
         |pods: &[Value]| pods.len() == nodes.len() && nodes.iter().all(|node| pods.iter().any(|pod| serves(pod, node)));
-    let pods = context.objects("v1", "pods").wait_for_list("", "each node has its pod", ROLLOUT, are).await?;
+    let pods = context.objects("v1", "pods").wait_for_list("", "each node has its pod", ROLLOUT_TIMEOUT, are).await?;
     let counts = |set: &Value| {
         ["desiredNumberScheduled", "currentNumberScheduled", "numberReady"].map(|field| status(set, field))
             == [nodes.len() as u64; 3]
@@ -84,7 +85,7 @@ async fn are_of_revision(context: &Context, pods: &[Value], number: usize) -> Ou
     pods.iter().try_for_each(|pod| equal("the hash of a pod", &pod["metadata"]["labels"][REVISION], hash))
 }
 
-async fn a_deleted_pod_comes_back(context: &Context) -> Outcome {
+async fn a_deleted_pod_is_recreated(context: &Context) -> Outcome {
     let pods = launch(context).await?;
     context.objects("v1", "pods").delete(name_of(&pods[0])?).await?;
     runs_everywhere(context, AGNHOST).await.map(drop)
@@ -113,7 +114,7 @@ async fn pods_follow_the_labels_of_nodes(context: &Context) -> Outcome {
 async fn a_failed_pod_is_replaced(context: &Context) -> Outcome {
     let (pods, failed) = (context.objects("v1", "pods"), launch(context).await?.remove(0));
     pods.change_sub(name_of(&failed)?, "status", |pod| pod["status"]["phase"] = "Failed".into()).await?;
-    pods.wait_gone(name_of(&failed)?, failed["metadata"]["uid"].as_str().unwrap_or_default(), ROLLOUT).await?;
+    pods.wait_gone(name_of(&failed)?, failed["metadata"]["uid"].as_str().unwrap_or_default(), ROLLOUT_TIMEOUT).await?;
     runs_everywhere(context, AGNHOST).await.map(drop)
 }
 
@@ -122,7 +123,8 @@ async fn pods_are_updated_one_by_one(context: &Context) -> Outcome {
     set_image(&sets(context), SET, AGNHOST_BEFORE).await?;
     let unready = |pods: &[Value]| pods.iter().filter(|pod| stays(pod) && !is_ready(pod)).count();
     let is_over = |pods: &[Value]| unready(pods) > 1 || pods.iter().all(|pod| image(pod) == AGNHOST_BEFORE);
-    let pods = context.objects("v1", "pods").wait_for_list("", "all pods are updated", ROLLOUT, is_over).await?;
+    let pods =
+        context.objects("v1", "pods").wait_for_list("", "all pods are updated", ROLLOUT_TIMEOUT, is_over).await?;
     ensure(unready(&pods) <= 1, "more pods are unavailable than maxUnavailable allows")?;
     are_of_revision(context, &runs_everywhere(context, AGNHOST_BEFORE).await?, 2).await
 }
@@ -131,7 +133,8 @@ async fn a_rollback_keeps_the_old_pods(context: &Context) -> Outcome {
     ensure(launch(context).await?.len() > 1, "this test needs two nodes")?;
     set_image(&sets(context), SET, MISSING).await?;
     let has_begun = |pods: &[Value]| pods.iter().any(|pod| image(pod) == MISSING);
-    let mut old = context.objects("v1", "pods").wait_for_list("", "a pod is updated", ROLLOUT, has_begun).await?;
+    let mut old =
+        context.objects("v1", "pods").wait_for_list("", "a pod is updated", ROLLOUT_TIMEOUT, has_begun).await?;
     old.retain(|pod| image(pod) == AGNHOST);
     ensure(!old.is_empty(), "the broken template has replaced all pods")?;
     set_image(&sets(context), SET, AGNHOST).await?;

@@ -1,8 +1,8 @@
-//! Deployments: their life, their strategies and what they do with old ReplicaSets.
+//! Deployments: their lifecycle, their strategies and their handling of old ReplicaSets.
 
 use crate::apps::replicas::{
-    CONTAINER, ROLLOUT, deployment, has_replicas, has_scale, has_status, is_complete, is_controlled_by, is_observed,
-    is_rolled_out, pods_run, replica_set, status,
+    CONTAINER, ROLLOUT_TIMEOUT, deployment, has_replicas, has_scale, has_status, is_complete, is_controlled_by,
+    is_observed, is_rolled_out, pods_run, replica_set, status,
 };
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_newer, version};
@@ -16,11 +16,12 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Deployment should run the lifecycle of a Deployment" => a_deployment_lives,
+    "Deployment should run the lifecycle of a Deployment" => deployment_lifecycle,
     "Deployment should validate Deployment Status endpoints" => the_status_can_be_changed,
     "Deployment Deployment should have a working scale subresource" => the_scale_can_be_changed,
-    "Deployment RollingUpdateDeployment should delete old pods and create new ones" => new_pods_replace_those_of_an_adopted_set,
-    "Deployment RecreateDeployment should delete old pods and create new ones" => recreated_pods_never_meet_old_ones,
+    "Deployment RollingUpdateDeployment should delete old pods and create new ones"
+        => new_pods_replace_those_of_an_adopted_set,
+    "Deployment RecreateDeployment should delete old pods and create new ones" => recreated_pods_never_overlap_old_ones,
     "Deployment deployment should delete old replica sets" => old_sets_beyond_the_limit_are_deleted,
     "Deployment deployment should support rollover" => a_rollout_replaces_one_that_is_stuck,
     "Deployment deployment should support proportional scaling" => a_rollout_that_is_stuck_is_scaled_in_proportion,
@@ -31,21 +32,21 @@ const REVISION: &str = "deployment.kubernetes.io/revision";
 /// Label with the hash of a pod template.
 const HASH: &str = "pod-template-hash";
 
-/// Time that an event takes at most.
-const EVENT: Duration = Duration::from_secs(30);
+/// Timeout for an event.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the image of the first container.
 fn image(object: &Value) -> &Value {
     &object["spec"]["template"]["spec"]["containers"][0]["image"]
 }
 
-/// Returns whether as many pods as this are ready and of the current template, and no pod is missing.
+/// Returns whether `replicas` pods are ready and of the current template, and no pod is missing.
 fn is_updated(deployment: &Value, replicas: u64) -> bool {
     ["readyReplicas", "updatedReplicas"].into_iter().all(|field| status(deployment, field) == replicas)
         && status(deployment, "unavailableReplicas") == 0
 }
 
-async fn a_deployment_lives(context: &Context) -> Outcome {
+async fn deployment_lifecycle(context: &Context) -> Outcome {
     let deployments = context.objects("apps/v1", "deployments");
     let everywhere = context.cluster("apps/v1", "deployments");
     let value = context.name("static");
@@ -59,7 +60,7 @@ async fn a_deployment_lives(context: &Context) -> Outcome {
     new["spec"]["template"]["spec"]["containers"][0]["image"] = AGNHOST_BEFORE.into();
     let created = deployments.create(&new).await?;
     has_version(&created)?;
-    deployments.wait_for_event(&query, "shows the creation", EVENT, |event| event.kind == "ADDED").await?;
+    deployments.wait_for_event(&query, "shows the creation", EVENT_TIMEOUT, |event| event.kind == "ADDED").await?;
     let is_ready = |deployment: &Value| status(deployment, "readyReplicas") == 2;
     deployments.wait_for_event(&query, "has 2 ready pods", POD_START, |event| is_ready(&event.object)).await?;
 
@@ -72,7 +73,7 @@ async fn a_deployment_lives(context: &Context) -> Outcome {
     });
     let patched = deployments.patch("test-deployment", Patch::Strategic, &patch).await?;
     is_newer(&patched, &created)?;
-    deployments.wait_for_event(&query, "shows a change", EVENT, |event| event.kind == "MODIFIED").await?;
+    deployments.wait_for_event(&query, "shows a change", EVENT_TIMEOUT, |event| event.kind == "MODIFIED").await?;
     let is_patched = |deployment: &Value| {
         is_updated(deployment, 1)
             && *image(deployment) == PAUSE
@@ -87,11 +88,11 @@ async fn a_deployment_lives(context: &Context) -> Outcome {
     ensure(is_listed, "the list of all namespaces lacks the deployment")?;
     let query = since(&listed);
 
-    // Without a version, this replaces whatever is there.
+    // Without a resource version, the update is unconditional.
     new["metadata"]["labels"]["test-deployment"] = "updated".into();
     *new["spec"]["template"]["spec"]["containers"][0].get_mut("image").ok_or("no image")? = AGNHOST.into();
     deployments.replace(&new).await?;
-    deployments.wait_for_event(&query, "shows a change", EVENT, |event| event.kind == "MODIFIED").await?;
+    deployments.wait_for_event(&query, "shows a change", EVENT_TIMEOUT, |event| event.kind == "MODIFIED").await?;
     let keeps_its_spec = async || {
         let deployment = deployments.read("/test-deployment/status").await?;
         equal("the image", image(&deployment), AGNHOST)?;
@@ -106,7 +107,7 @@ async fn a_deployment_lives(context: &Context) -> Outcome {
     let is_patched =
         |deployment: &Value| status(deployment, "readyReplicas") == 0 && status(deployment, "availableReplicas") == 0;
     deployments
-        .wait_for_event(&query, "has the patched status", EVENT, |event| {
+        .wait_for_event(&query, "has the patched status", EVENT_TIMEOUT, |event| {
             event.kind == "MODIFIED" && is_patched(&event.object)
         })
         .await?;
@@ -117,7 +118,7 @@ async fn a_deployment_lives(context: &Context) -> Outcome {
     deployments.wait_for_event(&query, "shows the deletion", SOON, |event| event.kind == "DELETED").await.map(drop)
 }
 
-/// Waits until the newest ReplicaSet of a deployment has this revision and image, as the deployment itself.
+/// Waits until a deployment and its newest ReplicaSet have this revision and image.
 async fn has_revision(context: &Context, name: &str, revision: &str, image: &str, limit: Duration) -> Outcome {
     let mut wait = context.wait(&format!("{name} has revision {revision}"), limit);
     loop {
@@ -170,7 +171,7 @@ async fn the_status_can_be_changed(context: &Context) -> Outcome {
     let before = context.cluster("apps/v1", "deployments").read(&format!("?labelSelector={selector}")).await?;
     let labels = json!({"name": CONTAINER, "e2e": value});
     let created = deployments.create(&deployment("test-deployment", 1, &labels, "RollingUpdate")).await?;
-    has_revision(context, "test-deployment", "1", AGNHOST, ROLLOUT).await?;
+    has_revision(context, "test-deployment", "1", AGNHOST, ROLLOUT_TIMEOUT).await?;
     is_rolled_out(&deployments, &created).await?;
     has_status(&deployments, "test-deployment", &selector, &before).await
 }
@@ -179,7 +180,7 @@ async fn the_scale_can_be_changed(context: &Context) -> Outcome {
     let deployments = context.objects("apps/v1", "deployments");
     let new = deployment("test-new-deployment", 1, &json!({"name": CONTAINER}), "RollingUpdate");
     let created = deployments.create(&new).await?;
-    has_revision(context, "test-new-deployment", "1", AGNHOST, ROLLOUT).await?;
+    has_revision(context, "test-new-deployment", "1", AGNHOST, ROLLOUT_TIMEOUT).await?;
     is_rolled_out(&deployments, &created).await?;
     has_scale(&deployments, "test-new-deployment").await
 }
@@ -193,19 +194,19 @@ async fn new_pods_replace_those_of_an_adopted_set(context: &Context) -> Outcome 
 
     let new = deployment("test-rolling-update-deployment", 1, &json!({"name": "sample-pod"}), "RollingUpdate");
     let created = deployments.create(&new).await?;
-    has_revision(context, "test-rolling-update-deployment", "3546343826724305833", AGNHOST, ROLLOUT).await?;
+    has_revision(context, "test-rolling-update-deployment", "3546343826724305833", AGNHOST, ROLLOUT_TIMEOUT).await?;
     is_rolled_out(&deployments, &created).await?;
     let (_, sets) = sets_of(context, "test-rolling-update-deployment").await?;
     count("old ReplicaSets", &sets.old, 1)
 }
 
-async fn recreated_pods_never_meet_old_ones(context: &Context) -> Outcome {
+async fn recreated_pods_never_overlap_old_ones(context: &Context) -> Outcome {
     const NAME: &str = "test-recreate-deployment";
     let deployments = context.objects("apps/v1", "deployments");
     let mut new = deployment(NAME, 1, &json!({"name": "sample-pod-3"}), "Recreate");
     new["spec"]["template"]["spec"]["containers"][0]["image"] = AGNHOST_BEFORE.into();
     let created = deployments.create(&new).await?;
-    has_revision(context, NAME, "1", AGNHOST_BEFORE, ROLLOUT).await?;
+    has_revision(context, NAME, "1", AGNHOST_BEFORE, ROLLOUT_TIMEOUT).await?;
     is_rolled_out(&deployments, &created).await?;
 
     let update = |deployment: &mut Value| {
@@ -238,11 +239,11 @@ async fn old_sets_beyond_the_limit_are_deleted(context: &Context) -> Outcome {
     new["spec"]["revisionHistoryLimit"] = 0.into();
     let created = context.objects("apps/v1", "deployments").create(&new).await?;
 
-    // The adopted set must not replace its pod when it gets another selector. In a storm, pods may be lost.
+    // The adopted set must not replace its pod when it gets another selector. Under faults, pods may be lost.
     let one_pod_is_new = async {
         let mut seen = 0;
         loop {
-            let event = watch.next(ROLLOUT).await?;
+            let event = watch.next(ROLLOUT_TIMEOUT).await?;
             if event.kind == "ADDED" && !context.is_stormy() {
                 seen += 1;
                 ensure(seen == 1, format!("a second pod is created: {}", event.object["metadata"]))?;
@@ -252,7 +253,7 @@ async fn old_sets_beyond_the_limit_are_deleted(context: &Context) -> Outcome {
     };
     let only_one_set_is_left = async {
         is_rolled_out(&context.objects("apps/v1", "deployments"), &created).await?;
-        let mut wait = context.wait("no old ReplicaSet is left", ROLLOUT);
+        let mut wait = context.wait("no old ReplicaSet is left", ROLLOUT_TIMEOUT);
         loop {
             let (_, left) = sets_of(context, NAME).await?;
             if left.new.is_some() && left.old.is_empty() {
@@ -284,7 +285,7 @@ async fn a_rollout_replaces_one_that_is_stuck(context: &Context) -> Outcome {
     let created = deployments.create(&stuck).await?;
     let has_begun =
         |deployment: &Value| is_observed(deployment, &created) && status(deployment, "updatedReplicas") >= 1;
-    deployments.wait_for(NAME, "has a new pod", ROLLOUT, has_begun).await?;
+    deployments.wait_for(NAME, "has a new pod", ROLLOUT_TIMEOUT, has_begun).await?;
     has_revision(context, NAME, "1", MISSING, NOW).await?;
     let second = sets_of(context, NAME).await?.1.new.ok_or("the deployment has no ReplicaSet")?;
     let second = second["metadata"]["name"].as_str().unwrap_or_default();
@@ -298,15 +299,15 @@ async fn a_rollout_replaces_one_that_is_stuck(context: &Context) -> Outcome {
     };
     let updated = deployments.change(NAME, update).await?;
     deployments.wait_for(NAME, "is observed", SOON, |deployment| is_observed(deployment, &updated)).await?;
-    has_revision(context, NAME, "2", AGNHOST, ROLLOUT).await?;
+    has_revision(context, NAME, "2", AGNHOST, ROLLOUT_TIMEOUT).await?;
     rolls_within_bounds(context, &updated).await?;
     has_replicas(&sets, FIRST, 0).await?;
     has_replicas(&sets, second, 0).await
 }
 
-/// Waits until a deployment with 1 replica, one more at most and none less, is rolled out.
+/// Waits until a deployment with 1 replica, a surge of 1 and no unavailable pods is rolled out.
 async fn rolls_within_bounds(context: &Context, begun: &Value) -> Outcome {
-    let mut wait = context.wait("the deployment is rolled out", ROLLOUT);
+    let mut wait = context.wait("the deployment is rolled out", ROLLOUT_TIMEOUT);
     loop {
         let (deployment, sets) = sets_of(context, begun["metadata"]["name"].as_str().unwrap_or_default()).await?;
         let wanted = |set: &Value| set["spec"]["replicas"].as_u64().unwrap_or(0);
@@ -314,7 +315,7 @@ async fn rolls_within_bounds(context: &Context, begun: &Value) -> Outcome {
         if sets.new.is_some() && all.iter().all(|set| is_hashed(set)) {
             let created: u64 = all.iter().map(|set| wanted(set)).sum();
             ensure(created <= 2, format!("{created} pods are wanted, more than 2"))?;
-            // A storm can take any pod away.
+            // Faults can remove any pod.
             let available = status(&deployment, "availableReplicas");
             ensure(available >= 1 || context.is_stormy(), format!("no pod is available: {}", deployment["status"]))?;
         }
@@ -327,7 +328,7 @@ async fn rolls_within_bounds(context: &Context, begun: &Value) -> Outcome {
 
 const NAME: &str = "webserver-deployment";
 
-/// Waits until a ReplicaSet is told to have this many pods and has them.
+/// Waits until both the spec and the status of a ReplicaSet have this many replicas.
 async fn has(sets: &Objects<'_>, set: &str, replicas: u64) -> Outcome {
     let has = |set: &Value| set["spec"]["replicas"] == replicas && set["status"]["replicas"] == replicas;
     sets.wait_for(set, &format!("has {replicas} replicas"), SOON, has).await.map(drop)

@@ -12,18 +12,20 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "DisruptionController Listing PodDisruptionBudgets for all namespaces should list and delete a collection of PodDisruptionBudgets"
+    "DisruptionController Listing PodDisruptionBudgets for all namespaces should list and delete a collection of \
+     PodDisruptionBudgets"
         => budgets_are_listed_and_deleted_together,
-    "DisruptionController should create a PodDisruptionBudget" => a_budget_lives,
+    "DisruptionController should create a PodDisruptionBudget" => budget_lifecycle,
     "DisruptionController should observe PodDisruptionBudget status updated" => the_controller_allows_disruptions,
     "DisruptionController should update/patch PodDisruptionBudget status" => the_status_can_be_changed,
-    "DisruptionController should block an eviction until the PDB is updated to allow it" => an_eviction_waits_for_its_budget,
+    "DisruptionController should block an eviction until the PDB is updated to allow it"
+        => an_eviction_waits_for_its_budget,
 }
 
 const NAME: &str = "foo";
 
-/// Time for pods to be scheduled and become ready, also after an eviction.
-const SCHEDULED: Duration = Duration::from_secs(600);
+/// Timeout for pods to be scheduled and become ready, also after an eviction.
+const READY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Creates a budget for the pods with the label `foo=bar`, and waits until its controller has seen it.
 async fn create(budgets: &Objects<'_>, name: &str, minimum: impl Into<Value>, labels: &Value) -> Outcome {
@@ -38,7 +40,7 @@ async fn create(budgets: &Objects<'_>, name: &str, minimum: impl Into<Value>, la
 }
 
 async fn is_processed(budgets: &Objects<'_>, name: &str) -> Outcome {
-    budgets.wait_for(name, "is processed", SCHEDULED, |budget| is_observed(budget, budget)).await.map(drop)
+    budgets.wait_for(name, "is processed", READY_TIMEOUT, |budget| is_observed(budget, budget)).await.map(drop)
 }
 
 async fn budgets_are_listed_and_deleted_together(context: &Context) -> Outcome {
@@ -59,15 +61,15 @@ async fn budgets_are_listed_and_deleted_together(context: &Context) -> Outcome {
             ensure(names == expected, format!("the budgets {names:?} are listed, not {expected:?}"))?;
         }
         budgets.delete_all("").await?;
-        budgets.wait_for_list("", "no budget is left", SCHEDULED, <[Value]>::is_empty).await.map(drop)
+        budgets.wait_for_list("", "no budget is left", READY_TIMEOUT, <[Value]>::is_empty).await.map(drop)
     };
     let outcome = outcome.await;
-    // What is left behind disturbs nobody.
+    // Best effort: leftovers do not affect other tests.
     let _ = context.cluster("v1", "namespaces").delete(&other).await;
     outcome
 }
 
-async fn a_budget_lives(context: &Context) -> Outcome {
+async fn budget_lifecycle(context: &Context) -> Outcome {
     let budgets = context.objects("policy/v1", "poddisruptionbudgets");
     create(&budgets, NAME, "1%", &json!({"foo": "bar"})).await?;
     let updated = budgets.change(NAME, |budget| budget["spec"]["minAvailable"] = "2%".into()).await?;
@@ -79,7 +81,7 @@ async fn a_budget_lives(context: &Context) -> Outcome {
     equal("the patched minimum", &patched["spec"]["minAvailable"], "3%")?;
     is_newer(&patched, &updated)?;
     budgets.delete(NAME).await?;
-    budgets.wait_gone(NAME, "", SCHEDULED).await
+    budgets.wait_gone(NAME, "", READY_TIMEOUT).await
 }
 
 async fn create_pods(context: &Context, count: usize) -> Outcome {
@@ -95,12 +97,12 @@ async fn create_pods(context: &Context, count: usize) -> Outcome {
     are_ready(context, count).await.map(drop)
 }
 
-/// Waits until `count` pods are ready that stay, and returns one of them.
+/// Waits until `count` pods are ready and not terminating, and returns one of them.
 async fn are_ready(context: &Context, count: usize) -> Outcome<String> {
     let stays = |pod: &&Value| is_ready(pod) && pod["metadata"]["deletionTimestamp"].is_null();
     let are = |pods: &[Value]| pods.iter().filter(stays).count() >= count;
     let pods = context.objects("v1", "pods");
-    let pods = pods.wait_for_list("?labelSelector=foo=bar", "the pods are ready", SCHEDULED, are).await?;
+    let pods = pods.wait_for_list("?labelSelector=foo=bar", "the pods are ready", READY_TIMEOUT, are).await?;
     Ok(name_of(pods.iter().find(stays).ok_or("no pod is ready")?)?.to_owned())
 }
 
@@ -115,7 +117,7 @@ async fn the_controller_allows_disruptions(context: &Context) -> Outcome {
 async fn the_status_can_be_changed(context: &Context) -> Outcome {
     let budgets = context.objects("policy/v1", "poddisruptionbudgets");
     create(&budgets, NAME, 1, &json!({"foo": "bar"})).await?;
-    // The controller leaves this field alone while the pod exists, for as long as an eviction may take.
+    // The controller keeps this field while the pod exists, for as long as an eviction may take.
     create_pods(context, 1).await?;
     let now = timestamp();
     let disrupt = |budget: &mut Value| budget["status"]["disruptedPods"] = json!({"pod-0": now});
@@ -131,7 +133,7 @@ async fn the_status_can_be_changed(context: &Context) -> Outcome {
     ensure(left.is_none_or(serde_json::Map::is_empty), "the status is not patched")
 }
 
-/// Asks for the eviction of a pod.
+/// Requests the eviction of a pod.
 async fn evict(context: &Context, pod: &str) -> Result<Value, Error> {
     let metadata = json!({"name": pod, "namespace": context.namespace()});
     let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata});
@@ -170,7 +172,7 @@ async fn an_eviction_waits_for_its_budget(context: &Context) -> Outcome {
     is_protected(context, &pod).await?;
 
     budgets.delete(NAME).await?;
-    budgets.wait_gone(NAME, "", SCHEDULED).await?;
+    budgets.wait_gone(NAME, "", READY_TIMEOUT).await?;
     are_ready(context, 3).await?;
     evict(context, &pod).await.map(drop).map_err(Into::into)
 }

@@ -1,6 +1,6 @@
 //! Jobs.
 
-use crate::apps::replicas::{ROLLOUT, is_controlled_by, name_of, pods_exist, pods_run, status};
+use crate::apps::replicas::{ROLLOUT_TIMEOUT, is_controlled_by, name_of, pods_exist, pods_run, status};
 use crate::behaviour::table;
 use crate::checks::{add_condition, count, has, is_annotated, version};
 use crate::context::{Context, SOON, timestamp};
@@ -12,19 +12,26 @@ use serde_json::{Value, json};
 
 table! {
     "Job should adopt matching orphans and release non-matching pods" => pods_are_adopted_and_released,
-    "Job should allow to use a pod failure policy to ignore failure matching on DisruptionTarget condition" => an_eviction_is_ignored,
+    "Job should allow to use a pod failure policy to ignore failure matching on DisruptionTarget condition"
+        => an_eviction_is_ignored,
     "Job should allow to use the pod failure policy on exit code to fail the job early" => an_exit_code_fails_the_job,
     "Job should apply changes to a job status" => the_status_can_be_changed,
-    "Job should create pods for an Indexed job with completion indexes and specified hostname" => each_index_has_its_host_name,
-    "Job should delete a job" => pods_go_with_their_job,
-    "Job should execute all indexes despite some failing when using backoffLimitPerIndex" => indexes_fail_on_their_own,
+    "Job should create pods for an Indexed job with completion indexes and specified hostname"
+        => each_index_has_its_host_name,
+    "Job should delete a job" => pods_are_deleted_with_their_job,
+    "Job should execute all indexes despite some failing when using backoffLimitPerIndex" => indexes_fail_independently,
     "Job should manage the lifecycle of a job" => a_suspended_job_is_changed_resumed_and_deleted,
-    "Job should mark indexes as failed when the FailIndex action is matched in podFailurePolicy" => an_exit_code_fails_its_index,
-    "Job should run a job to completion when tasks sometimes fail and are locally restarted" => containers_restart_in_place,
-    "Job should terminate job execution when the number of failed indexes exceeds maxFailedIndexes" => a_failed_index_fails_the_job,
+    "Job should mark indexes as failed when the FailIndex action is matched in podFailurePolicy"
+        => an_exit_code_fails_its_index,
+    "Job should run a job to completion when tasks sometimes fail and are locally restarted"
+        => containers_restart_in_place,
+    "Job should terminate job execution when the number of failed indexes exceeds maxFailedIndexes"
+        => a_failed_index_fails_the_job,
     "Job with successPolicy should succeeded when all indexes succeeded" => all_indexes_meet_the_policy,
-    "Job with successPolicy succeededCount rule should succeeded even when some indexes remain pending" => any_index_meets_the_policy,
-    "Job with successPolicy succeededIndexes rule should succeeded even when some indexes remain pending" => one_index_meets_the_policy,
+    "Job with successPolicy succeededCount rule should succeeded even when some indexes remain pending"
+        => any_index_meets_the_policy,
+    "Job with successPolicy succeededIndexes rule should succeeded even when some indexes remain pending"
+        => one_index_meets_the_policy,
 }
 
 const JOB: &str = "work";
@@ -34,7 +41,7 @@ fn jobs(context: &Context) -> Objects<'_> {
     context.objects("batch/v1", "jobs")
 }
 
-/// Returns a Job that runs a script four times, two at a time, unless `fields` of its spec say otherwise.
+/// Returns a Job that runs a script four times, two at a time, unless `fields` override that in its spec.
 fn job(script: &str, fields: &Value) -> Value {
     let pod = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 1, "containers": [shell("c", script)]});
     let mut spec =
@@ -59,7 +66,7 @@ fn on_exit_code(action: &str) -> Value {
     json!({"rules": [{"action": action, "onExitCodes": {"operator": "In", "values": [1]}}]})
 }
 
-/// Creates a Job whose two pods never end.
+/// Creates a Job whose two pods run forever.
 async fn launch(context: &Context) -> Outcome<Value> {
     let job = jobs(context).create(&job("sleep 3600", &json!({}))).await?;
     pods_run(context, SELECTOR, 2).await?;
@@ -68,13 +75,13 @@ async fn launch(context: &Context) -> Outcome<Value> {
 
 async fn run(context: &Context, job: &Value, reason: &str, expected: &Value) -> Outcome {
     jobs(context).create(job).await?;
-    ends(context, reason, expected).await
+    expect_finished(context, reason, expected).await
 }
 
 /// Waits until the Job has finished, and checks the reason and these fields of its status.
-async fn ends(context: &Context, reason: &str, expected: &Value) -> Outcome {
+async fn expect_finished(context: &Context, reason: &str, expected: &Value) -> Outcome {
     let has_ended = |job: &Value| has_condition(job, "Complete") || has_condition(job, "Failed");
-    let job = jobs(context).wait_for(JOB, "has finished", ROLLOUT, has_ended).await?;
+    let job = jobs(context).wait_for(JOB, "has finished", ROLLOUT_TIMEOUT, has_ended).await?;
     let succeeds = matches!(reason, "CompletionsReached" | "SuccessPolicy");
     for type_ in if succeeds { ["SuccessCriteriaMet", "Complete"] } else { ["FailureTarget", "Failed"] } {
         equal(&format!("the reason of {type_}"), &condition(&job, type_).unwrap_or(&Value::Null)["reason"], reason)?;
@@ -114,13 +121,14 @@ async fn an_eviction_is_ignored(context: &Context) -> Outcome {
     pod["containers"][0]["readinessProbe"] = json!({"exec": {"command": ["cat", "/marked"]}, "periodSeconds": 1});
     jobs(context).create(&job).await?;
     let pods = context.objects("v1", "pods");
-    for pod in
-        pods.wait_for_list("", "all are ready", ROLLOUT, |all| all.len() == 3 && all.iter().all(is_ready)).await?
+    for pod in pods
+        .wait_for_list("", "all are ready", ROLLOUT_TIMEOUT, |all| all.len() == 3 && all.iter().all(is_ready))
+        .await?
     {
         let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name_of(&pod)?}});
         pods.create_sub(name_of(&pod)?, "eviction", &eviction).await?;
     }
-    ends(context, "CompletionsReached", &json!({"succeeded": 3, "failed": null})).await
+    expect_finished(context, "CompletionsReached", &json!({"succeeded": 3, "failed": null})).await
 }
 
 async fn an_exit_code_fails_the_job(context: &Context) -> Outcome {
@@ -158,14 +166,14 @@ async fn each_index_has_its_host_name(context: &Context) -> Outcome {
     })
 }
 
-async fn pods_go_with_their_job(context: &Context) -> Outcome {
+async fn pods_are_deleted_with_their_job(context: &Context) -> Outcome {
     launch(context).await?;
     jobs(context).delete_with(JOB, &json!({"propagationPolicy": "Background"})).await?;
-    context.objects("v1", "pods").wait_for_list("", "all pods are gone", ROLLOUT, <[Value]>::is_empty).await?;
+    context.objects("v1", "pods").wait_for_list("", "all pods are gone", ROLLOUT_TIMEOUT, <[Value]>::is_empty).await?;
     count("Jobs are left", &jobs(context).list("").await?, 0)
 }
 
-async fn indexes_fail_on_their_own(context: &Context) -> Outcome {
+async fn indexes_fail_independently(context: &Context) -> Outcome {
     let job = indexed(
         "test $JOB_COMPLETION_INDEX != 1",
         json!({"parallelism": 3, "completions": 3, "backoffLimitPerIndex": 1}),
@@ -189,7 +197,7 @@ async fn a_suspended_job_is_changed_resumed_and_deleted(context: &Context) -> Ou
     jobs.change(JOB, |job| job["spec"]["suspend"] = false.into()).await?;
     watch.until("resumes the Job", SOON, |event| event.object["spec"]["suspend"] == false).await?;
     count("Jobs are listed", &context.cluster("batch/v1", "jobs").list(&format!("?{selector}")).await?, 1)?;
-    ends(context, "CompletionsReached", &json!({"succeeded": 4})).await?;
+    expect_finished(context, "CompletionsReached", &json!({"succeeded": 4})).await?;
     jobs.delete_all_with(&format!("?{selector}"), &json!({"propagationPolicy": "Background"})).await?;
     watch.until("deletes the Job", SOON, |event| event.kind == "DELETED").await?;
     count("Jobs are left", &jobs.list("").await?, 0)

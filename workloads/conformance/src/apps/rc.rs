@@ -1,4 +1,4 @@
-//! ReplicationControllers, from which ReplicaSets come.
+//! ReplicationControllers, the predecessors of ReplicaSets.
 
 use crate::apps::replicas::{adopts, orphan, releases, reports_exceeded_quota, status, template};
 use crate::apps::serving::serves;
@@ -16,7 +16,7 @@ table! {
     "ReplicationController should surface a failure condition on a common issue like exceeded quota"
         => an_exceeded_quota_is_reported,
     "ReplicationController should get and update a ReplicationController scale" => the_scale_can_be_changed,
-    "ReplicationController should test the lifecycle of a ReplicationController" => a_controller_lives,
+    "ReplicationController should test the lifecycle of a ReplicationController" => controller_lifecycle,
     "ReplicationController should serve a basic image on each replica with a public image" => each_pod_serves,
 }
 
@@ -67,7 +67,7 @@ async fn the_scale_can_be_changed(context: &Context) -> Outcome {
     controllers.wait_for(NAME, "has 2 replicas", SOON, |owner| status(owner, "replicas") == 2).await.map(drop)
 }
 
-async fn a_controller_lives(context: &Context) -> Outcome {
+async fn controller_lifecycle(context: &Context) -> Outcome {
     const NAME: &str = "rc-test";
     let controllers = context.objects("v1", "replicationcontrollers");
     let value = context.name("static");
@@ -82,7 +82,7 @@ async fn a_controller_lives(context: &Context) -> Outcome {
             "spec": {"containers": [{"name": NAME, "image": NGINX}]},
         }},
     });
-    // One watch sees it all: each step waits for events that come after those of the steps before.
+    // One watch covers all steps: each waits for events that follow those of the previous steps.
     let before = controllers.read(&format!("?{selector}")).await?;
     let mut watch = controllers.watch(&format!("{selector}&resourceVersion={}", version(&before))).await?;
     let created = controllers.create(&new).await?;
@@ -120,7 +120,7 @@ async fn a_controller_lives(context: &Context) -> Outcome {
     if context.is_stormy() {
         controllers.change_sub(NAME, "status", change).await?;
     } else {
-        // Nobody else has anything left to write.
+        // No other client has pending writes.
         change(&mut owner);
         controllers.replace_sub("status", &owner).await?;
     }

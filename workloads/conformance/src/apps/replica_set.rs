@@ -1,4 +1,4 @@
-//! ReplicaSets and the pods that they keep.
+//! ReplicaSets and their pods.
 
 use crate::apps::replicas::{
     CONTAINER, adopts, has_scale, has_status, is_deleted_as_collection, orphan, pods_run, releases, replica_set, status,
@@ -13,7 +13,8 @@ use crate::objects::Patch;
 use serde_json::{Value, json};
 
 table! {
-    "ReplicaSet should adopt matching pods on creation and release no longer matching pods" => pods_are_adopted_and_released,
+    "ReplicaSet should adopt matching pods on creation and release no longer matching pods"
+        => pods_are_adopted_and_released,
     "ReplicaSet Replicaset should have a working scale subresource" => the_scale_can_be_changed,
     "ReplicaSet Replace and Patch tests" => a_set_is_replaced_and_patched,
     "ReplicaSet should list and delete a collection of ReplicaSets" => sets_are_listed_and_deleted_together,
@@ -55,7 +56,7 @@ async fn a_set_is_replaced_and_patched(context: &Context) -> Outcome {
     pods_run(context, "name=sample-pod", 1).await?;
     sets.change(SET, |set| set["spec"]["replicas"] = 2.into()).await?;
 
-    // The container has another name than that of the set: it is added, as the first.
+    // The container's name differs from that in the set, so it is added, as the first.
     let patch = json!({
         "metadata": {"labels": {"test-rs": value}},
         "spec": {"replicas": 3, "template": {"spec": {

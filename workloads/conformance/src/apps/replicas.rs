@@ -1,4 +1,4 @@
-//! What the tests of everything that keeps a number of pods have in common.
+//! Helpers shared by the tests of controllers that maintain a number of pods.
 
 use crate::checks::{add_condition, count, has, version};
 use crate::context::{Context, NOW, POD_START, SOON};
@@ -8,11 +8,11 @@ use crate::objects::{Objects, Patch};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Time in which the pods of a new owner exist.
-const CREATED: Duration = Duration::from_secs(120);
+/// Timeout for the pods of a new owner to be created.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Time for a rollout.
-pub const ROLLOUT: Duration = Duration::from_secs(300);
+/// Timeout for a rollout.
+pub const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Name of the container of [`template`].
 pub const CONTAINER: &str = "agnhost";
@@ -68,12 +68,14 @@ pub fn stays(object: &Value) -> bool {
 /// Waits until exactly `replicas` pods exist that `labels` select, such as `name=a`, and returns them.
 ///
 /// # Errors
-/// It takes too long.
+/// Fails on timeout.
 pub async fn pods_exist(context: &Context, labels: &str, replicas: usize) -> Outcome<Vec<Value>> {
     let query = format!("?labelSelector={labels}");
     let are = |pods: &[Value]| pods.iter().filter(|pod| stays(pod)).count() == replicas;
-    let mut pods =
-        context.objects("v1", "pods").wait_for_list(&query, &format!("{replicas} pods exist"), CREATED, are).await?;
+    let mut pods = context
+        .objects("v1", "pods")
+        .wait_for_list(&query, &format!("{replicas} pods exist"), CREATION_TIMEOUT, are)
+        .await?;
     pods.retain(stays);
     Ok(pods)
 }
@@ -81,7 +83,7 @@ pub async fn pods_exist(context: &Context, labels: &str, replicas: usize) -> Out
 /// Waits until exactly `replicas` pods exist that `labels` select, and then until they run.
 ///
 /// # Errors
-/// It takes too long.
+/// Fails on timeout.
 pub async fn pods_run(context: &Context, labels: &str, replicas: usize) -> Outcome {
     let pods = context.objects("v1", "pods");
     for pod in pods_exist(context, labels, replicas).await? {
@@ -94,7 +96,7 @@ pub async fn pods_run(context: &Context, labels: &str, replicas: usize) -> Outco
 /// Fails unless the scale of an object with one replica can be read, replaced and patched.
 ///
 /// # Errors
-/// One of them is refused, or has no effect.
+/// Fails if a request is refused or has no effect.
 pub async fn has_scale(objects: &Objects<'_>, name: &str) -> Outcome {
     // The pod may run before its controller has counted it.
     objects.wait_for(name, "counts its pod", SOON, |object| status(object, "replicas") == 1).await?;
@@ -118,9 +120,9 @@ pub async fn has_scale(objects: &Objects<'_>, name: &str) -> Outcome {
 /// selects the object, `since` is a version from before its creation.
 ///
 /// # Errors
-/// One of them is refused, or does not show in time.
+/// Fails if a request is refused, or its event does not arrive in time.
 pub async fn has_status(objects: &Objects<'_>, name: &str, selector: &str, since: &Value) -> Outcome {
-    const SHOWN: Duration = Duration::from_secs(300);
+    const EVENT_TIMEOUT: Duration = Duration::from_secs(300);
     objects.read(&format!("/{name}/status")).await?;
     let query = format!("labelSelector={selector}&resourceVersion={}", version(since));
 
@@ -134,12 +136,16 @@ pub async fn has_status(objects: &Objects<'_>, name: &str, selector: &str, since
     };
     let updated =
         |found: &Value| ["type", "reason", "message"].into_iter().all(|field| found[field] == condition[field]);
-    objects.wait_for_event(&query, "has the new condition", SHOWN, |event| shows(&event.object, &updated)).await?;
+    objects
+        .wait_for_event(&query, "has the new condition", EVENT_TIMEOUT, |event| shows(&event.object, &updated))
+        .await?;
 
     let patch = json!({"status": {"conditions": [{"type": "StatusPatched", "status": "True"}]}});
     objects.patch(&format!("{name}/status"), Patch::Merge, &patch).await?;
     let patched = |found: &Value| found["type"] == "StatusPatched";
-    objects.wait_for_event(&query, "has the patched condition", SHOWN, |event| shows(&event.object, &patched)).await?;
+    objects
+        .wait_for_event(&query, "has the patched condition", EVENT_TIMEOUT, |event| shows(&event.object, &patched))
+        .await?;
     Ok(())
 }
 
@@ -152,7 +158,7 @@ pub fn is_controlled_by(object: &Value, owner: &Value) -> bool {
 /// Waits until an owner has adopted a pod, or has replaced it.
 ///
 /// # Errors
-/// It takes too long.
+/// Fails on timeout.
 pub async fn adopts(context: &Context, owner: &Value, pod: &str) -> Outcome {
     let pods = context.objects("v1", "pods");
     let mut wait = context.wait(&format!("{pod} is adopted"), SOON);
@@ -169,7 +175,7 @@ pub async fn adopts(context: &Context, owner: &Value, pod: &str) -> Outcome {
 /// Changes the labels of the only pod of an owner, and waits until it is released.
 ///
 /// # Errors
-/// It takes too long.
+/// Fails on timeout.
 pub async fn releases(context: &Context, owner: &Value, labels: &str) -> Outcome {
     let pods = context.objects("v1", "pods");
     let found = pods_exist(context, labels, 1).await?;
@@ -178,11 +184,11 @@ pub async fn releases(context: &Context, owner: &Value, labels: &str) -> Outcome
     pods.wait_for(name, "is released", SOON, |pod| !is_controlled_by(pod, owner)).await.map(drop)
 }
 
-/// Fails unless an owner whose pods exceed a quota says so, and no longer when it needs fewer. `owner` is to be created,
-/// with 3 replicas.
+/// Creates `owner`, which has 3 replicas, and fails unless it reports a condition while its pods exceed a quota, and
+/// clears it when it needs fewer.
 ///
 /// # Errors
-/// The condition does not come or go in time.
+/// Fails if the condition is not set or cleared in time.
 pub async fn reports_exceeded_quota(context: &Context, owners: &Objects<'_>, owner: &Value) -> Outcome {
     let quotas = context.objects("v1", "resourcequotas");
     let name = owner["metadata"]["name"].as_str().ok_or("the owner has no name")?;
@@ -198,25 +204,25 @@ pub async fn reports_exceeded_quota(context: &Context, owners: &Objects<'_>, own
     owners.wait_for(name, "has not failed", SOON, |owner| is_observed(owner, &fewer) && !failure(owner)).await.map(drop)
 }
 
-/// Returns whether the controller of an object has seen its state `since`.
+/// Returns whether the controller of an object has observed the generation of `since`.
 pub fn is_observed(object: &Value, since: &Value) -> bool {
     let seen = object["status"]["observedGeneration"].as_u64().unwrap_or(0);
     seen >= since["metadata"]["generation"].as_u64().unwrap_or(0)
 }
 
-/// Fails unless a ReplicaSet wants and has this number of pods.
+/// Fails unless the spec and the status of a ReplicaSet have this number of replicas.
 ///
 /// # Errors
-/// It does not.
+/// Fails if the numbers differ.
 pub async fn has_replicas(sets: &Objects<'_>, name: &str, replicas: u32) -> Outcome {
     let is = |set: &Value| {
-        // The status leaves out what is 0.
+        // The status omits zero values.
         set["spec"]["replicas"] == replicas && set["status"]["replicas"].as_u64().unwrap_or(0) == u64::from(replicas)
     };
     sets.wait_for(name, &format!("has {replicas} replicas"), NOW, is).await.map(drop)
 }
 
-/// Returns the number in a field of the status, which leaves out what is 0.
+/// Returns a numeric field of the status, or 0 if it is omitted.
 pub fn status(object: &Value, field: &str) -> u64 {
     object["status"][field].as_u64().unwrap_or(0)
 }
@@ -226,7 +232,7 @@ pub fn name_of(object: &Value) -> Outcome<&str> {
     object["metadata"]["name"].as_str().ok_or_else(|| Failure::from("an object has no name"))
 }
 
-/// Returns whether a rollout is complete that began with this state of the deployment.
+/// Returns whether the rollout that began with the state `begun` is complete.
 pub fn is_complete(deployment: &Value, begun: &Value) -> bool {
     let wanted = begun["spec"]["replicas"].as_u64().unwrap_or(0);
     is_observed(deployment, begun)
@@ -235,13 +241,13 @@ pub fn is_complete(deployment: &Value, begun: &Value) -> bool {
             .all(|field| status(deployment, field) == wanted)
 }
 
-/// Waits until a rollout is complete that began with this state of the deployment, and returns the last one.
+/// Waits until the rollout that began with the state `begun` is complete, and returns the final state.
 ///
 /// # Errors
-/// It takes too long.
+/// Fails on timeout.
 pub async fn is_rolled_out(deployments: &Objects<'_>, begun: &Value) -> Outcome<Value> {
     let name = begun["metadata"]["name"].as_str().unwrap_or_default();
-    deployments.wait_for(name, "is rolled out", ROLLOUT, |deployment| is_complete(deployment, begun)).await
+    deployments.wait_for(name, "is rolled out", ROLLOUT_TIMEOUT, |deployment| is_complete(deployment, begun)).await
 }
 
 /// Label that names the revision of a pod of a StatefulSet or DaemonSet.
@@ -252,20 +258,21 @@ pub fn image(pod: &Value) -> &Value {
     &pod["spec"]["containers"][0]["image"]
 }
 
-/// Changes the image in an object's template, and returns the object when its controller has seen that.
+/// Changes the image in an object's template, and returns the object once its controller has observed the change.
 ///
 /// # Errors
-/// It takes too long.
+/// Fails on timeout.
 pub async fn set_image(objects: &Objects<'_>, name: &str, image: &str) -> Outcome<Value> {
     let patch = json!({"spec": {"template": {"spec": {"containers": [{"name": CONTAINER, "image": image}]}}}});
     let changed = objects.patch(name, Patch::Strategic, &patch).await?;
-    objects.wait_for(name, "is observed", ROLLOUT, |object| is_observed(object, &changed)).await
+    objects.wait_for(name, "is observed", ROLLOUT_TIMEOUT, |object| is_observed(object, &changed)).await
 }
 
-/// Fails unless the only object of a resource of `apps/v1` that `query` selects is listed, and then deleted as a collection.
+/// Fails unless the only object of a resource of `apps/v1` that `query` selects is listed, and then deleted as a
+/// collection.
 ///
 /// # Errors
-/// The lists have other objects.
+/// Fails if the lists have other objects.
 pub async fn is_deleted_as_collection(context: &Context, plural: &str, query: &str) -> Outcome {
     let everywhere = context.cluster("apps/v1", plural);
     count("objects are listed", &everywhere.list(query).await?, 1)?;

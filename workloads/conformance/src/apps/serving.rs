@@ -13,9 +13,9 @@ use std::time::Duration;
 /// Port of the pods.
 const PORT: u16 = 9376;
 
-const ANSWERED: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Creates a controller with one pod and checks that this serves its name.
+/// Creates a controller with one pod and checks that the pod serves its name.
 pub async fn serves(context: &Context, api_version: &str, plural: &str, kind: &str, selector: Value) -> Outcome {
     let mut container = shell("server", &servers::hostname(PORT));
     container["ports"] = json!([{"containerPort": PORT}]);
@@ -29,7 +29,7 @@ pub async fn serves(context: &Context, api_version: &str, plural: &str, kind: &s
     let ready = pods.wait_for_list("?labelSelector=name%3Dserving", "the pod is ready", POD_START, is_one).await?;
     let name = name_of(&ready[0]);
     let path = format!("{}/{name}/proxy/", pods.path());
-    let mut wait = context.wait("the pod answers", ANSWERED);
+    let mut wait = context.wait("the pod answers", RESPONSE_TIMEOUT);
     loop {
         let answer = context.request(Method::GET, &path, &[], Bytes::new()).await?;
         let text = String::from_utf8_lossy(&answer.body).trim().to_owned();

@@ -1,8 +1,8 @@
 //! StatefulSets.
 
 use crate::apps::replicas::{
-    CONTAINER, REVISION, ROLLOUT, has_scale, has_status, image, is_deleted_as_collection, orphan, set_image, status,
-    stays, template,
+    CONTAINER, REVISION, ROLLOUT_TIMEOUT, has_scale, has_status, image, is_deleted_as_collection, orphan, set_image,
+    status, stays, template,
 };
 use crate::behaviour::table;
 use crate::checks::{count, version};
@@ -15,19 +15,32 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should perform rolling updates and roll backs of template modifications" => a_template_is_rolled_out_and_back,
-    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should perform canary updates and phased rolling updates of template modifications" => a_partition_holds_back_lower_ordinals,
-    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] Scaling should happen in predictable order and halt if any stateful pod is unhealthy [Slow]" => ordered_scaling_waits_for_unready_pods,
-    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] Burst scaling should run to completion even with unhealthy pods [Slow]" => parallel_scaling_does_not_wait,
-    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] Should recreate evicted statefulset" => a_refused_pod_is_created_again,
-    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should have a working scale subresource" => the_scale_can_be_changed,
-    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should list, patch and delete a collection of StatefulSets" => sets_are_patched_listed_and_deleted,
-    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should validate Statefulset Status endpoints" => the_status_can_be_changed,
+    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should perform rolling updates and roll backs of \
+     template modifications"
+        => a_template_is_rolled_out_and_back,
+    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should perform canary updates and phased rolling \
+     updates of template modifications"
+        => a_partition_holds_back_lower_ordinals,
+    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] Scaling should happen in predictable order and \
+     halt if any stateful pod is unhealthy [Slow]"
+        => ordered_scaling_waits_for_unready_pods,
+    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] Burst scaling should run to completion even with \
+     unhealthy pods [Slow]"
+        => parallel_scaling_does_not_wait,
+    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] Should recreate evicted statefulset"
+        => a_refused_pod_is_created_again,
+    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should have a working scale subresource"
+        => the_scale_can_be_changed,
+    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should list, patch and delete a collection of \
+     StatefulSets"
+        => sets_are_patched_listed_and_deleted,
+    "StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should validate Statefulset Status endpoints"
+        => the_status_can_be_changed,
 }
 
 const SET: &str = "ss";
-/// Time for which a set is watched that must not scale.
-const HALTED: Duration = Duration::from_secs(10);
+/// Time for which a set is observed to check that it does not scale.
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(10);
 
 fn sets(context: &Context) -> Objects<'_> {
     context.objects("apps/v1", "statefulsets")
@@ -35,7 +48,9 @@ fn sets(context: &Context) -> Objects<'_> {
 
 fn stateful_set(replicas: usize) -> Value {
     let labels = json!({"name": SET});
-    let spec = json!({"replicas": replicas, "serviceName": "test", "selector": {"matchLabels": labels}, "template": template(&labels)});
+    let spec = json!({
+        "replicas": replicas, "serviceName": "test", "selector": {"matchLabels": labels}, "template": template(&labels),
+    });
     json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": SET, "labels": labels}, "spec": spec})
 }
 
@@ -47,7 +62,7 @@ async fn launch(context: &Context, set: &Value) -> Outcome<Value> {
 
 async fn has_pods(context: &Context, all: u64, ready: u64) -> Outcome<Value> {
     let is = |set: &Value| status(set, "replicas") == all && status(set, "readyReplicas") == ready;
-    sets(context).wait_for(SET, &format!("has {all} pods, {ready} ready"), ROLLOUT, is).await
+    sets(context).wait_for(SET, &format!("has {all} pods, {ready} ready"), ROLLOUT_TIMEOUT, is).await
 }
 
 async fn change(context: &Context, spec: Value) -> Outcome {
@@ -55,7 +70,8 @@ async fn change(context: &Context, spec: Value) -> Outcome {
     Ok(())
 }
 
-/// Waits until the three pods are ready: those from `partition` on with the template of `new`, the others with that of `old`.
+/// Waits until the three pods are ready: those from `partition` on with the template of `new`, the others with that of
+/// `old`.
 async fn are_split(context: &Context, partition: usize, old: &Value, new: &Value) -> Outcome {
     let fits = |(ordinal, pod): (usize, &Value)| {
         let set = if ordinal < partition { old } else { new };
@@ -65,11 +81,11 @@ async fn are_split(context: &Context, partition: usize, old: &Value, new: &Value
     let are = |pods: &[Value]| pods.len() == 3 && pods.iter().enumerate().all(fits);
     context
         .objects("v1", "pods")
-        .wait_for_list("", &format!("pods from {partition} on are updated"), ROLLOUT, are)
+        .wait_for_list("", &format!("pods from {partition} on are updated"), ROLLOUT_TIMEOUT, are)
         .await?;
     let current = &if partition == 0 { new } else { old }["status"]["updateRevision"];
     sets(context)
-        .wait_for(SET, "names its revision", ROLLOUT, |set| set["status"]["currentRevision"] == *current)
+        .wait_for(SET, "names its revision", ROLLOUT_TIMEOUT, |set| set["status"]["currentRevision"] == *current)
         .await
         .map(drop)
 }
@@ -146,15 +162,15 @@ async fn ordered_scaling_waits_for_unready_pods(context: &Context) -> Outcome {
     let pods = context.objects("v1", "pods");
     let mut watch = pods.watch("").await?;
     scale_up_while_unready(context, "OrderedReady").await?;
-    rt::time::sleep(HALTED).await;
+    rt::time::sleep(OBSERVATION_PERIOD).await;
     count("pods exist beside an unready one", &pods.list("").await?, 1)?;
     scale_down_while_unready(context).await?;
-    rt::time::sleep(HALTED).await;
+    rt::time::sleep(OBSERVATION_PERIOD).await;
     count("unready pods are left", &pods.list("").await?, 3)?;
-    // The last pod can go as soon as the others are ready.
+    // The last pod can be deleted as soon as the others are ready.
     set_ready(context, 2, true).await?;
     for (kind, ordinal) in [("ADDED", 0), ("ADDED", 1), ("ADDED", 2), ("DELETED", 2), ("DELETED", 1), ("DELETED", 0)] {
-        let event = watch.until("adds or deletes a pod", ROLLOUT, |event| event.kind == kind).await?;
+        let event = watch.until("adds or deletes a pod", ROLLOUT_TIMEOUT, |event| event.kind == kind).await?;
         equal(&format!("the next pod that is {kind}"), &event.object["metadata"]["name"], format!("{SET}-{ordinal}"))?;
     }
     Ok(())
@@ -175,7 +191,7 @@ async fn a_refused_pod_is_created_again(context: &Context) -> Outcome {
     context.run_pod(&rival).await?;
     let query = format!("fieldSelector=metadata.name=ss-0&resourceVersion={}", version(&pods.read("").await?));
     sets(context).create(&set).await?;
-    pods.wait_for_event(&query, "deletes the refused pod", ROLLOUT, |event| event.kind == "DELETED").await?;
+    pods.wait_for_event(&query, "deletes the refused pod", ROLLOUT_TIMEOUT, |event| event.kind == "DELETED").await?;
     pods.delete_with("test-pod", &json!({"gracePeriodSeconds": 0})).await?;
     has_pods(context, 1, 1).await.map(drop)
 }

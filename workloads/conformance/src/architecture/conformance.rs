@@ -1,4 +1,4 @@
-//! What conformance tests need.
+//! Prerequisites of the conformance tests.
 
 use crate::behaviour::table;
 use crate::context::Context;

@@ -1,4 +1,4 @@
-//! What the whole cluster must have: a module for each of upstream's files.
+//! Cluster-wide requirements: a module for each of upstream's files.
 
 use crate::behaviour::Test;
 

@@ -1,4 +1,4 @@
-//! Requests for certificates.
+//! CertificateSigningRequests.
 
 use crate::behaviour::table;
 use crate::checks::{has_version, is_discovered, is_newer, version};
@@ -12,17 +12,18 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Certificates API [Privileged:ClusterAdmin] should support CSR API operations" => certificate_requests_can_be_managed,
+    "Certificates API [Privileged:ClusterAdmin] should support CSR API operations"
+        => certificate_requests_can_be_managed,
 }
 
 const API_VERSION: &str = "certificates.k8s.io/v1";
 const PLURAL: &str = "certificatesigningrequests";
 
-/// A request for `example.com`, and a certificate that answers it.
+/// A request for `example.com`, and a matching certificate.
 const REQUEST: &[u8] = include_bytes!("../../facts/request.pem");
 const CERTIFICATE: &[u8] = include_bytes!("../../facts/certificate.pem");
 
-const EVENT: Duration = Duration::from_secs(30);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn certificate_requests_can_be_managed(context: &Context) -> Outcome {
     for below in ["", "/approval", "/status"] {
@@ -32,7 +33,7 @@ async fn certificate_requests_can_be_managed(context: &Context) -> Outcome {
     let selected = format!("?fieldSelector=spec.signerName={signer}");
     let requests = context.cluster(API_VERSION, PLURAL);
     let outcome = manage(context, &signer, &selected).await;
-    // They belong to no namespace that is deleted after the test.
+    // They are cluster-scoped, so deleting the test's namespace does not remove them.
     requests.delete_all(&selected).await?;
     outcome
 }
@@ -74,7 +75,7 @@ async fn manage(context: &Context, signer: &str, selected: &str) -> Outcome {
     let updated = requests.replace(&patched).await?;
     ensure(annotation(&updated, "updated"), "the updated request lacks its annotation")?;
     loop {
-        let event = watch.next(EVENT).await?;
+        let event = watch.next(EVENT_TIMEOUT).await?;
         ensure(event.kind == "MODIFIED", format!("the watch shows {}, not MODIFIED", event.kind))?;
         if annotation(&event.object, "patched") {
             break;

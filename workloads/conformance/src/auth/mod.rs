@@ -1,4 +1,4 @@
-//! Identities and rights: a module for each of upstream's files.
+//! Authentication and authorization: a module for each of upstream's files.
 
 use crate::behaviour::Test;
 

@@ -1,4 +1,4 @@
-//! The life of ServiceAccounts, and what each namespace has for them.
+//! The lifecycle of ServiceAccounts, their tokens, and the root certificate in each namespace.
 
 use crate::behaviour::table;
 use crate::checks::{has_version, is_newer};
@@ -16,19 +16,21 @@ use std::time::Duration;
 
 table! {
     "ServiceAccounts should run through the lifecycle of a ServiceAccount" => an_account_can_be_managed,
-    "ServiceAccounts should guarantee kube-root-ca.crt exist in any namespace" => each_namespace_has_the_root_certificate,
+    "ServiceAccounts should guarantee kube-root-ca.crt exist in any namespace"
+        => each_namespace_has_the_root_certificate,
     "ServiceAccounts should update a ServiceAccount" => an_account_can_be_updated,
-    "ServiceAccounts should mount an API token into pods" => a_container_has_a_token_of_its_own,
-    "ServiceAccounts should allow opting out of API token automount" => a_pod_can_do_without_a_token,
+    "ServiceAccounts should mount an API token into pods" => a_container_has_its_own_token,
+    "ServiceAccounts should allow opting out of API token automount" => a_pod_can_opt_out_of_its_token,
     "ServiceAccounts should mount projected service account token" => a_volume_has_a_token,
-    "ServiceAccounts should create a serviceAccountToken and ensure a successful TokenReview" => a_token_is_made_and_reviewed,
+    "ServiceAccounts should create a serviceAccountToken and ensure a successful TokenReview"
+        => a_token_is_created_and_reviewed,
     "ServiceAccounts ServiceAccountIssuerDiscovery should support OIDC discovery of service account issuer"
-        => whoever_gets_a_token_finds_out_who_issued_it,
+        => the_issuer_of_a_token_can_be_discovered,
 }
 
-const EVENT: Duration = Duration::from_secs(180);
-/// Time that the controller of root certificates has.
-const PUBLISHED: Duration = Duration::from_secs(30);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(180);
+/// Timeout for the root certificate to be published.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn account(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}})
@@ -44,11 +46,11 @@ async fn an_account_can_be_managed(context: &Context) -> Outcome {
     equal("the UID", &read["metadata"]["uid"], created["metadata"]["uid"].clone())?;
 
     let mut watch = accounts.watch("labelSelector=test-account=true&timeoutSeconds=180").await?;
-    watch.until("is ADDED", EVENT, |event| event.kind == "ADDED").await?;
+    watch.until("is ADDED", EVENT_TIMEOUT, |event| event.kind == "ADDED").await?;
     let patch = json!({"automountServiceAccountToken": false});
     let patched = accounts.patch("account", Patch::Strategic, &patch).await?;
     is_newer(&patched, &created)?;
-    watch.until("is MODIFIED", EVENT, |event| event.kind == "MODIFIED").await?;
+    watch.until("is MODIFIED", EVENT_TIMEOUT, |event| event.kind == "MODIFIED").await?;
 
     let everywhere = context.cluster("v1", "serviceaccounts").list("?labelSelector=test-account=true").await?;
     let is = |account: &Value| {
@@ -58,18 +60,18 @@ async fn an_account_can_be_managed(context: &Context) -> Outcome {
     };
     ensure(everywhere.iter().any(is), "the patched account is not listed in all namespaces")?;
     accounts.delete_all("").await?;
-    watch.until("is DELETED", EVENT, |event| event.kind == "DELETED").await.map(drop)
+    watch.until("is DELETED", EVENT_TIMEOUT, |event| event.kind == "DELETED").await.map(drop)
 }
 
 async fn each_namespace_has_the_root_certificate(context: &Context) -> Outcome {
     const NAME: &str = "kube-root-ca.crt";
     let maps = context.objects("v1", "configmaps");
-    maps.wait_for(NAME, "exists", PUBLISHED, |_| true).await?;
+    maps.wait_for(NAME, "exists", PUBLISH_TIMEOUT, |_| true).await?;
     maps.delete_with(NAME, &json!({"gracePeriodSeconds": 0})).await?;
-    maps.wait_for(NAME, "exists again", PUBLISHED, |_| true).await?;
+    maps.wait_for(NAME, "exists again", PUBLISH_TIMEOUT, |_| true).await?;
     maps.replace(&config_map(NAME, &Value::Null, &json!({"ca.crt": ""}))).await?;
     let has_certificate = |map: &Value| map["data"]["ca.crt"].as_str().is_some_and(|text| !text.is_empty());
-    maps.wait_for(NAME, "has a certificate again", PUBLISHED, has_certificate).await.map(drop)
+    maps.wait_for(NAME, "has a certificate again", PUBLISH_TIMEOUT, has_certificate).await.map(drop)
 }
 
 async fn an_account_can_be_updated(context: &Context) -> Outcome {
@@ -83,7 +85,7 @@ async fn an_account_can_be_updated(context: &Context) -> Outcome {
     equal("whether tokens are mounted after the update", &updated["automountServiceAccountToken"], true)
 }
 
-/// Where containers have their token.
+/// Directory in which containers find their token.
 const TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 async fn review(context: &Context, token: &str) -> Outcome<Value> {
@@ -92,7 +94,7 @@ async fn review(context: &Context, token: &str) -> Outcome<Value> {
     Ok(reviewed["status"].clone())
 }
 
-async fn a_container_has_a_token_of_its_own(context: &Context) -> Outcome {
+async fn a_container_has_its_own_token(context: &Context) -> Outcome {
     context.objects("v1", "serviceaccounts").create(&account("mount-test")).await?;
     let mut pod = one_shot("pod", &[shell("test", "sleep 100000")], &[]);
     pod["spec"]["serviceAccountName"] = json!("mount-test");
@@ -132,7 +134,7 @@ async fn a_container_has_a_token_of_its_own(context: &Context) -> Outcome {
     Ok(())
 }
 
-async fn a_pod_can_do_without_a_token(context: &Context) -> Outcome {
+async fn a_pod_can_opt_out_of_its_token(context: &Context) -> Outcome {
     let accounts = context.objects("v1", "serviceaccounts");
     for (name, mounts) in [("mount", true), ("nomount", false)] {
         let mut account = account(name);
@@ -185,7 +187,7 @@ async fn a_volume_has_a_token(context: &Context) -> Outcome {
     ensure(is_token(&token), format!("the file is no token: {token:?}"))
 }
 
-async fn a_token_is_made_and_reviewed(context: &Context) -> Outcome {
+async fn a_token_is_created_and_reviewed(context: &Context) -> Outcome {
     let accounts = context.objects("v1", "serviceaccounts");
     let created = accounts.create(&account("e2e-sa")).await?;
     let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
@@ -196,7 +198,7 @@ async fn a_token_is_made_and_reviewed(context: &Context) -> Outcome {
     equal("the error", &json!(status["error"].as_str().unwrap_or_default()), "")
 }
 
-async fn whoever_gets_a_token_finds_out_who_issued_it(context: &Context) -> Outcome {
+async fn the_issuer_of_a_token_can_be_discovered(context: &Context) -> Outcome {
     const AUDIENCE: &str = "oidc-discovery-test";
     const ROLE: &str = "system:service-account-issuer-discovery";
     let bindings = context.cluster("rbac.authorization.k8s.io/v1", "clusterrolebindings");
@@ -211,7 +213,7 @@ async fn whoever_gets_a_token_finds_out_who_issued_it(context: &Context) -> Outc
     outcome
 }
 
-/// Reads a pod's token, and with that the documents by which others verify it.
+/// Reads a pod's token, and uses it to fetch the documents with which others verify it.
 async fn discover(context: &Context, audience: &str) -> Outcome {
     let mut container = shell("validator", "sleep 1000000");
     container["image"] = json!(SOCAT);
@@ -229,7 +231,7 @@ async fn discover(context: &Context, audience: &str) -> Outcome {
     let user = format!("system:serviceaccount:{}:default", context.namespace());
     equal("the subject", &claims["sub"], user)?;
 
-    // As the pod, which trusts the cluster's authority alone.
+    // Runs in the pod, which trusts only the cluster's CA.
     let get = async |url: &str| -> Outcome<Value> {
         let rest = url.strip_prefix("https://").ok_or_else(|| Failure::from(format!("{url:?} is not secured")))?;
         let (server, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -238,7 +240,7 @@ async fn discover(context: &Context, audience: &str) -> Outcome {
             _ => (server, "443"),
         };
         let name = host.trim_matches(['[', ']']);
-        // The server hangs up as soon as the input ends.
+        // The server closes the connection as soon as the input ends.
         let script = format!(
             "(printf 'GET {path} HTTP/1.0\\r\\nHost: {server}\\r\\nAuthorization: Bearer %s\\r\\n\\r\\n' \
              \"$(cat {TOKEN}/token)\"; sleep 3) | \
@@ -278,7 +280,7 @@ fn public_key(key: &Value) -> Option<ForeignKey> {
     }
 }
 
-/// Decodes base64 as URLs have it. What is none is nothing.
+/// Decodes URL-safe base64. Returns no bytes for invalid input.
 fn decode(text: &str) -> Vec<u8> {
     URL_SAFE_NO_PAD.decode(text).unwrap_or_default()
 }

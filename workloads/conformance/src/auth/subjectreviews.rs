@@ -1,4 +1,4 @@
-//! Who may do what, as somebody else asks.
+//! SubjectAccessReviews.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -8,10 +8,10 @@ use http::header::HeaderName;
 use serde_json::{Value, json};
 
 table! {
-    "SubjectReview should support SubjectReview API operations" => reviews_agree_with_what_is_allowed,
+    "SubjectReview should support SubjectReview API operations" => reviews_agree_with_authorization,
 }
 
-async fn reviews_agree_with_what_is_allowed(context: &Context) -> Outcome {
+async fn reviews_agree_with_authorization(context: &Context) -> Outcome {
     let namespace = context.namespace();
     let new = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "account"}});
     let account = context.objects("v1", "serviceaccounts").create(&new).await?;
@@ -44,7 +44,7 @@ async fn reviews_agree_with_what_is_allowed(context: &Context) -> Outcome {
     };
     equal("the verdict of a SubjectAccessReview", &expected["status"]["allowed"], is_allowed)?;
 
-    // Upstream asks for a user who is called like the account and belongs to its groups.
+    // Upstream reviews a user who has the account's name and groups.
     let reviews = context.objects("authorization.k8s.io/v1", "localsubjectaccessreviews");
     let local = reviews.create(&review("LocalSubjectAccessReview", namespace.into(), "account")).await?;
     equal("the verdict of a LocalSubjectAccessReview", &local["status"]["allowed"], is_allowed)

@@ -1,4 +1,4 @@
-//! An application of three tiers, made and deleted with kubectl. Upstream has this test in `kubectl.go`, too.
+//! A three-tier application, created and deleted with kubectl. Upstream has this test in `kubectl.go`, too.
 //!
 //! ```text
 //! the API's proxy ──▶ frontend ──get──▶ replica ──▶ primary
@@ -17,11 +17,11 @@ table! {
     "Kubectl client Guestbook application should create and stop a working application" => a_guestbook_keeps_its_entry,
 }
 
-/// Time that the application has to answer at first, and later.
-const FIRST_ANSWER: Duration = Duration::from_secs(600);
-const ANSWER: Duration = Duration::from_secs(180);
+/// Timeouts for the application's first response, and for later ones.
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Answers a request with the variable `body`, which the commands `GET` and `SET` have set.
+/// Responds to a request with the variable `body`, which the commands `GET` and `SET` have set.
 const SERVER: &str = r#"
 >/tmp/entry
 cat >/tmp/answer <<'END'
@@ -83,9 +83,9 @@ async fn a_guestbook_keeps_its_entry(context: &Context) -> Outcome {
     let run = |pods: &[Value]| pods.len() == 3 && pods.iter().all(|pod| pod["status"]["phase"] == "Running");
     let pods = context.objects("v1", "pods");
     pods.wait_for_list("?labelSelector=tier=frontend", "all frontends run", POD_START, run).await?;
-    wait_answer(context, "get", "", r#"{"data":""}"#, FIRST_ANSWER).await?;
-    wait_answer(context, "set", "entry", r#"{"message":"Updated"}"#, ANSWER).await?;
-    wait_answer(context, "get", "", r#"{"data":"entry"}"#, ANSWER).await?;
+    wait_response(context, "get", "", r#"{"data":""}"#, FIRST_RESPONSE_TIMEOUT).await?;
+    wait_response(context, "set", "entry", r#"{"message":"Updated"}"#, RESPONSE_TIMEOUT).await?;
+    wait_response(context, "get", "", r#"{"data":"entry"}"#, RESPONSE_TIMEOUT).await?;
     for part in parts.as_flattened() {
         let delete = ["delete", "--grace-period=0", "--force", "-f", "-"];
         context.kubectl(&delete, &part.to_string()).await?;
@@ -93,8 +93,8 @@ async fn a_guestbook_keeps_its_entry(context: &Context) -> Outcome {
     Ok(())
 }
 
-/// Asks the frontend through the API's proxy until it answers this.
-async fn wait_answer(context: &Context, command: &str, value: &str, expected: &str, limit: Duration) -> Outcome {
+/// Polls the frontend through the API's proxy until it returns `expected`.
+async fn wait_response(context: &Context, command: &str, value: &str, expected: &str, limit: Duration) -> Outcome {
     let services = context.objects("v1", "services");
     let path = format!("{}/frontend/proxy/guestbook?cmd={command}&key=messages&value={value}", services.path());
     let mut wait = context.wait(&format!("the guestbook answers {expected}"), limit);

@@ -1,4 +1,4 @@
-//! What kubectl's commands do and print.
+//! The effects and output of kubectl's commands.
 
 use crate::behaviour::table;
 use crate::context::{Context, POD_START, SOON};
@@ -12,13 +12,15 @@ use std::time::Duration;
 table! {
     "Kubectl client Update Demo should create and stop a replication controller" => a_controller_is_created_and_deleted,
     "Kubectl client Update Demo should scale a replication controller" => a_controller_is_scaled,
-    "Kubectl client Kubectl api-versions should check if v1 is in available api versions" => versions_of_the_api_are_listed,
+    "Kubectl client Kubectl api-versions should check if v1 is in available api versions"
+        => versions_of_the_api_are_listed,
     "Kubectl client Kubectl cluster-info should check if Kubernetes control plane services is included in cluster-info"
         => the_address_of_the_control_plane_is_shown,
     "Kubectl client Kubectl describe should check if kubectl describe prints relevant information for rc and pods"
         => objects_are_described,
-    "Kubectl client Kubectl diff should check if kubectl diff finds a difference for Deployments" => a_difference_is_shown,
-    "Kubectl client Kubectl expose should create services for rc" => services_are_made_for_others,
+    "Kubectl client Kubectl diff should check if kubectl diff finds a difference for Deployments"
+        => a_difference_is_shown,
+    "Kubectl client Kubectl expose should create services for rc" => expose_creates_services,
     "Kubectl client Kubectl label should update the label on a resource" => labels_are_set_and_removed,
     "Kubectl client Kubectl patch should add annotations for pods in rc" => pods_are_patched,
     "Kubectl client Kubectl replace should update a single-container pod's image" => a_pod_is_replaced,
@@ -30,13 +32,13 @@ table! {
     "Kubectl client Proxy server should support --unix-socket=/path" => a_proxy_listens_on_a_socket,
 }
 
-/// Image of a server that answers with the name of its picture.
+/// Image of a server that responds with the name of its picture.
 const NAUTILUS: &str = "registry.k8s.io/e2e-test-images/nautilus:1.7";
 
 /// Time that kubectl may wait for a pod.
 const RUNNING_TIMEOUT: &str = "--pod-running-timeout=2m";
 
-const SERVICE_START: Duration = Duration::from_secs(180);
+const SERVICE_START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns a controller of pods with these labels, and with one container of the same name and port.
 fn controller(name: &str, replicas: u32, labels: &Value, container: &str, image: &str, port: u16) -> Value {
@@ -62,7 +64,7 @@ async fn create(context: &Context, object: &Value) -> Outcome {
     context.kubectl(&["create", "-f", "-"], &object.to_string()).await.map(drop)
 }
 
-/// Deletes what the object describes, and waits until nothing that the selector selects is left or stays.
+/// Deletes the described object, and waits until all objects that match the selector are gone or terminating.
 async fn delete(context: &Context, object: &Value, selector: &str) -> Outcome {
     context.kubectl(&["delete", "--grace-period=0", "--force", "-f", "-"], &object.to_string()).await?;
     let staying = "go-template={{range .items}}{{if not .metadata.deletionTimestamp}}{{.metadata.name}} {{end}}{{end}}";
@@ -77,7 +79,7 @@ async fn delete(context: &Context, object: &Value, selector: &str) -> Outcome {
     }
 }
 
-/// Waits until this many pods of the demo run the right image and answer.
+/// Waits until this many pods of the demo run the right image and respond.
 async fn wait_demo(context: &Context, replicas: usize) -> Outcome {
     let get = async |pod: &str, template: &str| {
         context.kubectl(&["get", "pods", pod, "-o", "template", &format!("--template={template}")], "").await
@@ -88,7 +90,7 @@ async fn wait_demo(context: &Context, replicas: usize) -> Outcome {
     loop {
         let template = "--template={{range .items}}{{.metadata.name}} {{end}}";
         let all = context.kubectl(&["get", "pods", "-l", "name=demo", "-o", "template", template], "").await?;
-        // As upstream, look at no pod before their number is right: a surplus one can be gone at any moment.
+        // Like upstream, inspect no pod before their number is right: a surplus one can disappear at any moment.
         if all.split_whitespace().count() != replicas {
             wait.again_after(&all.into()).await?;
             continue;
@@ -96,7 +98,7 @@ async fn wait_demo(context: &Context, replicas: usize) -> Outcome {
         let mut good = 0;
         for pod in all.split_whitespace() {
             if get(pod, running).await? == "demo" && get(pod, image).await? == NAUTILUS {
-                // The image answers with the name of its picture.
+                // The image responds with the name of its picture.
                 let path = format!("/api/v1/namespaces/{}/pods/{pod}/proxy/data.json", context.namespace());
                 let answer = context.read(&path).await.unwrap_or_default();
                 good += usize::from(answer["image"].as_str().is_some_and(|image| image.contains("nautilus")));
@@ -137,7 +139,7 @@ async fn versions_of_the_api_are_listed(context: &Context) -> Outcome {
 
 async fn the_address_of_the_control_plane_is_shown(context: &Context) -> Outcome {
     let shown = context.kubectl(&["cluster-info"], "").await?;
-    // Between the words may be codes for colours.
+    // There may be colour codes between the words.
     ensure_lines(&shown, &[&["Kubernetes control plane", "is running at"]])
 }
 
@@ -259,18 +261,19 @@ async fn a_difference_is_shown(context: &Context) -> Outcome {
     context.kubectl(&["delete", "-f", "-"], &other).await.map(drop)
 }
 
-async fn services_are_made_for_others(context: &Context) -> Outcome {
+async fn expose_creates_services(context: &Context) -> Outcome {
     create(context, &primary()).await?;
     wait_primary(context).await?;
     for (kind, name, new, port) in [("rc", "primary", "first", 1234), ("service", "first", "second", 2345)] {
         let (named, at) = (format!("--name={new}"), format!("--port={port}"));
         context.kubectl(&["expose", kind, name, &named, &at, "--target-port=6379"], "").await?;
         let services = context.objects("v1", "services");
-        let service = services.wait_for(new, "exists", SERVICE_START, |_| true).await?;
+        let service = services.wait_for(new, "exists", SERVICE_START_TIMEOUT, |_| true).await?;
         let slices = context.objects("discovery.k8s.io/v1", "endpointslices");
         let query = format!("?labelSelector=kubernetes.io/service-name={new}");
         let has_endpoint = |slices: &[Value]| slices.iter().any(|slice| !list(&slice["endpoints"]).is_empty());
-        let found = slices.wait_for_list(&query, "the Service has an endpoint", SERVICE_START, has_endpoint).await?;
+        let found =
+            slices.wait_for_list(&query, "the Service has an endpoint", SERVICE_START_TIMEOUT, has_endpoint).await?;
         let endpoints: usize = found.iter().map(|slice| list(&slice["endpoints"]).len()).sum();
         ensure(endpoints == 1, format!("the Service has {endpoints} endpoints, not 1"))?;
         for slice in found.iter().filter(|slice| !list(&slice["endpoints"]).is_empty()) {
@@ -354,8 +357,8 @@ async fn versions_are_printed(context: &Context) -> Outcome {
     Ok(())
 }
 
-/// Runs a script that starts a proxy and asks it for the versions of the API.
-async fn ask_proxy(context: &Context, script: &str) -> Outcome {
+/// Runs a script that starts a proxy and requests the API versions through it.
+async fn query_proxy(context: &Context, script: &str) -> Outcome {
     let ended = context.run(&["bash", "-c", script], "").await?;
     ensure(ended.code == 0, format!("the proxy does not answer: {}", ended.stderr))?;
     let answer: Value = serde_json::from_str(&ended.stdout).map_err(|error| error.to_string())?;
@@ -369,7 +372,7 @@ async fn a_proxy_chooses_a_port(context: &Context) -> Outcome {
         read -r line <&3
         curl --silent --show-error --fail --noproxy "*" "http://127.0.0.1:${line##*:}/api/"
     "#;
-    ask_proxy(context, script).await
+    query_proxy(context, script).await
 }
 
 async fn a_proxy_listens_on_a_socket(context: &Context) -> Outcome {
@@ -380,5 +383,5 @@ async fn a_proxy_listens_on_a_socket(context: &Context) -> Outcome {
         read -r line <&3
         curl --silent --show-error --fail --unix-socket "$folder/proxy" http://localhost/api
     "#;
-    ask_proxy(context, script).await
+    query_proxy(context, script).await
 }

@@ -13,7 +13,7 @@ table! {
 }
 
 /// Time after which lines are older than a second, however they are rounded.
-const OLDER: Duration = Duration::from_millis(2500);
+const AGING_DELAY: Duration = Duration::from_millis(2500);
 
 async fn a_log_is_read_in_parts(context: &Context) -> Outcome {
     let script =
@@ -38,7 +38,7 @@ async fn a_log_is_read_in_parts(context: &Context) -> Outcome {
     let is_time = time.len() >= "2026-01-31T12:00:00Z".len() && time.as_bytes()[10] == b'T' && !rest.is_empty();
     ensure(is_time && last.trim_end().lines().count() == 1, format!("the last line with its time is {last:?}"))?;
 
-    sleep(OLDER).await;
+    sleep(AGING_DELAY).await;
     let recent = logs(&["--since=1s"]).await?.lines().count();
     let all = logs(&["--since=24h"]).await?.lines().count();
     ensure(recent < all, format!("{recent} lines are of the last second, and {all} of the last day"))?;

@@ -1,4 +1,4 @@
-//! Events of the group that has no name.
+//! Events of the core API group.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -13,7 +13,7 @@ table! {
     "Events should delete a collection of events" => selected_events_can_be_deleted,
 }
 
-const DELETED: Duration = Duration::from_secs(30);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn event(context: &Context, name: &str, label: &str) -> Value {
     json!({
@@ -28,7 +28,7 @@ fn event(context: &Context, name: &str, label: &str) -> Value {
     })
 }
 
-/// Returns an object without what each write changes.
+/// Returns an object without the fields that every write changes.
 pub(super) fn content(mut object: Value) -> Value {
     if let Some(metadata) = object["metadata"].as_object_mut() {
         metadata.remove("resourceVersion");
@@ -69,5 +69,5 @@ async fn selected_events_can_be_deleted(context: &Context) -> Outcome {
     let found = events.list(SELECTED).await?.len();
     ensure(found == 3, format!("{found} events are selected, not 3"))?;
     events.delete_all(SELECTED).await?;
-    events.wait_for_list(SELECTED, "the events are gone", DELETED, <[Value]>::is_empty).await.map(drop)
+    events.wait_for_list(SELECTED, "the events are gone", DELETION_TIMEOUT, <[Value]>::is_empty).await.map(drop)
 }

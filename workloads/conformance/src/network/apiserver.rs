@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 table! {
     "API Server should provide secure master service" => the_api_server_has_a_service,
-    "API Server should have Endpoints and EndpointSlices pointing to API Server" => the_service_leads_to_the_servers,
+    "API Server should have Endpoints and EndpointSlices pointing to API Server" => the_service_points_to_the_servers,
 }
 
 const NAME: &str = "kubernetes";
@@ -22,7 +22,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-async fn the_service_leads_to_the_servers(context: &Context) -> Outcome {
+async fn the_service_points_to_the_servers(context: &Context) -> Outcome {
     the_api_server_has_a_service(context).await?;
     let endpoints = context.objects_in("default", "v1", "endpoints").get(NAME).await?;
     let subsets: Vec<&Value> = items(&endpoints["subsets"]).collect();
@@ -37,7 +37,7 @@ async fn the_service_leads_to_the_servers(context: &Context) -> Outcome {
     let query = format!("?labelSelector=kubernetes.io/service-name={NAME}");
     let mut slices = context.objects_in("default", "discovery.k8s.io/v1", "endpointslices").list(&query).await?;
     ensure(!slices.is_empty(), "there is no EndpointSlice")?;
-    // Endpoints have the cluster's first family alone.
+    // Endpoints have only the cluster's primary IP family.
     let family = if addresses.iter().any(|address| address.contains(':')) { "IPv6" } else { "IPv4" };
     slices.retain(|slice| slice["addressType"] == family);
     let endpoints = slices.iter().flat_map(|slice| items(&slice["endpoints"]));

@@ -13,29 +13,29 @@ use std::time::Duration;
 
 table! {
     "DNS should provide DNS for the cluster" => the_api_has_a_name,
-    "DNS should provide /etc/hosts entries for the cluster" => a_pod_knows_its_own_name,
+    "DNS should provide /etc/hosts entries for the cluster" => a_pod_resolves_its_own_name,
     "DNS should provide DNS for services" => services_have_names,
     "DNS should resolve DNS of partial qualified names for services [LinuxOnly]" => services_have_short_names,
-    "DNS should provide DNS for pods for Hostname" => a_pod_of_a_service_knows_its_own_name,
+    "DNS should provide DNS for pods for Hostname" => a_pod_of_a_service_resolves_its_own_name,
     "DNS should provide DNS for pods for Subdomain" => a_pod_of_a_service_has_a_name,
     "DNS should provide DNS for ExternalName services" => an_external_name_is_an_alias,
-    "DNS should support configurable pod DNS nameservers" => a_pod_has_name_servers_of_its_own,
+    "DNS should support configurable pod DNS nameservers" => a_pod_can_have_custom_name_servers,
 }
 
-/// Time until a name is known everywhere.
-const KNOWN: Duration = Duration::from_secs(600);
+/// Timeout for a name to resolve everywhere.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(600);
 
 const HOST: &str = "dns-querier-1";
 const SUBDOMAIN: &str = "dns-test-service";
 const LABEL: &str = "dns-test";
 
-/// A pod that asks name servers.
+/// A pod that queries name servers.
 struct Querier<'a> {
     context: &'a Context,
     server: String,
     /// Domains in which short names are looked up.
     search: Vec<String>,
-    /// Number of dots from which on a name is tried as it is first.
+    /// The `ndots` option: a name with at least this many dots is first tried as it is.
     dots: usize,
     /// Domain of the cluster, such as `cluster.local`.
     domain: String,
@@ -66,13 +66,13 @@ impl<'a> Querier<'a> {
         Ok(Self { context, server, search, dots, domain })
     }
 
-    /// Returns the whole name of something below the test's namespace.
-    fn whole(&self, name: &str) -> String {
+    /// Returns the fully qualified form of a name in the test's namespace.
+    fn fqdn(&self, name: &str) -> String {
         format!("{name}.{}.svc.{}", self.context.namespace(), self.domain)
     }
 
-    /// Asks for records of exactly this name, by UDP or TCP.
-    async fn ask(&self, name: &str, record: Record, by_tcp: bool) -> Outcome<Vec<String>> {
+    /// Queries records of exactly this name, over UDP or TCP.
+    async fn lookup(&self, name: &str, record: Record, by_tcp: bool) -> Outcome<Vec<String>> {
         let question = question(name, record);
         let length = u16::try_from(question.len()).unwrap_or(u16::MAX).to_be_bytes();
         let (kind, before) = if by_tcp { ("TCP", &length[..]) } else { ("UDP", &[][..]) };
@@ -91,7 +91,7 @@ impl<'a> Querier<'a> {
         let as_it_is = if name.matches('.').count() >= self.dots { 0 } else { names.len() };
         names.insert(as_it_is, name.to_owned());
         for name in names {
-            let found = self.ask(&name, record, by_tcp).await?;
+            let found = self.lookup(&name, record, by_tcp).await?;
             if !found.is_empty() {
                 return Ok(found);
             }
@@ -103,7 +103,7 @@ impl<'a> Querier<'a> {
     async fn expect(&self, name: &str, record: Record, are: impl Fn(&[String]) -> bool + Send) -> Outcome {
         for by_tcp in [false, true] {
             let by = if by_tcp { "TCP" } else { "UDP" };
-            let mut wait = self.context.wait(&format!("{name} is known by {by} as {record:?}"), KNOWN);
+            let mut wait = self.context.wait(&format!("{name} is known by {by} as {record:?}"), RESOLVE_TIMEOUT);
             loop {
                 let last = match self.resolve(name, record, by_tcp).await {
                     Ok(found) if are(&found) => break,
@@ -116,7 +116,7 @@ impl<'a> Querier<'a> {
         Ok(())
     }
 
-    async fn knows(&self, names: &[String]) -> Outcome {
+    async fn expect_resolvable(&self, names: &[String]) -> Outcome {
         for name in names {
             let record = if name.starts_with('_') { Record::Srv } else { self.address() };
             self.expect(name, record, |found| !found.is_empty()).await?;
@@ -132,25 +132,25 @@ impl<'a> Querier<'a> {
 
 async fn the_api_has_a_name(context: &Context) -> Outcome {
     let querier = Querier::run(context, SUBDOMAIN).await?;
-    querier.knows(&[format!("kubernetes.default.svc.{}", querier.domain)]).await
+    querier.expect_resolvable(&[format!("kubernetes.default.svc.{}", querier.domain)]).await
 }
 
-/// Checks that the pod's hosts name it, as a whole and alone.
+/// Checks that the pod's hosts file has its fully qualified name and its short name.
 async fn hosts_have_the_pod(querier: &Querier<'_>, subdomain: &str) -> Outcome {
     let hosts = querier.context.shell("querier", "", "cat /etc/hosts").await?;
-    let whole = querier.whole(&format!("{HOST}.{subdomain}"));
-    for name in [whole.as_str(), HOST] {
+    let fqdn = querier.fqdn(&format!("{HOST}.{subdomain}"));
+    for name in [fqdn.as_str(), HOST] {
         let is_there = hosts.lines().any(|line| line.split_whitespace().skip(1).any(|word| word == name));
         ensure(is_there, format!("/etc/hosts lacks {name}: {hosts}"))?;
     }
     Ok(())
 }
 
-async fn a_pod_knows_its_own_name(context: &Context) -> Outcome {
+async fn a_pod_resolves_its_own_name(context: &Context) -> Outcome {
     hosts_have_the_pod(&Querier::run(context, SUBDOMAIN).await?, SUBDOMAIN).await
 }
 
-/// Creates a Service for the querier, with one address for all or none of its own.
+/// Creates a Service for the querier, with a cluster IP or headless.
 async fn create_service(context: &Context, name: &str, is_headless: bool) -> Outcome<Value> {
     let mut spec = json!({"selector": {LABEL: "true"}, "ports": [{"port": 80, "name": "http", "protocol": "TCP"}]});
     if is_headless {
@@ -160,7 +160,7 @@ async fn create_service(context: &Context, name: &str, is_headless: bool) -> Out
     Ok(context.objects("v1", "services").create(&service).await?)
 }
 
-/// Returns the name below which an address has its name.
+/// Returns the name for the reverse lookup of an address.
 fn reverse(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => {
@@ -178,16 +178,16 @@ async fn services_have(context: &Context, names: impl Fn(&Querier<'_>) -> Vec<St
     create_service(context, SUBDOMAIN, true).await?;
     let regular = create_service(context, "test-service-2", false).await?;
     let querier = Querier::run(context, SUBDOMAIN).await?;
-    querier.knows(&names(&querier)).await?;
+    querier.expect_resolvable(&names(&querier)).await?;
     let address = regular["spec"]["clusterIP"].as_str().and_then(|address| address.parse().ok());
     let address = address.ok_or_else(|| Failure::from("the Service has no address"))?;
-    let name = querier.whole("test-service-2") + ".";
+    let name = querier.fqdn("test-service-2") + ".";
     querier.expect(&reverse(address), Record::Ptr, |found| found.contains(&name)).await
 }
 
 async fn services_have_names(context: &Context) -> Outcome {
     let names = |querier: &Querier<'_>| {
-        [SUBDOMAIN, "_http._tcp.dns-test-service", "_http._tcp.test-service-2"].map(|name| querier.whole(name)).to_vec()
+        [SUBDOMAIN, "_http._tcp.dns-test-service", "_http._tcp.test-service-2"].map(|name| querier.fqdn(name)).to_vec()
     };
     services_have(context, names).await
 }
@@ -206,7 +206,7 @@ async fn services_have_short_names(context: &Context) -> Outcome {
     services_have(context, names).await
 }
 
-async fn a_pod_of_a_service_knows_its_own_name(context: &Context) -> Outcome {
+async fn a_pod_of_a_service_resolves_its_own_name(context: &Context) -> Outcome {
     create_service(context, "dns-test-service-2", true).await?;
     hosts_have_the_pod(&Querier::run(context, "dns-test-service-2").await?, "dns-test-service-2").await
 }
@@ -215,7 +215,7 @@ async fn a_pod_of_a_service_has_a_name(context: &Context) -> Outcome {
     create_service(context, "dns-test-service-2", true).await?;
     let querier = Querier::run(context, "dns-test-service-2").await?;
     let names = [format!("{HOST}.dns-test-service-2"), "dns-test-service-2".to_owned()];
-    querier.knows(&names.map(|name| querier.whole(&name))).await
+    querier.expect_resolvable(&names.map(|name| querier.fqdn(&name))).await
 }
 
 async fn an_external_name_is_an_alias(context: &Context) -> Outcome {
@@ -224,7 +224,7 @@ async fn an_external_name_is_an_alias(context: &Context) -> Outcome {
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "external"}, "spec": spec});
     services.create(&service).await?;
     let querier = Querier::run(context, SUBDOMAIN).await?;
-    let name = querier.whole("external");
+    let name = querier.fqdn("external");
     querier.expect(&name, Record::Cname, |found| found == ["foo.example.com."]).await?;
 
     services.patch("external", Patch::Merge, &json!({"spec": {"externalName": "bar.example.com"}})).await?;
@@ -236,7 +236,7 @@ async fn an_external_name_is_an_alias(context: &Context) -> Outcome {
     querier.expect(&name, querier.address(), |found| found == [address]).await
 }
 
-async fn a_pod_has_name_servers_of_its_own(context: &Context) -> Outcome {
+async fn a_pod_can_have_custom_name_servers(context: &Context) -> Outcome {
     let mut pod = one_shot("resolver", &[shell("resolver", "sleep 1000000")], &[]);
     pod["spec"]["dnsPolicy"] = json!("None");
     pod["spec"]["dnsConfig"] = json!({"nameservers": ["1.1.1.1"], "searches": ["resolv.conf.local"]});

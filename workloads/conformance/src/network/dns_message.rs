@@ -1,4 +1,4 @@
-//! Questions to a name server and its answers (RFC 1035), as bytes.
+//! Encoding of DNS queries and decoding of answers (RFC 1035).
 
 use crate::failure::{Failure, Outcome};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -27,12 +27,12 @@ impl Record {
 
 const HEADER: usize = 12;
 
-/// Most names that a compressed name may refer to, one after the other.
-const JUMPS: usize = 16;
+/// Maximum number of compression pointers to follow in a name.
+const MAX_POINTERS: usize = 16;
 
 /// Returns the question for records of a name.
 pub fn question(name: &str, record: Record) -> Vec<u8> {
-    // A number of its own, recursion desired, one question.
+    // An arbitrary ID, recursion desired, one question.
     let mut bytes = vec![0x5e, 0xa1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.trim_end_matches('.').split('.') {
         bytes.push(u8::try_from(label.len()).unwrap_or(u8::MAX));
@@ -40,7 +40,7 @@ pub fn question(name: &str, record: Record) -> Vec<u8> {
     }
     bytes.push(0);
     bytes.extend_from_slice(&record.number().to_be_bytes());
-    // The class of the Internet.
+    // Class IN.
     bytes.extend_from_slice(&[0, 1]);
     bytes
 }
@@ -48,7 +48,7 @@ pub fn question(name: &str, record: Record) -> Vec<u8> {
 /// Returns the values of all records of this type in an answer.
 ///
 /// # Errors
-/// It is no answer.
+/// Fails if the message is not a valid answer.
 pub fn values(answer: &[u8], record: Record) -> Outcome<Vec<String>> {
     read(answer, record).ok_or_else(|| Failure::from(format!("a name server answers {answer:02x?}")))
 }
@@ -76,7 +76,7 @@ fn read(answer: &[u8], record: Record) -> Option<Vec<String>> {
     Some(values)
 }
 
-/// Returns the name at this place, and where what follows it begins.
+/// Returns the name at this offset, and the offset after it.
 fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
     let (mut name, mut after, mut jumps) = (String::new(), None, 0);
     loop {
@@ -85,7 +85,7 @@ fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
             after = after.or(Some(at + 2));
             at = (length & 0x3f) << 8 | usize::from(*message.get(at + 1)?);
             jumps += 1;
-            if jumps > JUMPS {
+            if jumps > MAX_POINTERS {
                 return None;
             }
         } else if length == 0 {
@@ -103,10 +103,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_read_with_its_references() {
+    fn compressed_names_in_an_answer_are_decoded() {
         let mut answer = question("a.b", Record::Cname);
         answer[7] = 2;
-        // The name of the question, twice: an alias `c.b`, whose end is there as well, and an address of another type.
+        // Two records for the queried name: an alias `c.b` with a compressed suffix, and an address of another type.
         answer.extend_from_slice(&[0xc0, 12, 0, 5, 0, 1, 0, 0, 0, 9, 0, 4, 1, b'c', 0xc0, 14]);
         answer.extend_from_slice(&[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 9, 0, 4, 10, 0, 0, 1]);
         assert_eq!(values(&answer, Record::Cname).unwrap(), ["c.b."]);

@@ -11,22 +11,22 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Endpoints should test the lifecycle of an Endpoint" => endpoints_live,
+    "Endpoints should test the lifecycle of an Endpoint" => endpoints_lifecycle,
     "EndpointsController should create and delete Endpoints for a Service with a selector that matches no pods"
         => a_service_without_pods_has_endpoints,
     "EndpointsController should create Endpoints for Pods matching a Service" => each_pod_has_the_port_that_it_names,
 }
 
 const NAME: &str = "testservice";
-const EVENT: Duration = Duration::from_secs(30);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn endpoints_live(context: &Context) -> Outcome {
+async fn endpoints_lifecycle(context: &Context) -> Outcome {
     let (endpoints, everywhere) = (context.objects("v1", "endpoints"), context.cluster("v1", "endpoints"));
     let value = context.name("static");
     let selector = format!("labelSelector=test-endpoint-static={value}");
     let shows = async |kind: &str, since: &Value| {
         let query = format!("{selector}&resourceVersion={}", version(since));
-        endpoints.wait_for_event(&query, &format!("is {kind}"), EVENT, |event| event.kind == kind).await
+        endpoints.wait_for_event(&query, &format!("is {kind}"), EVENT_TIMEOUT, |event| event.kind == kind).await
     };
     let before = everywhere.read(&format!("?{selector}")).await?;
     let created = endpoints
@@ -82,7 +82,7 @@ async fn a_service_without_pods_has_endpoints(context: &Context) -> Outcome {
 }
 
 async fn each_pod_has_the_port_that_it_names(context: &Context) -> Outcome {
-    const ADDRESSES: Duration = Duration::from_secs(180);
+    const ADDRESS_TIMEOUT: Duration = Duration::from_secs(180);
     let pods = context.objects("v1", "pods");
     let mut running = Vec::new();
     for (name, ports) in [
@@ -110,17 +110,17 @@ async fn each_pod_has_the_port_that_it_names(context: &Context) -> Outcome {
     }
     for name in ["pod1", "pod2"] {
         let has_address = |pod: &Value| pod["status"]["podIPs"].as_array().is_some_and(|ips| !ips.is_empty());
-        running.push(pods.wait_for(name, "has an address", ADDRESSES, has_address).await?);
+        running.push(pods.wait_for(name, "has an address", ADDRESS_TIMEOUT, has_address).await?);
     }
     let endpoints = context.objects("v1", "endpoints");
-    let is_one = |endpoints: &Value| lead_to(endpoints, &[(&running[0], 3000)]);
-    endpoints.wait_for("example-int-port", "leads to one pod", ADDRESSES, is_one).await?;
-    let are_both = |endpoints: &Value| lead_to(endpoints, &[(&running[0], 3000), (&running[1], 3001)]);
-    endpoints.wait_for("example-named-port", "leads to both pods", ADDRESSES, are_both).await.map(drop)
+    let is_one = |endpoints: &Value| point_to(endpoints, &[(&running[0], 3000)]);
+    endpoints.wait_for("example-int-port", "leads to one pod", ADDRESS_TIMEOUT, is_one).await?;
+    let are_both = |endpoints: &Value| point_to(endpoints, &[(&running[0], 3000), (&running[1], 3001)]);
+    endpoints.wait_for("example-named-port", "leads to both pods", ADDRESS_TIMEOUT, are_both).await.map(drop)
 }
 
 /// Returns whether Endpoints have exactly these pods, each with its port.
-fn lead_to(endpoints: &Value, expected: &[(&Value, u16)]) -> bool {
+fn point_to(endpoints: &Value, expected: &[(&Value, u16)]) -> bool {
     let subsets = || endpoints["subsets"].as_array().into_iter().flatten();
     let lists = ["addresses", "notReadyAddresses"];
     let addresses = |subset: &Value| {

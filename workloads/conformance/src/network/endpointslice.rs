@@ -1,4 +1,4 @@
-//! EndpointSlices: what controllers make of Services and pods, and the API itself.
+//! EndpointSlices: those that controllers derive from Services and pods, and the API itself.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_annotated, is_discovered, is_missing, shows_annotation, version};
@@ -13,12 +13,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 table! {
-    "EndpointSlice should support a Service with multiple ports specified in multiple EndpointSlices" => slices_lead_to_ports_of_a_pod,
+    "EndpointSlice should support a Service with multiple ports specified in multiple EndpointSlices"
+        => slices_route_to_ports_of_a_pod,
     "EndpointSlice should support a Service with multiple endpoint IPs specified in multiple EndpointSlices"
-        => slices_lead_to_different_pods,
+        => slices_route_to_different_pods,
     "EndpointSlice should create and delete EndpointSlices for a Service with a selector that matches no pods"
         => a_service_without_pods_has_an_empty_slice,
-    "EndpointSlice should create Endpoints and EndpointSlices for Pods matching a Service" => slices_lead_to_matching_pods,
+    "EndpointSlice should create Endpoints and EndpointSlices for Pods matching a Service"
+        => slices_point_to_matching_pods,
     "EndpointSlice should support creating EndpointSlice API operations" => the_api_has_all_operations,
 }
 
@@ -55,8 +57,8 @@ async fn a_service_without_pods_has_an_empty_slice(context: &Context) -> Outcome
     slices.wait_for_list(&of_service(NAME), "no slice is left", limit, <[Value]>::is_empty).await.map(drop)
 }
 
-async fn slices_lead_to_matching_pods(context: &Context) -> Outcome {
-    const IPS: Duration = Duration::from_secs(180);
+async fn slices_point_to_matching_pods(context: &Context) -> Outcome {
+    const IP_TIMEOUT: Duration = Duration::from_secs(180);
     let (pods, services) = (context.objects("v1", "pods"), context.objects("v1", "services"));
     let port = |name: &str, number: u32| json!({"name": name, "containerPort": number});
     let ports = [json!([port("example-name", 3000)]), json!([port("example-name", 3001), port("other-port", 3002)])];
@@ -85,8 +87,8 @@ async fn slices_lead_to_matching_pods(context: &Context) -> Outcome {
     services.create(&service("example-named-port", "shared12", "http", "example-name".into())).await?;
 
     let has_ip = |pod: &Value| pod["status"]["podIPs"].as_array().is_some_and(|ips| !ips.is_empty());
-    let first = pods.wait_for("pod1", "has an IP", IPS, has_ip).await?;
-    let second = pods.wait_for("pod2", "has an IP", IPS, has_ip).await?;
+    let first = pods.wait_for("pod1", "has an IP", IP_TIMEOUT, has_ip).await?;
+    let second = pods.wait_for("pod2", "has an IP", IP_TIMEOUT, has_ip).await?;
     leads_to(context, "example-int-port", "example", &[(&first, 3000)]).await?;
     let both = [(&first, 3000), (&second, 3001)];
     leads_to(context, "example-named-port", "http", &both).await?;
@@ -98,11 +100,11 @@ async fn slices_lead_to_matching_pods(context: &Context) -> Outcome {
     leads_to(context, "example-named-port", "http", &both).await
 }
 
-/// Waits until the slices of a Service have an endpoint for each pod, and checks that each leads to its pod, at its port.
+/// Waits until the slices of a Service have an endpoint for each pod, and checks its target and port.
 async fn leads_to(context: &Context, service: &str, port: &str, pods: &[(&Value, u32)]) -> Outcome {
     let slices = context.objects(API, "endpointslices");
     let endpoints = |slice: &Value| slice["endpoints"].as_array().cloned().unwrap_or_default();
-    // Pods whose ports have different numbers are in different slices. A controller may make more than it needs.
+    // Pods whose ports have different numbers are in different slices. A controller may create more than it needs.
     let are = |slices: &[Value]| {
         slices.len() >= pods.len() && slices.iter().map(|slice| endpoints(slice).len()).sum::<usize>() >= pods.len()
     };
@@ -176,9 +178,9 @@ async fn the_api_has_all_operations(context: &Context) -> Outcome {
     count("slices are left", &slices.list(&query).await?, 0)
 }
 
-/// Checks that a Service leads to pods by slices that somebody else writes: its ports 80 and 81, each with the name and
-/// port of a pod.
-async fn leads_by_own_slices(context: &Context, pods: &[(&str, &[u16])], expected: [(&str, u16); 2]) -> Outcome {
+/// Checks that a Service routes to pods through custom slices: its ports 80 and 81, each with the name and port of a
+/// pod.
+async fn routes_by_custom_slices(context: &Context, pods: &[(&str, &[u16])], expected: [(&str, u16); 2]) -> Outcome {
     let port = |port: u16| json!({"name": format!("port{port}"), "port": port, "protocol": "TCP"});
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "custom"},
         "spec": {"ports": [port(80), port(81)]}});
@@ -216,10 +218,10 @@ async fn leads_by_own_slices(context: &Context, pods: &[(&str, &[u16])], expecte
     Ok(())
 }
 
-async fn slices_lead_to_ports_of_a_pod(context: &Context) -> Outcome {
-    leads_by_own_slices(context, &[("pod", &[8090, 9090])], [("pod", 8090), ("pod", 9090)]).await
+async fn slices_route_to_ports_of_a_pod(context: &Context) -> Outcome {
+    routes_by_custom_slices(context, &[("pod", &[8090, 9090])], [("pod", 8090), ("pod", 9090)]).await
 }
 
-async fn slices_lead_to_different_pods(context: &Context) -> Outcome {
-    leads_by_own_slices(context, &[("pod1", &[8090]), ("pod2", &[8090])], [("pod1", 8090), ("pod2", 8090)]).await
+async fn slices_route_to_different_pods(context: &Context) -> Outcome {
+    routes_by_custom_slices(context, &[("pod1", &[8090]), ("pod2", &[8090])], [("pod1", 8090), ("pod2", 8090)]).await
 }

@@ -11,8 +11,8 @@ table! {
         => endpoints_are_mirrored,
 }
 
-/// Time that the mirror has.
-const MIRRORED: Duration = Duration::from_secs(12);
+/// Timeout for the mirroring controller.
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(12);
 
 async fn endpoints_are_mirrored(context: &Context) -> Outcome {
     const NAME: &str = "example-custom-endpoints";
@@ -36,12 +36,12 @@ async fn endpoints_are_mirrored(context: &Context) -> Outcome {
     };
     endpoints.create(&new("10.1.2.3")).await?;
     // There may be two at first, but none that is wrong.
-    let found = slices.wait_for_list(&query, "a slice exists", MIRRORED, |slices| !slices.is_empty()).await?;
+    let found = slices.wait_for_list(&query, "a slice exists", MIRROR_TIMEOUT, |slices| !slices.is_empty()).await?;
     ensure(found.iter().all(|slice| mirrors(slice, "10.1.2.3")), format!("the slices are no mirrors: {found:?}"))?;
 
     endpoints.replace(&new("10.2.3.4")).await?;
     let are = |slices: &[Value]| slices.len() == 1 && mirrors(&slices[0], "10.2.3.4");
-    slices.wait_for_list(&query, "the slice is updated", MIRRORED, are).await?;
+    slices.wait_for_list(&query, "the slice is updated", MIRROR_TIMEOUT, are).await?;
     endpoints.delete(NAME).await?;
-    slices.wait_for_list(&query, "no slice is left", MIRRORED, <[Value]>::is_empty).await.map(drop)
+    slices.wait_for_list(&query, "no slice is left", MIRROR_TIMEOUT, <[Value]>::is_empty).await.map(drop)
 }

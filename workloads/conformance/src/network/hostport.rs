@@ -1,4 +1,4 @@
-//! Ports of nodes that lead to a single pod.
+//! Host ports.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -11,13 +11,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 table! {
-    "HostPort validates that there is no conflict between pods with same hostPort but different hostIP and protocol [LinuxOnly]"
-        => a_port_leads_elsewhere_for_each_address_and_protocol,
+    "HostPort validates that there is no conflict between pods with same hostPort but different hostIP and protocol \
+     [LinuxOnly]"
+        => host_ports_are_distinct_by_address_and_protocol,
 }
 
 const PORT: u16 = 54323;
 
-const REACHED: Duration = Duration::from_secs(60);
+const REACH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a pod on a node that serves its name at a port of an address of that node.
 async fn run(context: &Context, name: &str, node: &Value, address: &str, protocol: &str) -> Outcome {
@@ -34,7 +35,7 @@ async fn run(context: &Context, name: &str, node: &Value, address: &str, protoco
     context.run_pod(&pod).await.map(drop)
 }
 
-async fn a_port_leads_elsewhere_for_each_address_and_protocol(context: &Context) -> Outcome {
+async fn host_ports_are_distinct_by_address_and_protocol(context: &Context) -> Outcome {
     let nodes = context.cluster("v1", "nodes").list("").await?;
     let node = nodes.iter().find(|node| is_ready(node)).ok_or_else(|| Failure::from("no node is ready"))?;
     let is_six = internal_address(node, false).is_empty();
@@ -52,12 +53,12 @@ async fn a_port_leads_elsewhere_for_each_address_and_protocol(context: &Context)
     let request = "printf 'GET / HTTP/1.0\\r\\n\\r\\n' | socat -t 5 -";
     let (own, local) = (host(own), host(local));
     let scripts = [
-        // From another address of the node, because one that leads to itself is not translated.
+        // Binds another address of the node, because traffic from an address to itself is not translated.
         format!("{request} TCP:{local}:{PORT},bind={own},connect-timeout=5 | tail -n 1"),
         format!("{request} TCP:{own}:{PORT},connect-timeout=5 | tail -n 1"),
         format!("echo hostname | socat -t 5 - UDP:{own}:{PORT}"),
     ];
-    let mut wait = context.wait("each pod is reached", REACHED);
+    let mut wait = context.wait("each pod is reached", REACH_TIMEOUT);
     loop {
         let mut names = BTreeSet::new();
         for script in &scripts {

@@ -63,7 +63,7 @@ async fn the_api_has_all_operations(context: &Context) -> Outcome {
     let read = ingresses.read(&format!("/{name}/status")).await?;
     equal("the UID in the status", &read["metadata"]["uid"], created["metadata"]["uid"].clone())?;
 
-    // A controller that cleans up holds what is deleted until it has.
+    // A controller's finalizer may keep a deleted object until it has cleaned up.
     ingresses.delete(name).await?;
     is_gone_or_held(ingresses.get(name).await)?;
     let left = ingresses.list(&query).await?;

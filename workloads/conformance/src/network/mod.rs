@@ -1,4 +1,4 @@
-//! Services, names and ways between pods: a module for each of upstream's files.
+//! Services, DNS and pod connectivity: a module for each of upstream's files.
 
 use crate::behaviour::Test;
 

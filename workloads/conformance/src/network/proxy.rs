@@ -20,12 +20,13 @@ table! {
     "Proxy version v1 should proxy through a service and a pod" => pages_are_reached_at_all_ports,
     "Proxy version v1 A set of valid responses are returned for both pod and service ProxyWithPath"
         => each_method_reaches_a_path,
-    "Proxy version v1 A set of valid responses are returned for both pod and service Proxy" => each_method_reaches_the_root,
+    "Proxy version v1 A set of valid responses are returned for both pod and service Proxy"
+        => each_method_reaches_the_root,
 }
 
-/// Rounds of requests, and the time that each may take.
+/// Number of rounds of requests, and the timeout of each request.
 const ROUNDS: usize = 20;
-const REQUEST: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 const LINK: &str = r#"<a href="/rewriteme">test</a>"#;
 const TLS_LINK: &str = r#"<a href="/tlsrewriteme">test</a>"#;
@@ -40,7 +41,7 @@ const PAGES: [Page; 7] = [
     Page { port: 462, tls: true, text: "tls qux" },
 ];
 
-/// Creates a certificate for the pages, which nobody verifies.
+/// Creates a certificate for the pages. It is never verified.
 async fn create_certificate(context: &Context) -> Outcome {
     const DAY_NS: i64 = 86_400 * 1_000_000_000;
     let now = Timestamp::now().unix_ns;
@@ -98,7 +99,7 @@ async fn pages_are_reached_at_all_ports(context: &Context) -> Outcome {
     };
     let of_service = |scheme: &str, port: &str| below("services", name_of(&service), scheme, port);
     let of_pod = |scheme: &str, port: &str| below("pods", name_of(&pods[0]), scheme, port);
-    // Links of pages lead through the API as well.
+    // Links in pages are rewritten to go through the API as well.
     let link = |path: &str, link: &str| format!("<a href=\"{path}/{link}\">test</a>");
     let mut expected: Vec<(String, String)> = [
         (of_service("", "portname1"), "foo"),
@@ -125,7 +126,7 @@ async fn pages_are_reached_at_all_ports(context: &Context) -> Outcome {
         expected.push((path.clone(), link(&path, name)));
     }
 
-    let patient = context.client(|api| ClientConfig { request_timeout: REQUEST, ..api });
+    let patient = context.client(|api| ClientConfig { request_timeout: REQUEST_TIMEOUT, ..api });
     let get = async |path: &str| patient.request(Method::GET, &format!("{path}/"), "", Bytes::new()).await;
     let mut wait = context.wait("the Service is known", SOON);
     while get(&expected[0].0).await?.body != "foo" {
@@ -138,7 +139,7 @@ async fn pages_are_reached_at_all_ports(context: &Context) -> Outcome {
                 let answer = get(path).await?;
                 equal(&format!("the status of {path}"), &json!(answer.code), 200)?;
                 equal(&format!("the page at {path}"), &json!(String::from_utf8_lossy(&answer.body)), text.as_str())?;
-                ensure(begun.elapsed() <= REQUEST, format!("{path} takes {} s", begun.elapsed().as_secs()))
+                ensure(begun.elapsed() <= REQUEST_TIMEOUT, format!("{path} takes {} s", begun.elapsed().as_secs()))
             };
             Box::pin(request) as Pin<Box<dyn Future<Output = Outcome> + Send>>
         });
@@ -167,9 +168,9 @@ async fn all(mut futures: Vec<Pin<Box<dyn Future<Output = Outcome> + Send + '_>>
     .await
 }
 
-/// Runs a pod that answers with the method of each request, behind a Service.
+/// Runs a pod that responds with the method of each request, behind a Service.
 async fn serve_methods(context: &Context) -> Outcome {
-    let script = servers::answering(80, r#""{\"Method\":\"$method\",\"Body\":\"foo\"}""#);
+    let script = servers::http_with_body(80, r#""{\"Method\":\"$method\",\"Body\":\"foo\"}""#);
     let mut pod = one_shot("methods", &[shell("methods", &script)], &[]);
     pod["metadata"]["labels"] = json!({"test": "response"});
     context.run_pod(&pod).await?;
@@ -179,10 +180,10 @@ async fn serve_methods(context: &Context) -> Outcome {
     Ok(())
 }
 
-/// Waits until a request with this method is answered with it.
-async fn answers(context: &Context, method: &Method, path: &str) -> Outcome {
-    const ANSWERED: Duration = Duration::from_secs(60);
-    let mut wait = context.wait(&format!("{path} answers {method}"), ANSWERED);
+/// Waits until the response to a request echoes its method.
+async fn expect_echo(context: &Context, method: &Method, path: &str) -> Outcome {
+    const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+    let mut wait = context.wait(&format!("{path} answers {method}"), RESPONSE_TIMEOUT);
     loop {
         let answer = match context.request(method.clone(), path, &[], Bytes::new()).await {
             Ok(answer) => answer,
@@ -200,17 +201,17 @@ async fn answers(context: &Context, method: &Method, path: &str) -> Outcome {
     }
 }
 
-/// What is reached below a namespace.
-const BOTH: [&str; 2] = ["pods/methods", "services/test-service"];
+/// The proxied paths, relative to a namespace.
+const TARGETS: [&str; 2] = ["pods/methods", "services/test-service"];
 
 async fn each_method_reaches_a_path(context: &Context) -> Outcome {
     serve_methods(context).await?;
-    for target in BOTH {
+    for target in TARGETS {
         for method in
             [Method::DELETE, Method::GET, Method::HEAD, Method::OPTIONS, Method::PATCH, Method::POST, Method::PUT]
         {
             let path = format!("/api/v1/namespaces/{}/{target}/proxy/some/path/with/{method}", context.namespace());
-            answers(context, &method, &path).await?;
+            expect_echo(context, &method, &path).await?;
         }
     }
     Ok(())
@@ -218,11 +219,11 @@ async fn each_method_reaches_a_path(context: &Context) -> Outcome {
 
 async fn each_method_reaches_the_root(context: &Context) -> Outcome {
     serve_methods(context).await?;
-    for target in BOTH {
+    for target in TARGETS {
         let path =
             |method: &Method| format!("/api/v1/namespaces/{}/{target}/proxy?method={method}", context.namespace());
         for method in [Method::DELETE, Method::OPTIONS, Method::PATCH, Method::POST, Method::PUT] {
-            answers(context, &method, &path(&method)).await?;
+            expect_echo(context, &method, &path(&method)).await?;
         }
         for method in [Method::GET, Method::HEAD] {
             let answer = context.request(method.clone(), &path(&method), &[], Bytes::new()).await?;

@@ -1,4 +1,4 @@
-//! Pods that serve, and a pod that reaches them.
+//! Server pods, and a client pod that calls them.
 
 use crate::context::{Context, POD_START};
 use crate::failure::{Failure, Outcome, ensure};
@@ -12,10 +12,10 @@ use std::time::Duration;
 /// Port of the pods that serve their names.
 pub const PORT: u16 = 9376;
 
-/// Time until an address leads somewhere.
-const REACHED: Duration = Duration::from_secs(120);
+/// Timeout for an address to become reachable.
+const REACH_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Name of the pod that reaches others.
+/// Name of the client pod.
 pub const CALLER: &str = "caller";
 
 /// Creates a Deployment whose pods serve their names at [`PORT`], waits until all are ready, and returns their names.
@@ -45,7 +45,7 @@ pub async fn serve_names(context: &Context, name: &str, replicas: usize, labels:
     Ok(ready.iter().map(|pod| crate::containers::name_of(pod).to_owned()).collect())
 }
 
-/// Runs the pod that reaches others, on the network of its node if `on_node`.
+/// Runs the client pod, on the host network if `on_node`.
 pub async fn run_caller(context: &Context, on_node: bool) -> Outcome<Value> {
     let mut container = shell(CALLER, "sleep 1000000");
     container["image"] = json!(SOCAT);
@@ -59,7 +59,7 @@ pub fn host(address: &str) -> String {
     if address.contains(':') { format!("[{address}]") } else { address.to_owned() }
 }
 
-/// Returns what a server at this address answers, or an empty text if nobody does.
+/// Returns the response of the server at this address, or an empty string if there is none.
 pub async fn call(context: &Context, protocol: &str, address: &str, port: u64) -> Outcome<String> {
     let host = host(address);
     let script = match protocol {
@@ -70,9 +70,9 @@ pub async fn call(context: &Context, protocol: &str, address: &str, port: u64) -
     Ok(ran.stdout.trim().to_owned())
 }
 
-/// Waits until a server at this address answers, and returns its answer.
+/// Waits until a server at this address responds, and returns its response.
 pub async fn reach(context: &Context, protocol: &str, address: &str, port: u64) -> Outcome<String> {
-    let mut wait = context.wait(&format!("{protocol} reaches {address} at port {port}"), REACHED);
+    let mut wait = context.wait(&format!("{protocol} reaches {address} at port {port}"), REACH_TIMEOUT);
     loop {
         let answer = call(context, protocol, address, port).await?;
         if !answer.is_empty() {
@@ -82,14 +82,14 @@ pub async fn reach(context: &Context, protocol: &str, address: &str, port: u64) 
     }
 }
 
-/// Checks that a Service is reached in all ways that its type has.
+/// Checks that a Service is reachable in all ways that its type supports.
 pub async fn reach_service(context: &Context, service: &Value) -> Outcome {
     let name = crate::containers::name_of(service);
     let spec = &service["spec"];
     if spec["type"] == "ExternalName" {
-        let mut wait = context.wait(&format!("{name} resolves"), REACHED);
+        let mut wait = context.wait(&format!("{name} resolves"), REACH_TIMEOUT);
         loop {
-            // The resolver completes the name. That of a program with all of it would be tried without.
+            // Uses the short name, which the resolver completes from its search list.
             let ran = context
                 .exec(CALLER, "", &["timeout", "3", "wget", "-q", "-O", "-", &format!("http://{name}:80/")])
                 .await?;
@@ -118,7 +118,7 @@ pub async fn reach_service(context: &Context, service: &Value) -> Outcome {
     Ok(())
 }
 
-/// Returns the address of a node in the cluster, of version 6 or 4.
+/// Returns the internal IPv6 or IPv4 address of a node.
 pub fn internal_address(node: &Value, is_six: bool) -> &str {
     let addresses = node["status"]["addresses"].as_array().into_iter().flatten();
     let internal = addresses.into_iter().filter(|address| address["type"] == "InternalIP");
@@ -126,7 +126,7 @@ pub fn internal_address(node: &Value, is_six: bool) -> &str {
     texts.find(|address| address.contains(':') == is_six).unwrap_or_default()
 }
 
-/// Waits until the EndpointSlices of a Service lead to exactly these pods, each with the name and number of a port.
+/// Waits until the EndpointSlices of a Service point to exactly these pods, each with the name and number of a port.
 pub async fn leads_to(context: &Context, service: &str, expected: &[(&str, &str, u64)]) -> Outcome {
     let expected: BTreeSet<(String, String, u64)> =
         expected.iter().map(|(pod, port, number)| ((*pod).to_owned(), (*port).to_owned(), *number)).collect();
@@ -145,5 +145,5 @@ pub async fn leads_to(context: &Context, service: &str, expected: &[(&str, &str,
     };
     let slices = context.objects("discovery.k8s.io/v1", "endpointslices");
     let query = format!("?labelSelector=kubernetes.io%2Fservice-name%3D{service}");
-    slices.wait_for_list(&query, &format!("{service} leads to {expected:?}"), REACHED, are).await.map(drop)
+    slices.wait_for_list(&query, &format!("{service} leads to {expected:?}"), REACH_TIMEOUT, are).await.map(drop)
 }

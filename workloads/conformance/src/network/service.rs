@@ -17,21 +17,23 @@ use std::time::Duration;
 
 table! {
     "Services should serve a basic endpoint from pods" => pods_join_and_leave_a_service,
-    "Services should serve multiport endpoints from pods" => pods_have_ports_of_their_own,
+    "Services should serve multiport endpoints from pods" => pods_serve_different_ports,
     "Services should find a service from listing all namespaces" => the_api_server_is_listed,
-    "Services should complete a service status lifecycle" => a_service_and_its_status_live,
+    "Services should complete a service status lifecycle" => service_and_status_lifecycle,
     "Services should delete a collection of services" => services_are_deleted_together,
-    "Services should be able to create a functioning NodePort service" => a_port_of_all_nodes_leads_to_pods,
-    "Services should be able to change the type from ExternalName to ClusterIP" => a_name_becomes_an_address,
-    "Services should be able to change the type from ExternalName to NodePort" => a_name_becomes_a_port_of_all_nodes,
-    "Services should be able to change the type from ClusterIP to ExternalName" => an_address_becomes_a_name,
-    "Services should be able to change the type from NodePort to ExternalName" => a_port_of_all_nodes_becomes_a_name,
-    "Services should have session affinity work for service with type clusterIP [LinuxOnly]" => a_client_keeps_its_pod,
+    "Services should be able to create a functioning NodePort service" => a_node_port_routes_to_pods,
+    "Services should be able to change the type from ExternalName to ClusterIP" => external_name_becomes_cluster_ip,
+    "Services should be able to change the type from ExternalName to NodePort" => external_name_becomes_node_port,
+    "Services should be able to change the type from ClusterIP to ExternalName" => cluster_ip_becomes_external_name,
+    "Services should be able to change the type from NodePort to ExternalName" => node_port_becomes_external_name,
+    "Services should have session affinity work for service with type clusterIP [LinuxOnly]"
+        => session_affinity_works_for_cluster_ip,
     "Services should be able to switch session affinity for service with type clusterIP [LinuxOnly]"
         => affinity_can_be_switched,
-    "Services should have session affinity work for NodePort service [LinuxOnly]" => a_client_of_a_node_keeps_its_pod,
+    "Services should have session affinity work for NodePort service [LinuxOnly]"
+        => session_affinity_works_for_node_port,
     "Services should be able to switch session affinity for NodePort service [LinuxOnly]"
-        => affinity_can_be_switched_for_clients_of_nodes,
+        => affinity_can_be_switched_for_node_port,
     "Services should serve endpoints on same port and different protocols" => protocols_share_a_port,
 }
 
@@ -41,7 +43,7 @@ async fn the_api_server_is_listed(context: &Context) -> Outcome {
     ensure(context.cluster("v1", "services").list("").await?.iter().any(is), "no Service leads to the API server")
 }
 
-async fn a_service_and_its_status_live(context: &Context) -> Outcome {
+async fn service_and_status_lifecycle(context: &Context) -> Outcome {
     const NAME: &str = "test-service";
     let services = context.objects("v1", "services");
     let value = context.name("static");
@@ -54,7 +56,7 @@ async fn a_service_and_its_status_live(context: &Context) -> Outcome {
         "metadata": {"name": NAME, "labels": {"test-service-static": value}},
         "spec": {
             "type": "LoadBalancer",
-            // Nobody serves this class, so that nobody else writes the status.
+            // No controller implements this class, so only the test writes the status.
             "loadBalancerClass": "example.com/internal-vip",
             "ports": [{"name": "http", "protocol": "TCP", "port": 80, "targetPort": 80}],
         },
@@ -117,7 +119,7 @@ fn ports() -> Value {
     json!([{"port": 80, "name": "http", "protocol": "TCP", "targetPort": PORT}])
 }
 
-/// Creates a Service whose pods have its name for a label.
+/// Creates a Service that selects the pods labelled with its name.
 async fn create(context: &Context, name: &str, spec: Value) -> Outcome<Value> {
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
     let mut service = service;
@@ -127,15 +129,15 @@ async fn create(context: &Context, name: &str, spec: Value) -> Outcome<Value> {
     Ok(context.objects("v1", "services").create(&service).await?)
 }
 
-async fn a_port_of_all_nodes_leads_to_pods(context: &Context) -> Outcome {
+async fn a_node_port_routes_to_pods(context: &Context) -> Outcome {
     let service = create(context, "nodeport-test", json!({"type": "NodePort", "ports": ports()})).await?;
     serve_names(context, "nodeport-test", 2, &json!({"name": "nodeport-test"})).await?;
     run_caller(context, false).await?;
     reach_service(context, &service).await
 }
 
-/// Checks that a Service with an external name becomes one of another type.
-async fn becomes(context: &Context, kind: &str) -> Outcome {
+/// Checks that an ExternalName Service can be changed to another type.
+async fn change_from_external_name(context: &Context, kind: &str) -> Outcome {
     create(context, "externalname", json!({"type": "ExternalName", "externalName": "foo.example.com"})).await?;
     let change = json!({"spec": {"type": kind, "externalName": null, "ports": ports(),
         "selector": {"name": "externalname"}}});
@@ -145,16 +147,16 @@ async fn becomes(context: &Context, kind: &str) -> Outcome {
     reach_service(context, &service).await
 }
 
-async fn a_name_becomes_an_address(context: &Context) -> Outcome {
-    becomes(context, "ClusterIP").await
+async fn external_name_becomes_cluster_ip(context: &Context) -> Outcome {
+    change_from_external_name(context, "ClusterIP").await
 }
 
-async fn a_name_becomes_a_port_of_all_nodes(context: &Context) -> Outcome {
-    becomes(context, "NodePort").await
+async fn external_name_becomes_node_port(context: &Context) -> Outcome {
+    change_from_external_name(context, "NodePort").await
 }
 
-/// Checks that a Service of another type becomes a name for another Service.
-async fn becomes_a_name(context: &Context, kind: &str) -> Outcome {
+/// Checks that a Service of another type can be changed to an ExternalName for another Service.
+async fn change_to_external_name(context: &Context, kind: &str) -> Outcome {
     create(context, "changing", json!({"type": kind, "ports": ports()})).await?;
     create(context, "externalsvc", json!({"ports": ports()})).await?;
     serve_names(context, "externalsvc", 2, &json!({"name": "externalsvc"})).await?;
@@ -172,23 +174,23 @@ async fn becomes_a_name(context: &Context, kind: &str) -> Outcome {
     reach_service(context, &service).await
 }
 
-async fn an_address_becomes_a_name(context: &Context) -> Outcome {
-    becomes_a_name(context, "ClusterIP").await
+async fn cluster_ip_becomes_external_name(context: &Context) -> Outcome {
+    change_to_external_name(context, "ClusterIP").await
 }
 
-async fn a_port_of_all_nodes_becomes_a_name(context: &Context) -> Outcome {
-    becomes_a_name(context, "NodePort").await
+async fn node_port_becomes_external_name(context: &Context) -> Outcome {
+    change_to_external_name(context, "NodePort").await
 }
 
-/// Number of requests in a row that show whether a client keeps its pod.
+/// Number of consecutive requests that show whether session affinity holds.
 const REQUESTS: usize = 16;
-const AFFINITY: Duration = Duration::from_secs(120);
+const AFFINITY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Waits until requests in a row are all answered by one pod, or by several.
-async fn keeps(context: &Context, address: &str, port: u64, expected: bool) -> Outcome {
+/// Waits until consecutive requests are all served by one pod, or by several.
+async fn expect_affinity(context: &Context, address: &str, port: u64, expected: bool) -> Outcome {
     let url = format!("http://{}:{port}/", host(address));
     let script = format!("for i in $(seq {REQUESTS}); do echo; timeout 2 wget -q -O - {url}; done; true");
-    let mut wait = context.wait(&format!("a client keeps its pod: {expected}"), AFFINITY);
+    let mut wait = context.wait(&format!("a client keeps its pod: {expected}"), AFFINITY_TIMEOUT);
     loop {
         let output = context.shell(CALLER, "", &script).await?;
         let hosts: Vec<&str> = output.lines().filter(|line| !line.is_empty()).collect();
@@ -213,17 +215,17 @@ async fn affinity(context: &Context, kind: &str, is_switched: bool) -> Outcome {
         port = service["spec"]["ports"][0]["nodePort"].as_u64().unwrap_or_default();
     }
     if !is_switched {
-        return keeps(context, address, port, true).await;
+        return expect_affinity(context, address, port, true).await;
     }
     let services = context.objects("v1", "services");
     for (affinity, expected) in [("None", false), ("ClientIP", true)] {
         services.change("affinity", |service| service["spec"]["sessionAffinity"] = json!(affinity)).await?;
-        keeps(context, address, port, expected).await?;
+        expect_affinity(context, address, port, expected).await?;
     }
     Ok(())
 }
 
-async fn a_client_keeps_its_pod(context: &Context) -> Outcome {
+async fn session_affinity_works_for_cluster_ip(context: &Context) -> Outcome {
     affinity(context, "ClusterIP", false).await
 }
 
@@ -231,11 +233,11 @@ async fn affinity_can_be_switched(context: &Context) -> Outcome {
     affinity(context, "ClusterIP", true).await
 }
 
-async fn a_client_of_a_node_keeps_its_pod(context: &Context) -> Outcome {
+async fn session_affinity_works_for_node_port(context: &Context) -> Outcome {
     affinity(context, "NodePort", false).await
 }
 
-async fn affinity_can_be_switched_for_clients_of_nodes(context: &Context) -> Outcome {
+async fn affinity_can_be_switched_for_node_port(context: &Context) -> Outcome {
     affinity(context, "NodePort", true).await
 }
 
@@ -317,7 +319,7 @@ async fn pods_join_and_leave_a_service(context: &Context) -> Outcome {
     leads_to(context, NAME, &[]).await
 }
 
-async fn pods_have_ports_of_their_own(context: &Context) -> Outcome {
+async fn pods_serve_different_ports(context: &Context) -> Outcome {
     const NAME: &str = "multi-endpoint-test";
     let port = |name: &str, port: u16, target: &str| json!({"name": name, "port": port, "targetPort": target});
     let ports = json!([port("portname1", 80, "svc1"), port("portname2", 81, "svc2")]);

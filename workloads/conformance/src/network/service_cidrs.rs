@@ -1,4 +1,4 @@
-//! The ranges of Services, and their addresses one by one.
+//! ServiceCIDRs and IPAddresses.
 
 use crate::behaviour::table;
 use crate::context::Context;

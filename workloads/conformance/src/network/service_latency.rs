@@ -14,21 +14,21 @@ use std::time::Duration;
 use tokio::sync::watch::Sender;
 
 table! {
-    "Service endpoints latency should not be very high" => endpoints_follow_soon,
+    "Service endpoints latency should not be very high" => endpoint_latency_is_low,
 }
 
 const NAME: &str = "svc-latency-rc";
 const SERVICES: usize = 200;
 /// Number of Services that are waited for at the same time.
 const PARALLEL: usize = 15;
-const MEDIAN: Duration = Duration::from_secs(20);
-/// Longest time of all but one in a hundred.
-const TAIL: Duration = Duration::from_secs(50);
+const MAX_MEDIAN_LATENCY: Duration = Duration::from_secs(20);
+/// Maximum latency at the 99th percentile.
+const MAX_TAIL_LATENCY: Duration = Duration::from_secs(50);
 
 /// When the first endpoints of each Service were seen.
 type Seen = BTreeMap<String, Instant>;
 
-async fn endpoints_follow_soon(context: &Context) -> Outcome {
+async fn endpoint_latency_is_low(context: &Context) -> Outcome {
     let deployments = context.objects("apps/v1", "deployments");
     let mut new = deployment(NAME, 1, &json!({"name": NAME}), "Recreate");
     new["spec"]["template"]["spec"]["containers"][0]["image"] = PAUSE.into();
@@ -37,7 +37,7 @@ async fn endpoints_follow_soon(context: &Context) -> Outcome {
 
     let seen = Sender::new(Seen::new());
     let times = async {
-        // The first one waits for the pod's own way through the controllers.
+        // The first measurement includes the time for the controllers to see the pod.
         latency(context, &seen).await?;
         let trials = stream::iter(0..SERVICES).map(|_| latency(context, &seen));
         trials.buffer_unordered(PARALLEL).try_collect::<Vec<Duration>>().await
@@ -49,11 +49,14 @@ async fn endpoints_follow_soon(context: &Context) -> Outcome {
     };
     times.sort_unstable();
     let [median, tail] = [50, 99].map(|percent| times[SERVICES * percent / 100]);
-    ensure(median <= context.patient(MEDIAN), format!("half of the Services wait for longer than {median:?}"))?;
-    ensure(tail <= context.patient(TAIL), format!("one in a hundred Services waits for {tail:?}"))
+    ensure(
+        median <= context.patient(MAX_MEDIAN_LATENCY),
+        format!("half of the Services wait for longer than {median:?}"),
+    )?;
+    ensure(tail <= context.patient(MAX_TAIL_LATENCY), format!("one in a hundred Services waits for {tail:?}"))
 }
 
-/// Notes when Services get endpoints. Ends only if it fails.
+/// Records when Services get endpoints. Returns only on failure.
 async fn observe(context: &Context, seen: &Sender<Seen>) -> Failure {
     let slices = context.objects("discovery.k8s.io/v1", "endpointslices");
     let outcome = async {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 table! {
     "ConfigMap should fail to create ConfigMap with empty key" => a_key_is_not_empty,
-    "ConfigMap should run through a ConfigMap lifecycle" => a_config_map_lives,
+    "ConfigMap should run through a ConfigMap lifecycle" => config_map_lifecycle,
     "ConfigMap should be consumable via environment variable [NodeConformance]" => a_variable_has_the_value_of_a_key,
     "ConfigMap should be consumable via the environment [NodeConformance]" => every_key_is_a_variable,
     "ConfigMap should be consumable as environment variable names with various prefixes" => variables_have_any_prefix,
@@ -23,7 +23,7 @@ async fn a_key_is_not_empty(context: &Context) -> Outcome {
     ensure(created.is_err_and(|error| error.code() == 422), "a ConfigMap with an empty key is not refused")
 }
 
-async fn a_config_map_lives(context: &Context) -> Outcome {
+async fn config_map_lifecycle(context: &Context) -> Outcome {
     let maps = context.objects("v1", "configmaps");
     let value = context.name("patched");
     let new = config_map("test-configmap", &json!({"test-configmap-static": "true"}), &json!({"valueName": "value"}));
@@ -55,13 +55,13 @@ pub(super) fn data() -> Value {
     json!({"data-1": "value-1", "data-2": "value-2", "data-3": "value-3"})
 }
 
-/// Prefixes of names, none of which a shell would take.
+/// Prefixes of variable names, including some that a shell would not accept.
 pub(super) const PREFIXES: [&str; 5] = ["", "1-", "$_-", "ABC_", "#@!"];
 
 /// Checks that a container has a variable for each key of an object and each of these prefixes.
 pub(super) async fn has_all_variables(context: &Context, reference: &str, name: &str, prefixes: &[&str]) -> Outcome {
     let mut container = shell("env", "env");
-    // A shell may drop variables that it cannot name.
+    // A shell may drop variables whose names are not valid identifiers.
     container["command"] = json!(["env"]);
     let source = |prefix: &&str| json!({"prefix": prefix, reference: {"name": name}});
     container["envFrom"] = prefixes.iter().map(source).collect();

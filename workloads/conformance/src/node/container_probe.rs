@@ -1,4 +1,4 @@
-//! Probes, which decide when a container is ready and when it is started again.
+//! Probes, which decide when a container is ready and when it is restarted.
 
 use crate::behaviour::table;
 use crate::context::{Context, POD_START};
@@ -10,28 +10,30 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Probing container with readiness probe should not be ready before initial delay and never restart [NodeConformance]"
+    "Probing container with readiness probe should not be ready before initial delay and never restart \
+     [NodeConformance]"
         => a_container_is_ready_after_the_delay_of_its_probe,
     "Probing container with readiness probe that fails should never be ready and never restart [NodeConformance]"
         => a_container_whose_probe_fails_is_not_ready,
     "Probing container should be restarted with a exec \"cat health\" liveness probe [NodeConformance]"
         => a_command_that_fails_restarts_a_container,
     "Probing container should *not* be restarted with a exec \"cat health\" liveness probe [NodeConformance]"
-        => a_command_that_succeeds_leaves_a_container_alone,
+        => a_successful_command_causes_no_restart,
     "Probing container should be restarted with a /healthz http liveness probe [NodeConformance]"
-        => an_answer_of_failure_restarts_a_container,
+        => an_http_error_restarts_a_container,
     "Probing container should *not* be restarted with a tcp:8080 liveness probe [NodeConformance]"
-        => an_open_port_leaves_a_container_alone,
+        => an_open_port_causes_no_restart,
     "Probing container should have monotonically increasing restart count [NodeConformance]" => restarts_are_counted,
     "Probing container should *not* be restarted with a /healthz http liveness probe [NodeConformance]"
-        => an_answer_of_success_leaves_a_container_alone,
+        => an_http_success_causes_no_restart,
     "Probing container should *not* be restarted with a GRPC liveness probe [NodeConformance]"
-        => a_healthy_service_leaves_a_container_alone,
-    "Probing container should be restarted with a GRPC liveness probe [NodeConformance]" => a_closed_port_restarts_a_container,
+        => a_healthy_grpc_service_causes_no_restart,
+    "Probing container should be restarted with a GRPC liveness probe [NodeConformance]"
+        => a_closed_port_restarts_a_container,
 }
 
 /// Time for which a container is observed.
-const OBSERVED: Duration = Duration::from_secs(240);
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(240);
 
 fn pod(script: &str, probe: &str, how: Value) -> Value {
     let mut container = shell("probed", script);
@@ -58,7 +60,7 @@ async fn a_container_is_ready_after_the_delay_of_its_probe(context: &Context) ->
 }
 
 async fn a_container_whose_probe_fails_is_not_ready(context: &Context) -> Outcome {
-    // Nobody listens there.
+    // Nothing listens on this port.
     let probe = json!({"httpGet": {"path": "/", "port": 81}});
     let pods = context.objects("v1", "pods");
     pods.create(&pod(&servers::hostname(80), "readinessProbe", probe)).await?;
@@ -73,7 +75,7 @@ async fn a_container_whose_probe_fails_is_not_ready(context: &Context) -> Outcom
     }
 }
 
-/// Checks that a container with this probe is started again `expected` times within `limit`, or never if that is 0.
+/// Checks that a container with this probe is restarted `expected` times within `limit`, or never if that is 0.
 async fn is_restarted(context: &Context, script: &str, probe: Value, expected: u64, limit: Duration) -> Outcome {
     let pods = context.objects("v1", "pods");
     pods.create(&pod(script, "livenessProbe", probe)).await?;
@@ -104,42 +106,42 @@ fn cat_health() -> Value {
 
 async fn a_command_that_fails_restarts_a_container(context: &Context) -> Outcome {
     let script = "echo ok >/tmp/health; sleep 10; rm -rf /tmp/health; sleep 600";
-    is_restarted(context, script, cat_health(), 1, OBSERVED).await
+    is_restarted(context, script, cat_health(), 1, OBSERVATION_PERIOD).await
 }
 
-async fn a_command_that_succeeds_leaves_a_container_alone(context: &Context) -> Outcome {
-    is_restarted(context, "echo ok >/tmp/health; sleep 600", cat_health(), 0, OBSERVED).await
+async fn a_successful_command_causes_no_restart(context: &Context) -> Outcome {
+    is_restarted(context, "echo ok >/tmp/health; sleep 600", cat_health(), 0, OBSERVATION_PERIOD).await
 }
 
-async fn an_answer_of_failure_restarts_a_container(context: &Context) -> Outcome {
+async fn an_http_error_restarts_a_container(context: &Context) -> Outcome {
     let probe =
         json!({"httpGet": {"path": "/healthz", "port": 8080}, "initialDelaySeconds": 15, "failureThreshold": 1});
-    is_restarted(context, &servers::http(8080), probe, 1, OBSERVED).await
+    is_restarted(context, &servers::http(8080), probe, 1, OBSERVATION_PERIOD).await
 }
 
-async fn an_open_port_leaves_a_container_alone(context: &Context) -> Outcome {
+async fn an_open_port_causes_no_restart(context: &Context) -> Outcome {
     let probe = json!({"tcpSocket": {"port": 8080}, "initialDelaySeconds": 15, "failureThreshold": 1});
-    is_restarted(context, &servers::hostname(8080), probe, 0, OBSERVED).await
+    is_restarted(context, &servers::hostname(8080), probe, 0, OBSERVATION_PERIOD).await
 }
 
 async fn restarts_are_counted(context: &Context) -> Outcome {
     let probe = json!({"httpGet": {"path": "/healthz", "port": 8080}, "initialDelaySeconds": 5, "failureThreshold": 1});
-    // The pauses between restarts grow to minutes.
-    is_restarted(context, &servers::http(8080), probe, 5, OBSERVED + Duration::from_secs(600)).await
+    // The restart backoff grows to minutes.
+    is_restarted(context, &servers::http(8080), probe, 5, OBSERVATION_PERIOD + Duration::from_secs(600)).await
 }
 
-async fn an_answer_of_success_leaves_a_container_alone(context: &Context) -> Outcome {
+async fn an_http_success_causes_no_restart(context: &Context) -> Outcome {
     let probe = json!({"httpGet": {"path": "/", "port": 80}, "initialDelaySeconds": 15, "timeoutSeconds": 5,
         "failureThreshold": 5});
-    is_restarted(context, &servers::hostname(80), probe, 0, OBSERVED).await
+    is_restarted(context, &servers::hostname(80), probe, 0, OBSERVATION_PERIOD).await
 }
 
-async fn a_healthy_service_leaves_a_container_alone(context: &Context) -> Outcome {
+async fn a_healthy_grpc_service_causes_no_restart(context: &Context) -> Outcome {
     let probe = json!({"grpc": {"port": 5000}, "initialDelaySeconds": 15, "timeoutSeconds": 5, "failureThreshold": 1});
-    is_restarted(context, &servers::healthy_grpc(5000), probe, 0, OBSERVED).await
+    is_restarted(context, &servers::healthy_grpc(5000), probe, 0, OBSERVATION_PERIOD).await
 }
 
 async fn a_closed_port_restarts_a_container(context: &Context) -> Outcome {
     let probe = json!({"grpc": {"port": 2333}, "initialDelaySeconds": 60, "timeoutSeconds": 5, "failureThreshold": 1});
-    is_restarted(context, &servers::healthy_grpc(5000), probe, 1, OBSERVED).await
+    is_restarted(context, &servers::healthy_grpc(5000), probe, 1, OBSERVATION_PERIOD).await
 }

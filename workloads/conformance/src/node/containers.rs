@@ -1,4 +1,4 @@
-//! What a container runs: the command and the arguments of its image, or its own.
+//! The command and arguments of a container: those of its image, or its own.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -7,7 +7,8 @@ use crate::manifests::one_shot;
 use serde_json::{Value, json};
 
 table! {
-    "Containers should use the image defaults if command and args are blank [NodeConformance]" => the_image_says_what_to_run,
+    "Containers should use the image defaults if command and args are blank [NodeConformance]"
+        => the_image_provides_the_default_command,
     "Containers should be able to override the image's default arguments (container cmd) [NodeConformance]"
         => arguments_replace_those_of_the_image,
     "Containers should be able to override the image's default command (container entrypoint) [NodeConformance]"
@@ -19,7 +20,7 @@ table! {
 /// An image with the entrypoint `git` and the argument `--help`.
 const GIT: &str = "alpine/git:2";
 
-/// Returns what a container writes that differs from the image in these fields.
+/// Returns the output of a container that overrides these fields of the image.
 async fn output(context: &Context, own: Value) -> Outcome<String> {
     let mut container = json!({"name": "git", "image": GIT});
     for (field, value) in own.as_object().into_iter().flatten() {
@@ -28,7 +29,7 @@ async fn output(context: &Context, own: Value) -> Outcome<String> {
     context.output_of(&one_shot("git", &[container], &[]), "").await
 }
 
-async fn the_image_says_what_to_run(context: &Context) -> Outcome {
+async fn the_image_provides_the_default_command(context: &Context) -> Outcome {
     let output = output(context, json!({})).await?;
     equal("`git --help` has run", &json!(output.starts_with("usage: git ")), true)
 }

@@ -1,4 +1,4 @@
-//! What containers learn of their pod from their environment.
+//! The downward API in environment variables.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -12,7 +12,8 @@ table! {
     "Downward API should provide pod name, namespace and IP address as env vars [NodeConformance]"
         => a_container_knows_its_name_and_address,
     "Downward API should provide host IP as an env var [NodeConformance]" => a_container_knows_the_address_of_its_node,
-    "Downward API should provide hostIPs as an env var [NodeConformance]" => a_container_knows_all_addresses_of_its_node,
+    "Downward API should provide hostIPs as an env var [NodeConformance]"
+        => a_container_knows_all_addresses_of_its_node,
     "Downward API should provide container's limits.cpu/memory and requests.cpu/memory as env vars [NodeConformance]"
         => a_container_knows_its_resources,
     "Downward API should provide default limits.cpu/memory from node allocatable [NodeConformance]"

@@ -1,4 +1,4 @@
-//! Containers that a running pod gets for somebody who looks into it.
+//! Ephemeral containers, which are added to a running pod for debugging.
 
 use crate::behaviour::table;
 use crate::containers::contains;
@@ -9,7 +9,8 @@ use crate::objects::Patch;
 use serde_json::{Value, json};
 
 table! {
-    "Ephemeral Containers will start an ephemeral container in an existing pod [NodeConformance]" => a_running_pod_gets_a_container,
+    "Ephemeral Containers will start an ephemeral container in an existing pod [NodeConformance]"
+        => a_running_pod_gets_a_container,
     "Ephemeral Containers should update the ephemeral containers in an existing pod [NodeConformance]"
         => a_running_pod_gets_a_second_container,
 }

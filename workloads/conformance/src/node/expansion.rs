@@ -11,22 +11,25 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Variable Expansion should allow composing env vars into new env vars [NodeConformance]" => a_variable_is_made_of_others,
+    "Variable Expansion should allow composing env vars into new env vars [NodeConformance]"
+        => a_variable_is_composed_of_others,
     "Variable Expansion should allow substituting values in a container's command [NodeConformance]"
         => a_command_has_the_values_of_variables,
     "Variable Expansion should allow substituting values in a container's args [NodeConformance]"
         => arguments_have_the_values_of_variables,
     "Variable Expansion should allow substituting values in a volume subpath" => a_path_has_the_values_of_variables,
-    "Variable Expansion should fail substituting values in a volume subpath with backticks" => a_path_does_not_leave_its_volume,
+    "Variable Expansion should fail substituting values in a volume subpath with backticks"
+        => a_path_does_not_leave_its_volume,
     "Variable Expansion should fail substituting values in a volume subpath with absolute path"
-        => a_path_does_not_begin_elsewhere,
-    "Variable Expansion should verify that a failing subpath expansion can be modified during the lifecycle of a container [Slow]"
+        => an_absolute_subpath_is_refused,
+    "Variable Expansion should verify that a failing subpath expansion can be modified during the lifecycle of a \
+     container [Slow]"
         => a_container_waits_until_its_path_is_complete,
     "Variable Expansion should succeed in writing subpaths in container" => a_path_that_is_mounted_stays,
 }
 
-/// Time in which a container starts, or is seen not to.
-const SHORT_START: Duration = Duration::from_secs(120);
+/// Time to wait for a container to start, or to confirm that it does not.
+const SHORT_START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns a pod with a volume that is mounted at `/volume_mount`, and in part at `/subpath_mount`.
 fn pod(script: &str, variables: Value, path: &str) -> Value {
@@ -46,7 +49,7 @@ fn test_var() -> Value {
     json!([{"name": "TEST_VAR", "value": "test-value"}])
 }
 
-async fn a_variable_is_made_of_others(context: &Context) -> Outcome {
+async fn a_variable_is_composed_of_others(context: &Context) -> Outcome {
     let variables = json!([
         {"name": "FOO", "value": "foo-value"},
         {"name": "BAR", "value": "bar-value"},
@@ -81,7 +84,7 @@ async fn is_refused(context: &Context, value: &str) -> Outcome {
     let is_refused = |pod: &Value| {
         container_status(pod, "dapi-container")["state"]["waiting"]["reason"] == "CreateContainerConfigError"
     };
-    pods.wait_for("expansion", "cannot start its container", SHORT_START, is_refused).await?;
+    pods.wait_for("expansion", "cannot start its container", SHORT_START_TIMEOUT, is_refused).await?;
     pods.delete("expansion").await?;
     pods.wait_gone("expansion", "", POD_END).await
 }
@@ -90,7 +93,7 @@ async fn a_path_does_not_leave_its_volume(context: &Context) -> Outcome {
     is_refused(context, "..").await
 }
 
-async fn a_path_does_not_begin_elsewhere(context: &Context) -> Outcome {
+async fn an_absolute_subpath_is_refused(context: &Context) -> Outcome {
     is_refused(context, "/tmp").await
 }
 
@@ -107,13 +110,13 @@ async fn a_container_waits_until_its_path_is_complete(context: &Context) -> Outc
     let pods = context.objects("v1", "pods");
     pods.create(&annotated(json!({"notmysubpath": "mypath"}))).await?;
     let begun = Instant::now();
-    while begun.elapsed() < SHORT_START {
+    while begun.elapsed() < SHORT_START_TIMEOUT {
         equal("the phase", &pods.get("expansion").await?["status"]["phase"], "Pending")?;
         sleep(Duration::from_secs(2)).await;
     }
     let annotation = json!({"metadata": {"annotations": {"mysubpath": "mypath"}}});
     pods.patch("expansion", Patch::Merge, &annotation).await?;
-    pods.wait_for("expansion", "runs", SHORT_START, |pod| pod["status"]["phase"] == "Running").await?;
+    pods.wait_for("expansion", "runs", SHORT_START_TIMEOUT, |pod| pod["status"]["phase"] == "Running").await?;
     pods.delete("expansion").await?;
     pods.wait_gone("expansion", "", POD_END).await
 }
@@ -122,12 +125,12 @@ async fn a_path_that_is_mounted_stays(context: &Context) -> Outcome {
     let pods = context.objects("v1", "pods");
     pods.create(&annotated(json!({"mysubpath": "mypath"}))).await?;
     let runs = |pod: &Value| pod["status"]["phase"] == "Running";
-    pods.wait_for("expansion", "runs", SHORT_START, runs).await?;
+    pods.wait_for("expansion", "runs", SHORT_START_TIMEOUT, runs).await?;
     context.shell("expansion", "", "touch /volume_mount/mypath/foo/test.log").await?;
     context.shell("expansion", "", "test -f /subpath_mount/test.log").await?;
     let annotation = json!({"metadata": {"annotations": {"mysubpath": "mynewpath"}}});
     pods.patch("expansion", Patch::Merge, &annotation).await?;
-    pods.wait_for("expansion", "runs", SHORT_START, runs).await?;
+    pods.wait_for("expansion", "runs", SHORT_START_TIMEOUT, runs).await?;
     pods.delete("expansion").await?;
     pods.wait_gone("expansion", "", POD_END).await
 }

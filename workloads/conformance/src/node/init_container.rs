@@ -1,4 +1,4 @@
-//! Containers that run one after the other before those of the application start.
+//! Init containers, which run in sequence before the app containers start.
 
 use crate::behaviour::table;
 use crate::containers::{has_ended, name_of};
@@ -9,15 +9,18 @@ use rt::time::Instant;
 use serde_json::{Value, json};
 
 table! {
-    "InitContainer should invoke init containers on a RestartNever pod [NodeConformance]" => all_run_before_a_pod_that_ends,
-    "InitContainer should invoke init containers on a RestartAlways pod [NodeConformance]" => all_run_before_a_pod_that_stays,
+    "InitContainer should invoke init containers on a RestartNever pod [NodeConformance]"
+        => init_containers_run_with_restart_never,
+    "InitContainer should invoke init containers on a RestartAlways pod [NodeConformance]"
+        => init_containers_run_with_restart_always,
     "InitContainer should not start app containers if init containers fail on a RestartAlways pod [NodeConformance]"
-        => one_that_fails_is_tried_again,
-    "InitContainer should not start app containers and fail the pod if init containers fail on a RestartNever pod [NodeConformance]"
-        => one_that_fails_ends_a_pod_that_is_never_restarted,
+        => a_failed_init_container_is_retried,
+    "InitContainer should not start app containers and fail the pod if init containers fail on a RestartNever pod \
+     [NodeConformance]"
+        => a_failed_init_container_fails_a_pod_with_restart_never,
 }
 
-/// Returns a pod with two containers that initialize it by these programs, and one of the application.
+/// Returns a pod with two init containers that run these programs, and one app container.
 fn pod(restart: &str, programs: [&str; 2], app: Value) -> Value {
     let mut pod = one_shot("init", &[app], &[]);
     pod["spec"]["restartPolicy"] = json!(restart);
@@ -28,16 +31,16 @@ fn pod(restart: &str, programs: [&str; 2], app: Value) -> Value {
     pod
 }
 
-fn ends() -> Value {
+fn exiting_container() -> Value {
     json!({"name": "run1", "image": BUSYBOX, "command": ["/bin/true"]})
 }
 
-fn stays() -> Value {
+fn long_running_container() -> Value {
     json!({"name": "run1", "image": PAUSE, "resources": {"limits": {"cpu": "100m"}}})
 }
 
-/// Creates a pod and follows it until `is_last` holds. Checks at each step that nothing of the application has started
-/// before the pod is initialized, and returns the last one.
+/// Creates a pod and watches it until `is_last` holds. Checks at each step that no app container has started before the
+/// pod is initialized, and returns the last state.
 async fn follow(context: &Context, pod: &Value, is_last: impl Fn(&Value) -> Outcome<bool> + Send) -> Outcome<Value> {
     let pods = context.objects("v1", "pods");
     let created = pods.create(pod).await?;
@@ -77,23 +80,25 @@ fn is_initialized(pod: &Value) -> Outcome {
     Ok(())
 }
 
-async fn all_run_before_a_pod_that_ends(context: &Context) -> Outcome {
-    let last = follow(context, &pod("Never", ["/bin/true", "/bin/true"], ends()), |pod| Ok(has_ended(pod))).await?;
+async fn init_containers_run_with_restart_never(context: &Context) -> Outcome {
+    let last =
+        follow(context, &pod("Never", ["/bin/true", "/bin/true"], exiting_container()), |pod| Ok(has_ended(pod)))
+            .await?;
     equal("the phase", &last["status"]["phase"], "Succeeded")?;
     is_initialized(&last)
 }
 
-async fn all_run_before_a_pod_that_stays(context: &Context) -> Outcome {
+async fn init_containers_run_with_restart_always(context: &Context) -> Outcome {
     let runs = |pod: &Value| {
         ensure(!has_ended(pod), "the pod has ended")?;
         Ok(pod["status"]["phase"] == "Running")
     };
-    let last = follow(context, &pod("Always", ["/bin/true", "/bin/true"], stays()), runs).await?;
+    let last = follow(context, &pod("Always", ["/bin/true", "/bin/true"], long_running_container()), runs).await?;
     is_initialized(&last)
 }
 
-/// Checks that a pod says which of its containers have not initialized it.
-fn lacks(pod: &Value, containers: &str) -> Outcome {
+/// Checks that a pod's status names the init containers that have not completed.
+fn expect_incomplete(pod: &Value, containers: &str) -> Outcome {
     let initialized = condition(pod, "Initialized").unwrap_or(&Value::Null);
     equal("the pod is initialized", &initialized["status"], "False")?;
     equal("the reason", &initialized["reason"], "ContainersNotInitialized")?;
@@ -101,7 +106,7 @@ fn lacks(pod: &Value, containers: &str) -> Outcome {
     equal("the number of statuses", &json!(pod["status"]["initContainerStatuses"].as_array().map(Vec::len)), 2)
 }
 
-async fn one_that_fails_is_tried_again(context: &Context) -> Outcome {
+async fn a_failed_init_container_is_retried(context: &Context) -> Outcome {
     let was_tried_thrice = |pod: &Value| {
         let statuses = &pod["status"]["initContainerStatuses"];
         if statuses.as_array().map(Vec::len) != Some(2) {
@@ -113,13 +118,14 @@ async fn one_that_fails_is_tried_again(context: &Context) -> Outcome {
         let restarts = statuses[0]["restartCount"].as_u64().unwrap_or_default();
         Ok(!statuses[0]["lastState"]["terminated"].is_null() && restarts >= 3)
     };
-    let last = follow(context, &pod("Always", ["/bin/false", "/bin/true"], stays()), was_tried_thrice).await?;
+    let last = follow(context, &pod("Always", ["/bin/false", "/bin/true"], long_running_container()), was_tried_thrice)
+        .await?;
     equal("the phase", &last["status"]["phase"], "Pending")?;
-    lacks(&last, "init1 init2")
+    expect_incomplete(&last, "init1 init2")
 }
 
-async fn one_that_fails_ends_a_pod_that_is_never_restarted(context: &Context) -> Outcome {
-    let mut app = ends();
+async fn a_failed_init_container_fails_a_pod_with_restart_never(context: &Context) -> Outcome {
+    let mut app = exiting_container();
     app["resources"] = json!({"limits": {"cpu": "100m"}});
     let last = follow(context, &pod("Never", ["/bin/true", "/bin/false"], app), |pod| Ok(has_ended(pod))).await?;
     let statuses = &last["status"]["initContainerStatuses"];
@@ -127,7 +133,7 @@ async fn one_that_fails_ends_a_pod_that_is_never_restarted(context: &Context) ->
     let code = statuses[1]["state"]["terminated"]["exitCode"].as_i64();
     ensure(code.is_some_and(|code| code != 0), "the second container has not failed")?;
     equal("the phase", &last["status"]["phase"], "Failed")?;
-    lacks(&last, "init2")?;
+    expect_incomplete(&last, "init2")?;
     if last["status"]["containerStatuses"][0]["state"]["waiting"].is_null() {
         return Err(Failure::from("the application does not wait"));
     }

@@ -12,22 +12,25 @@ use std::time::Duration;
 
 table! {
     "Kubelet when scheduling a busybox command in a pod should print the output to logs [NodeConformance]"
-        => what_a_command_writes_is_its_log,
-    "Kubelet when scheduling a busybox command that always fails in a pod should have an terminated reason [NodeConformance]"
+        => the_output_of_a_command_is_logged,
+    "Kubelet when scheduling a busybox command that always fails in a pod should have an terminated reason \
+     [NodeConformance]"
         => a_command_that_fails_has_a_reason,
-    "Kubelet when scheduling a busybox command that always fails in a pod should be possible to delete [NodeConformance]"
+    "Kubelet when scheduling a busybox command that always fails in a pod should be possible to delete \
+     [NodeConformance]"
         => a_pod_that_fails_can_be_deleted,
     "Kubelet when scheduling an agnhost Pod with hostAliases should write entries to /etc/hosts [NodeConformance]"
-        => a_pod_has_aliases_of_hosts,
-    "Kubelet when scheduling a read only busybox container should not write to root filesystem [LinuxOnly] [NodeConformance]"
+        => a_pod_has_host_aliases,
+    "Kubelet when scheduling a read only busybox container should not write to root filesystem [LinuxOnly] \
+     [NodeConformance]"
         => a_read_only_image_is_not_written,
 }
 
-const LOG: Duration = Duration::from_secs(60);
+const LOG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until the log is exactly this text.
 async fn has_log(context: &Context, path: &str, expected: &str) -> Outcome {
-    let mut wait = context.wait(&format!("the log is {expected:?}"), LOG);
+    let mut wait = context.wait(&format!("the log is {expected:?}"), LOG_TIMEOUT);
     loop {
         let answer = context.request(Method::GET, path, &[], Bytes::new()).await?;
         let log = answer.success().unwrap_or_default();
@@ -38,7 +41,7 @@ async fn has_log(context: &Context, path: &str, expected: &str) -> Outcome {
     }
 }
 
-async fn what_a_command_writes_is_its_log(context: &Context) -> Outcome {
+async fn the_output_of_a_command_is_logged(context: &Context) -> Outcome {
     let pod = context.run_pod(&one_shot("hello", &[shell("hello", "echo 'Hello World' ; sleep 240")], &[])).await?;
     let since = escape(pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default());
     let path = format!("{}/hello/log?sinceTime={since}", context.objects("v1", "pods").path());
@@ -70,7 +73,7 @@ async fn a_pod_that_fails_can_be_deleted(context: &Context) -> Outcome {
     Ok(())
 }
 
-async fn a_pod_has_aliases_of_hosts(context: &Context) -> Outcome {
+async fn a_pod_has_host_aliases(context: &Context) -> Outcome {
     let mut pod = one_shot("aliases", &[shell("hosts", "cat /etc/hosts")], &[]);
     pod["spec"]["hostAliases"] = json!([{"ip": "123.45.67.89", "hostnames": ["foo", "bar"]}]);
     let pods = context.objects("v1", "pods");

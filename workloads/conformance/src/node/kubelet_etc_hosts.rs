@@ -1,4 +1,4 @@
-//! Which containers have an `/etc/hosts` of their pod's.
+//! Which containers get an `/etc/hosts` that the kubelet manages.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -8,12 +8,13 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "KubeletManagedEtcHosts should test kubelet managed /etc/hosts file [NodeConformance]" => only_a_pod_with_a_network_has_its_hosts,
+    "KubeletManagedEtcHosts should test kubelet managed /etc/hosts file [NodeConformance]"
+        => hosts_are_managed_only_on_the_pod_network,
 }
 
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns a container that sees the node's file, and has it for its own if `own`.
+/// Returns a container that mounts the node's hosts file, also at `/etc/hosts` if `own`.
 fn container(name: &str, own: bool) -> Value {
     let mut container = shell(name, "sleep 1000000");
     let mut mounts = vec![json!({"name": "host-etc-hosts", "mountPath": "/etc/hosts-original"})];
@@ -24,7 +25,7 @@ fn container(name: &str, own: bool) -> Value {
     container
 }
 
-async fn only_a_pod_with_a_network_has_its_hosts(context: &Context) -> Outcome {
+async fn hosts_are_managed_only_on_the_pod_network(context: &Context) -> Outcome {
     let volume = json!({"name": "host-etc-hosts", "hostPath": {"path": "/etc/hosts", "type": "FileOrCreate"}});
     let containers = [container("one", false), container("two", false), container("three", true)];
     context.run_pod(&one_shot("own-network", &containers, std::slice::from_ref(&volume))).await?;
@@ -39,9 +40,9 @@ async fn only_a_pod_with_a_network_has_its_hosts(context: &Context) -> Outcome {
     is_managed(context, "network-of-node", "two", false).await
 }
 
-/// Waits until a container's hosts are those that the kubelet writes for a pod, or until they are not.
+/// Waits until a container's hosts file is managed by the kubelet, or until it is not.
 async fn is_managed(context: &Context, pod: &str, container: &str, expected: bool) -> Outcome {
-    let mut wait = context.wait(&format!("/etc/hosts of {container} in {pod} is managed: {expected}"), RETRY);
+    let mut wait = context.wait(&format!("/etc/hosts of {container} in {pod} is managed: {expected}"), RETRY_TIMEOUT);
     loop {
         let own = context.shell(pod, container, "cat /etc/hosts").await?;
         let of_node = context.shell(pod, container, "cat /etc/hosts-original").await?;

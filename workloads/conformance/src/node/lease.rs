@@ -16,7 +16,7 @@ fn lease(name: &str, labels: &Value, spec: &Value) -> Value {
         "spec": spec})
 }
 
-/// Returns a spec whose times are these seconds after the beginning of the calendar, as Go's zero time is.
+/// Returns a spec whose times are these seconds after Go's zero time.
 fn spec(holder: &str, duration: u32, acquired: u32, renewed: u32, transitions: u32) -> Value {
     let time = |seconds: u32| format!("0001-01-01T00:{:02}:{:02}.000000Z", seconds / 60, seconds % 60);
     json!({"holderIdentity": holder, "leaseDurationSeconds": duration, "acquireTime": time(acquired),

@@ -1,4 +1,4 @@
-//! What happens after a container has started, and before it ends.
+//! The lifecycle hooks `postStart` and `preStop`.
 
 use crate::behaviour::table;
 use crate::containers::POD_END;
@@ -10,18 +10,22 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Container Lifecycle Hook when create a pod with lifecycle hook should execute poststart exec hook properly [NodeConformance]"
-        => a_command_runs_after_the_start,
-    "Container Lifecycle Hook when create a pod with lifecycle hook should execute prestop exec hook properly [NodeConformance]"
-        => a_command_runs_before_the_end,
-    "Container Lifecycle Hook when create a pod with lifecycle hook should execute poststart http hook properly [NodeConformance]"
-        => a_request_is_made_after_the_start,
-    "Container Lifecycle Hook when create a pod with lifecycle hook should execute prestop http hook properly [NodeConformance]"
-        => a_request_is_made_before_the_end,
+    "Container Lifecycle Hook when create a pod with lifecycle hook should execute poststart exec hook properly \
+     [NodeConformance]"
+        => a_post_start_command_runs,
+    "Container Lifecycle Hook when create a pod with lifecycle hook should execute prestop exec hook properly \
+     [NodeConformance]"
+        => a_pre_stop_command_runs,
+    "Container Lifecycle Hook when create a pod with lifecycle hook should execute poststart http hook properly \
+     [NodeConformance]"
+        => a_post_start_request_is_sent,
+    "Container Lifecycle Hook when create a pod with lifecycle hook should execute prestop http hook properly \
+     [NodeConformance]"
+        => a_pre_stop_request_is_sent,
 }
 
-const AFTER_START: Duration = Duration::from_secs(120);
-const AFTER_END: Duration = Duration::from_secs(30);
+const POST_START_TIMEOUT: Duration = Duration::from_secs(120);
+const PRE_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Hook {
@@ -52,34 +56,34 @@ async fn reaches_a_server(context: &Context, hook: Hook, by_command: bool) -> Ou
     let mut pod = one_shot("hooked", &[container], &[]);
     pod["spec"]["restartPolicy"] = json!("Always");
     pod["spec"]["terminationGracePeriodSeconds"] = Value::Null;
-    // On the node of the server, which another may not reach if only pods do.
+    // Runs on the server's node, because other nodes may be unable to reach its pod IP.
     pod["spec"]["nodeName"] = server["spec"]["nodeName"].clone();
     context.run_pod(&pod).await?;
     let request = format!("GET {path}\n");
     if hook == Hook::PostStart {
-        context.wait_for_log("server", "", &request, AFTER_START).await?;
+        context.wait_for_log("server", "", &request, POST_START_TIMEOUT).await?;
     }
     let pods = context.objects("v1", "pods");
     pods.delete_with("hooked", &json!({"gracePeriodSeconds": 15})).await?;
     pods.wait_gone("hooked", "", POD_END).await?;
     if hook == Hook::PreStop {
-        context.wait_for_log("server", "", &request, AFTER_END).await?;
+        context.wait_for_log("server", "", &request, PRE_STOP_TIMEOUT).await?;
     }
     Ok(())
 }
 
-async fn a_command_runs_after_the_start(context: &Context) -> Outcome {
+async fn a_post_start_command_runs(context: &Context) -> Outcome {
     reaches_a_server(context, Hook::PostStart, true).await
 }
 
-async fn a_command_runs_before_the_end(context: &Context) -> Outcome {
+async fn a_pre_stop_command_runs(context: &Context) -> Outcome {
     reaches_a_server(context, Hook::PreStop, true).await
 }
 
-async fn a_request_is_made_after_the_start(context: &Context) -> Outcome {
+async fn a_post_start_request_is_sent(context: &Context) -> Outcome {
     reaches_a_server(context, Hook::PostStart, false).await
 }
 
-async fn a_request_is_made_before_the_end(context: &Context) -> Outcome {
+async fn a_pre_stop_request_is_sent(context: &Context) -> Outcome {
     reaches_a_server(context, Hook::PreStop, false).await
 }

@@ -1,4 +1,4 @@
-//! The life of a node, as far as the API server is concerned.
+//! The lifecycle of a Node object in the API.
 
 use crate::behaviour::table;
 use crate::checks::{has_version, is_newer};
@@ -12,13 +12,13 @@ table! {
     "Node Lifecycle should run through the lifecycle of a node" => a_node_can_be_managed,
 }
 
-const GONE: Duration = Duration::from_secs(180);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(180);
 
 async fn a_node_can_be_managed(context: &Context) -> Outcome {
     let nodes = context.cluster("v1", "nodes");
     let name = context.name("fake");
     let ready = json!({"type": "Ready", "status": "True", "reason": "Test", "message": "Set by a test"});
-    // Nothing is scheduled to it, and nobody deletes it for not being ready.
+    // Nothing is scheduled to it, and no controller deletes it for not being ready.
     let new = json!({
         "apiVersion": "v1",
         "kind": "Node",
@@ -42,5 +42,5 @@ async fn a_node_can_be_managed(context: &Context) -> Outcome {
     equal("the updated label", &updated["metadata"]["labels"][&name], "updated")?;
 
     nodes.delete(&name).await?;
-    nodes.wait_gone(&name, "", GONE).await
+    nodes.wait_gone(&name, "", DELETION_TIMEOUT).await
 }

@@ -1,4 +1,4 @@
-//! Other resources for containers that run on.
+//! In-place resize of running containers.
 
 use crate::behaviour::table;
 use crate::containers::POD_END;
@@ -9,20 +9,25 @@ use crate::objects::Patch;
 use serde_json::{Map, Value, json};
 
 table! {
-    "Pod InPlace Resize Container guaranteed pods with multiple containers 3 containers - increase cpu & mem on c1, c2, decrease cpu & mem on c3 - net increase [MinimumKubeletVersion:1.34]"
+    "Pod InPlace Resize Container guaranteed pods with multiple containers 3 containers - increase cpu & mem on c1, \
+     c2, decrease cpu & mem on c3 - net increase [MinimumKubeletVersion:1.34]"
         => two_containers_grow_and_one_shrinks,
-    "Pod InPlace Resize Container guaranteed pods with multiple containers 3 containers - increase cpu & mem on c1, decrease cpu & mem on c2, c3 - net decrease [MinimumKubeletVersion:1.34]"
+    "Pod InPlace Resize Container guaranteed pods with multiple containers 3 containers - increase cpu & mem on c1, \
+     decrease cpu & mem on c2, c3 - net decrease [MinimumKubeletVersion:1.34]"
         => one_container_grows_and_two_shrink,
-    "Pod InPlace Resize Container guaranteed pods with multiple containers 3 containers - increase: CPU (c1,c3), memory (c2, c3) ; decrease: CPU (c2) [MinimumKubeletVersion:1.34]"
-        => processors_and_memory_change_apart,
-    "Pod InPlace Resize Container burstable pods - extended 6 containers - various operations performed (including adding limits and requests) [MinimumKubeletVersion:1.34]"
-        => containers_get_limits_and_requests_that_they_had_not,
+    "Pod InPlace Resize Container guaranteed pods with multiple containers 3 containers - increase: CPU (c1,c3), \
+     memory (c2, c3) ; decrease: CPU (c2) [MinimumKubeletVersion:1.34]"
+        => cpu_and_memory_change_independently,
+    "Pod InPlace Resize Container burstable pods - extended 6 containers - various operations performed (including \
+     adding limits and requests) [MinimumKubeletVersion:1.34]"
+        => limits_and_requests_can_be_added,
     "Pod InPlace Resize Container burstable pods - extended resize with equivalents [MinimumKubeletVersion:1.34]"
-        => the_smallest_shares_of_a_processor_change,
-    "Pod InPlace Resize Container resize pod via the replace endpoint [MinimumKubeletVersion:1.34]" => a_whole_pod_says_new_resources,
+        => the_smallest_cpu_amounts_can_change,
+    "Pod InPlace Resize Container resize pod via the replace endpoint [MinimumKubeletVersion:1.34]"
+        => a_pod_is_resized_by_replacement,
 }
 
-/// Resources of a container. What is 0 is not set.
+/// Resources of a container. 0 means unset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Resources {
     request_millicores: u64,
@@ -32,7 +37,7 @@ struct Resources {
 }
 
 impl Resources {
-    /// Returns requests that are limits as well.
+    /// Returns equal requests and limits.
     fn guaranteed(millicores: u64, mib: u64) -> Self {
         Self { request_millicores: millicores, limit_millicores: millicores, request_mib: mib, limit_mib: mib }
     }
@@ -42,7 +47,7 @@ impl Resources {
         Self { request_millicores: millicores, request_mib: mib, ..Self::default() }
     }
 
-    /// Returns them as the API has them.
+    /// Converts the resources to their API form.
     fn json(self) -> Value {
         let list = |millicores: u64, mib: u64| {
             let mut list = Map::new();
@@ -62,12 +67,12 @@ impl Resources {
     }
 }
 
-/// Returns what three containers have that differ a little, so that no two are taken for each other.
+/// Returns the resources of three containers, which differ slightly so that a mix-up is detected.
 fn three(of: [(u64, u64); 3]) -> Vec<Resources> {
     (0..).step_by(2).zip(of).map(|(more, (cpu, memory))| Resources::guaranteed(cpu + more, memory + more)).collect()
 }
 
-/// Amounts of processors and memory, of which no pod needs more.
+/// Amounts of CPU and memory. No pod needs more than these.
 const LESS: u64 = 15;
 const FIRST: u64 = 20;
 const MORE: u64 = 25;
@@ -82,12 +87,12 @@ async fn one_container_grows_and_two_shrink(context: &Context) -> Outcome {
     resize(context, &first, &three([(MORE, MORE), (LESS, LESS), (LESS, LESS)]), true).await
 }
 
-async fn processors_and_memory_change_apart(context: &Context) -> Outcome {
+async fn cpu_and_memory_change_independently(context: &Context) -> Outcome {
     let first = three([(FIRST, FIRST); 3]);
     resize(context, &first, &three([(MORE, FIRST), (LESS, MORE), (MORE, MORE)]), true).await
 }
 
-async fn containers_get_limits_and_requests_that_they_had_not(context: &Context) -> Outcome {
+async fn limits_and_requests_can_be_added(context: &Context) -> Outcome {
     let requests = Resources::requests;
     let first =
         [requests(FIRST, 0), requests(0, FIRST), requests(FIRST, FIRST), requests(FIRST, 0), requests(0, FIRST)];
@@ -101,7 +106,7 @@ async fn containers_get_limits_and_requests_that_they_had_not(context: &Context)
     resize(context, &first, &then, false).await
 }
 
-async fn the_smallest_shares_of_a_processor_change(context: &Context) -> Outcome {
+async fn the_smallest_cpu_amounts_can_change(context: &Context) -> Outcome {
     let first = Resources { request_millicores: 2, limit_millicores: 10, ..Resources::default() };
     let then = Resources { request_millicores: 1, limit_millicores: 5, ..Resources::default() };
     resize(context, &[first], &[then], true).await
@@ -135,7 +140,7 @@ async fn create(context: &Context, first: &[Resources]) -> Outcome<Value> {
         equal("the policy for changes", &container["resizePolicy"], Value::Null)?;
     }
     ensure(has(&pod, first), format!("the status has other resources: {}", pod["status"]))?;
-    are_those_of_cgroups(context, first).await?;
+    check_cgroups(context, first).await?;
     Ok(pod)
 }
 
@@ -149,7 +154,7 @@ async fn patch(context: &Context, resources: &[Resources]) -> Outcome {
     is_resized(context, restarts(&patched), resources).await
 }
 
-/// Waits until the containers have new resources, and checks that none was started again for that.
+/// Waits until the containers have the new resources, and checks that none was restarted.
 async fn is_resized(context: &Context, before: u64, resources: &[Resources]) -> Outcome {
     let is_done = |pod: &Value| {
         let conditions = ["PodResizePending", "PodResizeInProgress"];
@@ -158,7 +163,7 @@ async fn is_resized(context: &Context, before: u64, resources: &[Resources]) -> 
     let pods = context.objects("v1", "pods");
     let pod = pods.wait_for("resized", "has its new resources", POD_START, is_done).await?;
     equal("the restarts", &json!(restarts(&pod)), before)?;
-    are_those_of_cgroups(context, resources).await
+    check_cgroups(context, resources).await
 }
 
 fn specifies(pod: &Value, resources: &[Resources]) -> Outcome {
@@ -179,11 +184,11 @@ fn has(pod: &Value, resources: &[Resources]) -> bool {
         })
 }
 
-/// Length of the period whose part a limit of processors is.
+/// The CFS period, of which a CPU limit is a share.
 const PERIOD_US: u64 = 100_000;
 
-/// Checks what the kernel enforces, in the first or the second version of its interface.
-async fn are_those_of_cgroups(context: &Context, resources: &[Resources]) -> Outcome {
+/// Checks the limits that the kernel enforces, under cgroup v1 or v2.
+async fn check_cgroups(context: &Context, resources: &[Resources]) -> Outcome {
     const READ: &str = "cd /sys/fs/cgroup; if [ -e cgroup.controllers ]; then cat memory.max cpu.max cpu.weight; \
                         else cat memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.shares; fi";
     for (number, resources) in (1..).zip(resources) {
@@ -192,39 +197,39 @@ async fn are_those_of_cgroups(context: &Context, resources: &[Resources]) -> Out
         let [memory, quota, weight] = lines[..] else {
             return Err(format!("the container's cgroup says {read:?}").into());
         };
-        let is_second = quota.contains(' ');
+        let is_v2 = quota.contains(' ');
         if resources.limit_mib > 0 {
             equal("the limit of memory", &json!(memory), (resources.limit_mib << 20).to_string())?;
-        } else if is_second {
+        } else if is_v2 {
             equal("the limit of memory", &json!(memory), "max")?;
         }
-        let quotas = quotas(resources.limit_millicores, is_second);
+        let quotas = quotas(resources.limit_millicores, is_v2);
         ensure(quotas.iter().any(|it| it == quota), format!("the limit of processors is {quota}, not {quotas:?}"))?;
         let millicores = match resources.request_millicores {
             0 => resources.limit_millicores,
             requested => requested,
         };
-        let weights = weights(millicores, is_second);
+        let weights = weights(millicores, is_v2);
         ensure(weights.iter().any(|it| it == weight), format!("the share of processors is {weight}, not {weights:?}"))?;
     }
     Ok(())
 }
 
-/// Returns the limits that stand for this many millicores: systemd rounds to whole percents.
-fn quotas(millicores: u64, is_second: bool) -> Vec<String> {
+/// Returns the acceptable CPU quotas for this many millicores: systemd rounds to whole percents.
+fn quotas(millicores: u64, is_v2: bool) -> Vec<String> {
     if millicores == 0 {
-        return vec![if is_second { format!("max {PERIOD_US}") } else { "-1".to_owned() }];
+        return vec![if is_v2 { format!("max {PERIOD_US}") } else { "-1".to_owned() }];
     }
     [millicores, millicores.next_multiple_of(10)]
         .map(|millicores| (millicores * PERIOD_US / 1000).max(1000))
-        .map(|quota| if is_second { format!("{quota} {PERIOD_US}") } else { quota.to_string() })
+        .map(|quota| if is_v2 { format!("{quota} {PERIOD_US}") } else { quota.to_string() })
         .to_vec()
 }
 
-/// Returns the weights that stand for this many millicores: runtimes convert them in either of two ways.
-fn weights(millicores: u64, is_second: bool) -> Vec<String> {
+/// Returns the acceptable CPU weights for this many millicores: runtimes convert them in either of two ways.
+fn weights(millicores: u64, is_v2: bool) -> Vec<String> {
     let shares = (millicores * 1024 / 1000).max(2);
-    if !is_second {
+    if !is_v2 {
         return vec![shares.to_string()];
     }
     let log = (shares as f64).log2();
@@ -232,7 +237,7 @@ fn weights(millicores: u64, is_second: bool) -> Vec<String> {
     vec![(1 + (shares - 2) * 9999 / 262_142).to_string(), if shares == 2 { 1.0 } else { newer }.to_string()]
 }
 
-async fn a_whole_pod_says_new_resources(context: &Context) -> Outcome {
+async fn a_pod_is_resized_by_replacement(context: &Context) -> Outcome {
     let pod = create(context, &[Resources::requests(FIRST, FIRST)]).await?;
     equal("the generation", &pod["metadata"]["generation"], 1)?;
     let then = Resources::requests(MORE, MORE);

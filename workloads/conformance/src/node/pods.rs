@@ -1,4 +1,4 @@
-//! The life of pods.
+//! The lifecycle of pods.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_missing, is_newer, version};
@@ -14,33 +14,34 @@ use std::time::Duration;
 
 table! {
     "Pods should get a host IP [NodeConformance]" => a_pod_knows_the_address_of_its_node,
-    "Pods should be submitted and removed [NodeConformance]" => a_pod_comes_and_goes,
+    "Pods should be submitted and removed [NodeConformance]" => a_pod_is_created_and_deleted,
     "Pods should be updated [NodeConformance]" => a_pod_changes_its_labels,
     "Pods should allow activeDeadlineSeconds to be updated [NodeConformance]" => a_pod_gets_a_deadline,
     "Pods should delete a collection of pods" => pods_are_deleted_together,
-    "Pods should run through the lifecycle of Pods and PodStatus" => a_pod_lives,
+    "Pods should run through the lifecycle of Pods and PodStatus" => pod_lifecycle,
     "Pods should patch a pod status" => the_status_can_be_patched,
     "Pods should contain environment variables for services [NodeConformance]" => a_container_has_variables_of_services,
-    "Pods should support remote command execution over websockets [NodeConformance]" => a_command_runs_through_a_websocket,
+    "Pods should support remote command execution over websockets [NodeConformance]"
+        => a_command_runs_through_a_websocket,
     "Pods should support retrieving logs from the container over websockets [NodeConformance]"
         => a_log_comes_through_a_websocket,
 }
 
-const HOST_IP: Duration = Duration::from_secs(120);
+const HOST_IP_TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn a_pod_knows_the_address_of_its_node(context: &Context) -> Outcome {
     let pods = context.objects("v1", "pods");
     pods.create(&pod("pod", &json!({}))).await?;
     pods.wait_for("pod", "is ready", POD_START, is_ready).await?;
     let has_address = |pod: &Value| pod["status"]["hostIP"].as_str().is_some_and(|ip| !ip.is_empty());
-    pods.wait_for("pod", "has a host IP", HOST_IP, has_address).await.map(drop)
+    pods.wait_for("pod", "has a host IP", HOST_IP_TIMEOUT, has_address).await.map(drop)
 }
 
-fn runs(pod: &Value) -> bool {
+fn is_running(pod: &Value) -> bool {
     pod["status"]["phase"] == "Running"
 }
 
-async fn a_pod_comes_and_goes(context: &Context) -> Outcome {
+async fn a_pod_is_created_and_deleted(context: &Context) -> Outcome {
     let pods = context.objects("v1", "pods");
     let selector = "labelSelector=time=1";
     let query = format!("?{selector}");
@@ -56,7 +57,7 @@ async fn a_pod_comes_and_goes(context: &Context) -> Outcome {
     ensure(event.kind == "ADDED", format!("the watch shows {} first", event.kind))?;
 
     // A pod that does not run yet is deleted at once.
-    pods.wait_for("pod", "runs", POD_START, runs).await?;
+    pods.wait_for("pod", "runs", POD_START, is_running).await?;
     pods.delete_with("pod", &json!({"gracePeriodSeconds": 30})).await?;
     let last = watch.until("shows the deletion", POD_END, |event| event.kind == "DELETED").await?.object;
     ensure(last["metadata"]["deletionTimestamp"].is_string(), "the deleted pod has no deletionTimestamp")?;
@@ -71,7 +72,7 @@ async fn a_pod_changes_its_labels(context: &Context) -> Outcome {
     pods.wait_for("pod", "is ready", POD_START, is_ready).await?;
     count("pods have the first label", &pods.list("?labelSelector=time=1").await?, 1)?;
     pods.change("pod", |pod| pod["metadata"]["labels"]["time"] = "2".into()).await?;
-    pods.wait_for("pod", "runs", POD_START, runs).await?;
+    pods.wait_for("pod", "runs", POD_START, is_running).await?;
     count("pods have the second label", &pods.list("?labelSelector=time=2").await?, 1)
 }
 
@@ -85,7 +86,7 @@ async fn a_pod_gets_a_deadline(context: &Context) -> Outcome {
     equal("the reason", &ended["status"]["reason"], "DeadlineExceeded")
 }
 
-/// Returns a pod that ends a second after it is asked to.
+/// Returns a pod with a grace period of one second.
 fn short(name: &str, labels: &Value, image: &str) -> Value {
     let mut pod = pod(name, labels);
     pod["spec"] = json!({"terminationGracePeriodSeconds": 1, "containers": [{"name": "agnhost", "image": image}]});
@@ -99,14 +100,14 @@ async fn pods_are_deleted_together(context: &Context) -> Outcome {
         pod["spec"]["restartPolicy"] = "Never".into();
         pods.create(&pod).await?;
     }
-    let are = |pods: &[Value]| pods.len() == 3 && pods.iter().all(|pod| runs(pod) && is_ready(pod));
+    let are = |pods: &[Value]| pods.len() == 3 && pods.iter().all(|pod| is_running(pod) && is_ready(pod));
     pods.wait_for_list("", "3 pods are ready", POD_START, are).await?;
     let query = "?labelSelector=type=Testing";
     pods.delete_all_with(query, &json!({"gracePeriodSeconds": 1})).await?;
     pods.wait_for_list(query, "no pod is left", POD_END, <[Value]>::is_empty).await.map(drop)
 }
 
-async fn a_pod_lives(context: &Context) -> Outcome {
+async fn pod_lifecycle(context: &Context) -> Outcome {
     const NAME: &str = "pod-test";
     let pods = context.objects("v1", "pods");
     let value = context.name("static");
@@ -114,7 +115,7 @@ async fn a_pod_lives(context: &Context) -> Outcome {
     let since = |object: &Value| format!("{selector}&resourceVersion={}", version(object));
     let before = context.cluster("v1", "pods").read(&format!("?{selector}")).await?;
     pods.create(&short(NAME, &json!({"test-pod-static": value}), AGNHOST_BEFORE)).await?;
-    pods.wait_for_event(&since(&before), "shows the pod running", POD_START, |event| runs(&event.object)).await?;
+    pods.wait_for_event(&since(&before), "shows the pod running", POD_START, |event| is_running(&event.object)).await?;
     let created = pods.get(NAME).await?;
     equal("the phase", &created["status"]["phase"], "Running")?;
     has_version(&created)?;
@@ -140,10 +141,10 @@ async fn a_pod_lives(context: &Context) -> Outcome {
     is_missing(pods.get(NAME).await)
 }
 
-/// The conditions that say whether a pod can serve.
+/// The conditions that report whether a pod can serve.
 const READINESS: [&str; 2] = ["Ready", "ContainersReady"];
 
-/// Changes the conditions of a ready pod by its status, and checks the answer.
+/// Changes the conditions of a ready pod through its status, and checks the response.
 async fn make_unready(context: &Context, pods: &Objects<'_>, name: &str) -> Outcome<Value> {
     let number = |pod: &Value, status: &str| {
         let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
@@ -180,7 +181,7 @@ async fn make_unready(context: &Context, pods: &Objects<'_>, name: &str) -> Outc
 async fn the_status_can_be_patched(context: &Context) -> Outcome {
     let pods = context.objects("v1", "pods");
     pods.create(&short("pod", &json!({"e2e": "pod"}), AGNHOST)).await?;
-    pods.wait_for("pod", "runs", POD_START, runs).await?;
+    pods.wait_for("pod", "runs", POD_START, is_running).await?;
     let patch = json!({
         "metadata": {"annotations": {"patchedstatus": "true"}},
         "status": {"message": "Patched by e2e test", "reason": "E2E"},
@@ -191,7 +192,7 @@ async fn the_status_can_be_patched(context: &Context) -> Outcome {
 }
 
 async fn a_container_has_variables_of_services(context: &Context) -> Outcome {
-    /// A container may start before its node hears of the Service.
+    /// A container may start before its node has seen the Service.
     const ATTEMPTS: usize = 3;
     let mut server = restricted(one_shot("server", &[shell("server", &servers::hostname(8080))], &[]));
     server["metadata"]["labels"] = json!({"name": "server"});
@@ -219,8 +220,8 @@ async fn a_container_has_variables_of_services(context: &Context) -> Outcome {
     outcome
 }
 
-/// Time in which a container answers through a WebSocket.
-const WEBSOCKET: Duration = Duration::from_secs(60);
+/// Timeout for a container's response through a WebSocket.
+const WEBSOCKET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a pod and returns all messages that a path below it sends in this protocol.
 async fn messages(context: &Context, path: &str, protocol: &str) -> Outcome<Vec<Vec<u8>>> {
@@ -235,7 +236,7 @@ async fn messages(context: &Context, path: &str, protocol: &str) -> Outcome<Vec<
         }
         Ok(messages)
     };
-    timeout(WEBSOCKET, read).await.unwrap_or_else(|_| Err(Failure::from("the WebSocket does not end")))
+    timeout(WEBSOCKET_TIMEOUT, read).await.unwrap_or_else(|_| Err(Failure::from("the WebSocket does not end")))
 }
 
 async fn a_command_runs_through_a_websocket(context: &Context) -> Outcome {

@@ -1,4 +1,4 @@
-//! Generations of pods, and their classes of service.
+//! Generations of pods, and their QoS classes.
 
 use crate::behaviour::table;
 use crate::context::{Context, POD_START};
@@ -8,13 +8,16 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "Pods Extended Pods Set QOS Class should be set on Pods with matching resource requests and limits for memory and cpu"
+    "Pods Extended Pods Set QOS Class should be set on Pods with matching resource requests and limits for memory and \
+     cpu"
         => equal_requests_and_limits_are_guaranteed,
-    "Pods Extended (pod generation) Pod Generation pod generation should start at 1 and increment per update [MinimumKubeletVersion:1.34]"
+    "Pods Extended (pod generation) Pod Generation pod generation should start at 1 and increment per update \
+     [MinimumKubeletVersion:1.34]"
         => the_generation_counts_changes_of_the_spec,
     "Pods Extended (pod generation) Pod Generation custom-set generation on new pods and graceful delete"
         => a_deletion_counts_as_a_change,
-    "Pods Extended (pod generation) Pod Generation issue 500 podspec updates and verify generation and observedGeneration eventually converge [MinimumKubeletVersion:1.34]"
+    "Pods Extended (pod generation) Pod Generation issue 500 podspec updates and verify generation and \
+     observedGeneration eventually converge [MinimumKubeletVersion:1.34]"
         => the_node_catches_up_with_500_changes,
 }
 
@@ -50,7 +53,7 @@ async fn start(context: &Context, pod: &Value) -> Outcome<Value> {
 }
 
 async fn the_generation_counts_changes_of_the_spec(context: &Context) -> Outcome {
-    const OBSERVED: Duration = Duration::from_secs(20);
+    const OBSERVE_TIMEOUT: Duration = Duration::from_secs(20);
     let pods = context.objects("v1", "pods");
     let mut new = new_pod();
     new["spec"]["initContainers"] = json!([{"name": "init-container", "image": BUSYBOX}]);
@@ -77,7 +80,7 @@ async fn the_generation_counts_changes_of_the_spec(context: &Context) -> Outcome
         let what = format!("the generation after a change of {field:?}");
         equal(&what, &pods.get(POD).await?["metadata"]["generation"], generation)?;
         let is_observed = |pod: &Value| pod["status"]["observedGeneration"] == generation;
-        pods.wait_for(POD, &format!("is observed at {generation}"), OBSERVED, is_observed).await?;
+        pods.wait_for(POD, &format!("is observed at {generation}"), OBSERVE_TIMEOUT, is_observed).await?;
     }
     Ok(())
 }
@@ -89,7 +92,7 @@ async fn a_deletion_counts_as_a_change(context: &Context) -> Outcome {
     equal("the first generation", &start(context, &new).await?["metadata"]["generation"], 1)?;
     let deleted = pods.delete_with(&format!("{POD}?gracePeriodSeconds=60"), &Value::Null).await?;
     let pod = match pods.get(POD).await {
-        // A storm can delay the read until the pod is gone, and lose the answer to the deletion too.
+        // Faults can delay the read until the pod is gone, and lose the response to the deletion too.
         Err(error) if error.is_not_found() && context.is_stormy() => deleted,
         read => read?,
     };

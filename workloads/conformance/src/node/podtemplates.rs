@@ -9,7 +9,7 @@ use crate::objects::Patch;
 use serde_json::{Value, json};
 
 table! {
-    "PodTemplates should run the lifecycle of PodTemplates" => a_template_lives,
+    "PodTemplates should run the lifecycle of PodTemplates" => template_lifecycle,
     "PodTemplates should delete a collection of pod templates" => templates_are_deleted_together,
     "PodTemplates should replace a pod template" => a_template_is_replaced,
 }
@@ -19,7 +19,7 @@ fn template(name: &str, labels: &Value, image: &str) -> Value {
         "template": {"spec": {"containers": [{"name": "test", "image": image}]}}})
 }
 
-async fn a_template_lives(context: &Context) -> Outcome {
+async fn template_lifecycle(context: &Context) -> Outcome {
     let (templates, everywhere) = (context.objects("v1", "podtemplates"), context.cluster("v1", "podtemplates"));
     let value = context.name("static");
     let query = format!("?labelSelector=podtemplate-static={value}");

@@ -1,4 +1,4 @@
-//! What a container does when it is asked to end.
+//! The `preStop` hook of a terminating container.
 
 use crate::behaviour::table;
 use crate::context::{Context, POD_START};
@@ -11,12 +11,12 @@ use serde_json::json;
 use std::time::Duration;
 
 table! {
-    "PreStop should call prestop when killing a pod" => a_command_tells_a_server_of_the_end,
+    "PreStop should call prestop when killing a pod" => a_pre_stop_command_notifies_a_server,
 }
 
-const TOLD: Duration = Duration::from_secs(60);
+const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn a_command_tells_a_server_of_the_end(context: &Context) -> Outcome {
+async fn a_pre_stop_command_notifies_a_server(context: &Context) -> Outcome {
     let mut container = shell("server", &servers::http(8080));
     container["ports"] = json!([{"containerPort": 8080}]);
     let server = context.run_pod(&one_shot("server", &[container], &[])).await?;
@@ -33,7 +33,7 @@ async fn a_command_tells_a_server_of_the_end(context: &Context) -> Outcome {
     pods.delete("tester").await?;
 
     let path = format!("{}/server/proxy/read", pods.path());
-    let mut wait = context.wait("the server was told", TOLD);
+    let mut wait = context.wait("the server was told", NOTIFICATION_TIMEOUT);
     loop {
         let answer = context.request(Method::GET, &path, &[], Bytes::new()).await?;
         let received = String::from_utf8_lossy(&answer.body).into_owned();

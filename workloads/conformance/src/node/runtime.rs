@@ -1,4 +1,4 @@
-//! Containers that end: what becomes of them, and what they say last.
+//! Containers that exit: their restarts, status and termination messages.
 
 use crate::behaviour::table;
 use crate::containers::{POD_END, has_ended};
@@ -8,19 +8,24 @@ use crate::manifests::{container_status, is_ready, one_shot, shell};
 use serde_json::{Value, json};
 
 table! {
-    "Container Runtime blackbox test when starting a container that exits should run with the expected status [NodeConformance]"
+    "Container Runtime blackbox test when starting a container that exits should run with the expected status \
+     [NodeConformance]"
         => restarts_follow_the_policy,
-    "Container Runtime blackbox test on terminated container should report termination message if TerminationMessagePath is set as non-root user and at a non-default path [NodeConformance]"
-        => any_user_writes_the_last_message_to_any_path,
-    "Container Runtime blackbox test on terminated container should report termination message from log output if TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance]"
-        => the_log_of_a_failure_is_the_last_message,
-    "Container Runtime blackbox test on terminated container should report termination message as empty when pod succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance]"
-        => the_log_of_a_success_is_no_message,
-    "Container Runtime blackbox test on terminated container should report termination message from file when pod succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance]"
-        => the_file_of_a_success_is_the_last_message,
+    "Container Runtime blackbox test on terminated container should report termination message if \
+     TerminationMessagePath is set as non-root user and at a non-default path [NodeConformance]"
+        => any_user_writes_the_termination_message_to_any_path,
+    "Container Runtime blackbox test on terminated container should report termination message from log output if \
+     TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance]"
+        => the_log_of_a_failure_is_the_termination_message,
+    "Container Runtime blackbox test on terminated container should report termination message as empty when pod \
+     succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance]"
+        => a_success_without_a_file_has_no_termination_message,
+    "Container Runtime blackbox test on terminated container should report termination message from file when pod \
+     succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance]"
+        => the_file_of_a_success_is_the_termination_message,
 }
 
-/// Fails at its first run, succeeds at its second, and stays at its third.
+/// Fails at its first run, succeeds at its second, and keeps running at its third.
 const THREE_RUNS: &str = "
 f=/restart-count/runs
 echo run >>$f
@@ -58,7 +63,7 @@ async fn restarts_follow_the_policy(context: &Context) -> Outcome {
     Ok(())
 }
 
-/// Checks the last message of a container with these fields, and the phase in which its pod ends.
+/// Checks the termination message of a container with these fields, and the final phase of its pod.
 async fn ends_with(context: &Context, script: &str, fields: Value, phase: &str, message: &str) -> Outcome {
     let mut container = shell("last-words", script);
     container["command"][0] = json!("/bin/sh");
@@ -76,7 +81,7 @@ async fn ends_with(context: &Context, script: &str, fields: Value, phase: &str, 
     Ok(())
 }
 
-async fn any_user_writes_the_last_message_to_any_path(context: &Context) -> Outcome {
+async fn any_user_writes_the_termination_message_to_any_path(context: &Context) -> Outcome {
     let fields =
         json!({"terminationMessagePath": "/dev/termination-custom-log", "securityContext": {"runAsUser": 10000}});
     ends_with(context, "/bin/echo -n DONE > /dev/termination-custom-log", fields, "Succeeded", "DONE").await
@@ -86,15 +91,15 @@ fn fall_back() -> Value {
     json!({"terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "FallbackToLogsOnError"})
 }
 
-async fn the_log_of_a_failure_is_the_last_message(context: &Context) -> Outcome {
+async fn the_log_of_a_failure_is_the_termination_message(context: &Context) -> Outcome {
     ends_with(context, "/bin/echo -n DONE; /bin/false", fall_back(), "Failed", "DONE").await
 }
 
-async fn the_log_of_a_success_is_no_message(context: &Context) -> Outcome {
+async fn a_success_without_a_file_has_no_termination_message(context: &Context) -> Outcome {
     ends_with(context, "/bin/echo -n DONE; /bin/true", fall_back(), "Succeeded", "").await
 }
 
-async fn the_file_of_a_success_is_the_last_message(context: &Context) -> Outcome {
+async fn the_file_of_a_success_is_the_termination_message(context: &Context) -> Outcome {
     let script = "/bin/echo -n OK > /dev/termination-log; /bin/echo DONE; /bin/true";
     ends_with(context, script, fall_back(), "Succeeded", "OK").await
 }

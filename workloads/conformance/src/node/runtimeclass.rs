@@ -13,8 +13,10 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "RuntimeClass should reject a Pod requesting a non-existent RuntimeClass [NodeConformance]" => a_missing_class_is_refused,
-    "RuntimeClass should reject a Pod requesting a deleted RuntimeClass [NodeConformance]" => a_deleted_class_is_refused,
+    "RuntimeClass should reject a Pod requesting a non-existent RuntimeClass [NodeConformance]"
+        => a_missing_class_is_refused,
+    "RuntimeClass should reject a Pod requesting a deleted RuntimeClass [NodeConformance]"
+        => a_deleted_class_is_refused,
     "RuntimeClass should schedule a Pod requesting a RuntimeClass without PodOverhead [NodeConformance]"
         => a_class_without_overhead_adds_none,
     "RuntimeClass should schedule a Pod requesting a RuntimeClass and initialize its Overhead [NodeConformance]"
@@ -28,7 +30,7 @@ fn class(name: &str, handler: &str, labels: &Value) -> Value {
     json!({"apiVersion": API, "kind": "RuntimeClass", "metadata": {"name": name, "labels": labels}, "handler": handler})
 }
 
-/// Returns a pod that asks for a class.
+/// Returns a pod that requests a class.
 fn pod(context: &Context, class: &str) -> Value {
     json!({
         "apiVersion": "v1",
@@ -43,7 +45,7 @@ fn pod(context: &Context, class: &str) -> Value {
     })
 }
 
-/// Waits until a pod that asks for a class is forbidden.
+/// Waits until a pod that requests a class is forbidden.
 async fn is_refused(context: &Context, class: &str, limit: Duration) -> Outcome {
     let path = format!("{}?dryRun=All", context.objects("v1", "pods").path());
     let pod = pod(context, class).to_string();
@@ -70,11 +72,11 @@ async fn a_deleted_class_is_refused(context: &Context) -> Outcome {
     is_refused(context, &name, SOON).await
 }
 
-/// Creates a class and a pod that asks for it, and returns the pod as it is when it has a node.
+/// Creates a class and a pod that requests it, and returns the pod once it is scheduled.
 async fn scheduled(context: &Context, overhead: &Value) -> Outcome<Value> {
     let (classes, pods) = (context.cluster(API, "runtimeclasses"), context.objects("v1", "pods"));
     let name = context.name("preconfigured-handler");
-    // Which handlers a node has is its own affair: the pod need not start.
+    // The available handlers depend on the node, so the pod need not start.
     let mut new = class(&name, "test-handler", &json!({}));
     if !overhead.is_null() {
         new["overhead"] = json!({"podFixed": overhead});

@@ -50,7 +50,7 @@ async fn a_secret_is_patched(context: &Context) -> Outcome {
 }
 
 async fn create(context: &Context) -> Outcome {
-    // Each value has a line end.
+    // Each value ends with a newline.
     let data = json!({"data-1": "dmFsdWUtMQo=", "data-2": "dmFsdWUtMgo=", "data-3": "dmFsdWUtMwo="});
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "secret"}, "data": data});
     context.objects("v1", "secrets").create(&secret).await?;

@@ -1,4 +1,4 @@
-//! Users, groups and rights of containers.
+//! Users, groups and privileges of containers.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -7,18 +7,24 @@ use crate::manifests::{one_shot, shell};
 use serde_json::{Value, json};
 
 table! {
-    "Security Context When creating a container with runAsUser should run the container with uid 65534 [LinuxOnly] [NodeConformance]"
+    "Security Context When creating a container with runAsUser should run the container with uid 65534 [LinuxOnly] \
+     [NodeConformance]"
         => a_container_runs_as_its_user,
-    "Security Context When creating a pod with readOnlyRootFilesystem should run the container with writable rootfs when readOnlyRootFilesystem=false [NodeConformance]"
+    "Security Context When creating a pod with readOnlyRootFilesystem should run the container with writable rootfs \
+     when readOnlyRootFilesystem=false [NodeConformance]"
         => a_container_writes_to_its_image,
-    "Security Context When creating a pod with privileged should run the container as unprivileged when false [LinuxOnly] [NodeConformance]"
+    "Security Context When creating a pod with privileged should run the container as unprivileged when false \
+     [LinuxOnly] [NodeConformance]"
         => a_container_without_privileges_changes_no_network,
-    "Security Context when creating containers with AllowPrivilegeEscalation should not allow privilege escalation when false [LinuxOnly] [NodeConformance]"
-        => a_program_gains_no_rights,
-    "Security Context should support pod.Spec.SecurityContext.RunAsUser And pod.Spec.SecurityContext.RunAsGroup [LinuxOnly]"
-        => a_pod_says_who_its_containers_are,
-    "Security Context should support container.SecurityContext.RunAsUser And container.SecurityContext.RunAsGroup [LinuxOnly]"
-        => a_container_says_better_who_it_is,
+    "Security Context when creating containers with AllowPrivilegeEscalation should not allow privilege escalation \
+     when false [LinuxOnly] [NodeConformance]"
+        => a_program_cannot_escalate_privileges,
+    "Security Context should support pod.Spec.SecurityContext.RunAsUser And pod.Spec.SecurityContext.RunAsGroup \
+     [LinuxOnly]"
+        => a_pod_sets_the_user_and_group,
+    "Security Context should support container.SecurityContext.RunAsUser And container.SecurityContext.RunAsGroup \
+     [LinuxOnly]"
+        => a_container_overrides_the_user_and_group,
 }
 
 fn pod(script: &str, security: Value) -> Value {
@@ -40,8 +46,8 @@ async fn a_container_without_privileges_changes_no_network(context: &Context) ->
     context.expect_output(&pod, "", &["Operation not permitted"]).await
 }
 
-async fn a_program_gains_no_rights(context: &Context) -> Outcome {
-    // A program of root's that gives its rights to whoever runs it. `su` says if it has not got them.
+async fn a_program_cannot_escalate_privileges(context: &Context) -> Outcome {
+    // A setuid-root program. `su` reports an error if it did not gain root's privileges.
     let mut root = shell("root", "cp /bin/busybox /shared/su && chmod 4755 /shared/su");
     root["volumeMounts"] = json!([{"name": "shared", "mountPath": "/shared"}]);
     let mut user =
@@ -60,13 +66,13 @@ fn is(log: &str, user: u32, group: u32) -> Outcome {
     ensure(has(format!("uid={user}")) && has(format!("gid={group}")), format!("the container is {log}"))
 }
 
-async fn a_pod_says_who_its_containers_are(context: &Context) -> Outcome {
+async fn a_pod_sets_the_user_and_group(context: &Context) -> Outcome {
     let mut pod = pod("id", Value::Null);
     pod["spec"]["securityContext"] = json!({"runAsUser": 1001, "runAsGroup": 2002});
     is(&context.output_of(&pod, "").await?, 1001, 2002)
 }
 
-async fn a_container_says_better_who_it_is(context: &Context) -> Outcome {
+async fn a_container_overrides_the_user_and_group(context: &Context) -> Outcome {
     let mut pod = pod("id", json!({"runAsUser": 1002, "runAsGroup": 2002}));
     pod["spec"]["securityContext"] = json!({"runAsUser": 1001, "runAsGroup": 2001});
     is(&context.output_of(&pod, "").await?, 1002, 2002)

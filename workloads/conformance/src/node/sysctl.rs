@@ -8,7 +8,8 @@ use serde_json::json;
 
 table! {
     "Sysctls [LinuxOnly] should reject invalid sysctls [NodeConformance]" => invalid_names_are_refused,
-    "Sysctls [LinuxOnly] should support sysctls [Environment:NotInUserNS] [NodeConformance]" => a_pod_has_its_own_settings,
+    "Sysctls [LinuxOnly] should support sysctls [Environment:NotInUserNS] [NodeConformance]"
+        => a_pod_has_its_own_settings,
 }
 
 async fn invalid_names_are_refused(context: &Context) -> Outcome {

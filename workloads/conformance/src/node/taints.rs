@@ -12,19 +12,19 @@ use std::time::Duration;
 
 table! {
     "NoExecuteTaintManager Single Pod removing taint cancels eviction [Disruptive] [Serial]"
-        => a_pod_stays_if_the_taint_goes_in_time,
+        => a_pod_stays_if_the_taint_is_removed_in_time,
     "NoExecuteTaintManager Multiple Pods evicts pods with minTolerationSeconds [Disruptive] [Serial]"
-        => pods_go_when_their_patience_ends,
+        => pods_are_evicted_when_their_toleration_expires,
 }
 
 const KEY: &str = "example.com/conformance";
 
-const STARTED: Duration = Duration::from_secs(120);
-/// Time in which a pod would have been evicted, after its toleration and with all that its node does.
-const NOT_EVICTED: Duration = Duration::from_secs(75);
-const EVICTED: Duration = Duration::from_secs(110);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time to wait for an incorrect eviction: the toleration plus the time that the node needs.
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(75);
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(110);
 
-/// Returns a pod that tolerates the taint for so long.
+/// Returns a pod that tolerates the taint for `seconds`.
 fn tolerant_pod(name: &str, seconds: u32) -> Value {
     let mut pod = pod(name, &json!({"group": "tolerant"}));
     pod["spec"]["tolerations"] =
@@ -33,7 +33,7 @@ fn tolerant_pod(name: &str, seconds: u32) -> Value {
 }
 
 async fn taint(context: &Context, node: &str) -> Outcome {
-    // In a storm the clock of the controller can be ahead of this one by more than a pod tolerates.
+    // Under faults, the controller's clock can be ahead of this one by more than a pod tolerates.
     let added = (!context.is_stormy()).then(timestamp);
     let taint = json!({"key": KEY, "value": "evict", "effect": "NoExecute", "timeAdded": added});
     let add = |node: &mut Value| {
@@ -62,23 +62,23 @@ async fn run(context: &Context, pod: &Value) -> Outcome<String> {
     let pods = context.objects("v1", "pods");
     pods.create(pod).await?;
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-    let running = pods.wait_for(name, "runs", STARTED, |pod| pod["status"]["phase"] == "Running").await?;
+    let running = pods.wait_for(name, "runs", START_TIMEOUT, |pod| pod["status"]["phase"] == "Running").await?;
     Ok(running["spec"]["nodeName"].as_str().unwrap_or_default().to_owned())
 }
 
-async fn a_pod_stays_if_the_taint_goes_in_time(context: &Context) -> Outcome {
+async fn a_pod_stays_if_the_taint_is_removed_in_time(context: &Context) -> Outcome {
     let pods = context.objects("v1", "pods");
     let node = run(context, &tolerant_pod("pod", 10)).await?;
     let uid = pods.get("pod").await?["metadata"]["uid"].clone();
     taint(context, &node).await?;
     remove_taint(context, &node).await?;
-    sleep(NOT_EVICTED).await;
+    sleep(OBSERVATION_PERIOD).await;
     let pod = pods.get("pod").await?;
     equal("the UID of the pod", &pod["metadata"]["uid"], uid)?;
     equal("the time at which the pod is deleted", &pod["metadata"]["deletionTimestamp"], Value::Null)
 }
 
-async fn pods_go_when_their_patience_ends(context: &Context) -> Outcome {
+async fn pods_are_evicted_when_their_toleration_expires(context: &Context) -> Outcome {
     let pods = context.objects("v1", "pods");
     let node = run(context, &tolerant_pod("pod-1", 5)).await?;
     let host = context.cluster("v1", "nodes").get(&node).await?["metadata"]["labels"]["kubernetes.io/hostname"].clone();
@@ -92,7 +92,7 @@ async fn pods_go_when_their_patience_ends(context: &Context) -> Outcome {
     taint(context, &node).await?;
     let outcome = async {
         for _ in 0..2 {
-            watch.until("shows that a pod was evicted", EVICTED, |event| event.kind == "DELETED").await?;
+            watch.until("shows that a pod was evicted", EVICTION_TIMEOUT, |event| event.kind == "DELETED").await?;
         }
         Ok(())
     };

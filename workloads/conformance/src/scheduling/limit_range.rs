@@ -16,11 +16,11 @@ table! {
     "LimitRange should list, patch and delete a LimitRange by collection" => a_limit_range_can_be_managed,
 }
 
-const EVENT: Duration = Duration::from_secs(120);
-const UPDATED: Duration = Duration::from_secs(20);
-const DELETED: Duration = Duration::from_secs(120);
-/// Time for which an API server may know limits that are deleted.
-const FORGOTTEN: Duration = Duration::from_secs(30);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(120);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(20);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time for which an API server may still cache deleted limits.
+const CACHE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn amounts(cpu: &str, memory: &str, storage: &str) -> Value {
     json!({"cpu": cpu, "memory": memory, "ephemeral-storage": storage})
@@ -76,7 +76,7 @@ async fn pods_have_the_defaults_of_a_limit_range(context: &Context) -> Outcome {
     let mut watch =
         ranges.watch(&format!("labelSelector=conformance=range&resourceVersion={}", version(&before))).await?;
     ranges.create(&limit_range("range")).await?;
-    let event = watch.next(EVENT).await?;
+    let event = watch.next(EVENT_TIMEOUT).await?;
     ensure(event.kind == "ADDED", format!("the watch shows {}, not ADDED", event.kind))?;
     let mut range = ranges.get("range").await?;
     let (requests, limits) = (amounts("100m", "200Mi", "200Gi"), amounts("500m", "500Mi", "500Gi"));
@@ -85,7 +85,7 @@ async fn pods_have_the_defaults_of_a_limit_range(context: &Context) -> Outcome {
 
     pods.create(&limited_pod("default", &json!({}), &json!({}))).await?;
     same_resources(&pods.get("default").await?, &requests, &limits)?;
-    // Who limits something without requesting it requests the limit.
+    // A limit without a request defaults the request to the limit.
     let some = json!({"memory": "150Mi", "ephemeral-storage": "150Gi"});
     pods.create(&limited_pod("partial", &some, &json!({"cpu": "300m"}))).await?;
     let (requests, limits) = (amounts("300m", "150Mi", "150Gi"), amounts("300m", "500Mi", "500Gi"));
@@ -100,13 +100,13 @@ async fn pods_have_the_defaults_of_a_limit_range(context: &Context) -> Outcome {
     range["spec"]["limits"][0]["min"] = least.clone();
     ranges.replace(&range).await?;
     let has_least = |range: &Value| same_amounts("", &range["spec"]["limits"][0]["min"], &least).is_ok();
-    ranges.wait_for("range", "has the new minimum", UPDATED, has_least).await?;
+    ranges.wait_for("range", "has the new minimum", UPDATE_TIMEOUT, has_least).await?;
     pods.create(&small).await?;
     ensure(pods.create(&large).await.is_err(), "a pod still requests more than the maximum")?;
 
     ranges.delete_with("range", &json!({"gracePeriodSeconds": 30})).await?;
-    ranges.wait_for_list("", "no LimitRange is left", DELETED, <[Value]>::is_empty).await?;
-    let mut wait = context.wait("a pod may exceed the former maximum", FORGOTTEN);
+    ranges.wait_for_list("", "no LimitRange is left", DELETION_TIMEOUT, <[Value]>::is_empty).await?;
+    let mut wait = context.wait("a pod may exceed the former maximum", CACHE_EXPIRY_TIMEOUT);
     while pods.create(&large).await.is_err() {
         wait.again().await?;
     }

@@ -1,4 +1,4 @@
-//! The choice of nodes, and limits: a module for each of upstream's files.
+//! Scheduling and LimitRanges: a module for each of upstream's files.
 
 use crate::behaviour::Test;
 

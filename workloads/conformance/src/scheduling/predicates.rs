@@ -1,4 +1,4 @@
-//! On which nodes a pod can run.
+//! Scheduler predicates: the nodes on which a pod can run.
 
 use crate::behaviour::table;
 use crate::checks::version;
@@ -17,15 +17,17 @@ table! {
     "SchedulerPredicates validates resource limits of pods that are allowed to run [Serial]" => a_pod_needs_free_cpus,
     "SchedulerPredicates validates that NodeSelector is respected if not matching [Serial]"
         => a_pod_waits_for_a_node_that_it_selects,
-    "SchedulerPredicates validates that NodeSelector is respected if matching [Serial]" => a_pod_runs_where_it_selects,
-    "SchedulerPredicates validates that there exists conflict between pods with same hostPort and protocol but one using 0.0.0.0 hostIP [Serial]"
-        => a_port_of_all_addresses_is_taken_for_each,
+    "SchedulerPredicates validates that NodeSelector is respected if matching [Serial]"
+        => a_pod_runs_on_the_node_that_it_selects,
+    "SchedulerPredicates validates that there exists conflict between pods with same hostPort and protocol but one \
+     using 0.0.0.0 hostIP [Serial]"
+        => a_wildcard_host_port_conflicts_with_a_specific_one,
 }
 
-/// Time that the scheduler has to say that it found no node.
-const REFUSED: Duration = Duration::from_secs(120);
-/// Time in which the scheduler would have changed its mind.
-const STILL_REFUSED: Duration = Duration::from_secs(30);
+/// Timeout for the scheduler to report that it found no node.
+const UNSCHEDULABLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time to confirm that the pod stays unscheduled.
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(30);
 
 /// Creates a pod and waits until the scheduler reports that no node can run it.
 async fn ensure_refused(context: &Context, pod: &Value) -> Outcome {
@@ -41,11 +43,11 @@ async fn ensure_refused(context: &Context, pod: &Value) -> Outcome {
             && event.object["reason"] == "FailedScheduling"
     };
     if context.is_stormy() {
-        // Faults may swallow events, but not the state of the pod.
+        // Faults may drop events, but not the status of the pod.
         let is_refused = |pod: &Value| condition(pod, "PodScheduled").is_some_and(|is| is["reason"] == "Unschedulable");
-        return pods.wait_for(name, "is refused by all nodes", REFUSED, is_refused).await.map(drop);
+        return pods.wait_for(name, "is refused by all nodes", UNSCHEDULABLE_TIMEOUT, is_refused).await.map(drop);
     }
-    watch.until("says that no node can run the pod", REFUSED, is_refusal).await.map(drop)
+    watch.until("says that no node can run the pod", UNSCHEDULABLE_TIMEOUT, is_refusal).await.map(drop)
 }
 
 /// Fails unless the namespace has this many pods with and without a node.
@@ -122,7 +124,7 @@ async fn a_pod_waits_for_a_node_that_it_selects(context: &Context) -> Outcome {
     ensure_placed(context, 0, 1).await
 }
 
-async fn a_pod_runs_where_it_selects(context: &Context) -> Outcome {
+async fn a_pod_runs_on_the_node_that_it_selects(context: &Context) -> Outcome {
     wait_calm(context).await?;
     let node = node_for_any_pod(context).await?;
     let key = format!("conformance/{}", context.name("selected"));
@@ -140,7 +142,7 @@ async fn a_pod_runs_where_it_selects(context: &Context) -> Outcome {
     equal("the node of the pod", &outcome?["spec"]["nodeName"], node)
 }
 
-async fn a_port_of_all_addresses_is_taken_for_each(context: &Context) -> Outcome {
+async fn a_wildcard_host_port_conflicts_with_a_specific_one(context: &Context) -> Outcome {
     wait_calm(context).await?;
     let node = node_for_any_pod(context).await?;
     let read = context.cluster("v1", "nodes").get(&node).await?;
@@ -160,7 +162,7 @@ async fn a_port_of_all_addresses_is_taken_for_each(context: &Context) -> Outcome
         pods.create(&pod_at("all", &"".into())).await?;
         pods.wait_for("all", "has started", POD_START, |pod| pod["status"]["phase"] != "Pending").await?;
         ensure_refused(context, &pod_at("one", &address)).await?;
-        sleep(STILL_REFUSED).await;
+        sleep(OBSERVATION_PERIOD).await;
         ensure_placed(context, 1, 1).await
     };
     let outcome = outcome.await;

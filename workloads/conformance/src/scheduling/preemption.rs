@@ -1,4 +1,4 @@
-//! Pods that make room for more important ones.
+//! Preemption of pods by pods of higher priority.
 
 use crate::behaviour::table;
 use crate::checks::{is_newer, version};
@@ -15,25 +15,26 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 table! {
-    "SchedulerPreemption validates basic preemption works [Serial]" => an_important_pod_takes_the_least_important_place,
+    "SchedulerPreemption validates basic preemption works [Serial]" => a_high_priority_pod_preempts_the_lowest_priority,
     "SchedulerPreemption validates lower priority pod preemption by critical pod [Serial]"
-        => a_critical_pod_takes_the_least_important_place,
+        => a_critical_pod_preempts_the_lowest_priority,
     "SchedulerPreemption validates pod disruption condition is added to the preempted pod [Serial]"
-        => a_preempted_pod_says_so,
+        => a_preempted_pod_has_the_disruption_condition,
     "SchedulerPreemption PreemptionExecutionPath runs ReplicaSets to verify preemption running path [Serial]"
         => no_more_pods_are_preempted_than_needed,
-    "SchedulerPreemption PriorityClass endpoints verify PriorityClass endpoints can be operated with different HTTP methods [Serial]"
+    "SchedulerPreemption PriorityClass endpoints verify PriorityClass endpoints can be operated with different HTTP \
+     methods [Serial]"
         => a_priority_class_keeps_its_value,
 }
 
-/// A resource of which nodes have only what a test lets them offer.
+/// An extended resource that only tests advertise.
 const RESOURCE: &str = "scheduling.k8s.io/foo";
 
-/// Time that a pod has to run if others have to make room for it.
-const RUNS: Duration = Duration::from_secs(120);
-const PREEMPTED: Duration = Duration::from_secs(180);
+/// Timeout for a pod to run if it has to preempt others.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const PREEMPTION_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// PriorityClasses with these values, which no namespace's end deletes.
+/// PriorityClasses with these values. They are cluster-scoped and must be deleted explicitly.
 struct Priorities<'a> {
     context: &'a Context,
     names: Vec<String>,
@@ -67,8 +68,8 @@ fn class(name: &str, value: i32) -> Value {
     })
 }
 
-/// Returns a pod of this importance that needs so much of the resource.
-fn needy_pod(name: &str, priority: &str, resource: &str, amount: u32) -> Value {
+/// Returns a pod of this priority that requests `amount` of the resource.
+fn requesting_pod(name: &str, priority: &str, resource: &str, amount: u32) -> Value {
     let mut pod = pod(name, &json!({"name": name}));
     let amounts = json!({resource: amount.to_string()});
     pod["spec"]["priorityClassName"] = priority.into();
@@ -77,12 +78,12 @@ fn needy_pod(name: &str, priority: &str, resource: &str, amount: u32) -> Value {
     pod
 }
 
-fn runs(pod: &Value) -> bool {
+fn is_running(pod: &Value) -> bool {
     pod["status"]["phase"] == "Running"
 }
 
-/// Returns whether a pod is gone or about to go.
-fn is_going(pod: Result<Value, Error>) -> Outcome<bool> {
+/// Returns whether a pod is gone or terminating.
+fn is_gone_or_terminating(pod: Result<Value, Error>) -> Outcome<bool> {
     match pod {
         Ok(pod) => Ok(!pod["metadata"]["deletionTimestamp"].is_null()),
         Err(error) if error.is_not_found() => Ok(true),
@@ -90,8 +91,8 @@ fn is_going(pod: Result<Value, Error>) -> Outcome<bool> {
     }
 }
 
-/// Fills all nodes up to less than what the preemptor needs, and checks that it takes the only place of low priority.
-async fn takes_the_least_important_place(context: &Context, namespace: &str, priority: Option<&str>) -> Outcome {
+/// Fills all nodes so that the preemptor does not fit, and checks that it preempts the only low-priority pod.
+async fn preempts_the_lowest_priority(context: &Context, namespace: &str, priority: Option<&str>) -> Outcome {
     wait_calm(context).await?;
     let nodes = schedulable(context).await?;
     let nodes = names(&nodes);
@@ -105,21 +106,21 @@ async fn takes_the_least_important_place(context: &Context, namespace: &str, pri
             offer(context, node, RESOURCE, &"5".into()).await?;
             for _ in 0..2 {
                 let name = format!("pod-{}", filling.len());
-                let mut pod = needy_pod(&name, if filling.is_empty() { low } else { medium }, RESOURCE, 2);
+                let mut pod = requesting_pod(&name, if filling.is_empty() { low } else { medium }, RESOURCE, 2);
                 pod["spec"]["affinity"] = only_on(node);
                 pods.create(&pod).await?;
                 filling.push(name);
             }
         }
         for name in &filling {
-            pods.wait_for(name, "runs", POD_START, runs).await?;
+            pods.wait_for(name, "runs", POD_START, is_running).await?;
         }
-        others.create(&needy_pod(&preemptor, priority.unwrap_or(high), RESOURCE, 2)).await?;
-        others.wait_for(&preemptor, "runs", RUNS, runs).await?;
-        ensure(is_going(pods.get(&filling[0]).await)?, "the pod of low priority was not preempted")?;
+        others.create(&requesting_pod(&preemptor, priority.unwrap_or(high), RESOURCE, 2)).await?;
+        others.wait_for(&preemptor, "runs", START_TIMEOUT, is_running).await?;
+        ensure(is_gone_or_terminating(pods.get(&filling[0]).await)?, "the pod of low priority was not preempted")?;
         for name in &filling[1..] {
-            let is_going = is_going(pods.get(name).await)?;
-            ensure(!is_going, format!("{name} was preempted without need"))?;
+            let is_gone_or_terminating = is_gone_or_terminating(pods.get(name).await)?;
+            ensure(!is_gone_or_terminating, format!("{name} was preempted without need"))?;
         }
         Ok(())
     };
@@ -135,15 +136,15 @@ async fn takes_the_least_important_place(context: &Context, namespace: &str, pri
     outcome
 }
 
-async fn an_important_pod_takes_the_least_important_place(context: &Context) -> Outcome {
-    takes_the_least_important_place(context, context.namespace(), None).await
+async fn a_high_priority_pod_preempts_the_lowest_priority(context: &Context) -> Outcome {
+    preempts_the_lowest_priority(context, context.namespace(), None).await
 }
 
-async fn a_critical_pod_takes_the_least_important_place(context: &Context) -> Outcome {
-    takes_the_least_important_place(context, "kube-system", Some("system-cluster-critical")).await
+async fn a_critical_pod_preempts_the_lowest_priority(context: &Context) -> Outcome {
+    preempts_the_lowest_priority(context, "kube-system", Some("system-cluster-critical")).await
 }
 
-async fn a_preempted_pod_says_so(context: &Context) -> Outcome {
+async fn a_preempted_pod_has_the_disruption_condition(context: &Context) -> Outcome {
     wait_calm(context).await?;
     let nodes = schedulable(context).await?;
     let node = names(&nodes)[0];
@@ -152,17 +153,17 @@ async fn a_preempted_pod_says_so(context: &Context) -> Outcome {
     let pods = context.objects("v1", "pods");
     let outcome = async {
         offer(context, node, RESOURCE, &"1".into()).await?;
-        let mut victim = needy_pod("victim", low, RESOURCE, 1);
-        // Keeps it where it can be looked at.
+        let mut victim = requesting_pod("victim", low, RESOURCE, 1);
+        // Keeps the pod available for inspection.
         victim["metadata"]["finalizers"] = json!(["example.com/conformance"]);
         victim["spec"]["affinity"] = only_on(node);
         pods.create(&victim).await?;
-        pods.wait_for("victim", "runs", POD_START, runs).await?;
-        let mut preemptor = needy_pod("preemptor", high, RESOURCE, 1);
+        pods.wait_for("victim", "runs", POD_START, is_running).await?;
+        let mut preemptor = requesting_pod("preemptor", high, RESOURCE, 1);
         preemptor["spec"]["affinity"] = only_on(node);
         pods.create(&preemptor).await?;
-        let is_going = |pod: &Value| !pod["metadata"]["deletionTimestamp"].is_null();
-        let victim = pods.wait_for("victim", "is going", PREEMPTED, is_going).await?;
+        let is_gone_or_terminating = |pod: &Value| !pod["metadata"]["deletionTimestamp"].is_null();
+        let victim = pods.wait_for("victim", "is going", PREEMPTION_TIMEOUT, is_gone_or_terminating).await?;
         ensure(condition(&victim, "DisruptionTarget").is_some(), "the pod does not say that it was preempted")
     };
     let outcome = outcome.await;
@@ -199,9 +200,9 @@ impl Created<'_> {
 
 async fn no_more_pods_are_preempted_than_needed(context: &Context) -> Outcome {
     const SCARCE: &str = "example.com/fakecpu";
-    /// Time in which surplus pods would have been preempted.
-    const SETTLED: Duration = Duration::from_secs(5);
-    /// The pods of the two least important ReplicaSets go once, and are created again.
+    /// Time to wait for surplus preemptions.
+    const OBSERVATION_PERIOD: Duration = Duration::from_secs(5);
+    /// The pods of the two lowest-priority ReplicaSets are preempted once, and recreated.
     const EXPECTED: [u32; 3] = [2, 2, 1];
 
     wait_calm(context).await?;
@@ -217,7 +218,7 @@ async fn no_more_pods_are_preempted_than_needed(context: &Context) -> Outcome {
         let mut created = Created { watch, pods: [0; 3] };
         for (number, amount) in [200, 300, 450].into_iter().enumerate() {
             let name = format!("set-{number}");
-            let mut pod = needy_pod(&name, &priorities.names[number], SCARCE, amount);
+            let mut pod = requesting_pod(&name, &priorities.names[number], SCARCE, amount);
             pod["spec"]["nodeSelector"] = json!({"kubernetes.io/hostname": host});
             let labels = &pod["metadata"]["labels"];
             let set = json!({
@@ -231,16 +232,16 @@ async fn no_more_pods_are_preempted_than_needed(context: &Context) -> Outcome {
                 },
             });
             sets.create(&set).await?;
-            sets.wait_for(&name, "has a pod", RUNS, |set| set["status"]["availableReplicas"] == 1).await?;
+            sets.wait_for(&name, "has a pod", START_TIMEOUT, |set| set["status"]["availableReplicas"] == 1).await?;
         }
-        let mut preemptor = needy_pod("preemptor", &priorities.names[3], SCARCE, 500);
+        let mut preemptor = requesting_pod("preemptor", &priorities.names[3], SCARCE, 500);
         preemptor["spec"]["nodeSelector"] = json!({"kubernetes.io/hostname": host});
         pods.create(&preemptor).await?;
-        pods.wait_for("preemptor", "has a node", RUNS, |pod| pod["spec"]["nodeName"].is_string()).await?;
+        pods.wait_for("preemptor", "has a node", START_TIMEOUT, |pod| pod["spec"]["nodeName"].is_string()).await?;
 
         let limit = context.patient(Duration::from_secs(60));
         created.count(limit, Some(EXPECTED)).await?;
-        created.count(SETTLED, None).await?;
+        created.count(OBSERVATION_PERIOD, None).await?;
         ensure(created.pods == EXPECTED, format!("{:?} pods were created, not {EXPECTED:?}", created.pods))
     };
     let outcome = outcome.await;

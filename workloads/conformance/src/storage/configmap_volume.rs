@@ -1,15 +1,15 @@
-//! Volumes of ConfigMaps, and ConfigMaps that nobody may change any more.
+//! ConfigMap volumes, and immutable ConfigMaps.
 
 use crate::behaviour::table;
 use crate::context::Context;
 use crate::failure::{Outcome, equal};
-use crate::manifests::{again_and_again, config_map, one_shot, shell};
+use crate::manifests::{config_map, one_shot, repeat_forever, shell};
 use crate::objects::Objects;
 use crate::storage::files::{self, Kind, UPDATE, USER};
 use serde_json::{Value, json};
 
 table! {
-    "ConfigMap should be immutable if `immutable` field is set" => an_immutable_map_stays,
+    "ConfigMap should be immutable if `immutable` field is set" => an_immutable_map_cannot_change,
     "ConfigMap should be consumable from pods in volume [NodeConformance]"
         => |context| files::is_read(context, KIND, "object", None, json!({})),
     "ConfigMap should be consumable from pods in volume with defaultMode set [LinuxOnly] [NodeConformance]"
@@ -31,14 +31,14 @@ table! {
         => |context| files::is_read_in_two_volumes(context, KIND),
 }
 
-async fn an_immutable_map_stays(context: &Context) -> Outcome {
+async fn an_immutable_map_cannot_change(context: &Context) -> Outcome {
     let data = json!({"data-1": "value-1", "data-2": "value-2", "data-3": "value-3"});
     let map = config_map("immutable", &json!({}), &data);
     stays(&context.objects("v1", "configmaps"), &map, ["value-4", "value-5"]).await
 }
 
-/// Creates a ConfigMap or Secret, makes it immutable, and fails unless its data then stay for as long as it exists.
-/// `values` are more data.
+/// Creates a ConfigMap or Secret, makes it immutable, and fails unless its data then cannot be changed. `values` are
+/// the values to write.
 pub async fn stays(objects: &Objects<'_>, new: &Value, values: [&str; 2]) -> Outcome {
     let name = new["metadata"]["name"].as_str().unwrap_or_default();
     let mut object = objects.create(new).await?;
@@ -71,11 +71,11 @@ const KIND: Kind = Kind::ConfigMap;
 
 async fn binary_data_is_kept(context: &Context) -> Outcome {
     let mut map = KIND.object("object", &json!({"data-1": "value-1"}));
-    // Bytes that are no text: de ca fe ba d0 fe ff.
+    // Bytes that are not valid UTF-8: de ca fe ba d0 fe ff.
     map["binaryData"] = json!({"dump.bin": "3sr+utD+/w=="});
     context.objects("v1", "configmaps").create(&map).await?;
     let containers = [
-        shell("text", &again_and_again("cat /etc/volume/data-1; echo")),
+        shell("text", &repeat_forever("cat /etc/volume/data-1; echo")),
         shell("binary", "hexdump -C /etc/volume/dump.bin; sleep 600"),
     ]
     .map(|mut container| {

@@ -1,4 +1,4 @@
-//! CSIDrivers, and pods with volumes of their own from one.
+//! CSIDrivers, and pods with inline CSI volumes.
 
 use crate::behaviour::table;
 use crate::checks::{count, exists_already, has_version, is_deleted, is_labelled};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 table! {
     "CSIInlineVolumes should support CSIVolumeSource in Pod API" => a_pod_can_have_inline_volumes,
-    "CSIInlineVolumes should run through the lifecycle of a CSIDriver" => a_driver_lives,
+    "CSIInlineVolumes should run through the lifecycle of a CSIDriver" => driver_lifecycle,
 }
 
 async fn a_pod_can_have_inline_volumes(context: &Context) -> Outcome {
@@ -47,7 +47,7 @@ async fn a_pod_can_have_inline_volumes(context: &Context) -> Outcome {
     is_deleted(pods.get(NAME).await)
 }
 
-async fn a_driver_lives(context: &Context) -> Outcome {
+async fn driver_lifecycle(context: &Context) -> Outcome {
     let drivers = context.cluster("storage.k8s.io/v1", "csidrivers");
     let value = context.name("driver");
     let driver = |name: &str, modes: &Value| {

@@ -5,14 +5,14 @@ use crate::checks::{count, has_version, is_labelled};
 use crate::context::Context;
 use crate::failure::{Outcome, equal};
 use crate::objects::Patch;
-use crate::storage::GONE;
+use crate::storage::DELETION_TIMEOUT;
 use serde_json::{Value, json};
 
 table! {
-    "CSINodes CSI Conformance should run through the lifecycle of a csinode" => a_node_lives,
+    "CSINodes CSI Conformance should run through the lifecycle of a csinode" => csi_node_lifecycle,
 }
 
-async fn a_node_lives(context: &Context) -> Outcome {
+async fn csi_node_lifecycle(context: &Context) -> Outcome {
     let nodes = context.cluster("storage.k8s.io/v1", "csinodes");
     let new = |name: &str| {
         json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": {"name": name},
@@ -25,7 +25,7 @@ async fn a_node_lives(context: &Context) -> Outcome {
     let query = is_labelled(&nodes, &created, Patch::Strategic).await?;
     count("nodes are listed", &nodes.list(&query).await?, 1)?;
     nodes.delete(&first).await?;
-    nodes.wait_for_list(&query, "the first node is gone", GONE, <[Value]>::is_empty).await?;
+    nodes.wait_for_list(&query, "the first node is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await?;
 
     let second = context.name("e2e-csinode");
     nodes.create(&new(&second)).await?;
@@ -34,5 +34,5 @@ async fn a_node_lives(context: &Context) -> Outcome {
     equal("the updated label", &updated["metadata"]["labels"][&second], "updated")?;
     let query = format!("?labelSelector={second}=updated");
     nodes.delete_all(&query).await?;
-    nodes.wait_for_list(&query, "the second node is gone", GONE, <[Value]>::is_empty).await.map(drop)
+    nodes.wait_for_list(&query, "the second node is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await.map(drop)
 }

@@ -42,7 +42,7 @@ async fn the_api_has_all_operations(context: &Context) -> Outcome {
 
     capacities.delete("csc1").await?;
     let answer = capacities.get("csc1").await;
-    // What is held back can still be listed.
+    // An object that a finalizer holds is still listed.
     let most = if answer.is_ok() { 3 } else { 2 };
     is_gone_or_held(answer)?;
     let left = capacities.list(&query).await?.len();

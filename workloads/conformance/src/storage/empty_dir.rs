@@ -1,4 +1,4 @@
-//! Volumes that begin empty and end with their pod.
+//! `emptyDir` volumes.
 
 use crate::behaviour::table;
 use crate::context::{Context, POD_START};
@@ -7,9 +7,10 @@ use crate::manifests::{one_shot, shell};
 use serde_json::{Value, json};
 
 table! {
-    "EmptyDir volumes volume on tmpfs should have the correct mode [LinuxOnly] [NodeConformance]" => everybody_may_write_to_memory,
+    "EmptyDir volumes volume on tmpfs should have the correct mode [LinuxOnly] [NodeConformance]"
+        => a_memory_volume_is_world_writable,
     "EmptyDir volumes volume on default medium should have the correct mode [LinuxOnly] [NodeConformance]"
-        => everybody_may_write_to_the_disk,
+        => a_disk_volume_is_world_writable,
     "EmptyDir volumes should support (root,0644,tmpfs) [LinuxOnly] [NodeConformance]" => root_0644_memory,
     "EmptyDir volumes should support (root,0666,tmpfs) [LinuxOnly] [NodeConformance]" => root_0666_memory,
     "EmptyDir volumes should support (root,0777,tmpfs) [LinuxOnly] [NodeConformance]" => root_0777_memory,
@@ -43,7 +44,7 @@ fn pod(script: &str, user: u32, medium: &str) -> Value {
     pod
 }
 
-/// Checks a line that the script begins with: the type of the volume's file system.
+/// Checks the first line of the script's output: the type of the volume's file system.
 fn is_on(medium: &str, output: &str) -> Outcome {
     let is_memory = output.starts_with("tmpfs\n");
     if medium == MEMORY { equal("the medium is memory", &json!(is_memory), true) } else { Ok(()) }
@@ -52,16 +53,16 @@ fn is_on(medium: &str, output: &str) -> Outcome {
 async fn has_mode_777(context: &Context, medium: &str) -> Outcome {
     let output = context.output_of(&pod("stat -f -c %T /test-volume; stat -c %a /test-volume", 0, medium), "").await?;
     is_on(medium, &output)?;
-    // Memory has the bit that keeps users from deleting files of others, too.
+    // tmpfs also has the sticky bit.
     let mode = output.lines().nth(1).unwrap_or_default();
     equal("the volume's mode", &json!(mode.strip_prefix('1').unwrap_or(mode)), "777")
 }
 
-async fn everybody_may_write_to_memory(context: &Context) -> Outcome {
+async fn a_memory_volume_is_world_writable(context: &Context) -> Outcome {
     has_mode_777(context, MEMORY).await
 }
 
-async fn everybody_may_write_to_the_disk(context: &Context) -> Outcome {
+async fn a_disk_volume_is_world_writable(context: &Context) -> Outcome {
     has_mode_777(context, DISK).await
 }
 

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 table! {
     "EmptyDir wrapper volumes should not conflict" => volumes_of_the_same_name_do_not_conflict,
-    "EmptyDir wrapper volumes should not cause race condition when used for configmaps [Serial]" => pods_with_many_volumes_start,
+    "EmptyDir wrapper volumes should not cause race condition when used for configmaps [Serial]"
+        => pods_with_many_volumes_start,
 }
 
 async fn volumes_of_the_same_name_do_not_conflict(context: &Context) -> Outcome {

@@ -1,8 +1,8 @@
-//! What volumes of ConfigMaps and Secrets have in common: each key is a file, and follows its object.
+//! Helpers for ConfigMap and Secret volumes: each key is a file that tracks its object.
 
 use crate::context::Context;
 use crate::failure::Outcome;
-use crate::manifests::{again_and_again, one_shot, shell};
+use crate::manifests::{one_shot, repeat_forever, shell};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ pub enum Kind {
     ProjectedSecret,
 }
 
-/// The user and group of a pod that is not root's.
+/// The user and group of a non-root pod.
 pub const USER: u32 = 1000;
 pub const GROUP: u32 = 1001;
 
-/// Time until a file shows a change of its object: a round of the kubelet, which may use a copy of the object for another.
+/// Timeout for a file to reflect a change of its object: one kubelet sync period, plus another for a cached copy.
 pub const UPDATE: Duration = Duration::from_secs(240);
 
-/// Where the volume is in containers.
-const AT: &str = "/etc/volume";
+/// Mount path of the volume in containers.
+const MOUNT_PATH: &str = "/etc/volume";
 
 impl Kind {
     fn is_secret(self) -> bool {
@@ -75,8 +75,8 @@ pub fn show(file: &str) -> String {
     format!("set -e; stat -L -c 'mode %A' {file}; echo \"content $(cat {file})\"; ")
 }
 
-/// Returns what `ls` shows of a file with this mode.
-fn letters(mode: Option<u32>) -> &'static str {
+/// Returns the permission string that `ls` prints for this mode.
+fn permission_string(mode: Option<u32>) -> &'static str {
     match mode {
         None => "mode -rw-r--r--",
         Some(0o400) => "mode -r--------",
@@ -89,14 +89,14 @@ fn letters(mode: Option<u32>) -> &'static str {
 pub async fn is_read(context: &Context, kind: Kind, name: &str, mode: Option<u32>, security: Value) -> Outcome {
     let end = if kind.is_secret() { "\n" } else { "" };
     context.objects("v1", kind.plural()).create(&kind.object(name, &three_keys(end))).await?;
-    let mut container = shell("reader", &show(&format!("{AT}/data-1")));
-    container["volumeMounts"] = json!([{"name": "volume", "mountPath": AT, "readOnly": !kind.is_secret()}]);
+    let mut container = shell("reader", &show(&format!("{MOUNT_PATH}/data-1")));
+    container["volumeMounts"] = json!([{"name": "volume", "mountPath": MOUNT_PATH, "readOnly": !kind.is_secret()}]);
     let mut pod = one_shot("reader", &[container], &[kind.volume("volume", name, &json!({}), mode)]);
     pod["spec"]["securityContext"] = security;
-    context.expect_output(&pod, "", &["content value-1\n", letters(mode)]).await
+    context.expect_output(&pod, "", &["content value-1\n", permission_string(mode)]).await
 }
 
-/// Does the same with a key whose file has another path, and its own mode.
+/// Like [`is_read`], but with a key that is mapped to another path and has its own mode.
 pub async fn is_read_at_another_path(context: &Context, kind: Kind, mode: Option<u32>, security: Value) -> Outcome {
     let (key, path, content) = if kind.is_secret() {
         ("data-1", "new-path-data-1", "content value-1\n")
@@ -112,11 +112,11 @@ pub async fn is_read_at_another_path(context: &Context, kind: Kind, mode: Option
         Some(mode) => item["mode"] = json!(mode),
         None => {}
     }
-    let mut container = shell("reader", &show(&format!("{AT}/{path}")));
-    container["volumeMounts"] = json!([{"name": "volume", "mountPath": AT, "readOnly": !kind.is_secret()}]);
+    let mut container = shell("reader", &show(&format!("{MOUNT_PATH}/{path}")));
+    container["volumeMounts"] = json!([{"name": "volume", "mountPath": MOUNT_PATH, "readOnly": !kind.is_secret()}]);
     let mut pod = one_shot("reader", &[container], &[kind.volume("volume", "object", &json!({"items": [item]}), all)]);
     pod["spec"]["securityContext"] = security;
-    context.expect_output(&pod, "", &[content, letters(mode)]).await
+    context.expect_output(&pod, "", &[content, permission_string(mode)]).await
 }
 
 /// Checks that a pod reads one object from two volumes.
@@ -127,15 +127,15 @@ pub async fn is_read_in_two_volumes(context: &Context, kind: Kind) -> Outcome {
     let mount = |volume: &str| json!({"name": volume, "mountPath": format!("/etc/{volume}"), "readOnly": true});
     container["volumeMounts"] = json!([mount("one"), mount("two")]);
     let pod = one_shot("reader", &[container], &volumes);
-    context.expect_output(&pod, "", &["content value-1\n", letters(None)]).await
+    context.expect_output(&pod, "", &["content value-1\n", permission_string(None)]).await
 }
 
 /// Checks that a running container sees a change of the object.
 pub async fn follows_a_change(context: &Context, kind: Kind) -> Outcome {
     let objects = context.objects("v1", kind.plural());
     objects.create(&kind.object("object", &json!({"data-1": "value-1"}))).await?;
-    let mut container = shell("reader", &again_and_again(&format!("cat {AT}/data-1; echo")));
-    container["volumeMounts"] = json!([{"name": "volume", "mountPath": AT, "readOnly": true}]);
+    let mut container = shell("reader", &repeat_forever(&format!("cat {MOUNT_PATH}/data-1; echo")));
+    container["volumeMounts"] = json!([{"name": "volume", "mountPath": MOUNT_PATH, "readOnly": true}]);
     let pod = one_shot("reader", &[container], &[kind.volume("volume", "object", &json!({}), None)]);
     context.run_pod(&pod).await?;
     context.wait_for_log("reader", "reader", "value-1", UPDATE).await?;
@@ -143,7 +143,7 @@ pub async fn follows_a_change(context: &Context, kind: Kind) -> Outcome {
     context.wait_for_log("reader", "reader", "value-2", UPDATE).await
 }
 
-/// Checks that volumes of optional objects follow the creation, the change and the deletion of these.
+/// Checks that volumes of optional objects reflect their creation, change and deletion.
 pub async fn follows_optional_objects(context: &Context, kind: Kind) -> Outcome {
     const NAMES: [(&str, &str); 3] = [("deleted", "data-1"), ("updated", "data-3"), ("created", "data-1")];
     let objects = context.objects("v1", kind.plural());
@@ -151,8 +151,9 @@ pub async fn follows_optional_objects(context: &Context, kind: Kind) -> Outcome 
     objects.create(&kind.object("deleted", &data)).await?;
     objects.create(&kind.object("updated", &data)).await?;
     let containers = NAMES.map(|(name, key)| {
-        let mut container = shell(name, &again_and_again(&format!("cat {AT}/{name}/{key} && echo")));
-        container["volumeMounts"] = json!([{"name": name, "mountPath": format!("{AT}/{name}"), "readOnly": true}]);
+        let mut container = shell(name, &repeat_forever(&format!("cat {MOUNT_PATH}/{name}/{key} && echo")));
+        container["volumeMounts"] =
+            json!([{"name": name, "mountPath": format!("{MOUNT_PATH}/{name}"), "readOnly": true}]);
         container
     });
     let volumes = NAMES.map(|(name, _)| kind.volume(name, name, &json!({"optional": true}), None));

@@ -44,5 +44,5 @@ pub(crate) const TESTS: &[&[(&str, Test)]] = &[
     volumeattributesclass::TESTS,
 ];
 
-/// Time in which a deleted object goes that nobody holds.
-const GONE: Duration = Duration::from_secs(30);
+/// Timeout for a deleted object without finalizers to disappear.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(30);

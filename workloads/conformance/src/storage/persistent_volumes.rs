@@ -5,11 +5,12 @@ use crate::checks::{add_condition, count, has_version, is_labelled};
 use crate::context::Context;
 use crate::failure::{Outcome, ensure, equal};
 use crate::objects::Patch;
-use crate::storage::GONE;
+use crate::storage::DELETION_TIMEOUT;
 use serde_json::{Value, json};
 
 table! {
-    "PersistentVolumes CSI Conformance should run through the lifecycle of a PV and a PVC" => a_volume_and_its_claim_live,
+    "PersistentVolumes CSI Conformance should run through the lifecycle of a PV and a PVC"
+        => volume_and_claim_lifecycle,
     "PersistentVolumes CSI Conformance should apply changes to a pv/pvc status" => the_statuses_can_be_changed,
 }
 
@@ -59,7 +60,7 @@ async fn list(context: &Context) -> Outcome<(Value, Value)> {
     Ok((volumes.remove(0), claims.remove(0)))
 }
 
-async fn a_volume_and_its_claim_live(context: &Context) -> Outcome {
+async fn volume_and_claim_lifecycle(context: &Context) -> Outcome {
     let volumes = context.cluster("v1", "persistentvolumes");
     let claims = context.objects("v1", "persistentvolumeclaims");
     create(context).await?;
@@ -73,10 +74,10 @@ async fn a_volume_and_its_claim_live(context: &Context) -> Outcome {
     equal("the volume's UID", &volumes.get(volume_name).await?["metadata"]["uid"], volume["metadata"]["uid"].clone())?;
     equal("the claim's UID", &claims.get(claim_name).await?["metadata"]["uid"], claim["metadata"]["uid"].clone())?;
     claims.delete(claim_name).await?;
-    claims.wait_for_list("", "the first claim is gone", GONE, <[Value]>::is_empty).await?;
+    claims.wait_for_list("", "the first claim is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await?;
     volumes.delete(volume_name).await?;
     let query = format!("?labelSelector={LABEL}={}", context.namespace());
-    volumes.wait_for_list(&query, "the first volume is gone", GONE, <[Value]>::is_empty).await?;
+    volumes.wait_for_list(&query, "the first volume is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await?;
 
     let (volume, claim) = create(context).await?;
     let [volume_name, claim_name] =
@@ -92,10 +93,10 @@ async fn a_volume_and_its_claim_live(context: &Context) -> Outcome {
     let everywhere = context.cluster("v1", "persistentvolumeclaims");
     count("claims are listed in all namespaces", &everywhere.list(&query).await?, 1)?;
     claims.delete_all(&query).await?;
-    claims.wait_for_list(&query, "the second claim is gone", GONE, <[Value]>::is_empty).await?;
+    claims.wait_for_list(&query, "the second claim is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await?;
     let query = format!("?labelSelector={volume_name}=updated");
     volumes.delete_all(&query).await?;
-    volumes.wait_for_list(&query, "the second volume is gone", GONE, <[Value]>::is_empty).await.map(drop)
+    volumes.wait_for_list(&query, "the second volume is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await.map(drop)
 }
 
 async fn the_statuses_can_be_changed(context: &Context) -> Outcome {
@@ -110,7 +111,11 @@ async fn the_statuses_can_be_changed(context: &Context) -> Outcome {
         let read = volumes.read(&format!("/{volume}/status")).await?;
         is_in_phase(&read, &["Available", "Bound", "Pending"])?;
 
-        let condition = |kind: &str, reason: &str| json!({"type": kind, "status": "True", "reason": reason, "message": "Set from e2e test"});
+        let condition = |kind: &str, reason: &str| {
+            json!({
+                "type": kind, "status": "True", "reason": reason, "message": "Set from e2e test",
+            })
+        };
         let patched = condition("StatusPatched", "E2E patchedStatus");
         let patch = json!({"status": {"conditions": [patched]}});
         has_condition(&claims.patch(&format!("{claim}/status"), Patch::Merge, &patch).await?, &patched)?;
@@ -131,7 +136,7 @@ async fn the_statuses_can_be_changed(context: &Context) -> Outcome {
         equal("the updated message", &answer["status"]["message"], "StatusUpdated")
     };
     let outcome = outcome.await;
-    // The claim goes with the namespace.
+    // The claim is deleted with the namespace.
     let _ = volumes.delete(volume["metadata"]["name"].as_str().unwrap_or_default()).await;
     outcome
 }

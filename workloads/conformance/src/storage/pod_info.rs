@@ -1,8 +1,8 @@
-//! What volumes of the downward API have in common, projected or not: files with facts about their own pod.
+//! Helpers for downward API volumes, projected or not: files with information about their own pod.
 
 use crate::context::Context;
 use crate::failure::{Failure, Outcome, equal};
-use crate::manifests::{again_and_again, one_shot, shell};
+use crate::manifests::{one_shot, repeat_forever, shell};
 use crate::objects::Patch;
 use crate::storage::files::UPDATE;
 use serde_json::{Value, json};
@@ -12,7 +12,11 @@ const READER: &str = "reader";
 
 /// Returns a volume with the pod's name, more items, and modes for the name alone and for all files.
 fn volume(projected: bool, more: &[Value], item_mode: Option<u32>, all: Option<u32>) -> Value {
-    let resource = |path: &str, resource: &str| json!({"path": path, "resourceFieldRef": {"containerName": READER, "resource": resource}});
+    let resource = |path: &str, resource: &str| {
+        json!({
+            "path": path, "resourceFieldRef": {"containerName": READER, "resource": resource},
+        })
+    };
     let mut name = json!({"path": "podname", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.name"}});
     if let Some(mode) = item_mode {
         name["mode"] = json!(mode);
@@ -62,8 +66,8 @@ pub async fn has_the_resource(context: &Context, projected: bool, file: &str, ex
     equal(file, &json!(context.output_of(&pod, "").await?), expected)
 }
 
-/// Checks that a limit which is not set is what the node has.
-pub async fn has_the_node_for_a_limit(context: &Context, projected: bool, file: &str) -> Outcome {
+/// Checks that an unset limit defaults to the node's allocatable amount.
+pub async fn limit_defaults_to_node_allocatable(context: &Context, projected: bool, file: &str) -> Outcome {
     let pod = reader(&format!("cat /etc/podinfo/{file}"), volume(projected, &[], None, None));
     let limit = context.output_of(&pod, "").await?;
     match limit.parse::<u64>() {
@@ -72,7 +76,7 @@ pub async fn has_the_node_for_a_limit(context: &Context, projected: bool, file: 
     }
 }
 
-/// Checks that a file with the labels or annotations shows a change of them. The new value is for a new key if there is one.
+/// Checks that a file with the labels or annotations reflects a change of them. The change may add a key or update one.
 pub async fn follows_the_metadata(
     context: &Context,
     projected: bool,
@@ -81,7 +85,7 @@ pub async fn follows_the_metadata(
     (key, value): (&str, &str),
 ) -> Outcome {
     let item = json!({"path": field, "fieldRef": {"apiVersion": "v1", "fieldPath": format!("metadata.{field}")}});
-    let script = again_and_again(&format!("cat /etc/podinfo/{field}; echo"));
+    let script = repeat_forever(&format!("cat /etc/podinfo/{field}; echo"));
     let mut pod = reader(&script, volume(projected, &[item], None, None));
     pod["metadata"][field] = before.clone();
     context.run_pod(&pod).await?;

@@ -13,7 +13,8 @@ table! {
         => |context| files::is_read(context, KIND, "object", None, json!({"runAsUser": USER})),
     "Projected configMap should be consumable from pods in volume with mappings [NodeConformance]"
         => |context| files::is_read_at_another_path(context, KIND, None, json!({})),
-    "Projected configMap should be consumable from pods in volume with mappings and Item mode set [LinuxOnly] [NodeConformance]"
+    "Projected configMap should be consumable from pods in volume with mappings and Item mode set [LinuxOnly] \
+     [NodeConformance]"
         => |context| files::is_read_at_another_path(context, KIND, Some(0o400), json!({})),
     "Projected configMap should be consumable from pods in volume with mappings as non-root [NodeConformance]"
         => |context| files::is_read_at_another_path(context, KIND, None, json!({"runAsUser": USER})),

@@ -1,4 +1,4 @@
-//! Volumes of Secrets, and Secrets that nobody may change any more.
+//! Secret volumes, and immutable Secrets.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -8,18 +8,20 @@ use crate::storage::files::{self, GROUP, Kind, USER};
 use serde_json::json;
 
 table! {
-    "Secrets should be immutable if `immutable` field is set" => an_immutable_secret_stays,
+    "Secrets should be immutable if `immutable` field is set" => an_immutable_secret_cannot_change,
     "Secrets should be consumable from pods in volume [NodeConformance]"
         => |context| files::is_read(context, KIND, "object", None, json!({})),
     "Secrets should be consumable from pods in volume with defaultMode set [LinuxOnly] [NodeConformance]"
         => |context| files::is_read(context, KIND, "object", Some(0o400), json!({})),
-    "Secrets should be consumable from pods in volume as non-root with defaultMode and fsGroup set [LinuxOnly] [NodeConformance]"
+    "Secrets should be consumable from pods in volume as non-root with defaultMode and fsGroup set [LinuxOnly] \
+     [NodeConformance]"
         => |context| files::is_read(context, KIND, "object", Some(0o440), json!({"runAsUser": USER, "fsGroup": GROUP})),
     "Secrets should be consumable from pods in volume with mappings [NodeConformance]"
         => |context| files::is_read_at_another_path(context, KIND, None, json!({})),
     "Secrets should be consumable from pods in volume with mappings and Item Mode set [LinuxOnly] [NodeConformance]"
         => |context| files::is_read_at_another_path(context, KIND, Some(0o400), json!({})),
-    "Secrets should be able to mount in a volume regardless of a different secret existing with same name in different namespace [NodeConformance]"
+    "Secrets should be able to mount in a volume regardless of a different secret existing with same name in \
+     different namespace [NodeConformance]"
         => other_namespaces_do_not_matter,
     "Secrets should be consumable in multiple volumes in a pod [NodeConformance]"
         => |context| files::is_read_in_two_volumes(context, KIND),
@@ -27,7 +29,7 @@ table! {
         => |context| files::follows_optional_objects(context, KIND),
 }
 
-async fn an_immutable_secret_stays(context: &Context) -> Outcome {
+async fn an_immutable_secret_cannot_change(context: &Context) -> Outcome {
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",

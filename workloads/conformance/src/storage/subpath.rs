@@ -1,4 +1,4 @@
-//! Single files of volumes, mounted by their path within it.
+//! Single files of volumes, mounted with `subPath`.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -13,7 +13,8 @@ table! {
     "Subpath Atomic writer volumes should support subpaths with configmap pod with mountPath of existing file"
         => a_file_replaces_one_of_the_image,
     "Subpath Atomic writer volumes should support subpaths with downward pod" => a_file_of_the_downward_api_is_mounted,
-    "Subpath Atomic writer volumes should support subpaths with projected pod" => a_file_of_a_projected_volume_is_mounted,
+    "Subpath Atomic writer volumes should support subpaths with projected pod"
+        => a_file_of_a_projected_volume_is_mounted,
 }
 
 const POD: &str = "subpath";
@@ -37,14 +38,14 @@ async fn reads(context: &Context, path: &str, source: Value, at: &str, expected:
     context.expect_output(&pod, "", &[expected]).await
 }
 
-const AT: &str = "/test-volume";
+const MOUNT_PATH: &str = "/test-volume";
 
 async fn a_file_of_a_secret_is_mounted(context: &Context) -> Outcome {
-    reads(context, "secret-key", json!({"secret": {"secretName": "my-secret"}}), AT, "secret-value").await
+    reads(context, "secret-key", json!({"secret": {"secretName": "my-secret"}}), MOUNT_PATH, "secret-value").await
 }
 
 async fn a_file_of_a_config_map_is_mounted(context: &Context) -> Outcome {
-    reads(context, "configmap-key", json!({"configMap": {"name": "my-configmap"}}), AT, "configmap-value").await
+    reads(context, "configmap-key", json!({"configMap": {"name": "my-configmap"}}), MOUNT_PATH, "configmap-value").await
 }
 
 async fn a_file_replaces_one_of_the_image(context: &Context) -> Outcome {
@@ -54,12 +55,12 @@ async fn a_file_replaces_one_of_the_image(context: &Context) -> Outcome {
 
 async fn a_file_of_the_downward_api_is_mounted(context: &Context) -> Outcome {
     let name = json!({"path": "downward/podname", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.name"}});
-    reads(context, "downward/podname", json!({"downwardAPI": {"items": [name]}}), AT, POD).await
+    reads(context, "downward/podname", json!({"downwardAPI": {"items": [name]}}), MOUNT_PATH, POD).await
 }
 
 async fn a_file_of_a_projected_volume_is_mounted(context: &Context) -> Outcome {
     let items = json!([{"path": "projected/configmap-key", "key": "configmap-key"}]);
     let source = json!({"configMap": {"name": "my-configmap", "items": items}});
     let volume = json!({"projected": {"sources": [source]}});
-    reads(context, "projected/configmap-key", volume, AT, "configmap-value").await
+    reads(context, "projected/configmap-key", volume, MOUNT_PATH, "configmap-value").await
 }

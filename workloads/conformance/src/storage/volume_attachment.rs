@@ -5,11 +5,11 @@ use crate::checks::{count, has_version, is_labelled};
 use crate::context::Context;
 use crate::failure::{Outcome, equal};
 use crate::objects::Patch;
-use crate::storage::GONE;
+use crate::storage::DELETION_TIMEOUT;
 use serde_json::{Value, json};
 
 table! {
-    "VolumeAttachment Conformance should run through the lifecycle of a VolumeAttachment" => an_attachment_lives,
+    "VolumeAttachment Conformance should run through the lifecycle of a VolumeAttachment" => attachment_lifecycle,
     "VolumeAttachment Conformance should apply changes to a volumeattachment status" => the_status_can_be_changed,
 }
 
@@ -34,7 +34,7 @@ async fn create(context: &Context) -> Outcome<Value> {
     Ok(created)
 }
 
-async fn an_attachment_lives(context: &Context) -> Outcome {
+async fn attachment_lifecycle(context: &Context) -> Outcome {
     let attachments = context.cluster("storage.k8s.io/v1", "volumeattachments");
     let created = create(context).await?;
     let name = created["metadata"]["name"].as_str().unwrap_or_default();
@@ -44,7 +44,7 @@ async fn an_attachment_lives(context: &Context) -> Outcome {
     let query = is_labelled(&attachments, &read, Patch::Merge).await?;
     count("attachments are listed", &attachments.list(&query).await?, 1)?;
     attachments.delete(name).await?;
-    attachments.wait_for_list(&query, "the first attachment is gone", GONE, <[Value]>::is_empty).await?;
+    attachments.wait_for_list(&query, "the first attachment is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await?;
 
     let value = context.name("updated");
     for _ in 0..2 {
@@ -56,7 +56,7 @@ async fn an_attachment_lives(context: &Context) -> Outcome {
     }
     let query = format!("?labelSelector=va-e2e={value}");
     attachments.delete_all(&query).await?;
-    attachments.wait_for_list(&query, "no attachment is left", GONE, <[Value]>::is_empty).await.map(drop)
+    attachments.wait_for_list(&query, "no attachment is left", DELETION_TIMEOUT, <[Value]>::is_empty).await.map(drop)
 }
 
 async fn the_status_can_be_changed(context: &Context) -> Outcome {
@@ -73,5 +73,5 @@ async fn the_status_can_be_changed(context: &Context) -> Outcome {
     let updated = attachments.change_sub(name, "status", detach).await?;
     equal("attached after the update", &updated["status"]["attached"], false)?;
     attachments.delete(name).await?;
-    attachments.wait_for_list(&query, "the attachment is gone", GONE, <[Value]>::is_empty).await.map(drop)
+    attachments.wait_for_list(&query, "the attachment is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await.map(drop)
 }

@@ -5,11 +5,12 @@ use crate::containers::name_of;
 use crate::context::Context;
 use crate::failure::{Outcome, equal};
 use crate::objects::Patch;
-use crate::storage::GONE;
+use crate::storage::DELETION_TIMEOUT;
 use serde_json::{Value, json};
 
 table! {
-    "VolumeAttributesClass [FeatureGate:VolumeAttributesClass] should run through the lifecycle of a VolumeAttributesClass"
+    "VolumeAttributesClass [FeatureGate:VolumeAttributesClass] should run through the lifecycle of a \
+     VolumeAttributesClass"
         => a_class_can_be_managed,
 }
 
@@ -26,7 +27,7 @@ async fn a_class_can_be_managed(context: &Context) -> Outcome {
     equal("the label", &patched["metadata"]["labels"][&name], "patched")?;
     classes.delete(&name).await?;
     let query = format!("?labelSelector={name}%3Dpatched");
-    classes.wait_for_list(&query, "the class is gone", GONE, <[Value]>::is_empty).await?;
+    classes.wait_for_list(&query, "the class is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await?;
 
     let name = name_of(&classes.create(&class("e2e-v2-")).await?).to_owned();
     let updated = classes.change(&name, |class| class["metadata"]["labels"] = json!({&name: "updated"})).await?;
@@ -34,5 +35,5 @@ async fn a_class_can_be_managed(context: &Context) -> Outcome {
     let query = format!("?labelSelector={name}%3Dupdated");
     equal("the number of classes", &json!(classes.list(&query).await?.len()), 1)?;
     classes.delete_all(&query).await?;
-    classes.wait_for_list(&query, "the class is gone", GONE, <[Value]>::is_empty).await.map(drop)
+    classes.wait_for_list(&query, "the class is gone", DELETION_TIMEOUT, <[Value]>::is_empty).await.map(drop)
 }

@@ -1,7 +1,7 @@
-//! Webhook configurations as objects: changes to them take effect, and no webhook can get in their way.
+//! Webhook configurations as objects: changes to them take effect, and no webhook can block them.
 
 use super::mutating::after_stages;
-use super::server::WISH;
+use super::server::BEHAVIOUR_KEY;
 use super::{API_VERSION, OWNER, Phase, Webhooks, config_map_with};
 use crate::attempt::Attempt;
 use crate::behaviour::table;
@@ -13,16 +13,31 @@ use crate::objects::Patch;
 use serde_json::{Value, json};
 
 table! {
-    "AdmissionWebhook [Privileged:ClusterAdmin] should include webhook resources in discovery documents" => discovery_shows_configurations,
-    "AdmissionWebhook [Privileged:ClusterAdmin] patching/updating a validating webhook should work" => |context| changes_take_effect(context, Phase::Validating),
-    "AdmissionWebhook [Privileged:ClusterAdmin] patching/updating a mutating webhook should work" => |context| changes_take_effect(context, Phase::Mutating),
-    "AdmissionWebhook [Privileged:ClusterAdmin] listing validating webhooks should work" => |context| are_listed_and_deleted_by_label(context, Phase::Validating),
-    "AdmissionWebhook [Privileged:ClusterAdmin] listing mutating webhooks should work" => |context| are_listed_and_deleted_by_label(context, Phase::Mutating),
-    "AdmissionWebhook [Privileged:ClusterAdmin] should be able to create and update validating webhook configurations with match conditions" => |context| match_conditions_are_kept(context, Phase::Validating),
-    "AdmissionWebhook [Privileged:ClusterAdmin] should be able to create and update mutating webhook configurations with match conditions" => |context| match_conditions_are_kept(context, Phase::Mutating),
-    "AdmissionWebhook [Privileged:ClusterAdmin] should reject validating webhook configurations with invalid match conditions" => |context| match_conditions_must_compile(context, Phase::Validating),
-    "AdmissionWebhook [Privileged:ClusterAdmin] should reject mutating webhook configurations with invalid match conditions" => |context| match_conditions_must_compile(context, Phase::Mutating),
-    "AdmissionWebhook [Privileged:ClusterAdmin] should not be able to mutate or prevent deletion of webhook configuration objects" => webhooks_are_not_asked_about_configurations,
+    "AdmissionWebhook [Privileged:ClusterAdmin] should include webhook resources in discovery documents"
+        => discovery_shows_configurations,
+    "AdmissionWebhook [Privileged:ClusterAdmin] patching/updating a validating webhook should work"
+        => |context| changes_take_effect(context, Phase::Validating),
+    "AdmissionWebhook [Privileged:ClusterAdmin] patching/updating a mutating webhook should work"
+        => |context| changes_take_effect(context, Phase::Mutating),
+    "AdmissionWebhook [Privileged:ClusterAdmin] listing validating webhooks should work"
+        => |context| are_listed_and_deleted_by_label(context, Phase::Validating),
+    "AdmissionWebhook [Privileged:ClusterAdmin] listing mutating webhooks should work"
+        => |context| are_listed_and_deleted_by_label(context, Phase::Mutating),
+    "AdmissionWebhook [Privileged:ClusterAdmin] should be able to create and update validating webhook configurations \
+     with match conditions"
+        => |context| match_conditions_are_kept(context, Phase::Validating),
+    "AdmissionWebhook [Privileged:ClusterAdmin] should be able to create and update mutating webhook configurations \
+     with match conditions"
+        => |context| match_conditions_are_kept(context, Phase::Mutating),
+    "AdmissionWebhook [Privileged:ClusterAdmin] should reject validating webhook configurations with invalid match \
+     conditions"
+        => |context| match_conditions_must_compile(context, Phase::Validating),
+    "AdmissionWebhook [Privileged:ClusterAdmin] should reject mutating webhook configurations with invalid match \
+     conditions"
+        => |context| match_conditions_must_compile(context, Phase::Mutating),
+    "AdmissionWebhook [Privileged:ClusterAdmin] should not be able to mutate or prevent deletion of webhook \
+     configuration objects"
+        => webhooks_are_not_called_for_configurations,
 }
 
 async fn discovery_shows_configurations(context: &Context) -> Outcome {
@@ -42,7 +57,7 @@ fn hook(webhooks: &Webhooks<'_>, phase: Phase) -> Value {
 /// Waits until new ConfigMaps are mutated or denied, or until they no longer are.
 async fn wait_for_effect(context: &Context, phase: Phase, applies: bool) -> Outcome {
     let config_maps = context.objects("v1", "configmaps");
-    let (unwanted, plain) = (config_map_with(context, WISH, "deny"), config_map_with(context, "start", "yes"));
+    let (unwanted, plain) = (config_map_with(context, BEHAVIOUR_KEY, "deny"), config_map_with(context, "start", "yes"));
     match (phase, applies) {
         (Phase::Validating, true) => {
             context.refuses(Attempt::create(&config_maps, &unwanted), SOON, 400, &["denied"]).await
@@ -107,7 +122,7 @@ async fn match_conditions_must_compile(context: &Context, phase: Phase) -> Outco
     context.refuses(Attempt::create(&all, &new), NOW, 422, &["compilation failed"]).await
 }
 
-async fn webhooks_are_not_asked_about_configurations(context: &Context) -> Outcome {
+async fn webhooks_are_not_called_for_configurations(context: &Context) -> Outcome {
     let webhooks = Webhooks::start(context).await?;
     let meddling = |path, operation| [webhooks.cluster_hook(path, &[operation], "admissionregistration.k8s.io", "*")];
     webhooks.register(Phase::Validating, &meddling("/deny", "DELETE")).await?;

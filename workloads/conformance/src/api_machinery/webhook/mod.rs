@@ -1,4 +1,4 @@
-//! Admission webhooks: their configurations, and what those that validate and those that mutate can do.
+//! Admission webhooks: their configurations, and the behaviour of validating and mutating webhooks.
 
 use crate::attempt::Attempt;
 use crate::backend::Backend;
@@ -52,7 +52,7 @@ impl<'a> Webhooks<'a> {
         })
     }
 
-    /// Returns a webhook for a resource without namespaces. It selects objects that have the label [`OWNER`].
+    /// Returns a webhook for a cluster-scoped resource. It selects objects that have the label [`OWNER`].
     fn cluster_hook(&self, path: &str, operations: &[&str], group: &str, resource: &str) -> Value {
         let mut hook = self.hook(path, operations, group, resource);
         hook["objectSelector"] = hook["namespaceSelector"].take();
@@ -77,8 +77,8 @@ impl<'a> Webhooks<'a> {
         json!({"apiVersion": API_VERSION, "kind": kind, "metadata": metadata, "webhooks": hooks})
     }
 
-    /// Creates a configuration of these webhooks, and returns it once it is in effect. A further webhook in it shows
-    /// that by denying a Secret that is made for the purpose.
+    /// Creates a configuration of these webhooks, and returns it once it is in effect. An extra webhook in it signals
+    /// that by denying a marker Secret.
     async fn register(&self, phase: Phase, hooks: &[Value]) -> Outcome<Value> {
         let labels = json!({"marker": self.context.name("marker")});
         let mut marker = self.hook("/deny", &["CREATE"], "", "secrets");
@@ -93,7 +93,7 @@ impl<'a> Webhooks<'a> {
     }
 }
 
-/// Returns a ConfigMap with a new name and one datum.
+/// Returns a ConfigMap with a new name and one key.
 fn config_map_with(context: &Context, key: &str, value: &str) -> Value {
     config_map(&context.name("data"), &json!({}), &json!({key: value}))
 }

@@ -12,11 +12,15 @@ use serde_json::{Value, json};
 
 table! {
     "AdmissionWebhook [Privileged:ClusterAdmin] should mutate configmap" => webhooks_mutate_in_their_order,
-    "AdmissionWebhook [Privileged:ClusterAdmin] should mutate pod and apply defaults after mutation" => what_a_webhook_adds_gets_defaults,
-    "AdmissionWebhook [Privileged:ClusterAdmin] should mutate everything except 'skip-me' configmaps" => a_match_condition_exempts_an_object,
+    "AdmissionWebhook [Privileged:ClusterAdmin] should mutate pod and apply defaults after mutation"
+        => fields_added_by_a_webhook_get_defaults,
+    "AdmissionWebhook [Privileged:ClusterAdmin] should mutate everything except 'skip-me' configmaps"
+        => a_match_condition_exempts_an_object,
     "AdmissionWebhook [Privileged:ClusterAdmin] should mutate custom resource" => a_custom_resource_is_mutated,
-    "AdmissionWebhook [Privileged:ClusterAdmin] should mutate custom resource with pruning" => what_a_webhook_adds_is_pruned,
-    "AdmissionWebhook [Privileged:ClusterAdmin] should mutate custom resource with different stored version" => a_custom_resource_is_mutated_whichever_version_is_stored,
+    "AdmissionWebhook [Privileged:ClusterAdmin] should mutate custom resource with pruning"
+        => fields_added_by_a_webhook_are_pruned,
+    "AdmissionWebhook [Privileged:ClusterAdmin] should mutate custom resource with different stored version"
+        => a_custom_resource_is_mutated_whichever_version_is_stored,
 }
 
 /// Returns the data of an object after this many webhooks at `/stages`.
@@ -34,7 +38,7 @@ async fn webhooks_mutate_in_their_order(context: &Context) -> Outcome {
     context.admits(&config_maps, &new, NOW, &|created| created["data"] == after_stages(2)).await.map(drop)
 }
 
-async fn what_a_webhook_adds_gets_defaults(context: &Context) -> Outcome {
+async fn fields_added_by_a_webhook_get_defaults(context: &Context) -> Outcome {
     let webhooks = Webhooks::start(context).await?;
     webhooks.register(Phase::Mutating, &[webhooks.hook("/init-container", &["CREATE"], "", "pods")]).await?;
     let (pods, new) = (context.objects("v1", "pods"), pod("mutated", &json!({})));
@@ -72,7 +76,7 @@ async fn a_custom_resource_is_mutated(context: &Context) -> Outcome {
     mutated_in(context, &anything(), 2).await.map(drop)
 }
 
-async fn what_a_webhook_adds_is_pruned(context: &Context) -> Outcome {
+async fn fields_added_by_a_webhook_are_pruned(context: &Context) -> Outcome {
     let schema = json!({"type": "object", "properties": {"data": strings(&["start", "stage-1"])}});
     mutated_in(context, &schema, 1).await.map(drop)
 }

@@ -7,21 +7,21 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Key of the label or datum that tells a webhook what to do with an object.
-pub(super) const WISH: &str = "webhook-test";
+/// Key of the label or data entry that selects a webhook's behaviour for an object.
+pub(super) const BEHAVIOUR_KEY: &str = "webhook-test";
 
 /// Time that the webhook at `/slow` takes.
-const SLOW: Duration = Duration::from_secs(5);
+const SLOW_DELAY: Duration = Duration::from_secs(5);
 /// Longer than any API server waits for a webhook.
 const FOREVER: Duration = Duration::from_secs(3600);
 
-/// Answers an AdmissionReview.
+/// Handles an AdmissionReview.
 pub(super) fn review(call: &Call) -> Reply {
     let request = &call.body["request"];
     let object = &request["object"];
     let (mut response, delay) = match call.head.uri.path() {
-        "/slow" => (verdict(&[]), SLOW),
-        "/labels" if object["metadata"]["labels"][WISH] == "hang" => (verdict(&[]), FOREVER),
+        "/slow" => (verdict(&[]), SLOW_DELAY),
+        "/labels" if object["metadata"]["labels"][BEHAVIOUR_KEY] == "hang" => (verdict(&[]), FOREVER),
         path => (decide(path, request), Duration::ZERO),
     };
     response["uid"] = request["uid"].clone();
@@ -33,12 +33,13 @@ fn decide(path: &str, request: &Value) -> Value {
     let object = &request["object"];
     match path {
         "/labels" => verdict(&[
-            (object["metadata"]["labels"][WISH] == "deny", "unwanted label"),
+            (object["metadata"]["labels"][BEHAVIOUR_KEY] == "deny", "unwanted label"),
             (list(&object["spec"]["containers"]).iter().any(|it| it["name"] == "deny"), "unwanted container name"),
         ]),
         "/data" => {
-            let is_kept = request["operation"] == "DELETE" && request["oldObject"]["data"][WISH] == "keep";
-            let mut response = verdict(&[(object["data"][WISH] == "deny", "unwanted data"), (is_kept, "must be kept")]);
+            let is_kept = request["operation"] == "DELETE" && request["oldObject"]["data"][BEHAVIOUR_KEY] == "keep";
+            let mut response =
+                verdict(&[(object["data"][BEHAVIOUR_KEY] == "deny", "unwanted data"), (is_kept, "must be kept")]);
             // Upstream's webhook for data gives a reason and no message, which the API server must show as well.
             if let Some(message) = response.pointer("/status/message").cloned() {
                 response["status"] = json!({"reason": message});
@@ -60,7 +61,7 @@ fn decide(path: &str, request: &Value) -> Value {
     }
 }
 
-/// Returns a response that denies a request with all objections that hold, or allows it if none does.
+/// Returns a response that denies a request with all objections that apply, or allows it if none does.
 fn verdict(objections: &[(bool, &str)]) -> Value {
     let reasons: Vec<&str> = objections.iter().filter(|(holds, _)| *holds).map(|(_, reason)| *reason).collect();
     if reasons.is_empty() {

@@ -1,6 +1,6 @@
 //! Webhooks that deny requests, fail, or take too long.
 
-use super::server::WISH;
+use super::server::BEHAVIOUR_KEY;
 use super::{OWNER, Phase, Webhooks, config_map_with};
 use crate::api_machinery::definition::{Definition, anything, definitions};
 use crate::attempt::Attempt;
@@ -14,19 +14,22 @@ use client::Method;
 use serde_json::{Value, json};
 
 table! {
-    "AdmissionWebhook [Privileged:ClusterAdmin] should be able to deny pod and configmap creation" => pods_and_config_maps_are_denied,
+    "AdmissionWebhook [Privileged:ClusterAdmin] should be able to deny pod and configmap creation"
+        => pods_and_config_maps_are_denied,
     "AdmissionWebhook [Privileged:ClusterAdmin] should be able to deny attaching pod" => attaching_is_denied,
-    "AdmissionWebhook [Privileged:ClusterAdmin] should be able to deny custom resource creation, update and deletion" => custom_resources_are_denied,
+    "AdmissionWebhook [Privileged:ClusterAdmin] should be able to deny custom resource creation, update and deletion"
+        => custom_resources_are_denied,
     "AdmissionWebhook [Privileged:ClusterAdmin] should deny crd creation" => a_definition_is_denied,
-    "AdmissionWebhook [Privileged:ClusterAdmin] should unconditionally reject operations on fail closed webhook" => a_webhook_that_fails_closed_denies_everything,
-    "AdmissionWebhook [Privileged:ClusterAdmin] should honor timeout" => the_timeout_of_a_webhook_holds,
+    "AdmissionWebhook [Privileged:ClusterAdmin] should unconditionally reject operations on fail closed webhook"
+        => a_webhook_that_fails_closed_denies_everything,
+    "AdmissionWebhook [Privileged:ClusterAdmin] should honor timeout" => the_timeout_of_a_webhook_is_enforced,
 }
 
 /// Returns a webhook for ConfigMaps that the API server cannot call.
 fn broken(webhooks: &Webhooks<'_>, failure_policy: &str) -> Value {
     let mut hook = webhooks.hook("/data", &["CREATE"], "", "configmaps");
     hook["failurePolicy"] = failure_policy.into();
-    // Without its authority the server is not trusted. Without TLS, it takes a Service that does not exist.
+    // Without its CA the server is not trusted. Without TLS, the webhook refers to a missing Service instead.
     if hook["clientConfig"]["caBundle"].take().is_null() {
         hook["clientConfig"]["service"]["name"] = "missing".into();
     }
@@ -35,7 +38,7 @@ fn broken(webhooks: &Webhooks<'_>, failure_policy: &str) -> Value {
 
 async fn pods_and_config_maps_are_denied(context: &Context) -> Outcome {
     let webhooks = Webhooks::start(context).await?;
-    // Created first, so that no webhook is asked about what controllers put into it.
+    // Created first, so that no webhook is called for the objects that controllers create in it.
     let exempt = context.name("conformance-exempt");
     context.create_namespace(&exempt, &json!({OWNER: context.namespace(), "exempt": "yes"})).await?;
     context.delete_afterwards(&context.cluster("v1", "namespaces"), &exempt);
@@ -45,23 +48,24 @@ async fn pods_and_config_maps_are_denied(context: &Context) -> Outcome {
     webhooks.register(Phase::Validating, &hooks).await?;
 
     let pods = context.objects("v1", "pods");
-    let mut unwanted = pod("unwanted", &json!({WISH: "deny"}));
+    let mut unwanted = pod("unwanted", &json!({BEHAVIOUR_KEY: "deny"}));
     unwanted["spec"]["containers"][0]["name"] = "deny".into();
     context
         .refuses(Attempt::create(&pods, &unwanted), NOW, 400, &["unwanted label", "unwanted container name"])
         .await?;
-    let hanging = pod("hanging", &json!({WISH: "hang"}));
+    let hanging = pod("hanging", &json!({BEHAVIOUR_KEY: "hang"}));
     context.refuses(Attempt::create(&pods, &hanging), NOW, 500, &["webhook", "deadline"]).await?;
     is_missing(pods.get("hanging").await)?;
 
     let config_maps = context.objects("v1", "configmaps");
-    let unwanted = config_map_with(context, WISH, "deny");
+    let unwanted = config_map_with(context, BEHAVIOUR_KEY, "deny");
     context.refuses(Attempt::create(&config_maps, &unwanted), NOW, 400, &["unwanted data"]).await?;
     let mut admitted = config_maps.create(&config_map_with(context, "admit", "this")).await?;
-    admitted["data"][WISH] = "deny".into();
+    admitted["data"][BEHAVIOUR_KEY] = "deny".into();
     let update = Attempt::on(&config_maps, name_of(&admitted), Method::PUT, &admitted);
     context.refuses(update, NOW, 400, &["unwanted data"]).await?;
-    let mut patch = Attempt::on(&config_maps, name_of(&admitted), Method::PATCH, &json!({"data": {WISH: "deny"}}));
+    let mut patch =
+        Attempt::on(&config_maps, name_of(&admitted), Method::PATCH, &json!({"data": {BEHAVIOUR_KEY: "deny"}}));
     patch.content_type = "application/strategic-merge-patch+json";
     context.refuses(patch, NOW, 400, &["unwanted data"]).await?;
     context.objects_in(&exempt, "v1", "configmaps").create(&unwanted).await?;
@@ -90,14 +94,14 @@ async fn custom_resources_are_denied(context: &Context) -> Outcome {
     let hook = webhooks.hook("/data", &["CREATE", "UPDATE", "DELETE"], &definition.group, &definition.plural);
     webhooks.register(Phase::Validating, &[hook]).await?;
     let objects = definition.objects("v1");
-    let unwanted = definition.object("v1", "unwanted", json!({"data": {WISH: "deny"}}));
+    let unwanted = definition.object("v1", "unwanted", json!({"data": {BEHAVIOUR_KEY: "deny"}}));
     context.refuses(Attempt::create(&objects, &unwanted), NOW, 400, &["unwanted data"]).await?;
 
-    let mut kept = objects.create(&definition.object("v1", "kept", json!({"data": {WISH: "keep"}}))).await?;
-    kept["data"][WISH] = "deny".into();
+    let mut kept = objects.create(&definition.object("v1", "kept", json!({"data": {BEHAVIOUR_KEY: "keep"}}))).await?;
+    kept["data"][BEHAVIOUR_KEY] = "deny".into();
     context.refuses(Attempt::on(&objects, "kept", Method::PUT, &kept), NOW, 400, &["unwanted data"]).await?;
     context.refuses(Attempt::on(&objects, "kept", Method::DELETE, &Value::Null), NOW, 400, &["must be kept"]).await?;
-    objects.change("kept", |object| object["data"][WISH] = "allow".into()).await?;
+    objects.change("kept", |object| object["data"][BEHAVIOUR_KEY] = "allow".into()).await?;
     objects.delete("kept").await?;
     is_missing(objects.get("kept").await)
 }
@@ -107,7 +111,7 @@ async fn a_definition_is_denied(context: &Context) -> Outcome {
     let hook = webhooks.cluster_hook("/labels", &["CREATE"], "apiextensions.k8s.io", "customresourcedefinitions");
     webhooks.register(Phase::Validating, &[hook]).await?;
     let mut definition = Definition::new(context, &["v1"], &anything());
-    definition.manifest["metadata"]["labels"] = json!({OWNER: context.namespace(), WISH: "deny"});
+    definition.manifest["metadata"]["labels"] = json!({OWNER: context.namespace(), BEHAVIOUR_KEY: "deny"});
     context.delete_afterwards(&definitions(context), definition.name());
     context.refuses(Attempt::create(&definitions(context), &definition.manifest), NOW, 400, &["unwanted label"]).await
 }
@@ -119,7 +123,7 @@ async fn a_webhook_that_fails_closed_denies_everything(context: &Context) -> Out
     context.refuses(attempt, NOW, 500, &["Internal error occurred", "failed calling webhook"]).await
 }
 
-async fn the_timeout_of_a_webhook_holds(context: &Context) -> Outcome {
+async fn the_timeout_of_a_webhook_is_enforced(context: &Context) -> Outcome {
     let webhooks = Webhooks::start(context).await?;
     let config_maps = context.objects("v1", "configmaps");
     // The webhook takes 5 s, and the default timeout is 10 s.
