@@ -1,14 +1,14 @@
-//! The inputs from which new ones are made, and their mutations.
+//! The corpus of inputs, and their mutations.
 
 use rt::random::Random;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Limit of an input: enough for nesting that would overflow a stack.
+/// Maximum size of an input: enough for nesting that would overflow a stack.
 const MAX_INPUT_BYTES: usize = 1 << 16;
-/// Limit of inputs that are kept for further mutation. Large ones would slow the search down.
+/// Maximum size of inputs that are kept for further mutation. Large ones would slow the search down.
 const MAX_KEPT_BYTES: usize = 4096;
-/// Limit of outcomes, which have no natural end because errors quote their input.
+/// Maximum number of outcomes, which is otherwise unbounded because errors quote their input.
 const MAX_OUTCOMES: usize = 10_000;
 
 /// Values at the limits of binary integers, varints and UTF-8.
@@ -24,7 +24,7 @@ const BINARY: &[&[u8]] = &[
     b"\x80\x80\x80\x80\x80\x80\x80\x80\x80\x01",
     b"\xed\xa0\x80",
 ];
-/// Values at the limits of numbers, and characters of several bytes.
+/// Boundary values of numbers, and multi-byte characters.
 const WORDS: &str = "0 -1 255 65536 2147483647 -2147483648 4294967296 9223372036854775807 -9223372036854775808 \
     18446744073709551615 18446744073709551615u 99999999999999999999999999999999999999999 1e308 -1e308 1e-320 \
     1e2147483647 0.0 9999 null é İ \u{85} \u{2028} \u{feff} \u{10ffff}";

@@ -5,7 +5,7 @@
 //!                    ▲────────── inputs with a new outcome ──────┘
 //! ```
 //!
-//! The search is not guided by coverage and has no sanitizer, so it runs on the ordinary build. A seed fixes all inputs.
+//! The search is not coverage-guided and has no sanitizer, so it runs on the ordinary build. A seed fixes all inputs.
 
 mod corpus;
 mod targets;
@@ -27,7 +27,7 @@ use targets::Format;
 /// Half of the stack of a server's thread. The parser's callers need the rest.
 const STACK_BYTES: usize = 1 << 20;
 /// Time beyond the end of a run after which its current input counts as a hang.
-const HANG: Duration = Duration::from_secs(60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Location and text of the latest panic.
 static PANIC: Mutex<(String, String)> = Mutex::new((String::new(), String::new()));
@@ -63,7 +63,7 @@ fn main() -> Result<()> {
             None => search(format, &own, deadline).with_context(|| format!("cannot write to {}", own.out.display())),
         })?;
         while !run.is_finished() {
-            if Instant::now() > deadline + HANG {
+            if Instant::now() > deadline + HANG_TIMEOUT {
                 bail!("{format:?} hangs on {}", args.replay.clone().unwrap_or(args.file(format, "current")).display());
             }
             thread::sleep(Duration::from_millis(100));
@@ -90,7 +90,7 @@ fn replay(format: Format, file: &Path) -> Result<()> {
 fn search(format: Format, args: &Args, deadline: Instant) -> Result<usize> {
     let mut corpus = Corpus::new(format.samples(), args.seed);
     fs::create_dir_all(&args.out)?;
-    // A stack overflow or a lack of memory ends the process, so each input is saved before it runs.
+    // A stack overflow or running out of memory aborts the process, so each input is saved before it runs.
     let current = File::create(args.file(format, "current"))?;
     panic::set_hook(Box::new(|panic| *rt::lock(&PANIC) = (format!("{:?}", panic.location()), panic.to_string())));
     let (mut inputs, mut places) = (0_u64, BTreeSet::new());

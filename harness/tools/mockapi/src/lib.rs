@@ -22,13 +22,13 @@ use tokio::sync::mpsc;
 /// Fault of a single request.
 #[derive(Clone, Debug)]
 pub enum Fault {
-    /// The request has no effect and is never answered.
+    /// The request has no effect and never gets a response.
     Hang,
     /// The connection is cut before the request has an effect.
     CutBefore,
     /// The connection is cut after the request has had its effect.
     CutAfter,
-    /// The request has no effect and gets this answer, with `Retry-After` unless that is negative.
+    /// The request has no effect and gets this status code, with `Retry-After` unless that is negative.
     Answer(u16, i64),
 }
 
@@ -56,11 +56,11 @@ pub struct State {
     /// Creates of an earlier round are refused.
     pub least_round: u64,
     pub connections: usize,
-    /// Watches from an earlier revision are answered with 410.
+    /// Watches from an earlier revision get a 410.
     pub compacted: i64,
     /// Resource whose events are held back.
     pub held_back: Option<String>,
-    /// Further headers of responses.
+    /// Additional response headers.
     pub headers: BTreeMap<&'static str, u64>,
 }
 
@@ -102,7 +102,7 @@ impl Api {
         answer
     }
 
-    /// Ends all watches. With `compact`, also expires the versions from which they could continue.
+    /// Closes all watches. With `compact`, also expires the versions from which they could resume.
     pub fn cut_watches(&self, compact: bool) {
         let mut state = self.state();
         state.watchers.clear();
@@ -129,24 +129,24 @@ async fn accept(listener: TcpListener, state: Arc<Mutex<State>>) {
 }
 
 async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) {
-    let service = service_fn(move |request| answer(request, state.clone()));
+    let service = service_fn(move |request| respond(request, state.clone()));
     let _ = http1::Builder::new().serve_connection(rt::http::Io::new(stream), service).await;
 }
 
-/// Body of an answer, either complete or streamed.
-enum Answer {
+/// Body of a response, either complete or streamed.
+enum ResponseBody {
     Whole(Full<Bytes>),
     Stream(mpsc::Receiver<Bytes>),
 }
 
-impl Body for Answer {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = std::convert::Infallible;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         match self.get_mut() {
-            Answer::Whole(body) => Pin::new(body).poll_frame(cx),
-            Answer::Stream(lines) => lines.poll_recv(cx).map(|line| line.map(|line| Ok(Frame::data(line)))),
+            ResponseBody::Whole(body) => Pin::new(body).poll_frame(cx),
+            ResponseBody::Stream(lines) => lines.poll_recv(cx).map(|line| line.map(|line| Ok(Frame::data(line)))),
         }
     }
 }
@@ -156,7 +156,7 @@ impl Body for Answer {
 #[error("cut")]
 struct Cut;
 
-async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> Result<Response<Answer>, Cut> {
+async fn respond(request: Request<Incoming>, state: Arc<Mutex<State>>) -> Result<Response<ResponseBody>, Cut> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map_err(|_| Cut)?.to_bytes();
     let body: Value = serde_json::from_slice(&body).unwrap_or(Value::Null);
@@ -169,7 +169,7 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> Result<
             let round = round.to_str().unwrap().parse().unwrap();
             state.rounds.push(round);
             if round < state.least_round {
-                return Ok(whole(409, &conflict("StaleRound")));
+                return Ok(full_response(409, &conflict("StaleRound")));
             }
         }
         let struck = state.faults.iter().position(|(pattern, _)| line.contains(pattern));
@@ -180,7 +180,7 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> Result<
         Some(Fault::CutBefore) => return Err(Cut),
         Some(Fault::Answer(code, retry_after)) => {
             let status = json!({"kind": "Status", "code": code, "message": "a fault"});
-            let mut response = whole(code, &status);
+            let mut response = full_response(code, &status);
             if retry_after >= 0 {
                 response.headers_mut().insert(http::header::RETRY_AFTER, retry_after.into());
             }
@@ -194,7 +194,7 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> Result<
         state.lock().unwrap().read(head.uri.path(), query)
     } else {
         let (code, answer) = state.lock().unwrap().write(head.method.as_str(), head.uri.path(), &body, fence);
-        whole(code, &answer)
+        full_response(code, &answer)
     };
     for (name, value) in &state.lock().unwrap().headers {
         response.headers_mut().insert(*name, (*value).into());
@@ -208,14 +208,16 @@ fn conflict(cause: &str) -> Value {
     conflict
 }
 
-fn whole(code: u16, body: &Value) -> Response<Answer> {
-    let mut response = Response::new(Answer::Whole(Full::new(serde_json::to_vec(body).unwrap().into())));
+fn full_response(code: u16, body: &Value) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::Whole(Full::new(serde_json::to_vec(body).unwrap().into())));
     *response.status_mut() = StatusCode::from_u16(code).unwrap();
     response
 }
 
 fn status(code: u16, reason: &str) -> Value {
-    json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code, "reason": reason, "message": reason})
+    json!({
+        "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code, "reason": reason, "message": reason,
+    })
 }
 
 /// Splits a path into resource, namespace, name and subresource.
@@ -233,21 +235,21 @@ fn parameter(query: &str, name: &str) -> String {
 }
 
 impl State {
-    fn read(&mut self, path: &str, query: &str) -> Response<Answer> {
+    fn read(&mut self, path: &str, query: &str) -> Response<ResponseBody> {
         if !path.starts_with("/api") {
-            return whole(503, &status(503, "ServiceUnavailable"));
+            return full_response(503, &status(503, "ServiceUnavailable"));
         }
         let (resource, namespace, name, _) = parse(path);
         if !name.is_empty() {
             return match self.objects.get(&(resource, namespace, name)) {
-                Some(object) => whole(200, object),
-                None => whole(404, &status(404, "NotFound")),
+                Some(object) => full_response(200, object),
+                None => full_response(404, &status(404, "NotFound")),
             };
         }
         if parameter(query, "resourceVersion").parse().is_ok_and(|asked: i64| asked > self.revision) {
             let mut timeout = status(504, "Timeout");
             timeout["details"] = json!({"causes": [{"reason": "ResourceVersionTooLarge"}]});
-            return whole(504, &timeout);
+            return full_response(504, &timeout);
         }
         if query.contains("watch=true") {
             return self.watch(&resource, parameter(query, "resourceVersion").parse().unwrap_or_default());
@@ -260,15 +262,15 @@ impl State {
         let more = keys.len() > limit;
         let items: Vec<&Value> = keys.iter().take(limit).map(|key| &self.objects[key]).collect();
         let token = if more { (skip + limit).to_string() } else { String::new() };
-        whole(
+        full_response(
             200,
             &json!({"metadata": {"resourceVersion": self.revision.to_string(), "continue": token}, "items": items}),
         )
     }
 
-    fn watch(&mut self, resource: &str, from: i64) -> Response<Answer> {
+    fn watch(&mut self, resource: &str, from: i64) -> Response<ResponseBody> {
         if from < self.compacted {
-            return whole(410, &status(410, "Expired"));
+            return full_response(410, &status(410, "Expired"));
         }
         let (sender, receiver) = mpsc::channel(1000);
         let is_held_back = self.held_back.as_deref() == Some(resource);
@@ -280,7 +282,7 @@ impl State {
         let told = if is_held_back { from } else { self.revision };
         sender.try_send(line("BOOKMARK", &json!({"metadata": {"resourceVersion": told.to_string()}}))).unwrap();
         self.watchers.push((resource.to_owned(), sender));
-        Response::new(Answer::Stream(receiver))
+        Response::new(ResponseBody::Stream(receiver))
     }
 
     fn write(&mut self, method: &str, path: &str, body: &Value, fence: Option<String>) -> (u16, Value) {

@@ -1,6 +1,6 @@
 //! Checks that the machine has what an ignored test needs: root or programs.
 //!
-//! Such a test has `#[ignore = "needs ..."]`, so that `cargo test` lists it with its reason. When it is run all the same,
+//! Such a test has `#[ignore = "needs ..."]`, so that `cargo test` lists it with its reason. When it is run anyway,
 //! these functions fail it with a message that says what is missing.
 //!
 //! **Invariant:** no test passes without having run (`no_test_skips_itself`).
@@ -35,7 +35,7 @@ pub fn program(name: &str) -> PathBuf {
 
 fn find(name: &str) -> Option<PathBuf> {
     let folders = std::env::var_os("PATH").unwrap_or_default();
-    // Joining an absolute path replaces the folder.
+    // Joining an absolute path replaces the directory.
     std::env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| path.is_file())
 }
 

@@ -47,5 +47,6 @@ impl Format {
     }
 }
 
-/// A summary of an accepted input, or the parser's error. `anyhow` could take a backtrace for each of millions.
+/// A summary of an accepted input, or the parser's error. Avoids `anyhow`, which may capture a backtrace for each of
+/// millions of errors.
 type Outcome = Result<String, Box<dyn std::error::Error>>;

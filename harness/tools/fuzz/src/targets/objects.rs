@@ -7,7 +7,7 @@ use api::{protobuf, yaml};
 use rt::random::Random;
 use serde_json::{Value, json};
 
-/// The API server's limit of a body.
+/// The API server's maximum body size.
 const MAX_BYTES: usize = 3 << 20;
 
 const YAML: [&str; 6] = [
@@ -33,7 +33,7 @@ pub fn check_yaml(input: &[u8]) -> Outcome {
     Ok(duplicates.unwrap_or_default())
 }
 
-/// Returns objects of every kind, each with a random part of its fields.
+/// Returns objects of every kind, each with a random subset of its fields.
 pub fn protobuf_samples() -> Vec<Vec<u8>> {
     let (mut samples, mut random) = (Vec::new(), Random::from_seed(0));
     for resource in Kinds::built_in().served() {

@@ -1,4 +1,4 @@
-//! WebSocket and SPDY: the server of a session or of forwarded ports ends once its client has hung up.
+//! WebSocket and SPDY: the server of a session or of forwarded ports returns once its client has disconnected.
 //!
 //! The first byte of an input selects the protocol, and the client sends the rest. Connections are in memory.
 
@@ -79,7 +79,7 @@ fn data(id: u8, body: &[u8]) -> Vec<u8> {
     [&[0, 0, 0, id, 1, 0, 0, body.len() as u8][..], body].concat()
 }
 
-/// Serves a client that sends `input` and hangs up.
+/// Serves a client that sends `input` and disconnects.
 pub fn check(protocols: Protocols, input: &[u8]) -> Outcome {
     let (choice, sent) = input.split_first().ok_or("empty")?;
     let (upgrade, protocol, purpose) = protocols[usize::from(*choice) % protocols.len()];
