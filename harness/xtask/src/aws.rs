@@ -1,7 +1,7 @@
 //! Tests the OpenTofu module and the real program against a mock of AWS: `cargo run -p xtask -- aws`.
 //!
-//! The test itself is harness/tools/aws/check.py, because moto and botocore are Python libraries. It runs in namespaces of its own,
-//! so it reaches no network and leaves no process behind.
+//! The test itself is harness/tools/aws/check.py, because moto and botocore are Python libraries. It runs in its own
+//! namespaces, so it reaches no network and leaves no process behind.
 
 use crate::machine::{self, Program};
 use crate::{dist, guest};
@@ -15,12 +15,12 @@ const PROGRAMS: [Program; 5] =
 const PYTHON: &str = "venv/bin/python";
 /// Files that harness/tools/aws/install.sh creates.
 const TOOLS: [&str; 3] = ["conda/bin/tofu", PYTHON, "node_modules/@cloud-copilot/iam-simulate"];
-/// Each emulated machine; one runs at a time.
+/// Size of each emulated machine; one runs at a time.
 const SIZE: guest::Size = guest::Size { processors: 1, memory_mib: 1024, limit_s: 1800 };
 
 #[derive(Args)]
 pub struct Options {
-    /// Also boot the module's user data in emulated machines, which needs the same as `guest`
+    /// Also boot the module's user data in emulated machines, which has the same requirements as `guest`
     #[arg(long)]
     machines: bool,
     /// Use this `seaworthy` instead of building one
@@ -29,7 +29,7 @@ pub struct Options {
     /// Use this archive of a release instead of packing one
     #[arg(long, value_name = "FILE", conflicts_with = "program")]
     archive: Option<PathBuf>,
-    /// Folder into which harness/tools/aws/install.sh has installed the tools [default: target/aws-tools]
+    /// Directory into which harness/tools/aws/install.sh has installed the tools [default: target/aws-tools]
     #[arg(long, value_name = "DIR")]
     tools: Option<PathBuf>,
 }
@@ -37,13 +37,13 @@ pub struct Options {
 /// Runs the test, and returns whether it passed. Its logs stay in target/aws.
 ///
 /// # Errors
-/// Fails if this machine lacks something, or if something cannot be created.
+/// Fails if a prerequisite is missing, or if a file cannot be created.
 pub fn test(root: &Path, options: Options) -> anyhow::Result<bool> {
     let tools = absolute(options.tools.unwrap_or_else(|| root.join("target/aws-tools")))?;
     if TOOLS.iter().any(|tool| !tools.join(tool).exists()) {
         bail!(
-            "this needs OpenTofu and its AWS provider from conda-forge, moto[server] from PyPI and an IAM simulator from npm; \
-             install them with: harness/tools/aws/install.sh {}",
+            "this needs OpenTofu and its AWS provider from conda-forge, moto[server] from PyPI and an IAM simulator \
+             from npm; install them with: harness/tools/aws/install.sh {}",
             tools.display()
         );
     }

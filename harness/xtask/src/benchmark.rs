@@ -1,5 +1,5 @@
-//! Measures Seaworthy beside real Kubernetes: `cargo benchmark`. This module checks the arguments and builds the programs. The Go
-//! program in harness/upstream/bench does the rest, in a network namespace of its own.
+//! Benchmarks Seaworthy against real Kubernetes: `cargo benchmark`. This module checks the arguments and builds the
+//! programs. The Go program in harness/upstream/bench does the rest, in its own network namespace.
 
 use crate::compare::{find_kubernetes, is_program};
 use crate::machine::{self, Program};
@@ -82,7 +82,7 @@ enum Size {
     Full,
 }
 
-/// Replaces this process by the benchmark. Returns only if that cannot start.
+/// Replaces this process with the benchmark. Returns only if the benchmark cannot start.
 pub fn run(arguments: &Arguments) -> ExitCode {
     let Err(error) = start(arguments);
     eprintln!("error: {error:#}");

@@ -6,11 +6,10 @@
 //! └─ python ─ licences ──────────┘                 └─ simulated trials, determinism ─┘
 //! ```
 //!
-//! The lanes of a stage run in parallel. In the last one, two mostly wait, and the third takes the processors that they
-//! leave idle.
+//! The lanes of a stage run in parallel. In the last stage, two lanes mostly wait, and the third uses the idle CPUs.
 //!
-//! Most of the time goes into compiling, so lints, tests and trials share one build. They can only if all need the same
-//! features of each dependency (`tests_compile_nothing_again_that_programs_have_compiled`).
+//! Most of the time goes into compiling, so lints, tests and trials share one build. That requires all of them to use
+//! the same features of each dependency (`tests_reuse_the_build_of_the_programs`).
 //!
 //! The ignored tests and the trials with real containers and partitions need root and some programs. Without these the
 //! table lists them as skipped, or they fail if the environment variable `CI` is set.
@@ -31,7 +30,7 @@ const REAL_KILLS: &str = "5";
 /// Minutes of faults in the trial with real processes that includes network partitions.
 const REAL_PARTITIONS: &str = "1";
 
-/// Minutes of faults in the trial with real containers. The nightly one takes longer, and so has more kinds of them.
+/// Minutes of faults in the trial with real containers. The nightly trial is longer, and so covers more fault kinds.
 const REAL_MINUTES: &str = "2";
 
 /// Programs that a network with partitions needs.
@@ -41,7 +40,7 @@ const NETWORK: [Program; 2] = [("ip", "iproute2"), ("nft", "nftables")];
 const CONTAINERS: [Program; 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("iptables", "iptables"), ("busybox", "busybox-static")];
 
-/// Programs that the ignored tests need. `.ci/run` has the whole list; these stand for its groups.
+/// Programs that the ignored tests need. `.ci/run` has the whole list; this has one from each of its groups.
 const IGNORED_TESTS: [Program; 8] = [
     ("containerd", "containerd"),
     ("docker-registry", "docker-registry"),
@@ -53,10 +52,10 @@ const IGNORED_TESTS: [Program; 8] = [
     ("systemd-analyze", "systemd"),
 ];
 
-/// Settings of a build that is used once. Clippy compiles the crates of the workspace, so that none is analysed a second time
-/// for its lints. No lint stops that build: the step `clippy` fails afterwards. Incremental compilation pays only from the
-/// second build on.
-const ONCE: [(&str, &str); 3] =
+/// Settings for a one-off build. Clippy compiles the crates of the workspace, so that none is analysed a second time
+/// for its lints. No lint stops that build: the step `clippy` fails afterwards. Incremental compilation only pays off
+/// from the second build on.
+const ONE_OFF_BUILD_ENV: [(&str, &str); 3] =
     [("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"), ("CLIPPY_ARGS", "--cap-lints=warn"), ("CARGO_INCREMENTAL", "0")];
 
 /// The name of the step that is plain `cargo test`.
@@ -80,20 +79,20 @@ struct Step {
     arguments: Vec<String>,
     /// Programs without which the step is skipped. A step that has some also needs root.
     needs: &'static [Program],
-    /// True if it runs only when it is asked for by name.
+    /// True if the step runs only when it is selected by name.
     on_request: bool,
-    /// Variables for its environment.
+    /// Environment variables of the step.
     environment: &'static [(&'static str, &'static str)],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Runner {
     Cargo,
-    /// Cargo, which fails if it has printed warnings of the compiler, also those that it kept from an earlier build.
+    /// Cargo. Fails on compiler warnings, including those replayed from an earlier build.
     CargoWithoutWarnings,
     /// The testbed itself: `cargo trial` would wait for the lock of a build in another lane.
     Seatrial,
-    /// The same at a low priority, so that real processes keep their deadlines.
+    /// The testbed at a low priority, so that real processes meet their deadlines.
     IdleSeatrial,
     /// A script of the workspace.
     Bash,
@@ -121,8 +120,8 @@ impl Step {
     }
 }
 
-/// Runs the steps whose names contain one of `only`, or all if it is empty. Returns whether none failed.
-/// With `once`, the build has the settings of [`ONCE`]. `tested` is the exit code of a `cargo test` that the caller has
+/// Runs the steps whose names contain one of `only`, or all if it is empty. Returns whether none failed. With `once`,
+/// the build has the settings of [`ONE_OFF_BUILD_ENV`]. `tested` is the exit code of a `cargo test` that the caller has
 /// run in place of that step.
 ///
 /// # Errors
@@ -183,7 +182,7 @@ fn steps(stages: &[Stage]) -> impl Iterator<Item = &Step> {
 }
 
 fn stages(once: bool) -> Vec<Stage> {
-    let environment: &[_] = if once { &ONCE } else { &[] };
+    let environment: &[_] = if once { &ONE_OFF_BUILD_ENV } else { &[] };
     let cargo = |name, arguments| Step { environment, ..Step::new(Runner::Cargo, name, arguments) };
     let trial = |name, arguments: &str| Step::new(Runner::IdleSeatrial, name, arguments);
     let real = |name, needs, arguments: String| {
@@ -265,7 +264,8 @@ fn ensure_component(root: &Path, component: &str, subcommand: &str) -> anyhow::R
         }
         Err(error) => {
             bail!(
-                "{component} is missing, and rustup does not run ({error}); install {component} and run this command again"
+                "{component} is missing, and rustup does not run ({error}); install {component} and run this command \
+                 again"
             )
         }
     }
@@ -304,7 +304,7 @@ impl Outcome {
 fn run_stage(root: &Path, Stage { shown, logged }: &Stage) -> Vec<(&'static str, StepResult)> {
     let log = |step: &Step| root.join("target").join(format!("ci-{}.log", step.name.replace([' ', ','], "-")));
     let mut lanes = [shown].into_iter().chain(logged).filter(|lane| !lane.is_empty());
-    // If nothing else is shown, the first lane is.
+    // If no step is shown live, show the first lane.
     let (shown, logged): (_, Vec<_>) = (lanes.next(), lanes.collect());
     for step in logged.iter().copied().flatten() {
         println!("{} runs beside the steps shown here; its output goes to {}", step.name, log(step).display());
@@ -367,7 +367,8 @@ fn outcome(root: &Path, step: &Step, log: Option<&Path>) -> std::io::Result<Outc
     Ok(Outcome::of(child.wait()?.success() && crates_with_warnings == 0))
 }
 
-/// Returns whether a line is cargo's count of a crate's warnings. Cargo also warns of other things, such as a slow network.
+/// Returns whether a line is cargo's count of a crate's warnings. Cargo also prints other warnings, for example about a
+/// slow network.
 fn counts_warnings(line: &str) -> bool {
     line.starts_with("warning: `") && line.contains(") generated ")
 }
@@ -399,7 +400,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn table_ends_in_the_plain_count() {
+    fn table_ends_with_the_counts() {
         let took = Duration::from_secs(90);
         let step = |outcome| StepResult { outcome, took: Some(took), output: None };
         let mut results = vec![("a", step(Outcome::Passed)), ("b", step(Outcome::Failed))];
@@ -449,7 +450,7 @@ mod tests {
 
     #[test]
     fn the_script_of_ci_builds_its_tests_with_the_same_settings() {
-        let settings = ONCE.map(|(name, value)| format!("{name}={value}")).join(" ");
+        let settings = ONE_OFF_BUILD_ENV.map(|(name, value)| format!("{name}={value}")).join(" ");
         assert!(include_str!("../../../.ci/run").contains(&format!("\nexport {settings}\n")), "{settings}");
     }
 
@@ -483,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_compile_nothing_again_that_programs_have_compiled() {
+    fn tests_reuse_the_build_of_the_programs() {
         let root = root().expect("a workspace");
         let of_programs = compiled(&root, &["--edges", "normal,build"]);
         let of_tests = compiled(&root, &["--edges", "normal,build,dev"]);
@@ -493,7 +494,7 @@ mod tests {
         assert!(users.len() > 20, "{users:?}");
         for name in users.iter().filter_map(|user| user.split(' ').next()).filter(|name| !name.is_empty()) {
             let alone = compiled(&root, &["--edges", "normal,build,dev", "--package", name]);
-            // Dependencies of tests alone have nothing of the product above them.
+            // No product crate depends on test-only dependencies.
             let is_shared =
                 |it: &&String| of_programs.iter().any(|other| other.split(' ').take(2).eq(it.split(' ').take(2)));
             let again: Vec<_> = alone.difference(&of_tests).filter(is_shared).collect();

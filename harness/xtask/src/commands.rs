@@ -1,4 +1,4 @@
-//! The commands in the documentation, for the tests of those who understand them.
+//! Extracts the commands in the documentation, so that each program's tests can check that it accepts them.
 //!
 //! Tests of other crates include it with `#[path]`.
 

@@ -1,5 +1,5 @@
-//! Compares Seaworthy with real Kubernetes: `cargo compare`. This module checks the arguments and builds the programs. The scripts
-//! in harness/upstream/compare do the rest, each part in a network namespace of its own.
+//! Compares Seaworthy with real Kubernetes: `cargo compare`. This module checks the arguments and builds the programs.
+//! The scripts in harness/upstream/compare do the rest, each part in its own network namespace.
 
 use crate::machine::{self, Program};
 use crate::{cargo, ci, root};
@@ -53,7 +53,7 @@ pub struct Arguments {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Part {
-    /// Answers of the API servers to edits of single fields
+    /// Responses of the API servers to edits of single fields
     Api,
     /// Objects and events that controllers and schedulers produce
     Stories,
@@ -81,7 +81,7 @@ impl Part {
     }
 }
 
-/// The result of a part, as an exit code. The worst counts.
+/// The result of a part, as an exit code. The worst one is the overall result.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     Same = 0,
@@ -138,7 +138,8 @@ fn compare(arguments: &Arguments) -> anyhow::Result<Outcome> {
     Ok(worst)
 }
 
-/// Returns the directory whose `bin` has the control plane and these other programs. The default is that of kubernetes.sh.
+/// Returns the directory whose `bin` has the control plane and these other programs. The default is that of
+/// kubernetes.sh.
 pub fn find_kubernetes(
     given: Option<PathBuf>,
     others: impl IntoIterator<Item = &'static str>,
@@ -155,7 +156,8 @@ pub fn find_kubernetes(
     for name in control_plane.into_iter().chain(others) {
         ensure!(
             is_program(&bin.join(name)),
-            "{} has no program {name}; run `harness/upstream/compare/kubernetes.sh install`, or name another directory with --kubernetes",
+            "{} has no program {name}; run `harness/upstream/compare/kubernetes.sh install`, or name another \
+             directory with --kubernetes",
             bin.display()
         );
     }

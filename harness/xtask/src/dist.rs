@@ -13,7 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Folder of the files that are packed with the program.
+/// Directory of the files that are packed with the program.
 const PACKAGING: &str = "cluster/seaworthy/packaging";
 
 /// Shells, with the path where each looks for completions.
@@ -42,7 +42,7 @@ pub fn make(root: &Path, quickly: bool) -> anyhow::Result<PathBuf> {
     archive(root, &program, testbed.as_deref(), &root.join("target/dist"), quickly)
 }
 
-/// Packs the programs into an archive in the folder `dist`, and returns the archive's path.
+/// Packs the programs into an archive in the directory `dist`, and returns the archive's path.
 ///
 /// # Errors
 /// Fails if the program does not run, or cannot be packed.
@@ -69,7 +69,7 @@ pub fn archive(
     Ok(archive)
 }
 
-/// Returns the name of the archive without its suffix, which is also that of the folder in it.
+/// Returns the name of the archive without its suffix, which is also that of its top-level directory.
 pub fn name() -> String {
     format!("seaworthy-{}-{}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH)
 }
@@ -103,7 +103,8 @@ fn resolves_without_modules(glibc: &str) -> bool {
     numbers.ge([2, 34])
 }
 
-/// The testbed cannot be static: its simulator replaces functions of glibc, and finds the originals with `dlsym`.
+/// Builds the testbed. It cannot be static: its simulator replaces functions of glibc, and finds the originals with
+/// `dlsym`.
 fn build_testbed(root: &Path, arch: &str) -> anyhow::Result<PathBuf> {
     build(root, "seatrial", "trial", &format!("{arch}-unknown-linux-gnu"), "--cfg=madsim")
 }
@@ -118,7 +119,7 @@ fn build(root: &Path, package: &str, profile: &str, target: &str, flag: &str) ->
     }
     let mut command = cargo(root);
     command.args(["build", "--profile", profile, "--locked", "--package", package, "--target", target]);
-    // Set for the target alone, so that build scripts and procedural macros are built as usual. Function names stay,
+    // Set only for the target, so that build scripts and procedural macros are built as usual. Symbol names are kept
     // for backtraces; line numbers would be three quarters of the archive.
     command.args(["--config", &format!("target.{target}.rustflags={flags:?}")]);
     command.args(["--config", "profile.release.strip=\"debuginfo\""]);
@@ -126,12 +127,12 @@ fn build(root: &Path, package: &str, profile: &str, target: &str, flag: &str) ->
     Ok(root.join("target").join(target).join(profile).join(package))
 }
 
-/// Builds the program with the profile `dev`. Only its own crate has to know that it is static.
+/// Builds the program with the profile `dev`. Only its own crate is compiled with the flag for static linking.
 ///
 /// # Errors
 /// Fails if the program cannot be built.
 pub fn build_quickly(root: &Path) -> anyhow::Result<PathBuf> {
-    // Not in cargo's usual place, where tests may be using a program that can load libraries.
+    // Avoids cargo's usual output path, where tests may be using a dynamically linked program.
     let program = root.join("target/dist/seaworthy-quick");
     fs::create_dir_all(root.join("target/dist"))?;
     let mut command = cargo(root);
@@ -141,7 +142,7 @@ pub fn build_quickly(root: &Path) -> anyhow::Result<PathBuf> {
     Ok(program)
 }
 
-/// Copies the files to where they are installed below a prefix.
+/// Copies the files to their installation paths below a prefix.
 fn fill(root: &Path, tree: &Path, program: &Path) -> anyhow::Result<()> {
     let man = tree.join("share/man/man1");
     fs::create_dir_all(&man)?;
@@ -163,7 +164,7 @@ fn fill(root: &Path, tree: &Path, program: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Copies a file, and creates the folder that it goes into.
+/// Copies a file, creating the destination directory if needed.
 ///
 /// # Errors
 /// Fails if the file cannot be copied.
@@ -199,7 +200,7 @@ fn date(root: &Path) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-/// Runs a command and waits for its end.
+/// Runs a command and waits for it to exit.
 ///
 /// # Errors
 /// Fails if the command cannot be run or does not succeed.
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_needs_libraries_is_told_from_one_that_does_not() {
+    fn dynamic_and_static_programs_are_distinguished() {
         let mut program = vec![0_u8; 64 + 2 * 56];
         program[..6].copy_from_slice(b"\x7fELF\x02\x01");
         (program[32], program[54], program[56]) = (64, 56, 2);

@@ -5,8 +5,8 @@
 //! s1, s2, s3 ◀── Ethernet frames, as datagrams ──▶ switch, in this process
 //! ```
 //!
-//! Three machines like that of [`guest`](crate::guest) get the same user data, and reach each other and nothing else. The
-//! first one tests the cluster.
+//! Three machines like that of [`guest`](crate::guest) get the same user data, and can reach only each other. The first
+//! one tests the cluster.
 
 use crate::{dist, guest};
 use anyhow::{Context, bail};
@@ -22,17 +22,17 @@ use std::time::Instant;
 /// Script that runs on each machine.
 const SCRIPT: &str = "first-boot.sh";
 const MACHINES: u8 = 3;
-/// Each machine. Server, agent, containerd and cloud-init take about half of the memory.
+/// Size of each machine. Server, agent, containerd and cloud-init take about half of the memory.
 const SIZE: guest::Size = guest::Size { processors: 1, memory_mib: 1024, limit_s: 2400 };
 /// Largest Ethernet frame, with room for tags.
 const FRAME_BYTES: usize = 2048;
-/// Number of frames that wait for a machine; further ones are lost. A busy machine takes none for a while.
-const QUEUE: usize = 1024;
+/// Maximum number of frames queued for a machine; further ones are dropped. A busy machine reads none for a while.
+const MAX_QUEUED_FRAMES: usize = 1024;
 
-/// Boots the machines, and returns whether they became a cluster. With `quickly`, the archive is built faster.
+/// Boots the machines, and returns whether they formed a cluster. With `quickly`, the archive is built faster.
 ///
 /// # Errors
-/// Fails if this machine lacks something, or if something cannot be created.
+/// Fails if a prerequisite is missing, or if a file cannot be created.
 pub fn test(root: &Path, archive: Option<PathBuf>, quickly: bool) -> anyhow::Result<bool> {
     let parts = guest::prepare(root, archive, quickly)?;
     let files = guest::pack(root, &parts, SCRIPT)?;
@@ -50,7 +50,7 @@ pub fn test(root: &Path, archive: Option<PathBuf>, quickly: bool) -> anyhow::Res
     passed
 }
 
-/// Returns what the archive's program prints for the three machines.
+/// Returns the user data that the archive's program generates for the three machines.
 fn user_data(parts: &guest::Parts, folder: &Path) -> anyhow::Result<Vec<u8>> {
     dist::run(
         Command::new("tar")
@@ -88,7 +88,7 @@ fn seed(folder: &Path, number: u8, user_data: &[u8]) -> anyhow::Result<()> {
     fs::write(folder.join("user-data"), user_data)?;
     fs::write(folder.join("network-config"), network)?;
     fs::write(folder.join("meta-data"), meta)?;
-    // What the provider of a machine adds: here, the machine's zone.
+    // Vendor data from the machine's provider: here, the machine's zone.
     let vendor = "#cloud-config
 bootcmd:
 - mkdir -p /etc/seaworthy
@@ -151,13 +151,13 @@ fn boot(folder: &Path, files: &Path, seeds: &Path) -> anyhow::Result<bool> {
     Ok(passed == Some(true))
 }
 
-/// Passes each frame on to all other machines, as a hub does. Each machine has a queue, so that none waits for another.
+/// Forwards each frame to all other machines, as a hub does. Each machine has a queue, so that none blocks another.
 fn forward(socket: &UnixDatagram, ports: &[PathBuf]) -> io::Result<()> {
     let mut queues = Vec::new();
     for port in ports {
-        let (queue, frames) = mpsc::sync_channel::<Vec<u8>>(QUEUE);
+        let (queue, frames) = mpsc::sync_channel::<Vec<u8>>(MAX_QUEUED_FRAMES);
         let (socket, port) = (socket.try_clone()?, port.clone());
-        // A machine that does not run, or not yet, misses its frames.
+        // Frames for a machine that is not running are dropped.
         thread::spawn(move || frames.iter().for_each(|frame| drop(socket.send_to(&frame, &port))));
         queues.push(queue);
     }

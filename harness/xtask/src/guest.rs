@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The machine runs Debian 12 with systemd and cgroup v2 and is emulated in software, so the host needs none of them.
-//! Everything that it writes is discarded when it ends, and it has no access to anything outside.
+//! Its writes are discarded when it stops, and it has no access to anything outside.
 
 use crate::dist;
 use crate::machine::{self, Program};
@@ -18,12 +18,12 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-/// Folder of the scripts that create the disk and run on the machine.
+/// Directory of the scripts that create the disk and run on the machine.
 const SOURCES: &str = "harness/tools/guest";
 /// Script that creates the disk. A copy is saved next to the disk at the end; if the script differs from it, the disk
 /// is created again.
 const RECIPE: &str = "disk.sh";
-/// The machine. A busy host takes three times as long as an idle one.
+/// Size of the machine. A busy host takes three times as long as an idle one.
 const SIZE: Size = Size { processors: 2, memory_mib: 2048, limit_s: 1200 };
 /// Name on the second disk of the script that the machine runs.
 pub const TEST: &str = "test.sh";
@@ -31,18 +31,18 @@ pub const TEST: &str = "test.sh";
 const FILES_BYTES: u64 = 256 << 20;
 /// CPU model without instructions that are slow to emulate: with those of `max`, programs take twice as long.
 const PROCESSOR: &str = "Nehalem";
-/// Time in which the frequency of the processor's counter is measured, and the longest time for reading it: together they
-/// are exact to 50 parts per million.
-const MEASUREMENT: Duration = Duration::from_millis(200);
-const READING: Duration = Duration::from_micros(10);
+/// Duration of the measurement of the TSC frequency, and the maximum duration of one reading. Together they give an
+/// accuracy of 50 parts per million.
+const MEASUREMENT_PERIOD: Duration = Duration::from_millis(200);
+const MAX_READ_TIME: Duration = Duration::from_micros(10);
 /// Kernel arguments. `clearcpuid=112` turns off `rep_good`, because emulated instructions that copy many bytes at once
 /// are slower than a loop. The clock is the host's, and its check would fail on a busy host.
 const KERNEL: &str =
     "root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 mitigations=off tsc=reliable no_timer_check clearcpuid=112";
-/// A machine that prints nothing for this long is frozen: node.sh gives up after waiting 300 s, and says so.
-const SILENCE: Duration = Duration::from_secs(360);
+/// A machine that prints nothing for this long is frozen: node.sh reports a timeout after 300 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(360);
 /// Number of lines from the kernel's and systemd's output that are shown if the machine stops early.
-const LAST_WORDS: usize = 15;
+const CONSOLE_TAIL_LINES: usize = 15;
 
 /// Programs that create and run the machine, and kubectl, which runs on it.
 pub const PROGRAMS: [Program; 4] = [
@@ -52,7 +52,7 @@ pub const PROGRAMS: [Program; 4] = [
     ("kubectl", "kubectl"),
 ];
 
-/// The size of an emulated machine, and the time after which it is ended.
+/// The size of an emulated machine, and the time after which it is stopped.
 #[derive(Clone, Copy)]
 pub struct Size {
     pub processors: u32,
@@ -60,9 +60,9 @@ pub struct Size {
     pub limit_s: u32,
 }
 
-/// The files that machines are made of.
+/// The files from which machines are booted.
 pub struct Parts {
-    /// Folder with the disk, the kernel and an image for pods.
+    /// Directory with the disk, the kernel and an image for pods.
     pub folder: PathBuf,
     pub archive: PathBuf,
     kubectl: PathBuf,
@@ -72,13 +72,13 @@ pub struct Parts {
 /// built faster.
 ///
 /// # Errors
-/// Fails if this machine lacks something, or if something cannot be created.
+/// Fails if a prerequisite is missing, or if a file cannot be created.
 pub fn test(root: &Path, archive: Option<PathBuf>, quickly: bool, power_cut: bool) -> anyhow::Result<bool> {
     let parts = prepare(root, archive, quickly)?;
     let files = pack(root, &parts, "node.sh")?;
     let try_once = || timed("machine", || boot(&parts.folder, &files, power_cut));
-    // With two processors, QEMU 7.2 now and then delivers an interrupt to both of them without end. That says nothing about
-    // the program, unless it happens again.
+    // With two processors, QEMU 7.2 occasionally delivers an interrupt to both of them forever. A freeze therefore
+    // counts as a failure only if it happens twice.
     let end = try_once().and_then(|end| if end == End::Frozen { try_once() } else { Ok(end) });
     fs::remove_file(&files)?;
     Ok(end? == End::Passed)
@@ -87,7 +87,7 @@ pub fn test(root: &Path, archive: Option<PathBuf>, quickly: bool, power_cut: boo
 /// Creates the parts that are missing.
 ///
 /// # Errors
-/// Fails if this machine lacks something, or if something cannot be created.
+/// Fails if a prerequisite is missing, or if a file cannot be created.
 pub fn prepare(root: &Path, archive: Option<PathBuf>, quickly: bool) -> anyhow::Result<Parts> {
     if let Some(why) = machine::lacks(&PROGRAMS) {
         bail!("cannot emulate a machine here: {why}");
@@ -100,7 +100,7 @@ pub fn prepare(root: &Path, archive: Option<PathBuf>, quickly: bool) -> anyhow::
     Ok(Parts { folder: image(root)?, archive, kubectl })
 }
 
-/// Returns the folder with the disk and the kernel, which it creates if they are missing or outdated.
+/// Returns the directory with the disk and the kernel, creating them if they are missing or outdated.
 ///
 /// # Errors
 /// Fails if they cannot be created.
@@ -136,7 +136,7 @@ pub fn pack(root: &Path, parts: &Parts, script: &str) -> anyhow::Result<PathBuf>
     Ok(disk)
 }
 
-/// Creates a second disk with the contents of a folder.
+/// Creates a second disk with the contents of a directory.
 ///
 /// # Errors
 /// Fails if the disk cannot be created.
@@ -146,7 +146,7 @@ pub fn format(files: &Path, disk: &Path) -> anyhow::Result<()> {
 }
 
 /// Returns the command that emulates a machine, which has no network yet. Its standard output is that of the test, and
-/// `console` gets what the kernel and systemd print. The machine ends with this process, even if this process is killed.
+/// `console` gets the output of the kernel and systemd. The machine stops when this process exits or is killed.
 pub fn emulator(folder: &Path, files: Option<&Path>, console: &Path, kernel: &str, size: Size) -> Command {
     // All writes of the machine go to a temporary file without a name, so flushes need not reach a real disk.
     let drive = |file: &Path| format!("file={},format=raw,if=virtio,snapshot=on,cache=unsafe", file.display());
@@ -164,38 +164,38 @@ pub fn emulator(folder: &Path, files: Option<&Path>, console: &Path, kernel: &st
     command
 }
 
-/// Returns the kernel argument with the frequency of the processor's counter. On a busy host, a machine that measures it
-/// itself can be wrong by a factor of ten, and so is its clock from then on.
+/// Returns the kernel argument with the TSC frequency. On a busy host, a machine that measures it itself can be wrong
+/// by a factor of ten, and so is its clock from then on.
 #[cfg(target_arch = "x86_64")]
 fn frequency() -> String {
     #[expect(unsafe_code, reason = "reading the counter has no safe interface, and no preconditions")]
     let read = || {
         loop {
             let (begun, ticks) = (Instant::now(), unsafe { std::arch::x86_64::_rdtsc() });
-            if begun.elapsed() < READING {
+            if begun.elapsed() < MAX_READ_TIME {
                 return (begun, ticks);
             }
         }
     };
     let (begun, before) = read();
-    std::thread::sleep(MEASUREMENT);
+    std::thread::sleep(MEASUREMENT_PERIOD);
     let (ended, after) = read();
     let khz = u128::from(after - before) * 1_000_000 / (ended - begun).as_nanos();
     format!(" tsc_early_khz={khz}")
 }
 
-/// Elsewhere, the emulator has a counter of its own.
+/// Returns no argument: on other architectures, the emulator has its own counter.
 #[cfg(not(target_arch = "x86_64"))]
 fn frequency() -> String {
     String::new()
 }
 
-/// The way in which a machine's test ended.
+/// The outcome of a machine's test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Passed,
     Failed,
-    /// The machine went off before the test ended.
+    /// The machine powered off before the test finished.
     Stopped,
     /// The machine runs and prints nothing.
     Frozen,
@@ -208,9 +208,9 @@ fn boot(folder: &Path, files: &Path, power_cut: bool) -> anyhow::Result<End> {
     let mut command = emulator(folder, Some(files), &console, kernel, SIZE);
     command.args(["-netdev", "user,id=net,restrict=on", "-device", "virtio-net-pci,netdev=net"]);
     let mut machine = command.spawn().context("cannot run setpriv")?;
-    let end = follow(machine.stdout.take().context("the machine's output is not piped")?, SILENCE)?;
+    let end = follow(machine.stdout.take().context("the machine's output is not piped")?, IDLE_TIMEOUT)?;
     if end == End::Frozen {
-        println!("the machine is frozen: it has printed nothing for {} s", SILENCE.as_secs());
+        println!("the machine is frozen: it has printed nothing for {} s", IDLE_TIMEOUT.as_secs());
         stop(&mut machine)?;
     }
     let status = machine.wait()?;
@@ -221,17 +221,17 @@ fn boot(folder: &Path, files: &Path, power_cut: bool) -> anyhow::Result<End> {
     Ok(end)
 }
 
-/// Ends a machine, with SIGTERM: `timeout`, which started it, could not pass on SIGKILL.
+/// Stops a machine with SIGTERM, because `timeout`, which started it, cannot forward SIGKILL.
 ///
 /// # Errors
-/// Fails if its end cannot be awaited.
+/// Fails if waiting for the process fails.
 pub fn stop(machine: &mut Child) -> anyhow::Result<()> {
     dist::run(Command::new("kill").arg(machine.id().to_string())).ok();
     machine.wait()?;
     Ok(())
 }
 
-/// Prints the lines of a machine's test with their times, until they end or none comes within `silence`.
+/// Prints the lines of a machine's test with their times, until the output ends or is idle for `silence`.
 fn follow(output: impl Read + Send + 'static, silence: Duration) -> io::Result<End> {
     let (sender, lines) = mpsc::sync_channel(0);
     std::thread::spawn(move || BufReader::new(output).split(b'\n').try_for_each(|line| sender.send(line)));
@@ -251,7 +251,7 @@ fn follow(output: impl Read + Send + 'static, silence: Duration) -> io::Result<E
     }
 }
 
-/// Prints the last lines of what the kernel and systemd have printed.
+/// Prints the last lines of the output of the kernel and systemd.
 ///
 /// # Errors
 /// Fails if the file cannot be read.
@@ -259,14 +259,14 @@ pub fn print_end(console: &Path) -> anyhow::Result<()> {
     println!("the last lines of {}:", console.display());
     let said = String::from_utf8_lossy(&fs::read(console)?).into_owned();
     let lines: Vec<&str> = said.lines().collect();
-    lines.iter().skip(lines.len().saturating_sub(LAST_WORDS)).for_each(|line| println!("  {line}"));
+    lines.iter().skip(lines.len().saturating_sub(CONSOLE_TAIL_LINES)).for_each(|line| println!("  {line}"));
     Ok(())
 }
 
 /// Runs `work` and prints how long it took.
 ///
 /// # Errors
-/// Returns that of `work`.
+/// Returns the error of `work`.
 pub fn timed<T>(what: &str, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let begun = Instant::now();
     let done = work()?;
@@ -279,8 +279,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_line_is_the_result_and_silence_is_none() {
-        let end = |output: &'static str| follow(output.as_bytes(), SILENCE).expect("text in memory");
+    fn the_last_line_is_the_result_and_no_output_is_a_freeze() {
+        let end = |output: &'static str| follow(output.as_bytes(), IDLE_TIMEOUT).expect("text in memory");
         let ends = ["a\r\npassed\r\n", "failed\n", "passed\nmore\n"].map(end);
         assert_eq!(ends, [End::Passed, End::Failed, End::Stopped]);
         let (output, _open) = io::pipe().expect("a pipe");

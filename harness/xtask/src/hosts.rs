@@ -1,10 +1,10 @@
 //! Runs a command beside three emulated machines that it reaches by SSH: `cargo run -p xtask -- hosts -- COMMAND`.
 //!
 //! ```text
-//! COMMAND: 10.0.0.1 ── bridge, in a network namespace without a way out ── m1, m2, m3: 10.0.0.11, ...
+//! COMMAND: 10.0.0.1 ── bridge, in an isolated network namespace ── m1, m2, m3: 10.0.0.11, ...
 //! ```
 //!
-//! Each machine has a kernel of its own, so a trial may step its clock and reboot it.
+//! Each machine has its own kernel, so a trial may step its clock and reboot it.
 
 use crate::machine::{self, Program};
 use crate::{dist, guest};
@@ -19,8 +19,8 @@ use std::time::Duration;
 
 const MACHINES: u8 = 3;
 const SIZE: guest::Size = guest::Size { processors: 1, memory_mib: 1024, limit_s: 7200 };
-/// A busy testbed needs minutes.
-const BOOT_WITHIN: Duration = Duration::from_secs(600);
+/// Booting takes minutes on a busy host.
+const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
 const PROGRAMS: [Program; 6] = [
     ("debootstrap", "debootstrap"),
     ("mkfs.ext4", "e2fsprogs"),
@@ -36,10 +36,10 @@ target/guest/hosts/hosts.toml. It has no other network, so run `cargo fetch` fir
 Example:
   cargo run -p xtask -- hosts -- cargo trial real --minutes 1 --dry-run --hosts target/guest/hosts/hosts.toml";
 
-/// Boots the machines, runs the command, and returns whether it succeeded. The machines end with this process.
+/// Boots the machines, runs the command, and returns whether it succeeded. The machines stop when this process exits.
 ///
 /// # Errors
-/// Fails if this machine lacks something, or if a machine does not boot.
+/// Fails if a prerequisite is missing, or if a machine does not boot.
 pub fn run(root: &Path, command: &[OsString]) -> anyhow::Result<bool> {
     if let Some(why) = machine::lacks(&PROGRAMS) {
         bail!("cannot emulate machines here: {why}");
@@ -56,7 +56,7 @@ pub fn run(root: &Path, command: &[OsString]) -> anyhow::Result<bool> {
     Ok(status.success())
 }
 
-/// Writes a key, the machines' second disk, and the files that lead to them.
+/// Writes a key, the machines' second disk, and the files needed to connect to the machines.
 fn write_files(root: &Path, folder: &Path) -> anyhow::Result<()> {
     if folder.exists() {
         fs::remove_dir_all(folder)?;
@@ -101,13 +101,13 @@ fn boot(network: &Network, image: &Path, folder: &Path) -> anyhow::Result<Vec<Ch
         outputs.push((lines, console));
     }
     for (lines, console) in outputs {
-        let line = lines.recv_timeout(BOOT_WITHIN).unwrap_or_else(|_| "it has printed nothing".to_owned());
+        let line = lines.recv_timeout(BOOT_TIMEOUT).unwrap_or_else(|_| "it has printed nothing".to_owned());
         ensure!(line.trim() == "ready", "a machine has not started sshd: {line}; see {}", console.display());
     }
     Ok(machines)
 }
 
-/// A network namespace with a bridge, held by a process that ends with its input.
+/// A network namespace with a bridge, held by a process that exits when its input is closed.
 struct Network(Child);
 
 impl Network {

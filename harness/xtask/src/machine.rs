@@ -12,7 +12,7 @@ pub fn find(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&paths).map(|path| path.join(program)).find(|path| path.exists())
 }
 
-/// Returns a sentence about why a test that needs root and these programs cannot run, or `None` if it can.
+/// Returns the reason why a test that needs root and these programs cannot run, or `None` if it can.
 pub fn lacks(programs: &[Program]) -> Option<String> {
     let missing: Vec<&str> =
         programs.iter().filter(|(program, _)| find(program).is_none()).map(|(_, package)| *package).collect();

@@ -1,5 +1,5 @@
-//! The project's own tasks: `cargo ci` runs all checks, `cargo nightly` runs a job of the nightly workflow, `dist` builds
-//! a release archive, and `guest` tests it on an emulated machine with systemd.
+//! The project's own tasks: `cargo ci` runs all checks, `cargo nightly` runs a job of the nightly workflow, `dist`
+//! builds a release archive, and `guest` tests it on an emulated machine with systemd.
 
 mod aws;
 mod benchmark;
@@ -28,9 +28,8 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Task {
     /// Run all checks: format, clippy, tests, trials, determinism and real processes
-    #[command(
-        after_help = "Examples:\n  cargo ci\n  cargo ci --only format,clippy\n  cargo ci --only real    # includes real containers and an emulated machine\n  cargo ci --list"
-    )]
+    #[command(after_help = "Examples:\n  cargo ci\n  cargo ci --only format,clippy\n  cargo ci --only real    # \
+                            includes real containers and an emulated machine\n  cargo ci --list")]
     Ci {
         /// Run only the steps whose names contain one of these
         #[arg(long, value_delimiter = ',', value_name = "NAME")]
@@ -38,17 +37,17 @@ enum Task {
         /// List the steps without running them
         #[arg(long)]
         list: bool,
-        /// Build for a single run: quicker from nothing, but not incremental and not shared with other commands
+        /// Build for a single run: faster from scratch, but not incremental and not shared with other commands
         #[arg(long)]
         once: bool,
-        /// Do not run `cargo test`, because it has just ended with this exit code
+        /// Do not run `cargo test`, because it has just finished with this exit code
         #[arg(long, value_name = "CODE")]
         tested: Option<u8>,
     },
     /// Run a job of the nightly workflow on this machine
     #[command(after_help = nightly::HELP, override_usage = "cargo nightly [OPTIONS] <JOB>")]
     Nightly(nightly::Arguments),
-    /// Compare Seaworthy with real Kubernetes, in a network of their own
+    /// Compare Seaworthy with real Kubernetes, in an isolated network
     #[command(after_help = compare::HELP, override_usage = "cargo compare [OPTIONS] [PART]...")]
     Compare(compare::Arguments),
     /// Measure the speed and memory of Seaworthy beside real Kubernetes
@@ -74,7 +73,7 @@ enum Task {
         #[arg(long, conflicts_with = "archive")]
         quickly: bool,
     },
-    /// Boot three emulated machines with the same user data, and test the cluster that they become
+    /// Boot three emulated machines with the same user data, and test the cluster that they form
     #[command(after_help = FIRST_BOOT_HELP)]
     FirstBoot {
         /// Use this archive instead of building one with `dist`
@@ -91,10 +90,9 @@ enum Task {
         #[arg(last = true, required = true)]
         command: Vec<OsString>,
     },
-    /// Test the OpenTofu module and the program against a mock of AWS, in a network namespace without a way out
-    #[command(
-        after_help = "Needs root.\n\nExample:\n  harness/tools/aws/install.sh target/aws-tools\n  cargo run -p xtask -- aws --machines"
-    )]
+    /// Test the OpenTofu module and the program against a mock of AWS, in an isolated network namespace
+    #[command(after_help = "Needs root.\n\nExample:\n  harness/tools/aws/install.sh target/aws-tools\n  cargo run -p \
+                            xtask -- aws --machines")]
     Aws(aws::Options),
 }
 

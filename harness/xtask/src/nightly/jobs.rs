@@ -1,6 +1,6 @@
 //! The table of jobs. docs/contributing/nightly-jobs.md describes them for users.
 //!
-//! Commands run in bash, in the root of the workspace. `{{FULL|SMALL}}` stands for one of its sides, chosen by `--small`.
+//! Commands run in bash, in the root of the workspace. `{{FULL|SMALL}}` expands to one side, chosen by `--small`.
 //!
 //! | variable | value |
 //! |---|---|
@@ -43,8 +43,8 @@ const BUILD_ETCD: &str =
 const BUILD_PROGRAMS: &str = "cargo build --bin seaworthy --bin seatrial";
 
 pub const JOBS: &[Job] = &[
-    // The campaign. `$JOBS/last` is what one night leaves for the next: its failing seeds, and the testbed of the last
-    // green night.
+    // The campaign. `$JOBS/last` carries state from one night to the next: the failing seeds, and the testbed of the
+    // last green run.
     Job {
         name: "build",
         about: "The campaign: builds the testbed for all shards",
@@ -152,7 +152,7 @@ pub const JOBS: &[Job] = &[
         steps: &[
             r#"cargo compare api --out "$OUT" --seed "${SEED}000"{{| --count 20}}"#,
             r#"cargo compare stories --out "$OUT"{{| --focus 'three levels down'}}"#,
-            // Differences in fresh scripts (exit code 1) are often harmless, so a night lists them as leads.
+            // Differences in fresh scripts (exit code 1) are often harmless, so they are only listed for review.
             r#"rm -rf "$OUT"/scripts-* && cargo compare scripts --out "$OUT" --seed "${SEED}000"{{| --count 1}} || [ $? = 1 ]
     cargo trial nightly --minutes 1 --seed "$SEED" --scenario scripts --recordings "$OUT"/scripts-*/recordings.bin --out "$OUT/leads"
     cat "$OUT/leads/summary.md" >>"$SUMMARY""#,
@@ -183,7 +183,8 @@ pub const JOBS: &[Job] = &[
         conda: &[GO],
         prepare: &[INSTALL_KUBERNETES, "cargo build --profile {{release|dev}} --bin seaworthy"],
         steps: &[
-            "cd harness/upstream/bench && gofmt -l . | diff /dev/null - && go vet -buildvcs=false . && go test -buildvcs=false .",
+            "cd harness/upstream/bench && gofmt -l . | diff /dev/null - && go vet -buildvcs=false . && go test \
+             -buildvcs=false .",
             r#"cargo benchmark --size {{short|smoke}} --program target/{{release|debug}}/seaworthy --out "$OUT" | tee -a "$SUMMARY""#,
             r#"cargo benchmark nodes --nodes 300 --size {{short|smoke}} --program target/{{release|debug}}/seaworthy --out "$OUT" |
       tee -a "$SUMMARY""#,
@@ -200,8 +201,8 @@ pub const JOBS: &[Job] = &[
             r#"programs=$(harness/upstream/compare/kubernetes.sh install) && mkdir -p "$JOBS/tools/kubernetes"
     ln -sf "$programs"/kube* "$PWD/target/bench/bin/etcd" "$JOBS/tools/kubernetes""#,
         ],
-        // The five seeds whose alarms docs/results/judging-kubernetes.md explains take turns. Kubernetes has races that violate
-        // safety (exit code 10), which are reported without failing the job.
+        // Rotates through the five seeds whose alarms docs/results/judging-kubernetes.md explains. Kubernetes has races
+        // that violate safety (exit code 10), which are reported without failing the job.
         steps: &[
             r#"cargo trial real --system kubernetes --minutes {{3|1}} --seed $((SEED % 5 + 1)) --out "$OUT/kubernetes" \
       --programs "$JOBS/tools/kubernetes" && exit || [ $? = 10 ]
@@ -239,7 +240,7 @@ pub const JOBS: &[Job] = &[
         root: true,
         debian: &[HOSTS, EMULATOR],
         conda: &[KUBECTL],
-        // Commands beside `xtask hosts` have no network, so they are built first.
+        // Commands under `xtask hosts` have no network, so they are built first.
         prepare: &[
             BUILD_PROGRAMS,
             "cargo test -p hosts --no-run",
@@ -277,5 +278,5 @@ pub const JOBS: &[Job] = &[
     },
 ];
 
-/// An artifact loses the modes of its files.
+/// Restores the executable bit, because artifacts do not preserve file modes.
 const RESTORE_MODES: &str = r#"chmod +x "$JOBS"/build/* || { echo 'run `cargo nightly build` first' >&2; exit 1; }"#;

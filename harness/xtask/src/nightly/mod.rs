@@ -32,7 +32,9 @@ Examples:
 pub struct Arguments {
     /// The job to run
     #[arg(required_unless_present = "list")]
-    #[arg(value_parser = PossibleValuesParser::new(JOBS.iter().map(|job| PossibleValue::new(job.name).help(job.about))))]
+    #[arg(value_parser = PossibleValuesParser::new(
+        JOBS.iter().map(|job| PossibleValue::new(job.name).help(job.about))
+    ))]
     job: Option<String>,
     /// Print the commands of the job, or of all jobs, without running them
     #[arg(long)]
@@ -57,7 +59,7 @@ pub struct Arguments {
 /// Runs or lists a job, and returns whether all its steps passed.
 ///
 /// # Errors
-/// Fails if this machine lacks something that cannot be installed, or if a preparation fails.
+/// Fails if a missing prerequisite cannot be installed, or if a preparation fails.
 pub fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let mut chosen = JOBS.iter().filter(|job| arguments.job.as_ref().is_none_or(|name| name == job.name));
     if arguments.list {

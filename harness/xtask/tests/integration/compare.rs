@@ -3,7 +3,7 @@
 use std::process::Command;
 
 #[test]
-fn bad_arguments_end_with_the_cause_and_code_2() {
+fn bad_arguments_exit_with_the_cause_and_code_2() {
     for (arguments, expected) in [
         ("--kubernetes src", "src/bin has no program etcd; run `harness/upstream/compare/kubernetes.sh install`"),
         ("--kubernetes src/bin", "src/bin has no program etcd"),

@@ -1,4 +1,4 @@
-//! The documentation leads where it says, and its commands are understood.
+//! Checks that the documentation's links resolve and that its commands parse.
 
 #[path = "../../src/commands.rs"]
 mod commands;
@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Returns the anchors of a page's headings, as GitHub makes them.
+/// Returns the anchors of a page's headings, as GitHub generates them.
 fn anchors(text: &str) -> BTreeSet<String> {
     let headings = text.lines().filter_map(|line| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' '));
     let anchor = |heading: &str| {
@@ -18,7 +18,7 @@ fn anchors(text: &str) -> BTreeSet<String> {
     headings.map(anchor).collect()
 }
 
-/// Returns what is wrong with the links of a page.
+/// Returns the broken links of a page.
 fn dead_links(page: &Path) -> Vec<String> {
     let text = fs::read_to_string(page).expect("read the page");
     let folder = page.parent().expect("a page lies in a folder");
@@ -38,13 +38,13 @@ fn dead_links(page: &Path) -> Vec<String> {
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn every_link_resolves() {
     let dead: Vec<String> = commands::pages().iter().flat_map(|page| dead_links(page)).collect();
     assert!(dead.is_empty(), "{}", dead.join("\n"));
 }
 
-/// The folders of the sources.
-const FOLDERS: [&str; 5] = ["cluster", "faults", "harness", "reports", "workloads"];
+/// The source directories.
+const SOURCE_DIRECTORIES: [&str; 5] = ["cluster", "faults", "harness", "reports", "workloads"];
 
 #[test]
 fn every_file_that_is_named_exists() {
@@ -53,8 +53,9 @@ fn every_file_that_is_named_exists() {
     for page in commands::pages() {
         let text = fs::read_to_string(&page).unwrap();
         let is_path = |text: &&str| {
-            let begins =
-                FOLDERS.iter().any(|folder| text.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/')));
+            let begins = SOURCE_DIRECTORIES
+                .iter()
+                .any(|folder| text.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/')));
             begins && !text.contains(['*', '<', ' ', '{'])
         };
         for path in text.split('`').skip(1).step_by(2).filter(is_path).filter(|path| !root.join(path).exists()) {
@@ -91,7 +92,7 @@ fn the_readme_fits_on_two_screens() {
 }
 
 #[test]
-fn commands_of_this_project_are_understood() {
+fn commands_of_this_project_parse() {
     let mut wrong = Vec::new();
     let tasks = commands::of("cargo run -p xtask --").into_iter();
     let checks = ["ci", "compare"].into_iter().flat_map(|alias| {

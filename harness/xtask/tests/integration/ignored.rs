@@ -29,8 +29,8 @@ fn indent(line: &str) -> usize {
     line.len() - line.trim_start().len()
 }
 
-/// Returns whether a test can end before it has checked anything: by a `return` without a value, or because all of it is
-/// under one `if`. A `return` in a loop ends a search, and `if let Ok` selects the valid inputs of a property;
+/// Returns whether a test can return before it has checked anything: by a `return` without a value, or because all of
+/// it is under one `if`. A `return` in a loop ends a search, and `if let Ok` selects the valid inputs of a property;
 /// both are allowed.
 fn can_skip(body: &[&str]) -> bool {
     let is_in_loop = |at: usize| {
@@ -52,7 +52,7 @@ fn can_skip(body: &[&str]) -> bool {
 }
 
 #[test]
-fn skips_are_told_from_searches() {
+fn skips_are_distinguished_from_searches() {
     for (body, expected) in [
         ("    if !is_root() {\n        return;\n    }\n    check();", true),
         ("    let Some(lab) = open() else { return };\n    check(lab);", true),

@@ -1,4 +1,4 @@
-//! Checks that the tests exist that invariants name, in modules, in ARCHITECTURE.md and in the table of advisories.
+//! Checks that every test named by an invariant exists: in modules, in ARCHITECTURE.md and in the table of advisories.
 //!
 //! A name in backticks and snake case must be a test, or occur in the code of the same file. `docs` checks the paths in
 //! ARCHITECTURE.md.
@@ -65,7 +65,7 @@ fn snake_case_names(line: &str) -> impl Iterator<Item = &str> {
     line.split('`').filter(is_name)
 }
 
-/// Returns the paths in comments that lead into a directory of tests.
+/// Returns the paths in comments that point into a test directory.
 fn test_paths(text: &str) -> impl Iterator<Item = &str> {
     let words = text.lines().filter_map(comment).flat_map(|line| line.split([' ', '`', '(', ')', ',', ';', ':']));
     words.filter(|word| word.contains("tests/") && !word.contains('*')).map(|word| word.trim_end_matches('.'))
@@ -73,7 +73,8 @@ fn test_paths(text: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn names_and_paths_are_found_in_the_whole_paragraph() {
-    let text = "//! **Invariant:** `max_len` holds (`is_kept`,\n//! `is_gone` in tests/a.rs).\n//!\n//! `other_text`\nfn max_len() {}";
+    let text = "//! **Invariant:** `max_len` holds (`is_kept`,\n//! `is_gone` in tests/a.rs).\n//!\n//! \
+                `other_text`\nfn max_len() {}";
     let tests = test_names("#[test]\n#[should_panic]\nfn is_kept() {}\nfn is_gone() {}").collect();
     assert_eq!(missing_tests(text, &tests), ["is_gone"]);
     assert_eq!(test_paths(text).collect::<Vec<_>>(), ["tests/a.rs"]);

@@ -1,5 +1,5 @@
-//! Checks that each crate has one integration test program. Every further one compiles the generic code that it uses
-//! again, is linked again, and runs only after the previous one has finished.
+//! Checks that each crate has one integration test program. Each additional one recompiles the generic code that it
+//! uses, is linked separately, and runs only after the previous one has finished.
 
 use crate::layering::{manifests, sources};
 use crate::root;

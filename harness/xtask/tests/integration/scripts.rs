@@ -7,7 +7,7 @@ use std::process::Command;
 
 #[test]
 #[ignore = "needs bash"]
-fn the_parent_of_the_output_folder_need_not_exist() {
+fn the_parent_of_the_output_directory_need_not_exist() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("scripts-{}", std::process::id()));
     fs::create_dir_all(&folder).unwrap();
     // Stops each script before it downloads or mounts anything.

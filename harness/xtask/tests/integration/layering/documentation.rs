@@ -1,4 +1,4 @@
-//! Checks that public items have documentation. Fields and variants may go without, if their names say enough.
+//! Checks that public items have documentation. Fields and variants with self-explanatory names need none.
 
 /// Kinds of items that need documentation.
 const ITEMS: [&str; 7] = ["fn ", "async fn ", "struct ", "enum ", "trait ", "type ", "const fn "];
@@ -20,10 +20,10 @@ fn undocumented(text: &str) -> Vec<usize> {
     let is_item =
         |line: &str| line.strip_prefix("pub ").is_some_and(|rest| ITEMS.iter().any(|it| rest.starts_with(it)));
     let is_documented = |number: usize| {
-        // Attributes may stand in between, on several lines.
+        // Attributes may come in between, on several lines.
         let before =
             lines[..number].iter().rev().take_while(|line| !line.is_empty() && !line.ends_with(['}', ';', ',']));
-        // The help of a command is written in other ways, too.
+        // A command's help may also be given in attributes.
         before
             .take(20)
             .any(|line| ["///", "#[command", "#[derive(Debug, Subcommand"].iter().any(|it| line.starts_with(it)))

@@ -33,7 +33,7 @@ fn only_rt_touches_the_machine() {
 
 /// The test above applies the rule.
 #[test]
-fn what_pods_write_is_not_reached_by_path() {
+fn pod_writable_files_are_not_accessed_by_path() {
     for file in sources::POD_FILES {
         assert!(root().join(file).exists(), "{file} has moved");
         assert_eq!(
@@ -51,7 +51,7 @@ fn seeded_keys_exist_only_in_the_harness() {
     };
     let (product, all) = (sources::read_cluster(&root()), sources::read_workspace(&root()));
     assert_eq!(with(&product, "impl Cryptography for"), ["cluster/rt/src/real/mod.rs"]);
-    // These are the only generators of ring that do not ask the kernel.
+    // These are the only generators of ring that do not use the kernel's randomness.
     assert_eq!(with(&product, "ring::test"), [""; 0]);
     assert!(with(&all, "ring::test").contains(&"harness/simulation/simulator/src/cryptography.rs".to_owned()));
 }

@@ -40,7 +40,7 @@ fn violations(order: &[&str], files: &[(&str, &str)]) -> Vec<String> {
     found
 }
 
-/// Returns the methods that a file adds to the API server's `Core`. Calling them takes no import.
+/// Returns the methods that a file adds to the API server's `Core`. Calling them needs no import.
 fn core_methods(text: &str) -> impl Iterator<Item = &str> {
     let blocks = text.split("impl Core {").skip(1).filter_map(|rest| rest.split("\n}").next());
     blocks.flat_map(|block| block.split(" fn ").skip(1)).filter_map(|rest| rest.split(['(', '<']).next())

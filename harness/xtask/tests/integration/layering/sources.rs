@@ -21,8 +21,8 @@ const ONLY_RT: &[(&[&str], &str)] = &[
     (&["std", "process", "Command"], "the simulator has no processes to start"),
 ];
 
-/// Paths to the surroundings of the real process, which a simulated process does not share.
-const OF_THE_PROCESS: &[&[&str]] = &[
+/// Paths that access the environment of the real process, which a simulated process does not share.
+const PROCESS_PATHS: &[&[&str]] = &[
     &["std", "env"],
     &["std", "path", "absolute"],
     &["std", "process", "exit"],
@@ -34,13 +34,13 @@ const OF_THE_PROCESS: &[&[&str]] = &[
     &["io", "stderr"],
 ];
 
-/// Paths among those that are allowed everywhere: facts of the build, and the directory that unit tests write to.
+/// Exceptions that are allowed everywhere: build constants, and the directory that unit tests write to.
 const HARMLESS: &[&[&str]] = &[&["std", "env", "consts"], &["std", "env", "temp_dir"]];
 
 /// Modules and macros of tokio that do not depend on its runtime, so they work with every backend.
 const TOKIO_ANYWHERE: &[&str] = &["sync", "io", "select", "join", "try_join", "pin"];
 
-/// Names that cause differences between runs, or that tell the backends apart.
+/// Names that cause differences between runs, or that distinguish the backends.
 const WORDS: &[(&str, &str)] = &[
     ("HashMap", "its order changes from run to run: BTreeMap or imbl::OrdMap"),
     ("HashSet", "its order changes from run to run: BTreeSet or imbl::OrdSet"),
@@ -49,7 +49,7 @@ const WORDS: &[(&str, &str)] = &[
     ("turmoil", "product code does not know its backend"),
 ];
 
-/// Macros and methods of clap that write to the real process's streams, or end it.
+/// Macros and methods of clap that write to the real process's streams, or exit it.
 const PRINTING: &[&str] = &["print!", "println!", "eprint!", "eprintln!", "dbg!", "get_matches(", "get_matches_from("];
 
 /// Crates for random numbers. All randomness must come from `rt::random`.
@@ -57,9 +57,9 @@ const RANDOM_CRATES: &[&str] = &["rand", "rand_core", "rand_chacha", "rand_xoshi
 
 /// Paths that `linux` may also use: it deals with the kernel's own file systems and the programs that configure it. Its
 /// simulated implementation is used on machines without such a kernel.
-const LINUX_TOO: &[&[&str]] = &[&["std", "fs"], &["std", "process", "Command"], &["std", "env", "var"]];
+const ALLOWED_IN_LINUX: &[&[&str]] = &[&["std", "fs"], &["std", "process", "Command"], &["std", "env", "var"]];
 
-/// The modules that work on what pods can write. They reach it through `rt::folder`.
+/// The modules that handle files which pods can write. They access them through `rt::folder`.
 pub const POD_FILES: &[&str] = &[
     "cluster/cri/src/exit.rs",
     "cluster/cri/src/output.rs",
@@ -69,7 +69,7 @@ pub const POD_FILES: &[&str] = &[
     "cluster/kubelet/src/volumes/files.rs",
 ];
 
-/// What those modules may use of `rt::fs` besides its types, for the agent's own folders.
+/// The items of `rt::fs`, besides its types, that those modules may use for the agent's own directories.
 const BY_PATH: &[&str] = &["self", "create_dir_all", "space"];
 
 /// Returns the violations in `file`, a path relative to the root.
@@ -78,7 +78,7 @@ pub fn violations(file: &str, text: &str) -> Vec<String> {
         return Vec::new();
     }
     let allowed: &[&[&str]] = if file.starts_with("cluster/linux/") {
-        LINUX_TOO
+        ALLOWED_IN_LINUX
     } else if file == "cluster/seaworthy/src/main.rs" {
         &[&["std", "env"]]
     } else if file == "cluster/seaworthy/src/logs.rs" {
@@ -143,7 +143,7 @@ fn of_path(path: &Named) -> Option<&'static str> {
         return Some("randomness comes from rt::random");
     }
     let named = |only: &[&str]| words.starts_with(only);
-    if OF_THE_PROCESS.iter().any(|it| named(it)) && !HARMLESS.iter().any(|it| named(it)) {
+    if PROCESS_PATHS.iter().any(|it| named(it)) && !HARMLESS.iter().any(|it| named(it)) {
         return Some("the surroundings of a process come from rt::process");
     }
     // Importing a parent module gives access to everything in it, in ways that this check does not see.
@@ -350,7 +350,7 @@ fn after_quote(chars: &[char], at: usize) -> usize {
     }
 }
 
-/// Reads every Rust file under cluster/*/src, with its path relative to the root. Tests in separate folders are not
+/// Reads every Rust file under cluster/*/src, with its path relative to the root. Tests in separate directories are not
 /// product code.
 pub fn read_cluster(root: &Path) -> Vec<(String, String)> {
     let mut files = Vec::new();
@@ -441,7 +441,7 @@ fn randomness_unordered_maps_and_knowledge_of_the_build_are_noticed() {
 }
 
 #[test]
-fn comments_and_texts_do_not_count() {
+fn comments_and_strings_do_not_count() {
     check("// HashMap\n/* tokio::spawn /* nested */ std::fs */\nlet x = \"HashMap \\\" std::fs\";", &[]);
     check("let x = br#\"HashMap \" std::fs\"#; let c = '\"'; let l: &'static str = \"HashMap\";", &[]);
     check("let c = '\\''; HashMap::new();", &["1: HashMap"]);
