@@ -215,23 +215,23 @@ fn errors_name_the_line_field_and_allowed_values() {
         ),
         (
             strike(
-                "kind = \"component-hang\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Hang = { target = \"Leader\", \
-                 component = \"Proxy\" }",
+                "kind = \"component-hang\"\nat_seconds = 1\nfor_seconds = 1\n\
+                     what.Hang = { target = \"Leader\", component = \"Proxy\" }",
             ),
             6,
             &["`component` is Proxy, which the target does not run; allowed: [Store]"],
         ),
         (
-            "base = \"squall\"\n[[strikes]]\nkind = \"node-proxy\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Slow = { \
-             target = \"Scheduler\", component = \"Proxy\", delay_ns = 5 }"
+            "base = \"squall\"\n[[strikes]]\nkind = \"node-proxy\"\nat_seconds = 1\nfor_seconds = 1\n\
+                 what.Slow = { target = \"Scheduler\", component = \"Proxy\", delay_ns = 5 }"
                 .into(),
             6,
             &["`component` is Proxy, which the target does not run", "Informer(SchedulerPods)"],
         ),
         (
             strike(
-                "kind = \"config-change\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Reconfigure = { target.Client = 0, \
-                 setting = 1 }",
+                "kind = \"config-change\"\nat_seconds = 1\nfor_seconds = 1\n\
+                     what.Reconfigure = { target.Client = 0, setting = 1 }",
             ),
             6,
             &["can only target members"],
