@@ -172,9 +172,9 @@ class Agent:
             data = handler(request)
             if data and len(data) > READ_BYTES:
                 raise OSError(f"the answer is longer than {READ_BYTES} bytes")
-            self.outbox.send("answer", data or b"", call=request["call"], found=data is not None)
+            self.outbox.send("response", data or b"", call=request["call"], found=data is not None)
         except (OSError, ValueError) as error:
-            self.outbox.send("answer", call=request["call"], found=False, error=str(error))
+            self.outbox.send("response", call=request["call"], found=False, error=str(error))
 
     def end_all(self) -> None:
         for process in self.processes.values():
