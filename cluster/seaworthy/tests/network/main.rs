@@ -180,7 +180,7 @@ const NODE_LOSS_TIMEOUT: Duration = Duration::from_secs(50 + 10);
 #[test]
 #[ignore = "needs root, containerd and kubectl"]
 fn the_endpoints_of_a_lost_node_are_removed() {
-    let cluster = Cluster::start("a_node_that_goes_takes_its_endpoints_along");
+    let cluster = Cluster::start("the_endpoints_of_a_lost_node_are_removed");
     cluster.check("kubectl apply -f $MANIFESTS/web.yaml");
     let far = cluster.add_node("n5");
     run_far_pod(&cluster, "n5");

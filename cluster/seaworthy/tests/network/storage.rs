@@ -99,7 +99,7 @@ fn each_identity_of_a_stateful_set_keeps_its_data() {
 #[test]
 #[ignore = "needs root, containerd and kubectl"]
 fn a_claim_gets_a_directory_of_an_nfs_export_until_it_is_deleted() {
-    let cluster = Cluster::start("a_claim_gets_a_folder_of_an_nfs_export_until_it_is_deleted");
+    let cluster = Cluster::start("a_claim_gets_a_directory_of_an_nfs_export_until_it_is_deleted");
     let (export, node) = (cluster.shared.dir.join("switch/export"), &cluster.shared.nodes[0]);
     fs::create_dir(&export).unwrap();
     // The controller asks the first ready node to delete a directory, and `mount` finds its helpers only in /sbin.
