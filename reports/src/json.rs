@@ -169,7 +169,7 @@ mod tests {
             facts["guarantees"][1],
             json!({
                 "id": "C2",
-                "text": "Later reads have each acknowledged write, or a newer one.",
+                "text": "Later reads see each acknowledged write, or a newer one.",
                 "side": "safety",
                 "bound_ns": null,
                 "held": 1,

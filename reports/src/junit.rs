@@ -140,7 +140,7 @@ impl Report<'_> {
     fn of_lost(&self, seed: u64) -> Case {
         let diverged = self.summary.failing.get(DIVERGENCE).is_some_and(|seeds| seeds.contains(&seed));
         let what = if diverged { DIVERGENCE } else { CRASH };
-        let message = if diverged { "it did two different things" } else { "its worker died" };
+        let message = if diverged { "two runs of this seed differed" } else { "its worker died" };
         let verdict = Verdict::Error(what.to_owned(), message.to_owned(), self.run.replay(seed));
         Case { class: "seeds", name: format!("seed {seed}"), verdict }
     }
@@ -185,15 +185,15 @@ mod tests {
             <?xml version="1.0" encoding="UTF-8"?>
             <testsuites><testsuite id="0" package="seaworthy" name="sea trials: store" timestamp="2026-11-26T21:23:13" hostname="localhost" tests="12" failures="2" errors="1" skipped="1" time="1.500">
             <properties><property name="trials" value="3"></property><property name="held" value="1"></property><property name="asked" value="3"></property><property name="interrupted" value="false"></property><property name="build" value=""></property></properties>
-            <testcase classname="seaworthy.store.guarantees" name="C1 Reads and writes happen one after the other, in real time." time="0"></testcase>
-            <testcase classname="seaworthy.store.guarantees" name="C2 Later reads have each acknowledged write, or a newer one." time="0"><failure type="C2" message="C2 failed in 1 of 3 trials">cargo trial replay --seed 2</failure></testcase>
+            <testcase classname="seaworthy.store.guarantees" name="C1 Reads and writes are strictly serializable." time="0"></testcase>
+            <testcase classname="seaworthy.store.guarantees" name="C2 Later reads see each acknowledged write, or a newer one." time="0"><failure type="C2" message="C2 failed in 1 of 3 trials">cargo trial replay --seed 2</failure></testcase>
             <testcase classname="seaworthy.store.guarantees" name="C3 Members that applied the same log hold the same state." time="0"></testcase>
-            <testcase classname="seaworthy.store.guarantees" name="C4 What changes something raises the revision by exactly one." time="0"></testcase>
+            <testcase classname="seaworthy.store.guarantees" name="C4 Each write that changes data increments the revision by 1." time="0"></testcase>
             <testcase classname="seaworthy.store.guarantees" name="C5 A term has at most one leader." time="0"></testcase>
-            <testcase classname="seaworthy.store.guarantees" name="C6 While a majority is able and connected, writes commit." time="0"></testcase>
-            <testcase classname="seaworthy.store.guarantees" name="C7 A watch brings every change once and in order." time="0"></testcase>
+            <testcase classname="seaworthy.store.guarantees" name="C6 Writes commit while a majority is healthy and connected." time="0"></testcase>
+            <testcase classname="seaworthy.store.guarantees" name="C7 A watch delivers every change once and in order." time="0"></testcase>
             <testcase classname="seaworthy.store.guarantees" name="C9 A lease outlives each acknowledged keep-alive by its TTL." time="0"></testcase>
-            <testcase classname="seaworthy.store.guarantees" name="C10 A lease that nobody keeps alive ends in time." time="0"></testcase>
+            <testcase classname="seaworthy.store.guarantees" name="C10 A lease without keep-alives expires in time." time="0"></testcase>
             <testcase classname="seaworthy.store.guarantees" name="C12 A transaction whose precondition fails never applies." time="0"><skipped message="no trial put it to the test"></skipped></testcase>
             <testcase classname="seaworthy.store.seeds" name="seed 2" time="0"><failure type="C2" message="C2 at 41.318 s: a &quot;write&quot; is &lt;lost&gt; &amp; gone&#xFFFD;">a &quot;write&quot;
             is &lt;lost&gt; &amp; gone&#xFFFD;
@@ -213,7 +213,7 @@ mod tests {
         let mut summary = Summary::of(&failed, 7);
         summary.merge(&Summary::diverged(9));
         let xml = Report { run: &run(), summary: &summary, previous: None }.junit();
-        assert!(xml.contains("<error type=\"divergence\" message=\"it did two different things\">"), "{xml}");
+        assert!(xml.contains("<error type=\"divergence\" message=\"two runs of this seed differed\">"), "{xml}");
         let message = xml.split("message=\"C2 at").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
         assert!(message.chars().count() <= MAX_MESSAGE && message.ends_with('…'), "{message}");
     }

@@ -14,6 +14,7 @@
 //! **Invariant:** no text of a record becomes markup or script, and a page loads nothing from the network
 //! (`nothing_of_a_record_becomes_markup_and_nothing_is_fetched`).
 
+mod blocks;
 mod coverage;
 mod failure;
 mod findings;
@@ -33,6 +34,7 @@ mod timeline;
 mod triage;
 mod verdict;
 
+pub use blocks::{Block, Document};
 pub use coverage::{Component, Coverage, Phase};
 pub use failure::{Failure, failure_line};
 pub use findings::{Finding, Previous, titled};
@@ -41,7 +43,7 @@ pub use page::{Shrunk, Trial, trial_page, trial_page_with};
 pub use run::{Run, Seeds, quoted};
 pub use situations::situations;
 pub use summary::{CRASH, Clusters, DIVERGENCE, Operations, Struck, Summary, Tally, VACUOUS_FROM, exit_code};
-pub use text::shortened;
+pub use text::{md, printable, shortened};
 pub use timeline::Timeline;
 pub use triage::{Alarm, Alarms, Group, GroupKey, Reduction, Standing, Triage, counted};
 

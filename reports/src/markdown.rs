@@ -30,7 +30,7 @@ impl Report<'_> {
             ("seeds", self.run.seeds.named(5)),
             ("operations", format!("{total} ({} succeeded)", percent(succeeded, total))),
             ("during a fault", format!("{} of operations", percent(overlapping, total))),
-            ("faults struck", summary.faults.values().map(|it| it.struck).sum::<u64>().to_string()),
+            ("faults injected", summary.faults.values().map(|it| it.struck).sum::<u64>().to_string()),
             ("leader changes", format!("in {} of trials", percent(summary.leader_changed, summary.trials))),
             ("simulated", format!("{:.0} s{speed}", summary.simulated_ns as f64 / 1e9)),
             ("build", self.run.build.clone()),
@@ -79,7 +79,7 @@ impl Report<'_> {
     }
 
     fn guarantees(&self, out: &mut String) {
-        out.push_str("### Guarantees\n\n| | | held | failed | vacuous | tested |\n|---|---|---:|---:|---:|---:|\n");
+        out.push_str("### Guarantees\n\n| | | held | failed | untested | tested |\n|---|---|---:|---:|---:|---:|\n");
         for guaranteed in self.summary.promised() {
             let tally = self.summary.guarantees.get(&guaranteed.id).copied().unwrap_or_default();
             let failed = if tally.failed > 0 { format!("**{}**", tally.failed) } else { "0".to_owned() };
@@ -124,7 +124,7 @@ mod tests {
             | seeds | 1 to 2 |
             | operations | 8 \(50.0 % succeeded\) |
             | during a fault | 50.0 % of operations |
-            | faults struck | 4 |
+            | faults injected | 4 |
             | leader changes | in 0.0 % of trials |
             | simulated | 200 s, 2000 simulated s per CPU s |
             | build | 0123abc |
@@ -135,7 +135,7 @@ mod tests {
 
             | | | trials | seeds |
             |---|---|---:|---|
-            | **new** | C2 Later reads have each acknowledged write, or a newer one. | 1 | 2 |
+            | **new** | C2 Later reads see each acknowledged write, or a newer one. | 1 | 2 |
 
             ### Failures
 
@@ -148,17 +148,17 @@ mod tests {
 
             ### Guarantees
 
-            | | | held | failed | vacuous | tested |
+            | | | held | failed | untested | tested |
             |---|---|---:|---:|---:|---:|
-            | C1 | Reads and writes happen one after the other, in real time. | 2 | 0 | 0 | 20 |
-            | C2 | Later reads have each acknowledged write, or a newer one. | 1 | **1** | 0 | 20 |
+            | C1 | Reads and writes are strictly serializable. | 2 | 0 | 0 | 20 |
+            | C2 | Later reads see each acknowledged write, or a newer one. | 1 | **1** | 0 | 20 |
             | C3 | Members that applied the same log hold the same state. | 2 | 0 | 0 | 20 |
-            | C4 | What changes something raises the revision by exactly one. | 2 | 0 | 0 | 20 |
+            | C4 | Each write that changes data increments the revision by 1. | 2 | 0 | 0 | 20 |
             | C5 | A term has at most one leader. | 2 | 0 | 0 | 20 |
-            | C6 | While a majority is able and connected, writes commit. | 2 | 0 | 0 | 20 |
-            | C7 | A watch brings every change once and in order. | 2 | 0 | 0 | 20 |
+            | C6 | Writes commit while a majority is healthy and connected. | 2 | 0 | 0 | 20 |
+            | C7 | A watch delivers every change once and in order. | 2 | 0 | 0 | 20 |
             | C9 | A lease outlives each acknowledged keep-alive by its TTL. | 2 | 0 | 0 | 20 |
-            | C10 | A lease that nobody keeps alive ends in time. | 2 | 0 | 0 | 20 |
+            | C10 | A lease without keep-alives expires in time. | 2 | 0 | 0 | 20 |
             | C12 | A transaction whose precondition fails never applies. | 2 | 0 | 0 | 20 |
         "#]]
         .assert_eq(&text);

@@ -29,7 +29,7 @@ impl Summary {
 
 fn guarantees(summary: &Summary, colour: bool) -> String {
     let mut builder = Builder::default();
-    builder.push_record(["", "guarantee", "held", "failed", "vacuous", "tested", "longest", "bound"]);
+    builder.push_record(["", "guarantee", "held", "failed", "untested", "tested", "longest", "bound"]);
     let mut colours = Vec::new();
     for guaranteed in summary.promised() {
         let tally = summary.guarantees.get(&guaranteed.id).copied().unwrap_or_default();
@@ -59,7 +59,7 @@ fn guarantees(summary: &Summary, colour: bool) -> String {
 
 fn faults(summary: &Summary, colour: bool) -> String {
     let mut builder = Builder::default();
-    builder.push_record(["fault", "struck", "while busy"]);
+    builder.push_record(["fault", "injected", "while busy"]);
     let mut colours = Vec::new();
     for (kind, struck) in &summary.faults {
         builder.push_record([kind.clone(), struck.struck.to_string(), struck.busy.to_string()]);
@@ -71,7 +71,7 @@ fn faults(summary: &Summary, colour: bool) -> String {
             lines.push(format!("{what}: {}", kinds.join(", ")));
         }
     };
-    names("never struck", summary.never_struck());
+    names("never injected", summary.never_struck());
     names("not supported by this backend", summary.lacking.iter().map(String::as_str).collect());
     lines.join("\n")
 }
@@ -117,7 +117,7 @@ fn figures(summary: &Summary, colour: bool) -> String {
     if let Some(clusters) = &summary.clusters {
         lines.extend(cluster_figures(clusters));
     }
-    lines.extend([("time", time, false), ("marks", marks, false)]);
+    lines.extend([("time", time, false), ("coverage marks", marks, false)]);
     let line = |(name, text, bad): (&str, String, bool)| {
         let line = format!("{name:<16} {text}");
         if bad && colour { format!("{RED}{line}{PLAIN}") } else { line }
@@ -205,31 +205,31 @@ mod tests {
     fn a_run_ends_in_tables_that_fit_a_terminal() {
         let table = two_trials().table();
         expect![[r#"
-                 | guarantee                                                  | held | failed | vacuous | tested | longest | bound
-            -----+------------------------------------------------------------+------+--------+---------+--------+---------+-------
-             C1  | Reads and writes happen one after the other, in real time. |    2 |      0 |       0 |     20 |         |
-             C2  | Later reads have each acknowledged write, or a newer one.  |    1 |      1 |       0 |     20 |         |
-             C3  | Members that applied the same log hold the same state.     |    2 |      0 |       0 |     20 |         |
-             C4  | What changes something raises the revision by exactly one. |    2 |      0 |       0 |     20 |         |
-             C5  | A term has at most one leader.                             |    2 |      0 |       0 |     20 |         |
-             C6  | While a majority is able and connected, writes commit.     |    2 |      0 |       0 |     20 |  1.50 s |  20 s
-             C7  | A watch brings every change once and in order.             |    1 |      0 |       1 |     10 |         |
-             C9  | A lease outlives each acknowledged keep-alive by its TTL.  |    2 |      0 |       0 |     20 |         |
-             C10 | A lease that nobody keeps alive ends in time.              |    2 |      0 |       0 |     20 |  1.50 s |  20 s
-             C12 | A transaction whose precondition fails never applies.      |    2 |      0 |       0 |     20 |         |
+                 | guarantee                                                  | held | failed | untested | tested | longest | bound
+            -----+------------------------------------------------------------+------+--------+----------+--------+---------+-------
+             C1  | Reads and writes are strictly serializable.                |    2 |      0 |        0 |     20 |         |
+             C2  | Later reads see each acknowledged write, or a newer one.   |    1 |      1 |        0 |     20 |         |
+             C3  | Members that applied the same log hold the same state.     |    2 |      0 |        0 |     20 |         |
+             C4  | Each write that changes data increments the revision by 1. |    2 |      0 |        0 |     20 |         |
+             C5  | A term has at most one leader.                             |    2 |      0 |        0 |     20 |         |
+             C6  | Writes commit while a majority is healthy and connected.   |    2 |      0 |        0 |     20 |  1.50 s |  20 s
+             C7  | A watch delivers every change once and in order.           |    1 |      0 |        1 |     10 |         |
+             C9  | A lease outlives each acknowledged keep-alive by its TTL.  |    2 |      0 |        0 |     20 |         |
+             C10 | A lease without keep-alives expires in time.               |    2 |      0 |        0 |     20 |  1.50 s |  20 s
+             C12 | A transaction whose precondition fails never applies.      |    2 |      0 |        0 |     20 |         |
 
-             fault     | struck | while busy
-            -----------+--------+------------
-             disk-full |      2 |          0
-             kill      |      2 |          2
-            never struck: partition-one, partition-minority, partition-majority, partition-one-way, partition-bridge, link-loss, link-delay, link-hold, power-loss, pause, clock-offset, clock-drift, clock-steps, clock-freeze, disk-error, disk-stall, partition-ring, partition-primaries, link-unclog, rolling-upgrade, link-rate, clock-jump, component-hang, config-change, disk-wipe, bit-rot, wrong-directory, member-removal, address-change, restore
+             fault     | injected | while busy
+            -----------+----------+------------
+             disk-full |        2 |          0
+             kill      |        2 |          2
+            never injected: partition-one, partition-minority, partition-majority, partition-one-way, partition-bridge, link-loss, link-delay, link-hold, power-loss, pause, clock-offset, clock-drift, clock-steps, clock-freeze, disk-error, disk-stall, partition-ring, partition-primaries, link-unclog, rolling-upgrade, link-rate, clock-jump, component-hang, config-change, disk-wipe, bit-rot, wrong-directory, member-removal, address-change, restore
 
             trials           2 (1 held, 1 failed, 0 of them crashed)
             failing seeds    17
             operations       8 (50.0 % succeeded, 25.0 % refused, 25.0 % unanswered; 50.0 % during a fault)
             leader changes   in 0.0 % of trials
             time             200.0 s simulated, 0.17 s CPU, 1176 simulated s per CPU s
-            marks            1 reached; not reached: torn tail cut, watch overtaken by compaction"#]].assert_eq(&table);
+            coverage marks   1 reached; not reached: torn tail cut, watch overtaken by compaction"#]].assert_eq(&table);
         let widest = table.lines().filter(|line| line.contains('|')).map(str::len).max();
         assert!(widest.unwrap() <= 120);
     }
@@ -240,35 +240,35 @@ mod tests {
         let unreached: Vec<String> = (0..NAMED_MARKS).map(|number| format!("mark {number}")).collect();
         summary.expect_marks(unreached.iter().map(String::as_str));
         let many = unreached.len() + two_trials().never_reached().len();
-        let last = format!("marks            1 reached, {many} not reached (listed in the report)");
+        let last = format!("coverage marks   1 reached, {many} not reached (listed in the report)");
         assert_eq!(summary.table().lines().last(), Some(&*last));
     }
 
     #[test]
     fn nothing_tried_is_a_table_too() {
         expect![[r#"
-                 | guarantee                                                  | held | failed | vacuous | tested | longest | bound
-            -----+------------------------------------------------------------+------+--------+---------+--------+---------+-------
-             C1  | Reads and writes happen one after the other, in real time. |    0 |      0 |       0 |      0 |         |
-             C2  | Later reads have each acknowledged write, or a newer one.  |    0 |      0 |       0 |      0 |         |
-             C3  | Members that applied the same log hold the same state.     |    0 |      0 |       0 |      0 |         |
-             C4  | What changes something raises the revision by exactly one. |    0 |      0 |       0 |      0 |         |
-             C5  | A term has at most one leader.                             |    0 |      0 |       0 |      0 |         |
-             C6  | While a majority is able and connected, writes commit.     |    0 |      0 |       0 |      0 |         |  20 s
-             C7  | A watch brings every change once and in order.             |    0 |      0 |       0 |      0 |         |
-             C9  | A lease outlives each acknowledged keep-alive by its TTL.  |    0 |      0 |       0 |      0 |         |
-             C10 | A lease that nobody keeps alive ends in time.              |    0 |      0 |       0 |      0 |         |  20 s
-             C12 | A transaction whose precondition fails never applies.      |    0 |      0 |       0 |      0 |         |
+                 | guarantee                                                  | held | failed | untested | tested | longest | bound
+            -----+------------------------------------------------------------+------+--------+----------+--------+---------+-------
+             C1  | Reads and writes are strictly serializable.                |    0 |      0 |        0 |      0 |         |
+             C2  | Later reads see each acknowledged write, or a newer one.   |    0 |      0 |        0 |      0 |         |
+             C3  | Members that applied the same log hold the same state.     |    0 |      0 |        0 |      0 |         |
+             C4  | Each write that changes data increments the revision by 1. |    0 |      0 |        0 |      0 |         |
+             C5  | A term has at most one leader.                             |    0 |      0 |        0 |      0 |         |
+             C6  | Writes commit while a majority is healthy and connected.   |    0 |      0 |        0 |      0 |         |  20 s
+             C7  | A watch delivers every change once and in order.           |    0 |      0 |        0 |      0 |         |
+             C9  | A lease outlives each acknowledged keep-alive by its TTL.  |    0 |      0 |        0 |      0 |         |
+             C10 | A lease without keep-alives expires in time.               |    0 |      0 |        0 |      0 |         |  20 s
+             C12 | A transaction whose precondition fails never applies.      |    0 |      0 |        0 |      0 |         |
 
-             fault | struck | while busy
-            -------+--------+------------
-            never struck: partition-one, partition-minority, partition-majority, partition-one-way, partition-bridge, link-loss, link-delay, link-hold, kill, power-loss, pause, clock-offset, clock-drift, clock-steps, clock-freeze, disk-error, disk-stall, disk-full, partition-ring, partition-primaries, link-unclog, rolling-upgrade, link-rate, clock-jump, component-hang, config-change, disk-wipe, bit-rot, wrong-directory, member-removal, address-change, restore
+             fault | injected | while busy
+            -------+----------+------------
+            never injected: partition-one, partition-minority, partition-majority, partition-one-way, partition-bridge, link-loss, link-delay, link-hold, kill, power-loss, pause, clock-offset, clock-drift, clock-steps, clock-freeze, disk-error, disk-stall, disk-full, partition-ring, partition-primaries, link-unclog, rolling-upgrade, link-rate, clock-jump, component-hang, config-change, disk-wipe, bit-rot, wrong-directory, member-removal, address-change, restore
 
             trials           0 (0 held, 0 failed, 0 of them crashed)
             operations       0 (- succeeded, - refused, - unanswered; - during a fault)
             leader changes   in - of trials
             time             0.0 s simulated, 0.00 s CPU
-            marks            0 reached"#]].assert_eq(&Summary::default().table());
+            coverage marks   0 reached"#]].assert_eq(&Summary::default().table());
     }
 
     #[test]
@@ -279,7 +279,7 @@ mod tests {
         let table = summary.table();
         let lines = |beginning: &str| table.lines().filter(|line| line.starts_with(beginning)).collect::<Vec<_>>();
         assert_eq!(lines("not judged"), ["not judged: C1, C7: nobody asked"]);
-        assert_eq!(lines("never struck"), ["never struck: node-kill"]);
+        assert_eq!(lines("never injected"), ["never injected: node-kill"]);
         assert_eq!(lines("time"), ["time             200.0 s elapsed, 0.17 s CPU of the testbed"]);
         assert!(lines(" C1 ").is_empty() && !lines(" C2 ").is_empty());
         assert!(!summary.vacuous().contains(&Guarantee::C7));
@@ -295,7 +295,7 @@ mod tests {
         for table in [summary.table(), merged.table()] {
             let line = |beginning: &str| table.lines().find(|line| line.starts_with(beginning));
             assert_eq!(line("not supported"), Some("not supported by this backend: link-loss, link-rate"));
-            assert!(line("never struck").is_some_and(|line| line.contains("pause") && !line.contains("link-loss")));
+            assert!(line("never injected").is_some_and(|line| line.contains("pause") && !line.contains("link-loss")));
         }
         assert!(!two_trials().table().contains("not supported"));
     }

@@ -13,8 +13,13 @@ pub fn shortened(text: &str, most: usize) -> String {
     }
 }
 
+/// Replaces the characters that would control a terminal. Newlines and tabs stay.
+pub fn printable(text: &str) -> String {
+    text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), "\u{fffd}")
+}
+
 /// Escapes text for a paragraph or a table cell in Markdown: on one line and without markup.
-pub(crate) fn md(text: &str) -> String {
+pub fn md(text: &str) -> String {
     let mut escaped = String::new();
     for c in one_line(text).chars() {
         match c {

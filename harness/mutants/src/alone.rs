@@ -5,7 +5,6 @@
 //! holds without the bug, or one false alarm would find every bug of its scenario.
 
 use crate::board::Row;
-use crate::cli;
 use crate::patch::Patch;
 use crate::{RunSummary, SearchLimits, SearchSetting, Variant, switch, trials_of};
 use anyhow::Context;
@@ -40,7 +39,13 @@ pub struct Alone<'a> {
 impl<'a> Alone<'a> {
     /// Creates the searches of a board that has `count` to do.
     pub fn new(root: &'a Path, program: &'a Path, setting: SearchSetting<'a>, count: usize) -> Self {
-        Self { root, program, setting, shares: shares(cli::jobs(setting.jobs), count), originals: Mutex::default() }
+        Self {
+            root,
+            program,
+            setting,
+            shares: shares(campaign::jobs(setting.jobs), count),
+            originals: Mutex::default(),
+        }
     }
 
     /// Does the searches side by side, and passes each result to `done` as it comes.

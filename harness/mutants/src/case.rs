@@ -1,7 +1,7 @@
 //! The cases of the default search, and the processes that run them.
 
 use crate::cli::Method;
-use crate::{CRASH, Outcome, RunSummary, switch};
+use crate::{CRASH, RunSummary, switch};
 use anyhow::Context;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::collections::BTreeSet;
@@ -26,9 +26,6 @@ const MEASURE_EVERY: Duration = Duration::from_millis(250);
 
 /// A case of many simulations is abandoned, without a failure, after this many times the limit of one.
 const CASE_TIMES: f64 = 3.0;
-
-/// Unit of the times in `/proc`, which Linux fixes as `USER_HZ`.
-const TICK_S: f64 = 0.01;
 
 /// A recording, script or trial.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +79,7 @@ pub struct Runner<'a> {
 impl<'a> Runner<'a> {
     /// Creates a runner that keeps the records of single bugs in `folder`.
     pub fn new(program: &'a Path, folder: &'a Path) -> Self {
-        Self { program, folder, runs: AtomicU64::new(0), children_s: Mutex::new(cpu_s("self").1) }
+        Self { program, folder, runs: AtomicU64::new(0), children_s: Mutex::new(cpu_s(std::process::id()).1) }
     }
 
     /// Runs a case. A process that hangs or leaves no result is a failure of the case, and no error.
@@ -103,7 +100,7 @@ impl<'a> Runner<'a> {
             ended.with_context(|| format!("cannot run {}", self.program.display()))?;
         let mut summary = fs::read(brief).ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_else(|| {
             // There is no recording with this number.
-            if case.method == Method::Kubernetes && status.code() == Some(Outcome::Usage.code().into()) {
+            if case.method == Method::Kubernetes && status.code() == Some(campaign::Exit::USAGE.code().into()) {
                 return RunSummary::default();
             }
             let failure =
@@ -127,14 +124,14 @@ impl<'a> Runner<'a> {
             thread::sleep(POLL);
             let mut waited_s = self.children_s.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(status) = child.try_wait()? {
-                let before_s = std::mem::replace(&mut *waited_s, cpu_s("self").1);
+                let before_s = std::mem::replace(&mut *waited_s, cpu_s(std::process::id()).1);
                 return Ok((status, Usage { total_s: usage.total_s.max(*waited_s - before_s), ..usage }));
             }
             if measured.elapsed() < MEASURE_EVERY {
                 continue;
             }
             measured = Instant::now();
-            let now = Usage::of(&child.id().to_string());
+            let now = Usage::of(child.id());
             if now.total_s > usage.total_s {
                 (usage.total_s, progressed) = (now.total_s, measured);
             }
@@ -155,19 +152,21 @@ struct Usage {
 }
 
 impl Usage {
-    fn of(pid: &str) -> Self {
+    fn of(pid: u32) -> Self {
         let (own_s, waited_s) = cpu_s(pid);
         let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
         let children: String = threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
         let add = |a: Self, b: Self| Self { total_s: a.total_s + b.total_s, longest_s: a.longest_s.max(b.longest_s) };
-        children.split_whitespace().map(Self::of).fold(Self { total_s: own_s + waited_s, longest_s: own_s }, add)
+        children
+            .split_whitespace()
+            .filter_map(|it| it.parse().ok())
+            .map(Self::of)
+            .fold(Self { total_s: own_s + waited_s, longest_s: own_s }, add)
     }
 }
 
-/// Returns the CPU seconds of a process, and those of the children that it has waited for (proc_pid_stat(5)).
-fn cpu_s(pid: &str) -> (f64, f64) {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    let pair = |at| fields.clone().skip(at).take(2).filter_map(|it| it.parse::<f64>().ok()).sum::<f64>() * TICK_S;
-    (pair(11), pair(13))
+/// Returns the CPU seconds of a process, and those of the children that it has waited for.
+fn cpu_s(pid: u32) -> (f64, f64) {
+    let (own, children) = campaign::process_cpu(pid).unwrap_or_default();
+    (own.as_secs_f64(), children.as_secs_f64())
 }

@@ -8,9 +8,9 @@ use clap::{Args, ValueEnum};
 pub enum Method {
     /// Recordings of Kubernetes
     Kubernetes,
-    /// Generated scripts under the laws of rest
+    /// Generated scripts, checked once the cluster is idle
     Rest,
-    /// Generated scripts with single disturbances
+    /// Generated scripts in which one call fails or is delayed
     Disturbance,
     /// Trials of the store alone
     Store,
@@ -129,10 +129,12 @@ Examples:
   cargo trial mutants --compare vote-not-persisted --seeds 200 --resume
   cargo trial mutants --backend both         compare both simulators on the mutants of the store
 
-All bugs first share the runs of the default search. Each one that it misses is then tried alone in the scenario of its patch.
+A mutant is a bug that a patch plants in a copy of the product, and a control is a harmless patch. All bugs first share
+the runs of the default search. Each one that it misses is then tried alone in the scenario of its patch.
 
-The board is the table of results, which is kept in target/mutants. The exit code is 0 if at least 90% of the bugs were found, no
-control was flagged and every mutant was built. With --compare or --backend both, it is 0 if every mutant could be run.")]
+The board is the table of results, which is kept in target/mutants. The exit code is 0 if at least 90% of the bugs were
+found, no control was flagged and every mutant was built. With --compare or --backend both, it is 0 if every mutant
+could be run.")]
 pub struct Mutants {
     /// Names of patches, without `.patch` [default: all]
     #[arg(value_name = "NAME")]
@@ -203,9 +205,4 @@ impl Mutants {
         let is_whole_board = self.names.is_empty() && !self.compare;
         self.budget.unwrap_or(if is_whole_board { BOARD_BUDGET_S } else { MUTANT_BUDGET_S })
     }
-}
-
-/// Returns `jobs`, or one per core.
-pub fn jobs(jobs: Option<u16>) -> usize {
-    jobs.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from)
 }

@@ -36,6 +36,7 @@ mod switch;
 use anstream::println;
 use anyhow::{Context, bail};
 pub use board::{BoardSummary, Row, SearchLimits};
+use campaign::{Exit, usage};
 use cargo::Profile;
 use cli::{Method, Mutants, Policy};
 use mirror::Mirror;
@@ -50,31 +51,6 @@ pub use switch::BUG;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
-
-/// The outcome of a command of the board.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// All patches are valid, or enough bugs were found and no control was flagged.
-    Good,
-    /// The results are not good enough.
-    NotGood,
-    /// Something could not be built or run, or a patch is invalid.
-    Failed,
-    /// The command line is wrong.
-    Usage,
-}
-
-impl Outcome {
-    /// Returns the exit code, which is the testbed's for the same.
-    pub fn code(self) -> u8 {
-        match self {
-            Self::Good => 0,
-            Self::Failed => 1,
-            Self::Usage => 2,
-            Self::NotGood => 10,
-        }
-    }
-}
 
 /// The short result of a run of trials.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -164,32 +140,30 @@ const HARDEST: usize = 10;
 ///
 /// # Errors
 /// Fails if there is no mutant to compare policies by, or if the copy cannot be made or built.
-pub fn mutants(arguments: &Mutants) -> anyhow::Result<Outcome> {
+pub fn mutants(arguments: &Mutants) -> anyhow::Result<Exit> {
     let root = cargo::root()?;
     let names = names_of(&root, arguments)?;
     let all = read_all(&root)?;
     if let Some(unknown) = names.iter().find(|name| !all.iter().any(|(it, _)| it == *name)) {
-        eprintln!("error: no mutant is named {unknown}; the patches in {FOLDER} give the names");
-        return Ok(Outcome::Usage);
+        return Err(usage(format!("no mutant is named {unknown}; the patches in {FOLDER} give the names")));
     }
     // All are planted, whichever are tried.
     let problems = problems(&root, &all)?;
     if !problems.is_empty() {
         problems.iter().for_each(|problem| println!("{problem}"));
-        return Ok(Outcome::Failed);
+        return Ok(Exit::FAILED);
     }
     let all: Vec<Patch> = all.into_iter().filter_map(|(_, parsed)| parsed.ok()).collect();
     let mut patches = all.clone();
     let is_chosen = |patch: &Patch| patch.round == arguments.round || (arguments.check && arguments.round.is_none());
     patches.retain(|patch| if names.is_empty() { is_chosen(patch) } else { names.contains(&patch.name) });
     if let Some(round) = arguments.round.filter(|_| patches.is_empty()) {
-        eprintln!("error: no patch in {FOLDER} has the line `Round: {round}`");
-        return Ok(Outcome::Usage);
+        return Err(usage(format!("no patch in {FOLDER} has the line `Round: {round}`")));
     }
     if arguments.check {
         println!("{}", catalogue(&patches));
         println!("{} mutants and {} controls are valid and apply", bugs(&patches), patches.len() - bugs(&patches));
-        return Ok(Outcome::Good);
+        return Ok(Exit::HELD);
     }
     let effort = SearchLimits { seeds: arguments.seeds, budget_s: arguments.budget_s() };
     let setting = SearchSetting {
@@ -217,11 +191,11 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Outcome> {
             results::save(&root.join(FOLDER).join(results::FILE), &rows, &names, &sources)?;
         }
         println!("{}", if arguments.json { board::json(&rows, &score)? } else { board::table(&rows) });
-        return Ok(if score.good() { Outcome::Good } else { Outcome::NotGood });
+        return Ok(if score.good() { Exit::HELD } else { Exit::SAFETY });
     }
     println!("{}", if arguments.json { compare::json(&rows)? } else { compare::table(&rows) });
     let broken = rows.values().flatten().any(|row| row.broken.is_some());
-    Ok(if broken { Outcome::Failed } else { Outcome::Good })
+    Ok(if broken { Exit::FAILED } else { Exit::HELD })
 }
 
 /// Lists the bugs for people: a line for each, then the names of the controls.

@@ -1,7 +1,6 @@
 //! The board of mutants without the testbed of this checkout: `cargo mutants`.
 
 use clap::Parser;
-use mutants::Outcome;
 use mutants::cli::Mutants;
 use std::process::ExitCode;
 
@@ -14,11 +13,5 @@ struct Cli {
 }
 
 fn main() -> ExitCode {
-    match mutants::mutants(&Cli::parse().mutants) {
-        Ok(outcome) => ExitCode::from(outcome.code()),
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            ExitCode::from(Outcome::Failed.code())
-        }
-    }
+    campaign::Exit::of_command(mutants::mutants(&Cli::parse().mutants)).into()
 }

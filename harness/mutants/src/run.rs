@@ -7,7 +7,7 @@ use crate::mirror::Mirror;
 use crate::patch::Patch;
 use crate::search::{Event, Search};
 use crate::{Planted, Rows, RunSummary, SearchLimits, SearchSetting, Variant};
-use crate::{board_of, build, cli, patch_hash, source_hash, trials_of};
+use crate::{board_of, build, patch_hash, source_hash, trials_of};
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -106,7 +106,7 @@ fn search(
     let search = Search {
         bugs,
         overlaps: &program.overlaps,
-        jobs: cli::jobs(setting.jobs),
+        jobs: campaign::jobs(setting.jobs),
         run: &|case, bugs, limit_s| runner.run(case, bugs, limit_s),
         report: &report,
     };

@@ -45,9 +45,9 @@ const EXIT_CODES: &str = "\
 Exit codes:
    0  all guarantees held
    1  the command itself failed, for example because a build failed
-   2  invalid usage, or a record that is damaged or from another build
-  10  a safety guarantee was violated
-  11  a liveness guarantee was violated
+   2  invalid usage or input, such as a record from another build
+  10  a safety guarantee was violated: something happened that must never happen
+  11  a liveness guarantee was violated: something did not happen in time; or your application or operator failed
   12  product code panicked, or a worker died
   13  two runs of the same seed differed
   14  a guarantee was never tested (checked from 100 seeds on)
@@ -60,9 +60,9 @@ To get started:
 pub enum Command {
     /// Test whether your application survives lost nodes and zones, drains and rollouts
     Drill(drill::Arguments),
-    /// Run a trial for each seed and check the guarantees
+    /// Run a simulated cluster under random faults for each seed, and check the guarantees
     Run(run::Run),
-    /// Play short generated scripts, and compare the results with Kubernetes and with undisturbed runs
+    /// Run short sequences of API requests, and compare the results with Kubernetes and with fault-free runs
     Scripts(scripts::Scripts),
     /// Repeat a trial, compare it with its record, and write its full log
     Replay(replay::Replay),
@@ -78,7 +78,7 @@ pub enum Command {
     Diff(diff::Diff),
     /// Run trials for a given time, as the nightly CI job does
     Nightly(nightly::Nightly),
-    /// Make one report from the shards of a campaign
+    /// Make one report from the shards of a run on several machines
     Merge(merge::Arguments),
     /// Plant known bugs in a copy of the product, and check that the trials find them
     Mutants(Mutants),
@@ -86,29 +86,14 @@ pub enum Command {
     Real(real::Real),
     /// Give Seaworthy and Kubernetes the same faults, and compare how they recover
     Recovery(recovery::Options),
-    /// Test an operator built with kube-rs against a simulated cluster
+    /// Test whether your operator survives crashes, failed writes and late watches
     Operator(operator::Operator),
-    /// List the rare situations marked in the product's source
+    /// List the coverage marks: rare branches in the product's source that trials count
     #[command(after_help = "Examples:\n  cargo trial marks")]
     Marks,
     /// Print the hash of the sources that this program was built from
     #[command(after_help = "Examples:\n  cargo trial build-hash")]
     BuildHash,
-    /// Run the trials that arrive on standard input, for `run`
-    #[command(hide = true)]
-    Worker,
-    /// Run the trials that arrive on standard input, for `shrink`
-    #[command(hide = true)]
-    Attempt,
-    /// Play the script that arrives on standard input, for `scripts`
-    #[command(hide = true)]
-    ScriptWorker,
-    /// Run the trials that arrive on standard input, for `why`
-    #[command(hide = true)]
-    Branch,
-    /// Run the trials that arrive on standard input, for `bench`
-    #[command(hide = true)]
-    Measure,
     /// Write the log of one trial, for `determinism`
     #[command(hide = true)]
     Log(log::Log),

@@ -1,11 +1,8 @@
-//! Access to the machine that the testbed runs on: CPU time, memory, and children that do not outlive their parent.
+//! Access to the machine that the testbed runs on: CPU time, memory, and the path of this program.
 
 use anyhow::Context;
-pub use mutants::cli::jobs;
 use rustix::time::{ClockId, clock_gettime};
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
 /// Returns the CPU time that this process has used, all threads together, in nanoseconds.
 pub fn cpu_ns() -> u64 {
@@ -13,27 +10,6 @@ pub fn cpu_ns() -> u64 {
     // Neither part is negative: the clock begins at 0 with the process.
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
-
-/// Returns the seconds since 1970, or 0 if the clock is before that.
-pub fn unix_s() -> u64 {
-    std::time::SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs())
-}
-
-/// Returns the CPU time that a process and its ended children have used, user and system, in nanoseconds, with the
-/// resolution of the system's tick. This also works after the process has ended, until somebody waits for it. Returns
-/// `None` if there is no such process.
-pub fn cpu_ns_of(process: u32) -> Option<u64> {
-    let stat = std::fs::read(format!("/proc/{process}/stat")).ok()?;
-    // The program's name, in parentheses, may contain anything. Only numbers follow the last parenthesis.
-    let stat = String::from_utf8_lossy(&stat).into_owned();
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(FIELDS_BEFORE_CPU);
-    let mut ticks = || fields.next()?.parse::<u64>().ok();
-    let (own, children) = (ticks()? + ticks()?, ticks()? + ticks()?);
-    Some((own + children) * (1_000_000_000 / rustix::param::clock_ticks_per_second()))
-}
-
-/// Number of fields in `/proc/PID/stat` between the name and user and system time (proc_pid_stat(5)).
-const FIELDS_BEFORE_CPU: usize = 11;
 
 /// Returns the resident memory of this process, in bytes, or 0 if the system does not tell.
 pub fn rss_bytes() -> u64 {
@@ -87,21 +63,6 @@ pub fn warn_if_unoptimised() {
     }
 }
 
-/// Returns a command that runs a program with one argument.
-pub fn command(program: &Path, word: &str) -> Command {
-    let mut command = Command::new(program);
-    // Its hints name the program as ours do.
-    command.arg0(std::env::args_os().next().unwrap_or_default()).arg(word);
-    command
-}
-
-/// Returns the command of a worker of this kind. It has a process group of its own, so that Ctrl-C does not reach it.
-pub fn worker(program: &Path, kind: &str) -> Command {
-    let mut command = command(program, kind);
-    command.process_group(0);
-    command
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,15 +76,5 @@ mod tests {
         }
         assert!(cpu_ns() > before);
         assert!(rss_bytes() > 100_000, "a program is larger than that");
-    }
-
-    #[test]
-    fn the_cpu_time_of_another_process_is_what_it_says_itself() {
-        while cpu_ns() < 30_000_000 {
-            std::hint::black_box(cpu_ns());
-        }
-        let seen = cpu_ns_of(std::process::id()).expect("this process is there");
-        assert!(seen >= 10_000_000 && seen <= cpu_ns() + 20_000_000, "{seen} of {}", cpu_ns());
-        assert_eq!(cpu_ns_of(u32::MAX), None);
     }
 }

@@ -1,13 +1,7 @@
 //! The testbed's command line: `cargo trial`.
 //!
-//! ```text
-//! run -> pool of workers -> storms, checkers -> reports
-//! shrink -> pool of workers -> storms, checkers -> a smaller trial        replay, determinism, bench: one trial at a time
-//! why -> pool of workers: the same trial, another way from an instant on -> a bar per instant
-//! nightly -> canary, pool of workers -> reports of `run`              diff -> two logs, the first line that differs
-//! merge -> the shards of `run`, `scripts` or `nightly` -> one report
-//! mutants -> `run` of a build with planted bugs                          real -> processes -> checkers -> reports
-//! ```
+//! The commands `run`, `scripts`, `real`, `drill`, `operator` and `nightly` are suites for the runner of the crate
+//! [`campaign`], and `merge` combines their shards. The commands that investigate one trial use only its workers.
 //!
 //! Each module uses only those that follow it in this table.
 //!
@@ -17,33 +11,28 @@
 //! | `merge`, `nightly`, `determinism`, `log`, `scripts` | in `commands`: campaigns and scripts |
 //! | `why`, `diff`, `shrink`, `replay` | in `commands`: investigating one trial |
 //! | `recovery`, `real` | in `commands`: real processes |
-//! | `bench`, `run`, `drill`, `operator`, `marks`, `build_hash` | in `commands`: the others |
-//! | `shard`, `report`, `output`, `progress`, `difference` | results, as files and on the terminal |
-//! | `pool`, `trial`, `setting` | worker processes, and the trial that each runs |
-//! | `interrupt`, `exit`, `invocation`, `machine` | this process |
+//! | `bench`, `run`, `operator`, `drill`, `marks`, `build_hash` | in `commands`: the others |
+//! | `report`, `difference` | reports of trials, and comparisons of their logs |
+//! | `trial`, `canary`, `setting` | one simulated trial |
+//! | `invocation`, `machine` | this process |
 //! | `scan` | a part of the build script |
 //!
 //! **Invariant:** there are no import cycles (`the_testbeds_modules_import_one_way`).
 
+mod canary;
 mod cli;
 mod commands;
 mod difference;
-mod exit;
-mod interrupt;
 mod invocation;
 mod machine;
-mod output;
-mod pool;
-mod progress;
 mod report;
 #[cfg(test)]
 mod scan;
 mod setting;
-mod shard;
 mod trial;
 
+use campaign::Exit;
 use cli::{Cli, Command};
-use exit::Exit;
 use std::process::ExitCode;
 
 /// Trials of an orchestrator spend a third of their time in malloc and free, mostly for small pieces of JSON. Version 2
@@ -53,13 +42,18 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    match dispatch(invocation::parse::<Cli>(cli::parser()).command) {
-        Ok(exit) => exit.into(),
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            Exit::FAILED.into()
-        }
-    }
+    serve_jobs();
+    Exit::of_command(dispatch(invocation::parse::<Cli>(cli::parser()).command)).into()
+}
+
+/// Runs a job and exits, if this process is a worker.
+fn serve_jobs() {
+    campaign::serve::<commands::run::Job>();
+    campaign::serve::<commands::scripts::Job>();
+    campaign::serve::<commands::real::Job>();
+    campaign::serve::<commands::bench::Job>();
+    campaign::serve::<trial::Rerun>();
+    operator_process::serve_jobs();
 }
 
 fn dispatch(command: Command) -> anyhow::Result<Exit> {
@@ -75,17 +69,12 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Diff(arguments) => commands::diff::diff(&arguments),
         Command::Nightly(arguments) => commands::nightly::nightly(&arguments),
         Command::Merge(arguments) => commands::merge::merge(&arguments),
-        Command::Mutants(arguments) => mutants::mutants(&arguments).map(Exit::from),
+        Command::Mutants(arguments) => mutants::mutants(&arguments),
         Command::Operator(arguments) => commands::operator::operator(&arguments),
         Command::Real(arguments) => commands::real::real(&arguments),
         Command::Recovery(options) => commands::recovery::compare(&options),
         Command::Marks => Ok(commands::marks::marks()),
         Command::BuildHash => Ok(commands::build_hash::build_hash()),
-        Command::Worker => commands::run::worker().map(|()| Exit::HELD),
-        Command::ScriptWorker => commands::scripts::worker().map(|()| Exit::HELD),
-        Command::Branch => commands::why::worker().map(|()| Exit::HELD),
-        Command::Measure => commands::bench::worker().map(|()| Exit::HELD),
-        Command::Attempt => commands::shrink::worker().map(|()| Exit::HELD),
         Command::Log(arguments) => commands::log::log(&arguments),
         Command::Tether { command } => Err(real::tether(&command).into()),
     }

@@ -1,21 +1,20 @@
-//! Writes the report of a run as files: for people, for CI, and for the next run, which compares itself with this one.
-//!
-//! ```text
-//! previous report.json, records and shrunk trials of failures -> reports -> report.json, junit.xml,
-//!                                                                           summary.md, index.html
-//! ```
+//! The report of simulated trials. It is compared with the previous one in its directory.
 
-use crate::exit::Exit;
 use crate::invocation;
-use crate::output::Output;
 use crate::trial::{BUILD, MARKS};
 use anyhow::Context;
+use campaign::{Exit, Output, Report, Results, Runner};
 use mutants::patch::STORE_FOLDERS;
 use record::Case;
-use reports::{Previous, Report, Run, Shrunk, Summary, Timeline, Trial};
+use reports::{Previous, Run, Shrunk, Summary, Timeline, Trial};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::Read;
 use std::path::{Path, PathBuf};
+
+/// The subdirectory for the records of earlier runs.
+const EARLIER: &str = "earlier";
 
 /// Maximum number of failed trials that are drawn: each takes about 200 kB of a page that phones open, too.
 const MAX_DRAWN: usize = 10;
@@ -29,75 +28,87 @@ pub struct Trials {
     pub sample: Option<Timeline>,
 }
 
-impl Trials {
-    /// Adds the trials of another shard.
-    pub fn merge(&mut self, other: Self) {
+impl Results for Trials {
+    const SUITE: &'static str = "run";
+
+    fn merge(&mut self, other: Self) {
         self.run.merge(&other.run);
         self.summary.merge(&other.summary);
         self.sample = self.sample.take().into_iter().chain(other.sample).min_by_key(|it| it.seed);
     }
 
-    /// Returns the names of the files that the reported failures may have.
-    pub fn files(&self) -> BTreeSet<PathBuf> {
+    fn files(&self) -> BTreeSet<PathBuf> {
         let seeds = self.summary.failing.values().flatten();
         seeds.flat_map(|seed| ["json", "log", "toml"].map(|extension| format!("{seed}.{extension}").into())).collect()
     }
 
-    /// Prints the summary, writes the report to `out` if that is given, and returns the exit code.
-    ///
-    /// # Errors
-    /// Fails if the report cannot be written.
-    pub fn conclude(&self, out: Option<&Path>, output: Output) -> anyhow::Result<Exit> {
-        let folder = out.map(|it| it.display().to_string()).unwrap_or_default();
-        let run = Run { program: Some(invocation::command().to_owned()), folder, ..self.run.clone() };
+    fn report(&self, runner: &Runner) -> anyhow::Result<Report> {
+        Ok(self.report_in(&runner.out, runner.output))
+    }
+}
+
+impl Trials {
+    /// Returns the report for a directory, which has the records of the failures and may have a previous report.
+    pub fn report_in(&self, out: &Path, output: Output) -> Report {
+        let program = Some(invocation::command().to_owned());
+        let run = Run { program, folder: out.display().to_string(), ..self.run.clone() };
         let mut summary = self.summary.clone();
         let orchestrates = summary.clusters.is_some();
         let expected =
             MARKS.iter().filter(|(_, place)| orchestrates || STORE_FOLDERS.iter().any(|it| place.starts_with(it)));
         summary.expect_marks(expected.map(|(text, _)| *text));
         summary.leave_out_untestable_failover();
-        let headline = Report { run: &run, summary: &summary, previous: None }.headline();
-        output.summary(&summary, &headline, &|seed| run.replay(seed));
-        if let Some(out) = out {
-            let page = write(out, &run, &summary, self.sample.as_ref())?;
-            output.line(&format!("report: {}", page.display()));
+        // A report of another suite or format counts as none.
+        let previous = fs::read_to_string(out.join("report.json")).ok().and_then(|text| Previous::parse(&text));
+        let report = reports::Report { run: &run, summary: &summary, previous: previous.as_ref() };
+        let drawn: Vec<Trial> = summary.failures.iter().take(MAX_DRAWN).filter_map(|it| drawn(out, it.seed)).collect();
+        let failing: BTreeSet<u64> = summary.failing.values().flatten().copied().collect();
+        let headline = report.headline();
+        Report {
+            exit: Exit::of(&summary),
+            failing: failing.into_iter().map(Into::into).collect(),
+            text: with_details(&summary, &summary.verdict(&headline, &|seed| run.replay(seed)), output),
+            headline,
+            json: report.json(),
+            junit: report.junit(),
+            markdown: report.markdown(),
+            page: report.page(&drawn, self.sample.as_ref()),
         }
-        Ok(if run.interrupted { Exit::of_some(&summary) } else { Exit::of(&summary) })
     }
 }
 
-/// Writes the report of a run into its folder, each file completely or not at all. Returns the path of the page.
-///
-/// # Errors
-/// Fails if the folder cannot be made, or if a file cannot be written.
-pub fn write(out: &Path, run: &Run, summary: &Summary, sample: Option<&Timeline>) -> anyhow::Result<PathBuf> {
-    std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
-    let facts = out.join("report.json");
-    // A new folder has none, and one of another format counts as none.
-    let previous = std::fs::read_to_string(&facts).ok().and_then(|text| Previous::parse(&text));
-    let report = Report { run, summary, previous: previous.as_ref() };
-    let trials: Vec<Trial> =
-        summary.failures.iter().take(MAX_DRAWN).filter_map(|failure| drawn(out, failure.seed)).collect();
-    let page = out.join("index.html");
-    let files = [
-        (out.join("junit.xml"), report.junit()),
-        (out.join("summary.md"), report.markdown()),
-        (page.clone(), report.page(&trials, sample)),
-        // Last, so that after a failure the next run still compares itself with the run before.
-        (facts, report.json() + "\n"),
-    ];
-    for (path, text) in files {
-        write_file(&path, &text)?;
+/// Returns a verdict after the tables of `--verbose`, or else with a hint at that flag.
+pub fn with_details(summary: &Summary, verdict: &str, output: Output) -> String {
+    if output == Output::Verbose {
+        return format!("{}\n\n{verdict}\n", summary.tables(true));
     }
-    Ok(page)
+    format!("{verdict}\n\n--verbose lists every guarantee; \"not judged\" means that no trial put it to the test.")
 }
 
-/// Writes a file completely or not at all.
+/// Moves the records and logs of earlier runs into a subdirectory, so that none is mistaken for a failure of the next
+/// run. Shrunk trials stay, because users replay them while they work on a fix.
 ///
 /// # Errors
 /// Returns errors of the file system.
-pub fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
-    record::write_whole(path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
+pub fn move_earlier_records(out: &Path) -> anyhow::Result<()> {
+    // The directory may not exist yet.
+    let names = fs::read_dir(out).into_iter().flatten().flatten().filter_map(|it| it.file_name().into_string().ok());
+    let seeds: Vec<u64> = names.filter_map(|name| name.strip_suffix(".json")?.parse().ok()).collect();
+    for seed in seeds.into_iter().filter(|seed| is_record(&out.join(format!("{seed}.json")))) {
+        campaign::create_directory(&out.join(EARLIER))?;
+        for name in [format!("{seed}.json"), format!("{seed}.log")].iter().filter(|name| out.join(name).exists()) {
+            let path = out.join(name);
+            fs::rename(&path, out.join(EARLIER).join(name))
+                .with_context(|| format!("cannot move {}", path.display()))?;
+        }
+    }
+    Ok(())
+}
+
+fn is_record(path: &Path) -> bool {
+    const START: &[u8] = b"{\"format\":";
+    let mut start = [0; START.len()];
+    File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == START
 }
 
 /// Returns the timeline of a failed trial from the files that its worker left, or `None` if somebody has removed them.
@@ -113,7 +124,6 @@ mod tests {
     use super::*;
     use crate::trial;
     use record::{CASE_FORMAT, Panic};
-    use std::fs;
 
     #[test]
     fn a_failed_trial_is_drawn_with_what_shrinking_left_of_it_unless_another_build_wrote_it() {
@@ -125,11 +135,11 @@ mod tests {
         let (fails, twin, faults) = (trial::CRASH.to_owned(), false, vec![]);
         let case = Case { format: CASE_FORMAT, fails, seed: 5, executor_seed, twin, config, faults };
         case.write(&out.join("5.toml")).unwrap();
-        let summary = Summary::of(&record, 0);
+        let trials = Trials { summary: Summary::of(&record, 0), ..Trials::default() };
         let mut page = |build: &str| {
             build.clone_into(&mut record.build);
             record::write(&out.join("5.json"), &record).unwrap();
-            fs::read_to_string(write(&out, &Run::default(), &summary, None).unwrap()).unwrap()
+            trials.report_in(&out, Output::Brief).page
         };
         let (own, other) = (page(BUILD), page("another"));
         fs::remove_dir_all(&out).unwrap();

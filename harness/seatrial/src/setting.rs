@@ -9,7 +9,8 @@ pub const DEFAULT_SCENARIO: &str = "deployments";
 /// The settings of a trial, without its seed.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Setting {
-    /// Scenario to run: the name of a built-in one, or a TOML file as described in docs/testbed/scenarios.md
+    /// Cluster, workload and faults to test: `deployments` (13 hosts), `squall` (a short trial of 7 hosts), `store`
+    /// (the key-value store alone), or another name or a TOML file as described in docs/testbed/scenarios.md
     #[arg(long, value_name = "NAME|FILE.toml", default_value = DEFAULT_SCENARIO)]
     pub scenario: String,
     /// Simulator to use

@@ -1,15 +1,16 @@
 //! Runs and judges one trial, from its settings and seed to its record.
 
-use crate::machine;
 use crate::setting::{self, DEFAULT_SCENARIO, Policy, Setting};
+use crate::{canary, machine};
 use faults::{Ns, Swarm};
 pub use mutants::CRASH;
 pub use mutants::patch::STORE;
 use record::{Backend, Base, Case, Config, FaultRules, Record};
 use reports::Failure;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Hash of the sources that this program was built from.
 pub const BUILD: &str = env!("SEATRIAL_BUILD_HASH");
@@ -85,6 +86,9 @@ fn scenario(name: &str) -> Result<Config, String> {
     if is_file(name) {
         return record::read_scenario(Path::new(name), &bases()).map_err(|error| error.to_string());
     }
+    if name == canary::NAME {
+        return Ok(canary::config());
+    }
     storms::scenario(name).ok_or_else(|| {
         let names: Vec<&str> = storms::SCENARIOS.iter().map(|(name, _)| *name).collect();
         format!(
@@ -128,7 +132,7 @@ fn bases() -> Vec<Base> {
 
 /// Runs the trial on a thread of its own, and judges it on this thread.
 pub fn judged(trial: storms::Trial) -> JudgedTrial {
-    let storms::Outcome { mut record, log, cost } = storms::run(trial);
+    let storms::Outcome { mut record, log, cost } = storms::run(canary::with_disks(trial));
     BUILD.clone_into(&mut record.build);
     machine::give_back_memory();
     let begun_ns = machine::cpu_ns();
@@ -141,6 +145,33 @@ pub fn judged(trial: storms::Trial) -> JudgedTrial {
 pub fn of_case(case: &Case) -> storms::Trial {
     let trial = storms::trial(case.config.clone(), case.seed);
     storms::Trial { executor_seed: case.executor_seed, schedule: case.schedule(), ..trial }
+}
+
+/// Returns the wall-clock time after which a trial counts as hung. A trial of a store takes at most a second, and the
+/// standard trial of an orchestrator half a minute. The rest is for loaded machines.
+pub fn timeout(config: &Config) -> Duration {
+    let pods = config.cluster.as_ref().map_or(0, |cluster| cluster.pods);
+    Duration::from_secs(300) + Duration::from_secs(10) * pods
+}
+
+/// A job that runs a variation of a failing trial, and returns whether it has the same failure.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Rerun {
+    pub case: Case,
+    pub swerve: Option<storms::Swerve>,
+}
+
+impl campaign::Job for Rerun {
+    type Output = bool;
+
+    fn run(&self) -> anyhow::Result<bool> {
+        let trial = storms::Trial { swerve: self.swerve, ..of_case(&self.case) };
+        Ok(failed(&judged(trial).record).contains(&self.case.fails))
+    }
+
+    fn timeout(&self) -> Duration {
+        timeout(&self.case.config)
+    }
 }
 
 /// Returns the gravest failure of a judged trial, and of equals the first, as [`failed`] names it.

@@ -155,7 +155,7 @@ fn tiles(summary: &Summary) -> Markup {
             (tile("failed", grouped(failed), &format!("{} crashed, {} diverged", summary.crashed, summary.diverged)))
             (tile("operations", grouped(total), &format!("{} succeeded", percent(succeeded, total))))
             (tile("during a fault", percent(overlapping, total), "of operations"))
-            (tile("faults struck", grouped(struck), &format!("{} while busy", percent(busy, struck))))
+            (tile("faults injected", grouped(struck), &format!("{} while busy", percent(busy, struck))))
             (tile("leader changes", percent(summary.leader_changed, summary.trials), "of trials"))
             @if let Some(clusters) = &summary.clusters {
                 @let answered = percent(clusters.calls.succeeded, clusters.calls.total);

@@ -14,7 +14,7 @@ pub(super) fn guarantees(summary: &Summary) -> Markup {
             div.wide { table {
                 thead { tr {
                     th {} th { "Guarantee" } th { "Trials" }
-                    @for heading in ["Held", "Failed", "Vacuous", "Tested", "Longest", "Bound"] { th.n { (heading) } }
+                    @for heading in ["Held", "Failed", "Untested", "Tested", "Longest", "Bound"] { th.n { (heading) } }
                 } }
                 @for row in summary.promised() {
                     @let tally = summary.guarantees.get(&row.id).copied().unwrap_or_default();
@@ -33,7 +33,7 @@ pub(super) fn guarantees(summary: &Summary) -> Markup {
             } }
             p.note {
                 "Tested: how often the guarantee could have failed, over all trials. "
-                "Vacuous: the number of trials in which it could not have failed."
+                "Untested: the number of trials in which it could not have failed."
             }
         }
     }
@@ -80,11 +80,11 @@ pub(super) fn coverage(summary: &Summary) -> Markup {
     html! {
         section #coverage {
             h2 { "Coverage" }
-            p.note { "How often each kind of fault struck each kind of target, and during what. A dot means never." }
+            p.note { "How often each kind of fault hit each kind of target, and in which phase. A dot means never." }
             div.wide { table.matrix {
                 thead {
                     tr {
-                        th rowspan="2" { "Fault" } th.n rowspan="2" { "Struck" } th.n rowspan="2" { "Busy" }
+                        th rowspan="2" { "Fault" } th.n rowspan="2" { "Injected" } th.n rowspan="2" { "Busy" }
                         @for component in &components { th.group colspan=(phases.len()) { (component.name()) } }
                     }
                     tr {
@@ -115,8 +115,8 @@ pub(super) fn marks(summary: &Summary) -> Markup {
     let never = summary.never_reached();
     html! {
         section #marks {
-            h2 { "Marks" }
-            p { (all - never.len()) " of " (all) " rare situations marked in the source were reached." }
+            h2 { "Coverage marks" }
+            p { (all - never.len()) " of " (all) " rare branches marked in the source were reached." }
             @if !never.is_empty() {
                 details {
                     summary { (never.len()) " not reached" }

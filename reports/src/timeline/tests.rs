@@ -51,8 +51,8 @@ fn a_lane_tells_what_struck_who_led_and_what_was_down() {
     assert_eq!(
         told(&timeline, "s1"),
         [
-            "fault power: kill strikes s1 until 14.000 s (fault 3)",
-            "fault net: link-loss strikes s1, s2, c1 until 20.000 s (fault 4)",
+            "fault power: kill on s1 until 14.000 s (fault 3)",
+            "fault net: link-loss on s1, s2, c1 until 20.000 s (fault 4)",
             "lead store: s1 leads in term 1 until 10.000 s",
             "proc down: s1 is down until 14.000 s",
         ]
@@ -77,9 +77,9 @@ fn the_eve_of_a_failure_is_told_in_order_and_each_fault_once() {
         told,
         [
             "1.000 s: s1 leads in term 1 until 10.000 s",
-            "10.000 s: kill strikes s1 until 14.000 s (fault 3)",
+            "10.000 s: kill on s1 until 14.000 s (fault 3)",
             "10.000 s: s1 is down until 14.000 s",
-            "12.000 s: link-loss strikes s1, s2, c1 until 20.000 s (fault 4)",
+            "12.000 s: link-loss on s1, s2, c1 until 20.000 s (fault 4)",
             "12.000 s: s3 leads in term 2 until 40.000 s",
         ]
     );
@@ -191,7 +191,8 @@ fn containers_are_from_their_start_to_their_end_under_their_pods_name() {
     assert_eq!(
         told(&timeline, "n1"),
         [
-            "cont failed: container main of default/web-1 on n1 from 0.000 s to 0.000 s: exit code 143 after SIGTERM at 0.000 s",
+            "cont failed: container main of default/web-1 on n1 from 0.000 s to 0.000 s: exit code 143 after \
+             SIGTERM at 0.000 s",
             "cont failed: container main of pod u2 on n1 from 0.000 s to 0.000 s: lost with its node",
         ]
     );

@@ -50,7 +50,7 @@ pub(super) fn strike(strike: &Strike) -> String {
     let struck = [hosts("s", &strike.members), hosts("c", &strike.clients), hosts("n", &strike.nodes)].concat();
     let busy = if strike.busy { "" } else { " (idle)" };
     let (name, until) = (strike.kind.name(), at(strike.until_ns));
-    limited(&format!("{name} strikes {}{busy} until {until} (fault {})", struck.join(", "), strike.fault))
+    limited(&format!("{name} on {}{busy} until {until} (fault {})", struck.join(", "), strike.fault))
 }
 
 pub(super) fn operation(op: &Operation) -> (&'static str, String) {
@@ -82,7 +82,7 @@ fn asked(request: &Request) -> String {
         Request::LeaseGrant { lease, ttl_s } => format!("grant lease {lease} for {ttl_s} s"),
         Request::LeaseKeepAlive { lease } => format!("keep lease {lease} alive"),
         Request::LeaseRevoke { lease } => format!("revoke lease {lease}"),
-        Request::LeaseTimeToLive { lease } => format!("ask how long lease {lease} lives"),
+        Request::LeaseTimeToLive { lease } => format!("read the TTL of lease {lease}"),
         Request::Compact { revision } => format!("compact up to revision {revision}"),
     }
 }

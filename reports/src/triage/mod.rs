@@ -3,10 +3,10 @@
 //! The terminal, `summary.md` and `index.html` show the same blocks.
 
 mod alarms;
-mod blocks;
 
 pub use alarms::{Alarm, Alarms, Group, GroupKey, Reduction, Standing};
 
+use crate::blocks::{self, Block};
 use crate::findings::{sentence, titled};
 use crate::html::{Page, Tone};
 use crate::page::verdict;
@@ -14,7 +14,6 @@ use crate::run::quoted;
 use crate::summary::Summary;
 use crate::table::{GREEN, PLAIN, RED};
 use crate::verdict::Naming;
-use blocks::Block;
 use maud::html;
 
 /// Limit on the groups of one section. It keeps the summary below the 1 MiB that GitHub shows.
@@ -28,13 +27,13 @@ const SECTIONS: [(Standing, &str, &str, &str); 4] = [
         Standing::Change,
         "Changes in behaviour",
         "change",
-        "These scripts end differently in the baseline. They fail no night: check that each change was intended.",
+        "These scripts behave differently in the baseline. The run does not fail: check that each change was intended.",
     ),
     (
         Standing::Lead,
         "Leads",
         "lead",
-        "These comparisons also raise harmless alarms, so they fail no night. The most frequent come first.",
+        "Leads are alarms that may be harmless, so they do not fail the run. The most frequent come first.",
     ),
 ];
 
@@ -80,7 +79,8 @@ impl Triage<'_> {
         Page { title, headline: title, tone, summary, body }.to_html()
     }
 
-    fn title(&self) -> String {
+    /// Returns the result in one line.
+    pub fn title(&self) -> String {
         let result = match self.exit_code {
             0 => "all guarantees held",
             14 => "not everything was tested",
@@ -137,7 +137,7 @@ impl Triage<'_> {
             blocks.push(Block::Heading("What ran".to_owned()));
             blocks.extend(self.tables.iter().cloned().map(Block::Table));
             let link = |(name, directory): &(String, String)| {
-                Block::Link(format!("Timelines, faults and marks of {name}"), format!("{directory}/index.html"))
+                Block::Link(format!("Timelines, faults and coverage of {name}"), format!("{directory}/index.html"))
             };
             blocks.extend(self.pages.iter().map(link));
         }
@@ -234,7 +234,7 @@ mod tests {
             New failures
 
             C55 (workload progress) in squall: 1 case
-              Guarantee: StatefulSets, DaemonSets and Jobs never stand still.
+              Guarantee: StatefulSets, DaemonSets and Jobs never stall.
                 seed 9: stands still
               Repeat it with
                 seatrial replay --seed 9
@@ -253,7 +253,7 @@ mod tests {
                 seatrial replay --seed 3
 
             Leads
-              These comparisons also raise harmless alarms, so they fail no night. The most frequent come first.
+              Leads are alarms that may be harmless, so they do not fail the run. The most frequent come first.
 
             C83 (disturbances) in scripts, Pod status.phase: 2 cases
                 seatrial replay --seed 1

@@ -6,21 +6,17 @@
 //! time of its own. For several sizes of an orchestrator, a table at the end shows how it scales. Absolute figures
 //! depend on the machine; the ratios hold for others, too.
 
-use crate::commands::run;
-use crate::exit::Exit;
 use crate::machine;
-use crate::pool::{self, JobResult, WorkerPool};
-use crate::progress::Progress;
 use crate::setting::{DEFAULT_SCENARIO, Setting};
 use crate::trial::{self, seconds};
 use anstream::println;
-use anyhow::{Context, bail};
+use anyhow::anyhow;
+use campaign::{Exit, Progress, Workers, usage};
 use clap::Args;
 use record::Config;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
-use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
@@ -58,7 +54,7 @@ pub struct Bench {
     /// for the standard trial
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub seeds: u64,
-    /// Scenario to run: the name of a built-in one, or a TOML file as described in docs/testbed/scenarios.md
+    /// Cluster, workload and faults to measure: a built-in scenario, or a TOML file as described in docs/testbed/scenarios.md
     #[arg(long, value_name = "NAME|FILE.toml", default_value = DEFAULT_SCENARIO)]
     pub scenario: String,
     /// Print JSON instead of the table
@@ -108,7 +104,7 @@ struct BenchResult {
 
 /// A trial for a worker to run.
 #[derive(Debug, Serialize, Deserialize)]
-struct Job {
+pub struct Job {
     config: Config,
     seed: u64,
     profile: bool,
@@ -116,7 +112,7 @@ struct Job {
 
 /// The cost of one trial.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct TrialCost {
+pub struct TrialCost {
     cpu_ns: u64,
     simulated_ns: u64,
     operations: u64,
@@ -140,14 +136,7 @@ impl TrialCost {
 /// # Errors
 /// Fails if a worker cannot be started, or dies.
 pub fn bench(arguments: &Bench) -> anyhow::Result<Exit> {
-    let configs: Result<Vec<Config>, String> = settings(arguments).into_iter().map(config).collect();
-    let configs = match configs {
-        Ok(configs) => configs,
-        Err(why) => {
-            eprintln!("error: {why}");
-            return Ok(Exit::USAGE);
-        }
-    };
+    let configs = settings(arguments).into_iter().map(config).collect::<Result<Vec<_>, _>>().map_err(usage)?;
     machine::warn_if_unoptimised();
     let mut all = Vec::new();
     let mut progress = Progress::of(configs.len() as u64 * 3 * arguments.seeds, "trials");
@@ -159,7 +148,7 @@ pub fn bench(arguments: &Bench) -> anyhow::Result<Exit> {
         }
         all.push(measured);
     }
-    progress.end();
+    drop(progress);
     if arguments.json {
         println!("{}", serde_json::to_string_pretty(&all)?);
     } else if all.len() > 1 {
@@ -237,10 +226,7 @@ const TAIL_NS: u64 = 10_000_000_000;
 fn measure(config: &Config, seeds: u64, progress: &mut Progress) -> anyhow::Result<BenchResult> {
     let quiet = Config { rate: QUIET_RATE, faults: false, ..config.clone() };
     let kinds = [(config, false), (&quiet, false), (config, true)];
-    let [trials, quiets, profiled] = kinds.map(|(config, profile)| {
-        let jobs = (1..=seeds).map(|seed| Job { config: config.clone(), seed, profile });
-        all(config, jobs.collect(), progress)
-    });
+    let [trials, quiets, profiled] = kinds.map(|(config, profile)| costs(config, seeds, profile, progress));
     let (mut trials, mut quiets, profiled) = (trials?, quiets?, profiled?);
     let peak_bytes = trials.iter().map(|once| once.peak_bytes).max().unwrap_or(0);
     let shares = shares(&profiled);
@@ -276,34 +262,22 @@ fn measure(config: &Config, seeds: u64, progress: &mut Progress) -> anyhow::Resu
 }
 
 /// Runs the trials one after the other, and returns the cost of each, in order.
-fn all(config: &Config, jobs: Vec<Job>, progress: &mut Progress) -> anyhow::Result<Vec<TrialCost>> {
-    let program = machine::this_program()?;
-    let stop = AtomicBool::new(false);
-    let pool = WorkerPool { slots: 1, hung_after: run::hung_after(config), stop: &stop };
-    let (mut all, mut died) = (Vec::new(), None);
-    let jobs = jobs.into_iter().map(|job| (job.seed, job));
-    let worker = || machine::command(&program, "measure");
-    pool::run(worker, pool, jobs, |seed, done: JobResult<TrialCost>| {
-        progress.step();
-        match done {
-            JobResult::Answered(once) => all.push(once),
-            JobResult::Died(why) => died = Some((seed, why)),
-        }
-        if died.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })
-    .context("cannot start a worker")?;
-    match died {
-        Some((seed, why)) => bail!("cannot measure seed {seed}: {why}"),
-        None => Ok(all),
-    }
+fn costs(config: &Config, seeds: u64, profile: bool, progress: &mut Progress) -> anyhow::Result<Vec<TrialCost>> {
+    let jobs = (1..=seeds).map(|seed| Job { config: config.clone(), seed, profile });
+    let outcomes = (1..=seeds).zip(Workers::new(Some(1)).map(jobs)).inspect(|_| progress.step());
+    outcomes.map(|(seed, outcome)| outcome?.map_err(|why| anyhow!("cannot measure seed {seed}: {why}"))).collect()
 }
 
-/// Runs the trials that arrive as lines on standard input, for [`bench`].
-///
-/// # Errors
-/// Fails if a line is not a trial.
-pub fn worker() -> anyhow::Result<()> {
-    pool::work(|job: &Job| Ok(once(job)))
+impl campaign::Job for Job {
+    type Output = TrialCost;
+
+    fn run(&self) -> anyhow::Result<TrialCost> {
+        Ok(once(self))
+    }
+
+    fn timeout(&self) -> Duration {
+        trial::timeout(&self.config)
+    }
 }
 
 fn once(job: &Job) -> TrialCost {

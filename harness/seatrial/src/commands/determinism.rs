@@ -3,12 +3,11 @@
 
 use crate::commands::scripts;
 use crate::difference::first_difference;
-use crate::exit::Exit;
-use crate::progress::Progress;
 use crate::setting::Setting;
 use crate::{machine, trial};
 use anstream::println;
 use anyhow::{Context, bail};
+use campaign::{Exit, Progress, usage};
 use clap::Args;
 use mutants::cargo::{self, Profile};
 use std::fs;
@@ -40,11 +39,8 @@ pub struct Determinism {
 /// # Errors
 /// Fails if a build fails, or if a process cannot be run or leaves no log.
 pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
-    if arguments.setting.scenario != scripts::NAME
-        && let Err(why) = trial::config(&arguments.setting)
-    {
-        eprintln!("error: {why}");
-        return Ok(Exit::USAGE);
+    if arguments.setting.scenario != scripts::NAME {
+        trial::config(&arguments.setting).map_err(usage)?;
     }
     let root = if arguments.same_build { cargo::root().unwrap_or_default() } else { cargo::root()? };
     let (builds, [first, second]) = if arguments.same_build {
@@ -60,7 +56,7 @@ pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
         bail!("the sources changed between the two builds; run the command again");
     }
     let folder = root.join("target/determinism");
-    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    campaign::create_directory(&folder)?;
     let mut differing = 0;
     let mut bytes = 0;
     let mut progress = Progress::of(arguments.seeds, "seeds");
@@ -85,7 +81,7 @@ pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
         }
         progress.step();
     }
-    progress.end();
+    drop(progress);
     let megabytes = bytes as f64 / 1e6;
     println!(
         "{} seeds, {megabytes:.1} MB of log: {} identical, {differing} differ",

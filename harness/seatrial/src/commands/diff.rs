@@ -7,11 +7,11 @@
 
 use crate::commands::replay;
 use crate::difference::{self, Difference};
-use crate::exit::Exit;
 use crate::setting::Setting;
 use crate::trial;
 use anstream::{print, println};
 use anyhow::Context;
+use campaign::{Exit, usage};
 use clap::Args;
 use std::fs;
 use std::path::Path;
@@ -52,15 +52,10 @@ struct DiffRun {
 /// Fails if the simulator itself panicked.
 pub fn diff(arguments: &Diff) -> anyhow::Result<Exit> {
     // Checks both before running either, which may take a while.
-    let given = [&arguments.left, &arguments.right].map(|given| find(given, &arguments.setting));
-    let [left, right] = match given {
-        [Ok(left), Ok(right)] => [left, right],
-        [Err(why), _] | [_, Err(why)] => {
-            eprintln!("error: {why}");
-            return Ok(Exit::USAGE);
-        }
-    };
-    let (left, right) = (read(&arguments.left, left, arguments)?, read(&arguments.right, right, arguments)?);
+    let left = find(&arguments.left, &arguments.setting).map_err(usage)?;
+    let right = find(&arguments.right, &arguments.setting).map_err(usage)?;
+    let left = read(&arguments.left, left, arguments)?;
+    let right = read(&arguments.right, right, arguments)?;
     match difference::first_difference(&left.log, &right.log, arguments.context.into()) {
         None => {
             let lines = left.log.iter().filter(|byte| **byte == b'\n').count();

@@ -2,9 +2,9 @@
 
 use crate::commands::replay::{log_of, write_log};
 use crate::commands::scripts::{NAME, log as script_log};
-use crate::exit::Exit;
 use crate::setting::Setting;
 use crate::trial;
+use campaign::Exit;
 use clap::Args;
 use std::path::PathBuf;
 

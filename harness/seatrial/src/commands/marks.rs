@@ -1,8 +1,8 @@
 //! `marks`: lists the marks in the product's source.
 
-use crate::exit::Exit;
 use crate::trial::MARKS;
 use anstream::println;
+use campaign::Exit;
 
 /// Prints each mark with its place.
 pub fn marks() -> Exit {

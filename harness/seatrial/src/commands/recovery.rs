@@ -5,8 +5,8 @@
 //! ```
 
 use crate::commands::real::kubernetes_programs;
-use crate::exit::Exit;
 use anyhow::{Context, anyhow};
+use campaign::{Exit, create_directory, write_file};
 use clap::{Args, value_parser};
 use mutants::cargo;
 use real::{Order, Plan, Runtime, System};
@@ -22,7 +22,7 @@ use std::{fs, thread};
 
 Use an idle machine with two cores for each job. See docs/results/recovery.md.")]
 pub struct Options {
-    /// Number of rounds; each takes ten minutes and has one fault of each family
+    /// Number of rounds; each takes ten minutes and has one fault of each kind that is compared
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u32).range(1..=100))]
     rounds: u32,
     /// Number of rounds to run at once; each has two clusters
@@ -55,10 +55,10 @@ pub fn compare(options: &Options) -> anyhow::Result<Exit> {
     let paths = if options.from.is_empty() { run_rounds(options, &folder)? } else { options.from.clone() };
     let comparison = Comparison::of(&paths.iter().map(|path| read(path)).collect::<anyhow::Result<Vec<_>>>()?);
     print!("{}", comparison.table());
-    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    write(&folder.join("comparison.md"), &comparison.table())?;
-    write(&folder.join("comparison.json"), &serde_json::to_string_pretty(&comparison)?)?;
-    write(&folder.join("comparison.svg"), &comparison.chart())?;
+    create_directory(&folder)?;
+    write_file(&folder.join("comparison.md"), &comparison.table())?;
+    write_file(&folder.join("comparison.json"), &serde_json::to_string_pretty(&comparison)?)?;
+    write_file(&folder.join("comparison.svg"), &comparison.chart())?;
     eprintln!("the table, the samples and the chart are in {}", folder.display());
     Ok(if comparison.has_lost_writes() { Exit::SAFETY } else { Exit::HELD })
 }
@@ -120,7 +120,7 @@ fn run(order: &Order, plan: Plan) -> anyhow::Result<PathBuf> {
         .inspect_err(|error| eprintln!("{}: {error}", order.folder.display()))?;
     let path = order.folder.with_extension("json");
     let system = name(&order.system, order.config.cluster.as_ref().is_some_and(|cluster| cluster.fast_failover));
-    write(&path, &serde_json::to_string(&Run { system, strikes, probes })?)?;
+    write_file(&path, &serde_json::to_string(&Run { system, strikes, probes })?)?;
     Ok(path)
 }
 
@@ -128,8 +128,4 @@ fn read(path: &Path) -> anyhow::Result<Run> {
     let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     serde_json::from_slice(&bytes)
         .with_context(|| format!("{} is not a saved run, such as seaworthy-1.json", path.display()))
-}
-
-fn write(path: &Path, text: &str) -> anyhow::Result<()> {
-    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }

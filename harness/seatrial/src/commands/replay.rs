@@ -1,10 +1,11 @@
 //! `replay`: runs one trial again, and compares it with its record.
 
-use crate::exit::Exit;
+use crate::canary;
 use crate::setting::Setting;
 use crate::trial::{self, BUILD, JudgedTrial};
 use anstream::println;
 use anyhow::Context;
+use campaign::{Exit, usage};
 use clap::Args;
 use record::{Case, Record};
 use reports::Summary;
@@ -44,13 +45,7 @@ pub struct Replay {
 /// # Errors
 /// Fails if a file cannot be written.
 pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
-    let (trial, recorded) = match asked(arguments) {
-        Ok(asked) => asked,
-        Err(why) => {
-            eprintln!("error: {why}");
-            return Ok(Exit::USAGE);
-        }
-    };
+    let (trial, recorded) = asked(arguments).map_err(usage)?;
     let (config, seed) = (trial.config.clone(), trial.seed);
     let JudgedTrial { record, log, .. } = trial::judged(storms::Trial { keep_log: true, ..trial });
     let path = arguments.log.clone().unwrap_or_else(|| PathBuf::from(format!("target/trials/{seed}.log")));
@@ -70,7 +65,7 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
     let summary = Summary::of(&record, 0);
     println!("{}\n", summary.verdict(&summary.headline(), &|_| repeat.clone()));
     if let Some(theme) = Theme::of(&config, seed) {
-        println!("theme: {}", theme.name);
+        println!("focus of the workload and faults: {}", theme.name);
     }
     println!("full log: {}", path.display());
     if let Some(path) = &arguments.html {
@@ -90,7 +85,7 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
 /// # Errors
 /// Fails if the simulator panicked.
 pub fn log_of(trial: storms::Trial) -> anyhow::Result<String> {
-    let outcome = storms::run(storms::Trial { keep_log: true, ..trial });
+    let outcome = storms::run(storms::Trial { keep_log: true, ..canary::with_disks(trial) });
     let panics: Vec<&str> = outcome.record.panics.iter().map(|panic| panic.message.as_str()).collect();
     outcome.log.with_context(|| format!("the simulator panicked: {}", panics.join("; ")))
 }

@@ -12,22 +12,15 @@
 //! **Invariant:** nothing is reported about a trial that does not fail in its own order
 //! (`what_does_not_fail_is_not_shrunk` in tests/integration/commands.rs).
 
-use crate::commands::{run, shrink};
-use crate::exit::Exit;
-use crate::machine;
-use crate::pool::{self, JobResult, WorkerPool};
-use crate::progress::Progress;
-use crate::trial::{self, CRASH, JudgedTrial};
+use crate::commands::shrink;
+use crate::trial::{self, CRASH, JudgedTrial, Rerun};
 use anstream::println;
-use anyhow::Context;
+use campaign::{Exit, Workers, usage};
 use clap::Args;
 use faults::Ns;
 use record::{Backend, Case, SAMPLE_NS, Strike};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
 use storms::Swerve;
 
 /// Width of a full bar.
@@ -60,13 +53,6 @@ pub struct Why {
     pub jobs: Option<u16>,
 }
 
-/// A run for a worker.
-#[derive(Debug, Serialize, Deserialize)]
-struct BranchRun {
-    case: Case,
-    swerve: Swerve,
-}
-
 /// The number of failures among the runs that take other ways from an instant on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct FailureCount {
@@ -86,16 +72,9 @@ impl FailureCount {
 /// # Errors
 /// Fails if the machine cannot start workers.
 pub fn why(arguments: &Why) -> anyhow::Result<Exit> {
-    let case = match shrink::failing(&arguments.record, arguments.guarantee.as_ref()) {
-        Ok((case, _)) => case,
-        Err(why) => {
-            eprintln!("error: {why}");
-            return Ok(Exit::USAGE);
-        }
-    };
+    let (case, _) = shrink::failing(&arguments.record, arguments.guarantee.as_ref()).map_err(usage)?;
     if case.config.backend == Backend::Turmoil {
-        eprintln!("error: `why` supports only trials under madsim, but this one ran under turmoil");
-        return Ok(Exit::USAGE);
+        return Err(usage("`why` supports only trials under madsim, but this one ran under turmoil"));
     }
     let JudgedTrial { record, .. } = trial::judged(trial::of_case(&case));
     let Some(failed_ns) = trial::failed_ns(&record, &case.fails) else {
@@ -137,48 +116,15 @@ fn steepest(chances: &BTreeMap<Ns, FailureCount>) -> Option<(Ns, Ns)> {
 
 /// Runs the trial in several other ways from each of these instants on.
 fn explore(arguments: &Why, case: &Case, points: &[Ns]) -> anyhow::Result<BTreeMap<Ns, FailureCount>> {
-    let program = machine::this_program()?;
-    let stop = AtomicBool::new(false);
-    let pool =
-        WorkerPool { slots: machine::jobs(arguments.jobs), hung_after: run::hung_after(&case.config), stop: &stop };
+    let swerves = points.iter().flat_map(|at_ns| (1..=arguments.ways).map(|way| Swerve { at_ns: *at_ns, way }));
+    let jobs = swerves.clone().map(|swerve| Rerun { case: case.clone(), swerve: Some(swerve) });
     let mut chances: BTreeMap<Ns, FailureCount> = BTreeMap::new();
-    let all: Vec<Swerve> =
-        points.iter().flat_map(|at_ns| (1..=arguments.ways).map(|way| Swerve { at_ns: *at_ns, way })).collect();
-    let jobs = (0..).zip(&all).map(|(number, swerve)| (number, BranchRun { case: case.clone(), swerve: *swerve }));
-    let swerves: BTreeMap<u64, Swerve> = (0..).zip(all.iter().copied()).collect();
-    let mut progress = Progress::of(all.len() as u64, "schedules");
-    pool::run(
-        || machine::command(&program, "branch"),
-        pool,
-        jobs,
-        |number, done: JobResult<BTreeSet<String>>| {
-            let fails = match done {
-                JobResult::Answered(failed) => failed.contains(&case.fails),
-                JobResult::Died(_) => case.fails == CRASH,
-            };
-            if let Some(Swerve { at_ns, .. }) = swerves.get(&number) {
-                let chance = chances.entry(*at_ns).or_default();
-                chance.tried += 1;
-                chance.failed += u32::from(fails);
-            }
-            progress.step();
-            ControlFlow::Continue(())
-        },
-    )
-    .context("cannot start a worker")?;
-    progress.end();
+    for (swerve, outcome) in swerves.zip(Workers::new(arguments.jobs).all("schedules", jobs.collect())?) {
+        let chance = chances.entry(swerve.at_ns).or_default();
+        chance.tried += 1;
+        chance.failed += u32::from(outcome.unwrap_or(case.fails == CRASH));
+    }
     Ok(chances)
-}
-
-/// Runs the trials that arrive as lines on standard input, and answers with the names of their failures.
-///
-/// # Errors
-/// Fails if a line is not a trial.
-pub fn worker() -> anyhow::Result<()> {
-    pool::work(|branch: &BranchRun| {
-        let trial = storms::Trial { swerve: Some(branch.swerve), ..trial::of_case(&branch.case) };
-        Ok(trial::failed(&trial::judged(trial).record))
-    })
 }
 
 /// Draws a bar per instant, and lists the faults that struck where the chance rises most.

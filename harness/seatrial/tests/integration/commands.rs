@@ -1,11 +1,9 @@
 //! Tests the testbed as its users see it: output and exit codes.
 
 use record::{CASE_FORMAT, Case, Record};
-use rustix::process::{Pid, Signal};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output};
 
 /// A folder of one test, in which the testbed runs.
 pub struct Folder(pub PathBuf);
@@ -160,8 +158,8 @@ fn a_run_is_the_same_whatever_the_number_of_workers() {
         let mut facts: serde_json::Value = serde_json::from_str(&ended.out).unwrap();
         assert_eq!(facts["trials"], 4);
         // The speed is not part of the result.
-        for key in ["cpu_ns", "simulated_s_per_cpu_s"] {
-            facts[key].take();
+        for path in ["/cpu_ns", "/simulated_s_per_cpu_s", "/run/begun_unix_s", "/run/took_s"] {
+            facts.pointer_mut(path).unwrap().take();
         }
         facts
     };
@@ -251,53 +249,6 @@ fn verbose_adds_the_tables_without_colours_in_a_pipe() {
     let ended = Folder::new("verbose").run(&["run", "--scenario", "calm", "--seeds", "1", "--verbose"]);
     assert!(ended.out.contains(" C1  | Reads and writes") && ended.out.contains("\nThe trial held"), "{ended:?}");
     assert!(!ended.out.contains('\u{1b}'), "{ended:?}");
-}
-
-/// Waits until `is_so` returns true, for as long as a loaded machine may take.
-fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < Duration::from_secs(300), "never: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
-#[test]
-fn a_run_that_is_interrupted_ends_its_workers_and_reports_what_was_done() {
-    let folder = Folder::new("interrupt");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
-    command.args(["run", "--scenario", "calm", "--seeds", "1000000", "--jobs", "2", "--out", "out", "--shard", "0/2"]);
-    fs::create_dir(folder.0.join("out")).unwrap();
-    fs::write(folder.0.join("out/shard.json"), "of an earlier run").unwrap();
-    let child = command.current_dir(&folder.0).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let process = PathBuf::from(format!("/proc/{}", child.id()));
-    // SIGINT is signal 2, which is bit 1 in the mask of caught signals.
-    let caught = || {
-        let status = fs::read_to_string(process.join("status")).unwrap();
-        let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap().trim().to_owned();
-        u64::from_str_radix(&mask, 16).unwrap() & 2 != 0
-    };
-    // Each thread has its own children.
-    let workers = || -> Vec<String> {
-        let threads = fs::read_dir(process.join("task")).unwrap().filter_map(Result::ok);
-        let children = threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
-        children.flat_map(|line| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).collect()
-    };
-    wait_until("it has workers and listens", || caught() && workers().len() == 2);
-    let at_work = workers();
-    rustix::process::kill_process(Pid::from_child(&child), Signal::INT).unwrap();
-    let ended = Ended::from(&child.wait_with_output().unwrap());
-    assert_eq!(ended.code, Some(130), "{ended:?}");
-    assert!(ended.err.contains("interrupted: reporting the trials completed so far"), "{ended:?}");
-    assert!(ended.out.contains("; interrupted before the other "), "{ended:?}");
-    for worker in at_work {
-        assert!(!Path::new("/proc").join(&worker).exists(), "worker {worker} lives on");
-    }
-    let facts: serde_json::Value =
-        serde_json::from_slice(&fs::read(folder.0.join("out/report.json")).unwrap()).unwrap();
-    assert_eq!(facts["run"]["interrupted"], true);
-    assert!(!folder.0.join("out/shard.json").exists());
-    assert_eq!(facts["failed"], 0, "what was under way is not counted: {ended:?}");
 }
 
 #[test]
@@ -434,7 +385,7 @@ fn a_scenario_that_makes_no_sense_is_refused_with_its_line_wherever_it_is_given(
     for words in commands {
         let ended = folder.run(&[words, &["--scenario", "own.toml"]].concat());
         assert_eq!(ended.code, Some(2), "{words:?}: {ended:?}");
-        assert_eq!(ended.err, "error: own.toml, line 6: `rate` is 0; allowed are 1 to 100000\n", "{words:?}");
+        assert_eq!(ended.err, "error: own.toml, line 6: `rate` is 0; allowed: 1 to 100000\n", "{words:?}");
     }
 }
 
@@ -458,8 +409,8 @@ fn what_is_no_record_of_this_build_is_refused_in_one_sentence_by_whoever_reads_r
         ("no.json", "no.json is not a trial's record;"),
         ("future.json", "future.json has format 99 but this build reads format"),
         ("future.toml", "future.toml has format 99 but this build reads format"),
-        ("empty.toml", "empty.toml is no trial that can be run: line 1: missing field"),
-        ("other.toml", "other.toml is no trial that can be run: line 1: unknown field `package`"),
+        ("empty.toml", "empty.toml is not a valid trial file: line 1: missing field"),
+        ("other.toml", "other.toml is not a valid trial file: line 1: unknown field `package`"),
     ];
     for (name, says) in wrong {
         let commands: [&[&str]; 5] =
@@ -511,7 +462,8 @@ fn a_failing_script_is_shrunk_and_repeats_from_its_file() {
     let first = folder.run(&["scripts", "--file", "a.yaml", "--oracle", "rest"]);
     assert_eq!(first.code, Some(10), "{first:?}");
     assert!(first.out.contains("create Namespace/held") && !first.out.contains("needless"), "{first:?}");
-    let hint = first.out.lines().rfind(|line| line.starts_with("repeat it with")).unwrap();
+    let hint = first.out.lines().rfind(|line| line.contains(" --case ")).unwrap();
+    assert!(hint.contains("--file target/scripts/rest-1-"), "{first:?}");
     let words: Vec<_> = hint.split(' ').skip_while(|word| *word != "scripts").chain(["--no-shrink"]).collect();
     assert_eq!(folder.run(&words).code, Some(10));
     for wrong in [["--case", "rest"], ["--case", "kubernetes/0"], ["--file", "absent"], ["--recordings", "a.yaml"]] {

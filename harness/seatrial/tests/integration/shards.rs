@@ -49,7 +49,7 @@ fn equal_failures_are_grouped_and_a_shard_may_be_empty() {
     fs::write(folder.0.join("a.yaml"), FAILING).unwrap();
     let merged = check_merge(&folder, "scripts --file a.yaml --oracle rest --count 2");
     assert_eq!(merged.code, Some(10));
-    assert!(merged.out.contains("--file a.yaml --case rest/1\n  1 more, such as rest/2"), "{merged:?}");
+    assert!(merged.out.contains("--file a.yaml --case rest/1\n  1 more, such as rest/2\n  Shrunk to"), "{merged:?}");
     for file in fs::read_dir(folder.0.join("whole")).unwrap() {
         assert!(folder.0.join("merged").join(file.unwrap().file_name()).exists());
     }
@@ -76,7 +76,7 @@ fn a_merge_names_what_is_wrong_and_writes_nothing() {
         ("a cut", "cut/shard.json is damaged"),
         ("a b a", "shard 0/2 in a is also in a"),
         ("a seeds", "shard 1/2 in seeds ran `run --seed 2 "),
-        ("options a b", "shard 0/2 in options had other options"),
+        ("options a b", "shard 0/2 in options and the shard in a differ in --until-failure;"),
         ("a b count", "shard 2/4 in count is not one of 2 shards"),
         ("a b .", ". has no shard.json"),
         ("a b absent", "absent is not a directory"),

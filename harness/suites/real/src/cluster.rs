@@ -23,7 +23,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the folder cannot be created or there are not enough free ports.
     pub fn new(program: &Program, folder: &Path, members: u32) -> Result<Self, Error> {
-        fs::create_dir_all(folder).map_err(Error::machine(format!("{} cannot be made", folder.display())))?;
+        fs::create_dir_all(folder).map_err(Error::machine(format!("cannot create {}", folder.display())))?;
         let count = members as usize;
         let ports = ports::for_a_cluster(2 * count).map_err(Error::machine("no ports on 127.0.0.1"))?;
         let (peers, clients) = ports.split_at(count);

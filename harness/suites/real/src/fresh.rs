@@ -40,8 +40,8 @@ impl FreshCluster {
     /// # Errors
     /// Fails if the cluster does not become ready. Its folder is then kept for its logs.
     pub fn start(program: &Program, folder: &Path, nodes: Nodes<'_>) -> Result<Self, Error> {
-        fs::create_dir_all(folder).map_err(Error::machine(format!("{} cannot be made", folder.display())))?;
-        let folder = std::path::absolute(folder).map_err(Error::machine("the working folder is gone"))?;
+        fs::create_dir_all(folder).map_err(Error::machine(format!("cannot create {}", folder.display())))?;
+        let folder = std::path::absolute(folder).map_err(Error::machine("the working directory does not exist"))?;
         let port = ports::for_a_cluster(1).map_err(Error::machine("no port on 127.0.0.1"))?[0];
         let mut words: Vec<OsString> = vec!["up".into(), "--data-dir".into(), folder.join("data").into()];
         let (number, mut program) = (std::process::id(), program.clone());

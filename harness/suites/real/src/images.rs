@@ -104,7 +104,7 @@ fn healthy() -> Vec<u8> {
 /// Fails if a file cannot be written or `tar` fails.
 pub(crate) fn make(archive: &Path, versions: u32) -> Result<(), Error> {
     let made = write(&archive.with_extension(""), versions, archive);
-    made.map_err(Error::machine(format!("{} cannot be made", archive.display())))
+    made.map_err(Error::machine(format!("cannot create {}", archive.display())))
 }
 
 fn write(folder: &Path, versions: u32, archive: &Path) -> io::Result<()> {

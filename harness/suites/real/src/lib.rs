@@ -52,5 +52,5 @@ pub use process::{Error, Process, Program};
 pub use runtime::Runtime;
 pub use schedule::{SLOT_NS, schedule};
 pub use system::System;
-pub use tether::{end_with_parent, tether};
+pub use tether::tether;
 pub use trial::{NOT_JUDGED, SLACK_NS, probe, run};

@@ -93,7 +93,7 @@ fn obstacle(order: &Order, placement: &Placement, lacks: Lacks<'_>, kind: Kind) 
         Real::Reboot => Capability::Reboot,
     };
     if row.needs == Needs::Nodes && placement.is_shared() {
-        return Some("nodes share hosts with servers, whose faults strike both".to_owned());
+        return Some("nodes share hosts with servers, so a fault would affect both".to_owned());
     }
     let own = if row.needs == Needs::Members { &placement.servers } else { &placement.nodes };
     let mut machines = (0..placement.names.len()).filter(|machine| row.scope == Scope::Link || own.contains(machine));

@@ -41,7 +41,7 @@ pub enum Error {
     #[error("{0}")]
     Needs(String),
     /// Containers may still be running.
-    #[error("what the agent in {} has started cannot be ended: {said}; `seaworthy reset --data-dir` tries again", .dir.display())]
+    #[error("cannot stop the processes of the agent in {}: {said}; `seaworthy reset --data-dir` tries again", .dir.display())]
     Left {
         dir: PathBuf,
         /// The error output of the attempt to end them.

@@ -6,22 +6,14 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Makes the kernel kill this process when the thread that started it ends.
-///
-/// # Errors
-/// Returns errors of the system.
-pub fn end_with_parent() -> io::Result<()> {
-    set_parent_process_death_signal(Some(Signal::KILL)).map_err(io::Error::from)
-}
-
-/// Replaces this process by `command`, which then ends with this process's parent. Only returns if that fails, with the
+/// Replaces this process by `command`, which the kernel kills when the parent's thread ends. Only returns if that fails, with the
 /// reason.
 pub fn tether(command: &[OsString]) -> io::Error {
     let Some((program, arguments)) = command.split_first() else {
         return io::Error::new(io::ErrorKind::InvalidInput, "no command given");
     };
-    match end_with_parent() {
+    match set_parent_process_death_signal(Some(Signal::KILL)) {
         Ok(()) => Command::new(program).args(arguments).exec(),
-        Err(error) => error,
+        Err(error) => error.into(),
     }
 }

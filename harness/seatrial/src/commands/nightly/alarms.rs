@@ -6,9 +6,9 @@ use crate::commands::run::TrialResult;
 use crate::commands::scripts::{self, NightScripts};
 use crate::commands::shrink::{self, Deadline};
 use crate::trial;
+use campaign::Runner;
 use record::Config;
 use reports::{Alarm, Alarms, CRASH, DIVERGENCE, GroupKey, Standing};
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 /// The cases that share the remaining time for shrinking at once. Later ones get what these leave.
@@ -66,21 +66,21 @@ pub fn shrink_all(
     scripts: &NightScripts<'_>,
     report: Option<&scripts::Report>,
     time: Duration,
-    stop: &AtomicBool,
+    runner: &Runner,
 ) {
-    let end = Deadline { at: Some(Instant::now() + time), stop };
+    let end = Deadline(Some(Instant::now() + time));
     let cases = alarms.to_shrink();
     let count = cases.len();
     for (done, (key, alarm)) in cases.into_iter().enumerate().take_while(|_| !end.has_passed()) {
-        anstream::println!("shrinking {} of {} in {}", key.what, alarm.case, key.scenario);
+        runner.output.line(&format!("shrinking {} of {} in {}", key.what, alarm.case, key.scenario));
         let deadline = end.share((count - done).min(SHARING) as u32);
         let shrunk = if key.scenario == scripts::NAME {
             let mut all = report.into_iter().flat_map(scripts::Report::alarms).map(|(failure, _)| failure);
             let failure = all.find(|it| it.cause == key.what && it.case.to_string() == alarm.case);
-            failure.map_or(Ok(None), |it| scripts.shrink(it, deadline))
+            failure.map_or(Ok(None), |it| scripts.shrink(it, runner.workers, deadline))
         } else {
             let stem = format!("{}/{}", folder(&key.scenario), alarm.seed);
-            shrink::for_a_night(scripts.out, &stem, &key.what, scripts.jobs, deadline)
+            shrink::for_a_night(scripts.out, &stem, &key.what, runner.workers, deadline)
         };
         match shrunk {
             Ok(shrunk) => alarm.shrunk = shrunk,

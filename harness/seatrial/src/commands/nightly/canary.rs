@@ -1,92 +1,49 @@
 //! The canary: a trial that must fail, and that takes the same way as every other trial.
 //!
-//! ```text
-//! disks that lie: a sync makes nothing durable, and all members lose power -> acknowledged writes are lost
-//!    -> worker, checkers, headline, record on disk, report, exit code: each must report it
-//! ```
-//!
-//! The product is unchanged. The simulated disk lies, in one of the ways by which the disk itself is tested.
+//! The worker, the checkers, the printed line, the record on disk and the exit code must each report its failure.
 
-use crate::commands::run::{self, Job, RunStart, TrialResult};
-use crate::exit::Exit;
-use crate::machine;
-use crate::output::Output;
-use crate::pool::{self, JobResult, WorkerPool};
+use crate::canary;
+use crate::commands::run::{Storms, TrialResult};
+use crate::report::Trials;
 use crate::trial::BUILD;
-use anyhow::Context;
-use faults::{Fault, FaultAction, Kind, Ns, Swarm, Target, Trigger};
-use record::{Config, FaultRules, Guarantee, Side};
+use campaign::{Exit, Interrupted, Output, Results, Runner};
+use record::{Guarantee, Side};
 use std::collections::BTreeMap;
-use std::ops::{ControlFlow, RangeInclusive};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
-
-const NAME: &str = "canary";
 
 /// Seeds to try. In each, all members lose their files and start from scratch.
-const SEEDS: RangeInclusive<u64> = 1..=3;
+const SEEDS: Range<u64> = 1..4;
 
-const SECOND_NS: Ns = 1_000_000_000;
-
-/// Returns the trial: a store whose members all lose power once while they work, without any other fault.
-fn config() -> anyhow::Result<Config> {
-    let store = storms::scenario(crate::trial::STORE).context("the built-in scenario of the store is missing")?;
-    let what = FaultAction::PowerLoss { target: Target::Members((0..store.members).collect()) };
-    let outage = Fault { id: 1, kind: Kind::PowerLoss, when: Trigger::At(10 * SECOND_NS), for_ns: SECOND_NS / 5, what };
-    let swarm = Swarm { kinds: vec![], ..Swarm::default() };
-    Ok(Config {
-        scenario: NAME.to_owned(),
-        one_more_permille: 0,
-        freeze_minority_permille: 0,
-        faults_ns: 15 * SECOND_NS,
-        calm_ns: 15 * SECOND_NS,
-        faults: true,
-        rules: Some(FaultRules { swarm, strikes: vec![outage] }),
-        ..store
-    })
-}
-
-/// Runs the canary. Returns the line that reports its failure, or else the reason why the alarm is silent.
+/// Runs the canary. Returns the line that reports its failure, or else the reason why none was reported.
 ///
 /// # Errors
-/// Fails if the machine cannot start workers or write files.
-pub fn sing(out: &Path) -> anyhow::Result<Result<String, String>> {
-    let config = config()?;
-    // A record of an earlier night must not be mistaken for this one's.
-    for record in SEEDS.map(|seed| record_of(out, seed)).filter(|record| record.exists()) {
-        std::fs::remove_file(&record).with_context(|| format!("cannot remove {}", record.display()))?;
+/// Fails if the machine cannot start workers or write files, and after Ctrl-C.
+pub fn run(runner: &Runner) -> anyhow::Result<Result<String, String>> {
+    let out = runner.out.join(canary::NAME);
+    crate::report::move_earlier_records(&out)?;
+    let mut runner = runner.clone();
+    runner.output = Output::Quiet;
+    // Each shard checks its own testbed.
+    runner.campaign.shard = None;
+    let mut suite = Storms::new(canary::config(), SEEDS, &out);
+    runner.run(&mut suite)?;
+    if runner.campaign.interrupted {
+        return Err(Interrupted.into());
     }
-    let program = machine::this_program()?;
-    let (begun, stop) = (RunStart::now(), AtomicBool::new(false));
-    let pool = WorkerPool { slots: 1, hung_after: run::hung_after(&config), stop: &stop };
-    let jobs = SEEDS.map(|seed| (seed, Job { canary: true, ..Job::of_seed(&config, seed, out) }));
-    let mut results: BTreeMap<u64, TrialResult> = BTreeMap::new();
-    let mut died = None;
-    pool::run(
-        || machine::worker(&program, "worker"),
-        pool,
-        jobs,
-        |seed, done| {
-            match done {
-                JobResult::Answered(told) => drop(results.insert(seed, told)),
-                JobResult::Died(why) => died = Some(why),
-            }
-            ControlFlow::Continue(())
-        },
-    )
-    .context("cannot start a worker")?;
-    if let Some(why) = died {
-        return Ok(Err(format!("the canary's worker did not respond: {why}")));
+    if let Some(crashed) = suite.results.values().find(|it| it.summary.crashed > 0 && it.summary.failures.is_empty()) {
+        return Ok(Err(format!("its worker did not respond: {}", crashed.headline.as_deref().unwrap_or_default())));
     }
-    let exit = begun.trials(&config, &results).conclude(Some(out), Output::Quiet)?;
-    Ok(heard(&results, exit, out))
+    let report = suite.trials(&runner.campaign).report_in(&out, Output::Quiet);
+    report.write(&out, Trials::SUITE, &runner.campaign)?;
+    Ok(heard(&suite.results, report.exit, &out))
 }
 
 /// Checks that every part of the testbed has reported the failure, and returns the line for people.
 fn heard(results: &BTreeMap<u64, TrialResult>, exit: Exit, out: &Path) -> Result<String, String> {
-    let mut failed = results.iter().filter(|(_, told)| told.failed.iter().any(|name| is_safety(name)));
-    let (seed, told) = failed.next().ok_or("no checker detected that acknowledged writes were lost")?;
-    let headline = told.headline.clone().ok_or("the failure was not printed")?;
+    let mut failed = results.iter().filter(|(_, result)| result.failed.iter().any(|name| is_safety(name)));
+    let (seed, result) = failed.next().ok_or("no checker detected that acknowledged writes were lost")?;
+    let headline = result.headline.clone().ok_or("the failure was not printed")?;
     if exit != Exit::SAFETY {
         return Err(format!("a safety violation gave exit code {}", exit.code()));
     }
@@ -115,35 +72,32 @@ mod tests {
 
     #[test]
     fn a_disk_that_lies_is_told_of_and_an_honest_one_is_not() {
-        let failed = |seed, disk_lies| {
-            let trial = storms::trial(config().expect("there is one"), seed);
-            trial::failed(&trial::judged(storms::Trial { disk_lies, ..trial }).record)
+        let failed = |seed, scenario: &str| {
+            let config = record::Config { scenario: scenario.to_owned(), ..canary::config() };
+            trial::failed(&trial::judged(storms::trial(config, seed)).record)
         };
         for seed in SEEDS {
-            assert!(failed(seed, run::CANARY_LIES).iter().any(|name| is_safety(name)), "seed {seed}");
-            assert_eq!(failed(seed, storms::DiskLies::NONE), BTreeSet::new(), "the trial itself is harmless");
+            assert!(failed(seed, canary::NAME).iter().any(|name| is_safety(name)), "seed {seed}");
+            assert_eq!(failed(seed, "honest"), BTreeSet::new(), "the trial itself is harmless");
         }
     }
 
     #[test]
     fn a_trial_that_holds_or_a_report_that_says_so_is_silence() {
-        let told = |failed: &[&str]| TrialResult {
-            summary: reports::Summary::default(),
+        let result = |failed: &[&str]| TrialResult {
             failed: failed.iter().map(|name| String::from(*name)).collect(),
             headline: Some("C2 failed".to_owned()),
-            log_hash: 0,
-            situations: BTreeSet::new(),
-            sample: None,
+            ..TrialResult::default()
         };
-        let silence = |told: Option<TrialResult>, exit| {
-            let results = told.map(|told| (1, told)).into_iter().collect();
+        let silence = |result: Option<TrialResult>, exit| {
+            let results = result.map(|result| (1, result)).into_iter().collect();
             heard(&results, exit, Path::new("/nonexistent")).expect_err("is silence")
         };
         assert!(silence(None, Exit::SAFETY).contains("no checker"));
-        assert!(silence(Some(told(&[])), Exit::SAFETY).contains("no checker"));
-        assert!(silence(Some(told(&["C6"])), Exit::SAFETY).contains("no checker"));
-        assert!(silence(Some(told(&["C2"])), Exit::HELD).contains("exit code 0"));
-        assert!(silence(Some(TrialResult { headline: None, ..told(&["C2"]) }), Exit::SAFETY).contains("not printed"));
-        assert!(silence(Some(told(&["C2"])), Exit::SAFETY).contains("left no record"));
+        assert!(silence(Some(result(&[])), Exit::SAFETY).contains("no checker"));
+        assert!(silence(Some(result(&["C6"])), Exit::SAFETY).contains("no checker"));
+        assert!(silence(Some(result(&["C2"])), Exit::HELD).contains("exit code 0"));
+        assert!(silence(Some(TrialResult { headline: None, ..result(&["C2"]) }), Exit::SAFETY).contains("not printed"));
+        assert!(silence(Some(result(&["C2"])), Exit::SAFETY).contains("left no record"));
     }
 }

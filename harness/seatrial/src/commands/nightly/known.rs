@@ -27,11 +27,14 @@ struct File {
     known: Vec<Known>,
 }
 
-/// Returns the seeds of a file.
+/// Returns the seeds of a `failing.toml` or a `report.json`.
 ///
 /// # Errors
 /// Fails if the file cannot be read or parsed.
 pub fn read(path: &Path) -> anyhow::Result<Vec<Known>> {
+    if path.extension().is_some_and(|extension| extension == "json") {
+        return campaign::failing_cases(path);
+    }
     let known = std::fs::read_to_string(path).map_err(Into::into).and_then(|text| parse(&text));
     known.with_context(|| format!("cannot read {} as the {FILE} of a night", path.display()))
 }
@@ -50,11 +53,12 @@ fn parse(text: &str) -> anyhow::Result<Vec<Known>> {
 ///
 /// # Errors
 /// Returns errors of the file system.
-pub fn write(out: &Path, known: Vec<Known>) -> anyhow::Result<()> {
-    crate::report::write_file(&out.join(FILE), &toml::to_string(&File { known: distinct(known) })?)
+pub fn write(out: &Path, known: &[Known]) -> anyhow::Result<()> {
+    campaign::write_file(&out.join(FILE), &toml::to_string(&File { known: known.to_vec() })?)
 }
 
-fn distinct(mut known: Vec<Known>) -> Vec<Known> {
+/// Sorts the seeds, and keeps each once.
+pub fn distinct(mut known: Vec<Known>) -> Vec<Known> {
     known.sort();
     known.dedup_by(|one, other| (&one.scenario, one.seed) == (&other.scenario, other.seed));
     known

@@ -1,12 +1,13 @@
 //! The report of a night: as JSON for machines, and as the input of the summary and the page.
 
 use crate::commands::scripts::{self, Baseline};
-use crate::exit::Exit;
-use crate::report::write_file;
+use crate::report::move_earlier_records;
 use crate::{invocation, trial};
 use anyhow::Context;
+use campaign::{Campaign, Exit};
 use mutants::{BoardSummary, Row};
-use reports::{Alarms, Finding, Summary, Triage};
+use reports::junit::{Case, Verdict};
+use reports::{Alarms, Finding, Group, Standing, Summary, Triage};
 use serde::Serialize;
 use std::path::Path;
 
@@ -24,7 +25,6 @@ pub struct Report {
     pub scripts: Option<scripts::Report>,
     /// The mutants that were tried, with their score.
     pub mutants: Option<(BoardSummary, Vec<Row>)>,
-    #[serde(serialize_with = "code")]
     pub exit: Exit,
     pub interrupted: bool,
     /// The trials of all scenarios together.
@@ -85,19 +85,46 @@ impl Report {
         }
     }
 
-    /// Writes `nightly.json`, `summary.md` and `index.html`.
+    /// Writes `nightly.json`, and returns the other forms of the report.
     ///
     /// # Errors
     /// Returns errors of the file system.
-    pub fn write(&self, out: &Path) -> anyhow::Result<()> {
+    pub fn publish(&self, out: &Path, campaign: &Campaign) -> anyhow::Result<campaign::Report> {
+        let json = serde_json::to_string_pretty(self)?;
+        campaign::write_file(&out.join("nightly.json"), &json)?;
         let triage = self.triage(out);
-        write_file(&out.join("nightly.json"), &serde_json::to_string_pretty(self)?)?;
-        write_file(&out.join("summary.md"), &triage.markdown())?;
-        write_file(&out.join("index.html"), &triage.page())
+        Ok(campaign::Report {
+            json,
+            text: triage.text(),
+            markdown: triage.markdown(),
+            page: triage.page(),
+            ..campaign::Report::new(super::NAME, campaign, self.exit, triage.title(), &[], self.tests())
+        })
+    }
+
+    /// Returns a test case for the night's exit code, and one for each group of failures.
+    fn tests(&self) -> Vec<Case> {
+        let verdict = match self.exit {
+            Exit::HELD => Verdict::Passed,
+            Exit::VACUOUS | Exit::INTERRUPTED => Verdict::Skipped("not everything was tested".to_owned()),
+            exit => Verdict::Failure("exit".to_owned(), format!("exit code {}", exit.code()), self.notes().join("\n")),
+        };
+        let groups = self.alarms.groups(Standing::New).chain(self.alarms.groups(Standing::Known));
+        let failures = groups.filter_map(|Group { key, cases, .. }| {
+            let first = cases.first()?;
+            let name = format!("{} in {}, {}", reports::titled(&key.what), key.scenario, first.case);
+            let text = format!("{}\n\n{} {}", first.message, invocation::command(), first.repeat);
+            Some(Case {
+                class: "failures",
+                name: name.clone(),
+                verdict: Verdict::Failure(key.what.clone(), name, text),
+            })
+        });
+        [Case { class: "night", name: "all guarantees hold".to_owned(), verdict }].into_iter().chain(failures).collect()
     }
 
     /// Returns the report for people.
-    pub fn triage(&self, out: &Path) -> Triage<'_> {
+    fn triage(&self, out: &Path) -> Triage<'_> {
         let with_pages = self.scenarios.iter().filter(|it| it.trials > 0);
         Triage {
             seed: self.seed,
@@ -119,7 +146,8 @@ impl Report {
         if self.exit == Exit::FAILED && self.scripts.is_none() {
             return vec!["The night has not ended, or ended with an error; see its output.".to_owned()];
         }
-        let mut notes = vec![format!("Build {}. The canary failed, as it must.", trial::BUILD)];
+        let mut notes =
+            vec![format!("Build {}. The canary, a trial that loses data on purpose, failed as it must.", trial::BUILD)];
         notes.extend(self.baseline.as_ref().map(|Baseline { build, has_traces, .. }| match has_traces {
             true => format!("The baseline is build {build}."),
             false => format!("The baseline is build {build}, which is too old to list changes in behaviour."),
@@ -131,7 +159,7 @@ impl Report {
         if let Some((score, _)) = &self.mutants {
             let BoardSummary { found, mutants, flagged, controls, broken, .. } = score;
             notes.push(format!(
-                "{found} of {mutants} mutants found, {flagged} of {controls} controls flagged, {broken} broken."
+                "{found} of {mutants} planted bugs found, {flagged} of {controls} harmless changes flagged, {broken} broken."
             ));
         }
         notes
@@ -155,7 +183,7 @@ impl Report {
 }
 
 /// Removes the reports that the last night in a directory wrote for its scenarios, so that none passes for a result of
-/// the next. Records, logs and the data for the comparison of runs stay.
+/// the next. Records and logs are moved aside, and the data for the comparison of runs stays.
 ///
 /// # Errors
 /// Returns errors of the file system.
@@ -164,6 +192,7 @@ pub fn remove_earlier(out: &Path) -> anyhow::Result<()> {
     let earlier: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
     let names = earlier["scenarios"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
     for directory in names.chain([scripts::NAME]).map(super::folder).filter(|it| it != "..") {
+        move_earlier_records(&out.join(&directory))?;
         let paths = ["index.html", "junit.xml", "summary.md"].map(|name| out.join(&directory).join(name));
         for path in paths.iter().filter(|it| it.is_file()) {
             std::fs::remove_file(path).with_context(|| format!("cannot remove {}", path.display()))?;
@@ -180,10 +209,6 @@ fn either<S: serde::Serializer>(canary: &Result<String, String>, to: S) -> Resul
     }
     let (Ok(text) | Err(text)) = canary;
     Canary { heard: canary.is_ok(), text }.serialize(to)
-}
-
-fn code<S: serde::Serializer>(exit: &Exit, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_u8(exit.code())
 }
 
 #[cfg(test)]

@@ -4,11 +4,8 @@ use super::folder;
 use super::known::{self, Known};
 use super::report::{Report, Scenario};
 use crate::commands::scripts;
-use crate::exit::Exit;
-use crate::output::Output;
 use crate::report::Trials;
-use anstream::{print, println};
-use anyhow::Context;
+use campaign::{Exit, Output, Results, Runner};
 use mutants::{BoardSummary, Row};
 use record::{Guarantee, Scope};
 use reports::{Alarms, Summary, VACUOUS_FROM};
@@ -42,9 +39,12 @@ impl Night {
             None => self.scenarios.push((trials, spent_ns)),
         }
     }
+}
 
-    /// Adds the results of another shard.
-    pub fn merge(&mut self, other: Self) {
+impl Results for Night {
+    const SUITE: &'static str = super::NAME;
+
+    fn merge(&mut self, other: Self) {
         other.scenarios.into_iter().for_each(|(trials, spent_ns)| self.add(trials, spent_ns));
         match (&mut self.scripts, other.scripts) {
             (Some(sum), Some(more)) => sum.merge(more),
@@ -57,28 +57,28 @@ impl Night {
         }
     }
 
-    /// Returns the relative paths of the files that the failures may have.
-    pub fn files(&self) -> BTreeSet<PathBuf> {
+    fn files(&self) -> BTreeSet<PathBuf> {
         let trials = self.scenarios.iter().map(|(it, _)| (folder(&it.run.scenario), it.files()));
         let all = trials.chain(self.scripts.iter().map(|it| (scripts::NAME.to_owned(), it.files())));
         all.flat_map(|(directory, files)| files.into_iter().map(move |it| Path::new(&directory).join(it))).collect()
     }
 
-    /// Writes all reports, prints the summary, and returns the exit code. With `verbose`, also prints each scenario's.
-    ///
-    /// # Errors
-    /// Returns errors of the file system.
-    pub fn conclude(&self, out: &Path, verbose: bool) -> anyhow::Result<Exit> {
+    /// Also writes the reports of the parts, `nightly.json` and the failing seeds.
+    fn report(&self, Runner { out, output, campaign, .. }: &Runner) -> anyhow::Result<campaign::Report> {
         let interrupted = self.unfinished.is_some();
-        let output = if verbose { Output::Verbose } else { Output::Quiet };
+        let mut details = String::new();
+        let mut write = |name: &str, suite, report: campaign::Report| {
+            if *output == Output::Verbose {
+                details += &format!("\n{name}:\n{}\n", report.text);
+            }
+            report.write(&out.join(folder(name)), suite, campaign)
+        };
         if let Some(scripts) = &self.scripts {
-            let out = out.join(scripts::NAME);
-            std::fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
-            scripts.conclude(&out, output)?;
+            write(scripts::NAME, scripts::NAME, scripts.report_in(&out.join(scripts::NAME), campaign)?)?;
         }
         for (trials, _) in self.scenarios.iter().filter(|(it, _)| it.summary.trials > 0) {
-            output.line(&format!("\n{}:", trials.run.scenario));
-            trials.conclude(Some(&out.join(folder(&trials.run.scenario))), output)?;
+            let name = &trials.run.scenario;
+            write(name, Trials::SUITE, trials.report_in(&out.join(folder(name)), *output))?;
         }
         let scenarios =
             self.scenarios.iter().map(|(it, spent_ns)| Scenario::of(&it.run.scenario, &it.summary, *spent_ns));
@@ -94,13 +94,15 @@ impl Night {
             interrupted,
             summary: self.summary(),
         };
-        report.write(out)?;
-        known::write(out, [self.failing(), self.unfinished.clone().unwrap_or_default()].concat())?;
-        print!("\n{}", report.triage(out).text());
-        println!("\nreport: {}", out.join("index.html").display());
-        Ok(report.exit)
+        let report = report.publish(out, campaign)?;
+        let failing = known::distinct([self.failing(), self.unfinished.clone().unwrap_or_default()].concat());
+        known::write(out, &failing)?;
+        let failing = failing.iter().map(|it| serde_json::json!(it)).collect();
+        Ok(campaign::Report { text: format!("{details}\n{}", report.text), failing, ..report })
     }
+}
 
+impl Night {
     /// Adds up the trials of all scenarios.
     fn summary(&self) -> Summary {
         let mut merged = Summary::default();
@@ -127,7 +129,7 @@ impl Night {
     fn exit(&self, interrupted: bool) -> Exit {
         let merged = self.summary();
         let trials = match exit_of(&merged) {
-            _ if interrupted => Exit::of_some(&merged),
+            _ if interrupted => Exit::of(&merged).or_interrupted(true),
             // A scenario that had no time for a trial has not held.
             Exit::HELD if self.scenarios.iter().any(|(it, _)| it.summary.trials == 0) => Exit::VACUOUS,
             exit => exit,
@@ -154,7 +156,7 @@ fn exit_of(merged: &Summary) -> Exit {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Retried;
+    use super::super::alarms::Retried;
     use super::*;
     use crate::commands::run;
 
@@ -180,7 +182,7 @@ mod tests {
         let shard = |seed| {
             let run = reports::Run { scenario: "store".into(), ..reports::Run::default() };
             let (config, mut alarms) = (storms::scenario("store").unwrap(), Alarms::default());
-            let died = run::died(&run::Job::of_seed(&config, seed, Path::new("")), "killed");
+            let died = run::TrialResult::died(&config, seed, "killed");
             Retried::default().add_trial(&mut alarms, &config, seed, &died, Some("killed".into()));
             let trials = Trials { run, summary: died.summary, sample: None };
             Night { seed: 7, scenarios: vec![(trials, 0)], alarms, ..Night::default() }
@@ -189,7 +191,12 @@ mod tests {
         night.merge(shard(9_000_001));
         assert!(night.files().contains(Path::new("store/9000001.log")));
         let out = std::env::temp_dir().join(format!("seatrial-night-{}", std::process::id()));
-        assert_eq!(night.conclude(&out, false).unwrap(), Exit::CRASH);
+        let mut runner = Runner::start(&campaign::Flags { out: out.clone(), ..Default::default() }, "build").unwrap();
+        runner.output = Output::Quiet;
+        let finish = |night: Night| runner.finish(campaign::Settings::new(""), &night).unwrap();
+        assert_eq!(finish(night), Exit::CRASH);
+        assert!(std::fs::read_to_string(out.join("junit.xml")).unwrap().contains("crash in store, seed 9000001"));
+        assert_eq!(known::read(&out.join("report.json")).unwrap(), known::read(&out.join(known::FILE)).unwrap());
         let page = std::fs::read_to_string(out.join("summary.md")).unwrap();
         for part in ["crash in store&#58; 2 cases", "seed 9000001: killed", "replay --seed 9000004 --scenario store"] {
             assert!(page.contains(part), "{part}\n{page}");
@@ -203,10 +210,10 @@ mod tests {
         };
         assert_eq!(kept(), [9_000_001, 9_000_004]);
         let unfinished = Some(known::read(&out.join(known::FILE)).unwrap());
-        assert_eq!(Night { unfinished, ..Night::default() }.conclude(&out, false).unwrap(), Exit::INTERRUPTED);
+        assert_eq!(finish(Night { unfinished, ..Night::default() }), Exit::INTERRUPTED);
         assert!(std::fs::read_to_string(out.join("summary.md")).unwrap().contains("The night was interrupted"));
         assert_eq!(kept().len(), 2, "an interrupted night forgets none");
-        Night::default().conclude(&out, false).unwrap();
+        finish(Night::default());
         assert!(kept().is_empty());
         std::fs::remove_dir_all(&out).unwrap();
     }

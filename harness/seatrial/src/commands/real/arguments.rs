@@ -1,12 +1,17 @@
 //! The flags of `real`.
 
+use campaign::Flags;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use faults::Kind;
 use real::Runtime;
+use reports::quoted;
+use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args, Serialize, Deserialize)]
+#[command(mut_arg("out", |it| it.default_value("target/trials")))]
+#[command(mut_arg("jobs", |it| it.help("Number of trials at a time [default: 1, and always 1 with --hosts]")))]
 #[command(after_help = "\
 Examples:
   cargo trial real                           a store, 50 kills, about two minutes
@@ -16,11 +21,11 @@ Examples:
   cargo trial real --minutes 5 --runtime containerd
                                              the same with three nodes and real containers, as root
   cargo trial real --minutes 10 --hosts hosts.toml --dry-run
-                                             check machines over SSH, and print the faults that would strike them
+                                             check machines over SSH, and print the planned faults
 
-With --minutes, a cluster runs under faults and then for two minutes without. Faults that the hosts do not support are listed as
-left out: partitions, loss, delay and full disks need root, and clock steps and reboots need --hosts. Each host heals its faults and
-removes its processes by itself, even if this program is killed. See docs/testbed/real-trials.md.")]
+With --minutes, a cluster runs under faults and then for two minutes without. Faults that the hosts do not support are
+listed as left out: partitions, loss, delay and full disks need root, and clock steps and reboots need --hosts. Each
+host ends its faults and processes by itself, even if this program is killed. See docs/testbed/real-trials.md.")]
 #[command(group = clap::ArgGroup::new("uses_hosts").args(["minutes", "clean"]))]
 #[command(group = clap::ArgGroup::new("store").args(["kills", "rate", "seconds"]).multiple(true)
     .conflicts_with_all(["system", "hosts", "faults", "mutants", "dry_run", "clean", "keep"]))]
@@ -76,18 +81,45 @@ pub struct Real {
     /// Seed for the kills and operations; the same seed repeats these, but not their timing on a real machine
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub seed: u64,
-    /// Directory for the data, logs and record of a failed trial
-    #[arg(long, value_name = "DIR", default_value = "target/trials")]
-    pub out: PathBuf,
+    /// Number of trials, with the seeds from --seed on
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    pub seeds: u64,
     /// Path of a `seaworthy` binary [default: built by cargo]
     #[arg(long, value_name = "FILE")]
     pub program: Option<PathBuf>,
-    /// Print JSON instead of the verdict
-    #[arg(long)]
-    pub json: bool,
-    /// Also print the tables of all guarantees and faults
-    #[arg(long, short, conflicts_with = "json")]
-    pub verbose: bool,
+    #[command(flatten)]
+    pub flags: Flags,
+}
+
+impl Real {
+    /// Returns the command that selects such trials, without seeds and paths.
+    pub fn command(&self) -> String {
+        let Self { kills, rate, seconds, runtime, .. } = self;
+        let Some(minutes) = self.minutes else {
+            let seconds = seconds.map(|it| format!(" --seconds {it}")).unwrap_or_default();
+            return format!("real --kills {kills} --rate {rate}{seconds}");
+        };
+        let faults: Vec<&str> = self.faults.iter().map(|kind| kind.name()).collect();
+        let words = [
+            Some(format!("real --minutes {minutes}")),
+            (*runtime != Runtime::Hollow).then(|| format!("--runtime {}", runtime.name())),
+            (self.system == System::Kubernetes).then(|| "--system kubernetes".to_owned()),
+            self.outside.then(|| "--outside".to_owned()),
+            (!faults.is_empty()).then(|| format!("--faults {}", faults.join(","))),
+            (!self.mutants.is_empty()).then(|| format!("--mutants {}", quoted(&self.mutants.join(",")))),
+        ];
+        words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    }
+
+    /// Returns the flags with paths, each with a space in front. They may differ between machines.
+    pub fn paths(&self) -> String {
+        let paths =
+            [("program", &self.program), ("programs", &self.programs), ("etcd", &self.etcd), ("hosts", &self.hosts)];
+        let flag = |(name, path): (&str, &Option<PathBuf>)| {
+            Some(format!(" --{name} {}", quoted(&path.as_ref()?.to_string_lossy())))
+        };
+        paths.into_iter().filter_map(flag).collect()
+    }
 }
 
 /// Returns a parser for the name of a container runtime.
@@ -103,7 +135,7 @@ fn real_kind() -> impl TypedValueParser<Value = Kind> {
 }
 
 /// The orchestrators that `real` can test.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub enum System {
     #[default]
     Seaworthy,

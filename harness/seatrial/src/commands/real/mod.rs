@@ -1,71 +1,39 @@
-//! `real`: runs the workload and the checkers of simulated trials with real processes of a store, which are killed and
-//! restarted under load. For an orchestrator, see [`orchestra`].
+//! `real`: trials with real processes, of a store ([`store`]) or of an orchestrator ([`orchestra`]).
 //!
-//! ```text
-//! seaworthy x 3 <- kill -9, start again, as the schedule says
-//!      ^-- workloads::store, observe -> Record -> checkers -> reports
-//! ```
-//!
-//! The judgement is the same as for simulated trials. A real machine does not repeat a run, so a failure keeps
-//! everything: the record, the data directories and the members' logs.
+//! They are judged like simulated trials. A real machine does not repeat a run, so a failure keeps its directory, with
+//! the record, the data and the logs.
 
 mod arguments;
 mod observe;
 mod orchestra;
+mod results;
+mod store;
 
 pub use arguments::Real;
 pub use orchestra::kubernetes_programs;
+pub use results::RealTrials;
 
-use crate::commands::run;
-use crate::exit::Exit;
-use crate::machine;
-use crate::output::Output;
-use crate::trial::{self, BUILD, Clock, seconds};
-use anyhow::{Context, bail};
-use faults::{Fault, FaultAction, Kind, Ns, Schedule, Target, Trigger};
+use crate::invocation;
+use crate::trial::BUILD;
+use anyhow::Context;
+use campaign::{Exit, Interrupted, Outcome, Output, Runner, Settings, Suite, Verdict, usage};
 use mutants::cargo;
-use observe::Observer;
-use real::{Cluster, Program, SLOT_NS};
-use record::{ClusterHistory, Config, FORMAT, Record, Strike};
-use reports::Summary;
-use std::collections::BTreeMap;
-use std::path::Path;
+use results::Judged;
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
 use std::time::Duration;
-use store::client::{Client, ClientConfig};
-use store::types::RangeRequest;
-use workloads::Recorder;
-use workloads::store::Setting;
 
-/// Time limit for a cluster of processes to accept connections and elect a leader. Two builds may be running beside it.
-const READY_WITHIN: Duration = Duration::from_secs(30);
+/// Time that a trial may take beyond its faults: to start, heal and be judged, also on emulated machines.
+const OVERHEAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Time without kills at the end: longer than a write may take to commit, so that this is tested.
-const CALM_NS: Ns = 30_000_000_000;
-
-/// Interval between checks whether a member has ended by itself.
-const LOOK_EVERY_NS: Ns = 50_000_000;
-
-/// Time limit for a member to stop, for which it hands over leadership and syncs. If it takes longer, it hangs.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
-
-/// Time limit for observers to catch up when the trial is over.
-const CATCH_UP_WITHIN: Duration = Duration::from_secs(20);
-
-/// A member counts as busy if it showed anything within this time before it was struck.
-const BUSY_NS: Ns = 1_000_000_000;
-
-/// Runs a trial with real processes, judges it and prints the result.
+/// Runs the command.
 ///
 /// # Errors
-/// Fails if a build or the machine does not work, if a member ends by itself before there is anything to judge, or
-/// after an interrupt.
+/// Fails if the arguments are invalid, or if a build or a host does not work.
 pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
     if let Some(path) = arguments.program.as_ref().filter(|path| !path.is_file()) {
-        eprintln!(
-            "error: no program at {}; pass the path of a seaworthy binary, or omit --program to build one",
-            path.display()
-        );
-        return Ok(Exit::USAGE);
+        let advice = "pass the path of a seaworthy binary, or omit --program to build one";
+        return Err(usage(format!("no program at {}; {advice}", path.display())));
     }
     if let Some(file) = arguments.hosts.as_ref().filter(|_| arguments.clean) {
         return orchestra::clean(file);
@@ -73,229 +41,139 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
     if let Some(record) = &arguments.judge {
         return orchestra::judge(record);
     }
+    // Before the build, which takes minutes.
     if let Some(minutes) = arguments.minutes {
-        return orchestra::real(arguments, minutes);
-    }
-    let path = match &arguments.program {
-        Some(path) => path.clone(),
-        None => cargo::build_seaworthy(&cargo::root()?)?,
-    };
-    let own = machine::this_program()?;
-    let program = Program { path, before: vec![own.into(), "tether".into(), "--".into()] };
-    let folder = arguments.out.join(format!("real-{}", std::process::id()));
-    let begun_ns = machine::cpu_ns();
-    let done = rt::task::block_on(async {
-        tokio::select! {
-            biased;
-            () = rt::task::shutdown_signal() => Ok(None),
-            done = trial(arguments, program, &folder) => done.map(Some),
+        let (_, plan) = orchestra::plan(arguments, minutes, &arguments.flags.out)?;
+        if arguments.dry_run {
+            println!("{plan}\n{}\nThis was a dry run: nothing was changed.", orchestra::left_out(&plan));
+            return Ok(Exit::HELD);
         }
-    })?;
-    let Some((record, stopped)) = done else {
-        std::fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
-        bail!("interrupted");
-    };
-    let repeat = format!(
-        "{} real --kills {} --rate {} --seed {}",
-        crate::invocation::command(),
-        arguments.kills,
-        arguments.rate,
-        arguments.seed
-    );
-    let output = Output::of(arguments.json, arguments.verbose);
-    if let Some(line) = reports::failure_line(&record, &repeat) {
-        output.line(&line);
     }
-    let mut summary = Summary::of(&record, machine::cpu_ns() - begun_ns);
-    summary.of_real_processes(&[Kind::Kill]);
-    output.summary(&summary, &summary.headline(), &|_| repeat.clone());
-    let exit = Exit::of(&summary);
-    let exit = if exit == Exit::HELD && !stopped { Exit::CRASH } else { exit };
-    if exit == Exit::HELD {
-        std::fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
+    let results = RealTrials::new(arguments.command() + &arguments.paths());
+    let mut suite = RealSuite { arguments: Real { program: program(arguments)?, ..arguments.clone() }, results };
+    let mut runner = Runner::start(&arguments.flags, BUILD)?;
+    // Trials on the same machines disturb each other's timing, and the hosts of a file serve one at a time.
+    if arguments.flags.jobs.is_none() || arguments.hosts.is_some() {
+        runner.workers.count = 1;
+    }
+    runner.run(&mut suite)?;
+    if runner.output == Output::Json {
+        suite.results.notes().for_each(|note| runner.output.line(&reports::printable(&note)));
+    }
+    let command = format!("{} --seed {} --seeds {}", arguments.command(), arguments.seed, arguments.seeds);
+    runner.finish(Settings::new(command).with("--etcd", arguments.etcd.is_some()), &suite.results)
+}
+
+/// Returns the path of `seaworthy` if the trials need it, and builds it unless it was given.
+fn program(arguments: &Real) -> anyhow::Result<Option<PathBuf>> {
+    if arguments.program.is_some() || arguments.system == arguments::System::Kubernetes {
+        Ok(arguments.program.clone())
+    } else if arguments.mutants.is_empty() {
+        cargo::build_seaworthy(&cargo::root()?).map(Some)
     } else {
-        run::write(&folder, &record.seed.to_string(), &record, None)?;
-        eprintln!("the record and the members' data and logs are in {}", folder.display());
+        mutants::build_seaworthy(&arguments.mutants).map(Some)
     }
-    Ok(exit)
 }
 
-/// Runs the trial. Returns the judged record, and whether every member stopped properly when it was asked to.
-async fn trial(arguments: &Real, program: Program, folder: &Path) -> anyhow::Result<(Record, bool)> {
-    let config = config(arguments)?;
-    let schedule = real::schedule(arguments.seed, arguments.kills, config.members, config.faults_ns);
-    let mut cluster = Cluster::new(&program, folder, config.members)?;
-    (0..config.members).try_for_each(|member| cluster.start(member))?;
-    cluster.wait_ready(READY_WITHIN)?;
-    wait_led(&cluster).await?;
-    eprintln!(
-        "{} kills of {} members in {:.0} s, {} operations/s",
-        arguments.kills,
-        config.members,
-        seconds(config.faults_ns),
-        config.rate
-    );
+struct RealSuite {
+    /// The flags, with the program that was built.
+    arguments: Real,
+    results: RealTrials,
+}
 
-    let clock = Clock::begin();
-    let observer = Observer::new(&cluster.endpoints(), clock);
-    (0..config.members).for_each(|member| observer.process(member, true));
-    let recorder = Recorder::new(move || clock.now_ns(), observer.listener());
-    let setting = Setting {
-        recorder: recorder.clone(),
-        endpoints: cluster.endpoints(),
-        config: config.clone(),
-        seed: arguments.seed,
-    };
-    let hosts: Vec<_> = (0..config.client_hosts)
-        .map(|host| rt::task::spawn("client host", workloads::store::run_host(setting.clone(), host)).abort_on_drop())
-        .collect();
-    let strikes = strike(&mut cluster, &observer, clock, &schedule).await?;
-    until(&mut cluster, clock, workloads::store::timeline(&config).ended_ns).await?;
-    for host in hosts {
-        host.await.context("a client host panicked")?;
+impl RealSuite {
+    /// Returns the name of a trial's directory.
+    fn directory(&self, seed: u64) -> String {
+        let is_only = self.arguments.seeds == 1 && seed == self.arguments.seed;
+        let name = format!("real-{}", std::process::id());
+        if is_only { name } else { format!("{name}-{seed}") }
     }
-    catch_up(&observer, recorder.newest_revision()).await?;
-    let (observations, compactions) = observer.finish().await;
-    let ended_ns = clock.now_ns();
-    let stopped = stop(&mut cluster, config.members);
-    let workloads::RecordedHistory { operations, watches, .. } = recorder.finish();
-    let mut record = Record {
-        format: FORMAT,
-        build: BUILD.to_owned(),
-        seed: arguments.seed,
-        executor_seed: 0,
-        schedule,
-        strikes,
-        operations,
-        watches,
-        observations,
-        cluster: ClusterHistory { sights: compactions, ..ClusterHistory::default() },
-        knobs: Vec::new(),
-        marks: BTreeMap::new(),
-        healed_ns: config.faults_ns,
-        ended_ns,
-        slack_ns: 0,
-        log_hash: 0,
-        checkpoints: Vec::new(),
-        panics: Vec::new(),
-        verdicts: Vec::new(),
-        outages: Vec::new(),
-        membership: <_>::default(),
-        happenings: Vec::new(),
-        config,
-    };
-    checkers::assess(&mut record);
-    Ok((record, stopped))
 }
 
-fn config(arguments: &Real) -> anyhow::Result<Config> {
-    let store = storms::scenario(trial::STORE).context("the built-in scenario of the store is missing")?;
-    let faults_ns = arguments.seconds.map_or(Ns::from(arguments.kills) * SLOT_NS, |seconds| seconds * 1_000_000_000);
-    Ok(Config {
-        scenario: "real".to_owned(),
-        one_more_permille: 0,
-        freeze_minority_permille: 0,
-        faults_ns,
-        calm_ns: CALM_NS,
-        rate: arguments.rate,
-        faults: true,
-        ..store
-    })
-}
+impl Suite for RealSuite {
+    type Case = u64;
+    type Job = Job;
+    const CASES: &'static str = "trials";
 
-/// Waits until a consistent read succeeds: then there is a leader that has committed an entry in its term.
-async fn wait_led(cluster: &Cluster) -> anyhow::Result<()> {
-    let client =
-        Client::new(cluster.endpoints(), ClientConfig { request_timeout: READY_WITHIN, ..ClientConfig::default() });
-    let anything = RangeRequest { key: b"k"[..].into(), ..RangeRequest::default() };
-    client.range(anything).await.map_err(|error| anyhow::anyhow!("the cluster did not elect a leader: {error}"))?;
-    Ok(())
-}
+    fn cases(&self) -> Box<dyn Iterator<Item = u64>> {
+        let Real { seed, seeds, .. } = self.arguments;
+        Box::new(seed..=seed.saturating_add(seeds - 1))
+    }
 
-/// Kills and restarts members according to the schedule.
-async fn strike(
-    cluster: &mut Cluster,
-    observer: &Observer,
-    clock: Clock,
-    schedule: &Schedule,
-) -> anyhow::Result<Vec<Strike>> {
-    let mut strikes = Vec::new();
-    for fault in &schedule.faults {
-        let (member, at_ns) = kill_of(fault)?;
-        until(cluster, clock, at_ns).await?;
-        let busy = observer.at_work(member, BUSY_NS);
-        cluster.kill(member);
-        observer.process(member, false);
-        let from_ns = clock.now_ns();
-        until(cluster, clock, at_ns + fault.for_ns).await?;
-        cluster.start(member)?;
-        observer.process(member, true);
-        strikes.push(Strike {
-            fault: fault.id,
-            kind: Kind::Kill,
-            from_ns,
-            until_ns: clock.now_ns(),
-            members: vec![member],
-            clients: Vec::new(),
-            nodes: Vec::new(),
-            busy,
-            disabled: vec![member],
-            severed: Vec::new(),
+    fn job(&mut self, &seed: &u64) -> Option<Job> {
+        Some(Job {
+            arguments: Real { seed, ..self.arguments.clone() },
+            directory: self.arguments.flags.out.join(self.directory(seed)),
+            repeat: format!("{} {}", invocation::command(), self.results.arguments(seed)),
+        })
+    }
+
+    fn add(&mut self, &seed: &u64, outcome: Outcome<Job>) -> anyhow::Result<Verdict> {
+        let judged = outcome.unwrap_or_else(|why| {
+            eprintln!("error: {}", reports::printable(&why));
+            Judged { summary: reports::Summary::default(), exit: Exit::FAILED, notes: vec![why] }
         });
+        let verdict = match judged.exit {
+            Exit::HELD => Verdict::Passed,
+            exit => Verdict::Failed(format!("seed {seed} failed with exit code {}", exit.code())),
+        };
+        let directory = Some(self.directory(seed)).filter(|it| self.arguments.flags.out.join(it).exists());
+        self.results.add(seed, judged, directory);
+        Ok(verdict)
     }
-    Ok(strikes)
-}
 
-/// Returns the member to kill, and the time.
-fn kill_of(fault: &Fault) -> anyhow::Result<(u32, Ns)> {
-    match (&fault.what, &fault.when) {
-        (FaultAction::Kill { target: Target::Member(member) }, Trigger::At(at_ns)) => Ok((*member, *at_ns)),
-        _ => bail!("fault {} does not kill a member at a fixed time", fault.id),
-    }
-}
-
-/// Waits until `at_ns`, and fails if a member ends by itself meanwhile.
-async fn until(cluster: &mut Cluster, clock: Clock, at_ns: Ns) -> anyhow::Result<()> {
-    loop {
-        cluster.check()?;
-        let left_ns = at_ns.saturating_sub(clock.now_ns());
-        if left_ns == 0 {
-            return Ok(());
-        }
-        rt::time::sleep(Duration::from_nanos(left_ns.min(LOOK_EVERY_NS))).await;
+    fn shard_key(seed: &u64) -> u64 {
+        *seed
     }
 }
 
-/// Waits until every member has shown all revisions that clients know of, so that the record has the whole history.
-async fn catch_up(observer: &Observer, revision: i64) -> anyhow::Result<()> {
-    let caught_up = async {
-        while observer.everywhere() < revision {
-            rt::time::sleep(Duration::from_nanos(LOOK_EVERY_NS)).await;
-        }
-    };
-    let waited = rt::time::timeout(CATCH_UP_WITHIN, caught_up).await;
-    let shown = observer.everywhere();
-    waited.ok().with_context(|| format!("a client saw revision {revision}, but a member has only caught up to {shown}"))
+/// One real trial.
+#[derive(Serialize, Deserialize)]
+pub struct Job {
+    /// The flags, with the seed of this trial.
+    arguments: Real,
+    /// A new directory for its data and logs.
+    directory: PathBuf,
+    /// The command that runs it again.
+    repeat: String,
 }
 
-/// Asks every member to stop, and returns whether all of them did so successfully.
-fn stop(cluster: &mut Cluster, members: u32) -> bool {
-    let mut all = true;
-    for member in 0..members {
-        match cluster.stop(member, STOP_WITHIN) {
-            Some(status) if status.success() => {}
-            Some(status) => {
-                println!(
-                    "member {member} did not shut down cleanly ({status}); see its log: {}",
-                    cluster.log(member).display()
-                );
-                all = false;
+impl Job {
+    /// Runs a trial to its end. If a signal arrives first, stops its processes and removes its directory.
+    fn until_signal<T>(&self, trial: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+        let result = rt::task::block_on(async {
+            tokio::select! {
+                biased;
+                () = rt::task::shutdown_signal() => None,
+                result = trial => Some(result),
             }
-            None => {
-                println!("member {member} did not shut down in time; see its log: {}", cluster.log(member).display());
-                all = false;
-            }
+        });
+        result.unwrap_or_else(|| self.remove_directory().and(Err(Interrupted.into())))
+    }
+
+    fn remove_directory(&self) -> anyhow::Result<()> {
+        std::fs::remove_dir_all(&self.directory).with_context(|| format!("cannot remove {}", self.directory.display()))
+    }
+}
+
+impl campaign::Job for Job {
+    type Output = Judged;
+
+    /// Remote hosts need time to end their faults and processes.
+    const GRACE_PERIOD: Duration = Duration::from_secs(120);
+    const SHOWS_STDERR: bool = true;
+
+    fn run(&self) -> anyhow::Result<Judged> {
+        match self.arguments.minutes {
+            Some(minutes) => orchestra::run(self, minutes),
+            None => store::run(self),
         }
     }
-    all
+
+    fn timeout(&self) -> Duration {
+        let Real { minutes, seconds, kills, .. } = self.arguments;
+        let of_store = seconds.map_or(Duration::from_nanos(real::SLOT_NS) * kills, Duration::from_secs);
+        // Judging takes longer the longer the history is.
+        2 * minutes.map_or(of_store, |minutes| Duration::from_secs(60) * minutes) + OVERHEAD_TIMEOUT
+    }
 }

@@ -6,14 +6,13 @@
 //! ```
 
 use super::arguments::{self, Real};
+use super::{Job, Judged};
 use crate::commands::run::write;
-use crate::exit::Exit;
 use crate::machine;
-use crate::output::Output;
 use crate::trial::{self, BUILD, JudgedTrial};
 use anyhow::{Context, bail};
+use campaign::Exit;
 use hosts::{HostsFile, Inventory};
-use mutants::cargo;
 use real::{NOT_JUDGED, Order, Plan, System};
 use record::{Config, Guarantee, Record, Verdict};
 use reports::Summary;
@@ -25,35 +24,52 @@ use std::time::Duration;
 /// Scenario from which the simulated store gets its clients' load, since the trial itself has none.
 const LIKE: &str = "squall";
 
-/// Runs a trial and judges it. Prints the result, and whether the simulator agrees.
+/// Checks the hosts, and returns the trial that the flags ask for with its plan. Changes nothing.
 ///
 /// # Errors
-/// Fails if a build or a host does not work, if the cluster does not become ready, or after an interrupt.
-pub fn real(arguments: &Real, minutes: u32) -> anyhow::Result<Exit> {
-    let mut order = order(arguments, minutes)?;
-    // Before the build, which takes minutes.
-    let mut plan = Plan::new(&order)?;
-    let left_out = Summary { left_out: plan.left_out.clone(), ..Summary::default() }.left_out_lines().join("\n");
-    if arguments.dry_run {
-        println!("{plan}\n{left_out}\nThis was a dry run: nothing was changed.");
-        return Ok(Exit::HELD);
+/// Fails if the flags conflict, a host is unfit, or no fault is planned outside a dry run.
+pub fn plan(arguments: &Real, minutes: u32, directory: &Path) -> anyhow::Result<(Order, Plan)> {
+    let order = order(arguments, minutes, directory)?;
+    let plan = Plan::new(&order)?;
+    if plan.schedule.faults.is_empty() && !arguments.dry_run {
+        bail!("no fault would be injected; choose other --faults, another --seed or other hosts\n{}", left_out(&plan));
     }
-    if plan.schedule.faults.is_empty() {
-        bail!("no fault would strike; choose other --faults, another --seed or other hosts\n{left_out}");
-    }
-    if let (System::Seaworthy { program, .. }, None) = (&mut order.system, &arguments.program) {
-        *program = build(&arguments.mutants)?;
-        plan = Plan::new(&order)?;
-    }
-    let (begun_ns, left_out) = (machine::cpu_ns(), plan.left_out.clone());
-    let mut record = run(&order, plan)?;
+    Ok((order, plan))
+}
+
+/// Lists the faults that the hosts or the system do not support.
+pub fn left_out(plan: &Plan) -> String {
+    Summary { left_out: plan.left_out.clone(), ..Summary::default() }.left_out_lines().join("\n")
+}
+
+/// Runs and judges a trial. Keeps its directory, with the record and a page, if it fails here or in the simulator.
+///
+/// # Errors
+/// Fails if a host does not work, if the cluster does not become ready, or after a signal.
+pub fn run(job: &Job, minutes: u32) -> anyhow::Result<Judged> {
+    let Job { arguments, directory, repeat } = job;
+    let (mut order, plan) = plan(arguments, minutes, directory)?;
+    let left_out = plan.left_out.clone();
+    let record = job.until_signal(async {
+        real::run(&order, plan).await.with_context(|| format!("the trial in {} could not run", directory.display()))
+    })?;
+    let mut record = Record { build: BUILD.to_owned(), ..record };
     assess(&mut record);
-    let mut summary = Summary::of(&record, machine::cpu_ns() - begun_ns);
+    let mut summary = Summary::of(&record, machine::cpu_ns());
     not_judged(&record).iter().for_each(|(guarantees, why)| summary.leave_out(guarantees, why));
     order.kinds.retain(|kind| !left_out.contains_key(kind.name()));
     summary.of_real_processes(&order.kinds);
     summary.left_out = left_out;
-    report(arguments, &order.folder, &record, &summary)
+    let judged = with_simulator(&record, summary, repeat)?;
+    if judged.exit == Exit::HELD && !arguments.keep {
+        job.remove_directory()?;
+    } else {
+        write(directory, "record", &record, None)?;
+        let page = reports::trial_page_with(&record, &judged.summary, repeat);
+        campaign::write_file(&directory.join("report.html"), &page)?;
+        eprintln!("the record, the report and the logs are in {}", directory.display());
+    }
+    Ok(judged)
 }
 
 /// Judges a saved record with the present checkers, because a real trial cannot be repeated.
@@ -89,7 +105,7 @@ pub fn clean(file: &Path) -> anyhow::Result<Exit> {
 }
 
 /// Returns the trial that the flags ask for. Without `--program`, the path of `seaworthy` is still empty.
-fn order(arguments: &Real, minutes: u32) -> anyhow::Result<Order> {
+fn order(arguments: &Real, minutes: u32, directory: &Path) -> anyhow::Result<Order> {
     let program = arguments.program.as_deref().map(|path| given_program(path, &arguments.mutants)).transpose()?;
     let system = match arguments.system {
         arguments::System::Kubernetes => kubernetes(arguments)?,
@@ -104,8 +120,7 @@ fn order(arguments: &Real, minutes: u32) -> anyhow::Result<Order> {
         Some(file) => Inventory::Remote(HostsFile::read(file)?),
         None => real::local_hosts(arguments.runtime),
     };
-    let folder = arguments.out.join(format!("real-{}", std::process::id()));
-    let mut order = Order::new(system, arguments.runtime, inventory, minutes, arguments.seed, folder);
+    let mut order = Order::new(system, arguments.runtime, inventory, minutes, arguments.seed, directory.to_owned());
     order.mutants.clone_from(&arguments.mutants);
     if arguments.outside || arguments.etcd.is_some() || arguments.system == arguments::System::Kubernetes {
         order = order.judged_from_outside();
@@ -150,69 +165,26 @@ fn given_program(path: &Path, mutants: &[String]) -> anyhow::Result<PathBuf> {
     Ok(std::path::absolute(path)?)
 }
 
-fn build(mutants: &[String]) -> anyhow::Result<PathBuf> {
-    if mutants.is_empty() { cargo::build_seaworthy(&cargo::root()?) } else { mutants::build_seaworthy(mutants) }
-}
-
-/// Runs a trial, and returns its record without verdicts.
-///
-/// # Errors
-/// Fails if the trial cannot run, and after an interrupt, which also removes its folder.
-pub fn run(order: &Order, plan: Plan) -> anyhow::Result<Record> {
-    let done = rt::task::block_on(async {
-        tokio::select! {
-            biased;
-            () = rt::task::shutdown_signal() => None,
-            done = real::run(order, plan) => Some(done),
-        }
-    });
-    let folder = order.folder.display();
-    let Some(done) = done else {
-        fs::remove_dir_all(&order.folder).with_context(|| format!("cannot remove {folder}"))?;
-        bail!("interrupted");
-    };
-    let record = done.with_context(|| format!("the trial in {folder} could not run"))?;
-    Ok(Record { build: BUILD.to_owned(), ..record })
-}
-
-/// Prints the verdict and that of the simulator. Keeps the folder, with the record and a page, if either is a failure.
-fn report(arguments: &Real, folder: &Path, record: &Record, summary: &Summary) -> anyhow::Result<Exit> {
-    let output = Output::of(arguments.json, arguments.verbose);
-    let words = std::env::args_os().skip(1).map(|word| reports::quoted(&word.to_string_lossy()));
-    let repeat = format!("{} {}", crate::invocation::command(), words.collect::<Vec<_>>().join(" "));
-    output.summary(summary, &summary.headline(), &|_| repeat.clone());
-    if record.slack_ns > real::SLACK_NS {
-        let seconds = Duration::from_nanos(record.slack_ns).as_secs_f64();
-        output
-            .line(&format!("samples were late: checkers allowed {seconds:.1} s between a change and its observation"));
-    }
+/// Runs the same trial in the simulator, and returns the result of both.
+fn with_simulator(record: &Record, summary: Summary, repeat: &str) -> anyhow::Result<Judged> {
     // The verdict cuts long descriptions, and a real trial does not repeat.
-    if let Some(line) = reports::failure_line(record, &repeat) {
-        output.line(&line);
-    }
-
-    let mut exit = Exit::of(summary);
+    let mut notes = Vec::from_iter(reports::failure_line(record, repeat));
+    let mut exit = Exit::of(&summary);
     // The simulator runs only Seaworthy.
     if record.cluster.vantage != record::Vantage::Kubernetes {
         let simulated = simulated(record)?;
-        output.line(&compare(&record.verdicts, &simulated.record.verdicts));
-        if let Some(line) = reports::failure_line(&simulated.record, "the same command") {
-            output.line(&format!("in the simulator: {line}"));
-        }
+        let failure = reports::failure_line(&simulated.record, "the same command");
+        notes.extend(failure.map(|line| format!("in the simulator: {line}")));
+        notes.push(compare(&record.verdicts, &simulated.record.verdicts));
         if exit == Exit::HELD {
             exit = Exit::of(&Summary::of(&simulated.record, simulated.cost.cpu_ns));
         }
     }
-    if exit == Exit::HELD && !arguments.keep {
-        fs::remove_dir_all(folder).with_context(|| format!("cannot remove {}", folder.display()))?;
-    } else {
-        write(folder, "record", record, None)?;
-        let page = folder.join("report.html");
-        fs::write(&page, reports::trial_page_with(record, summary, &repeat))
-            .with_context(|| format!("cannot write {}", page.display()))?;
-        eprintln!("the record, the report and the logs are in {}", folder.display());
+    if record.slack_ns > real::SLACK_NS {
+        let seconds = Duration::from_nanos(record.slack_ns).as_secs_f64();
+        notes.push(format!("samples were late: checkers allowed {seconds:.1} s between a change and its observation"));
     }
-    Ok(exit)
+    Ok(Judged { summary, exit, notes })
 }
 
 /// Judges a trial with real processes, without the guarantees that cannot be judged there.

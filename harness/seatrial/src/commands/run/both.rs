@@ -3,14 +3,12 @@
 //! Each simulator gets its own verdict and report. A failure that only one of them finds is worth a look: either the
 //! product has a bug that only this simulator's order of events reveals, or the simulator has one.
 
-use super::{Run, TrialResult, tried};
-use crate::exit::Exit;
-use crate::interrupt;
+use super::{Run, TrialResult, run_config};
 use crate::setting::{Backend, Setting};
 use crate::trial;
 use anstream::println;
+use campaign::{Exit, Flags, is_interrupted, usage};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 
 /// Runs the trials in each simulator, and prints the results and the disagreements. Returns the exit code of the first
 /// simulator in which something is wrong.
@@ -19,31 +17,25 @@ use std::sync::atomic::Ordering;
 /// Fails if the machine cannot start workers or write files.
 pub fn run(arguments: &Run) -> anyhow::Result<Exit> {
     let config = |backend| trial::config(&Setting { backend, ..arguments.setting.clone() });
-    let configs = match (config(Backend::Madsim), config(Backend::Turmoil)) {
-        (Ok(madsim), Ok(turmoil)) => [madsim, turmoil],
-        (Err(why), _) | (_, Err(why)) => {
-            eprintln!("error: {why}");
-            return Ok(Exit::USAGE);
-        }
-    };
-    let stop = interrupt::listen();
+    let configs = [config(Backend::Madsim).map_err(usage)?, config(Backend::Turmoil).map_err(usage)?];
     let mut exits = Vec::new();
     let mut failed = Vec::new();
     for config in configs {
         let name = config.backend.name();
-        if !arguments.json {
+        if !arguments.flags.json {
             println!("under {name}:\n");
         }
-        let (exit, results) = tried(arguments, &config, &arguments.out.join(name), stop)?;
+        let flags = Flags { out: arguments.flags.out.join(name), ..arguments.flags.clone() };
+        let (exit, suite) = run_config(arguments, config, &flags)?;
         exits.push(exit);
-        failed.push((name, failures(results)));
-        if stop.load(Ordering::Relaxed) {
+        failed.push((name, failures(suite.results)));
+        if is_interrupted() {
             break;
         }
     }
     if let [one, other] = &failed[..] {
         let lines = disagreements(one, other);
-        if arguments.json {
+        if arguments.flags.json {
             println!("{}", serde_json::json!({ "disagreements": lines }));
         } else {
             let seeds = one.1.keys().filter(|seed| other.1.contains_key(seed)).count();
@@ -58,7 +50,7 @@ pub fn run(arguments: &Run) -> anyhow::Result<Exit> {
 type Failures = BTreeMap<u64, BTreeSet<String>>;
 
 fn failures(results: BTreeMap<u64, TrialResult>) -> Failures {
-    results.into_iter().map(|(seed, told)| (seed, told.failed)).collect()
+    results.into_iter().map(|(seed, result)| (seed, result.failed)).collect()
 }
 
 /// Returns a line for each seed that ran in both simulators and had different failures.

@@ -4,8 +4,8 @@
 //! gives another script once the generator has changed.
 
 use super::case::{Case, Oracle};
-use crate::machine;
 use anyhow::{Context, bail, ensure};
+use scripted::changes::Trace;
 use scripts::Script;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
@@ -13,7 +13,6 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use storms::small::changes::Trace;
 
 /// Seeds to try for a disturbance. Another build may order the calls of one seed differently, and disturb another call.
 const DISTURBANCE_SEEDS: u64 = 4;
@@ -95,10 +94,10 @@ impl Baseline {
         self.scripts(&Source::Script(script), &words.map(OsStr::new))
     }
 
-    /// Runs the command `scripts`, and parses its output.
+    /// Runs the command `scripts`, and parses its output. The process ends with the worker's process group.
     fn scripts<T: serde::de::DeserializeOwned>(&self, source: &Source<'_>, words: &[&OsStr]) -> anyhow::Result<T> {
-        let mut command = machine::command(&machine::this_program()?, "tether");
-        command.arg(&self.program).arg("scripts").args(words);
+        let mut command = Command::new(&self.program);
+        command.arg("scripts").args(words);
         let input = match source {
             Source::Script(script) => {
                 command.args(["--file", "/dev/stdin"]);

@@ -1,10 +1,11 @@
 //! One script under one oracle, and the workers that check it.
 
 use super::baseline::{Baseline, Source};
-use crate::pool;
 use anyhow::Context;
 use clap::ValueEnum;
 use record::Guarantee;
+use scripted::changes::{self, Build};
+use scripted::disturb::{self, Disturbance, Finding};
 use scripts::{Packed, Recording, Script, Target};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -12,12 +13,13 @@ use serde_json::{Value, to_value};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use storms::disturb::{self, Disturbance, Finding};
-use storms::small;
-use storms::small::changes::{self, Build};
+use std::time::Duration;
 
 /// The cause of a failure in which code panicked, or a worker died or hung.
 pub const PANIC: &str = "panic";
+
+/// A case takes seconds, or minutes with all its disturbances.
+const TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Seeds to try for a recording, because chance breaks ties.
 const REPLAYS: u64 = 8;
@@ -26,13 +28,13 @@ const REPLAYS: u64 = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Oracle {
-    /// Each step ends as in a recording of real Kubernetes
+    /// Each step has the same result as in a recording of real Kubernetes
     Kubernetes,
     /// Safety guarantees hold, restarts change nothing, and deleting everything leaves nothing
     Rest,
     /// One failed or delayed call does not change the result
     Disturbance,
-    /// Each step goes as in the build of --baseline
+    /// Each step behaves as in the build of --baseline
     Baseline,
 }
 
@@ -139,6 +141,18 @@ pub struct Failure {
     /// The result of the same case in the baseline, if that was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub baseline: Option<InBaseline>,
+    /// The smallest script that fails for the same cause, if it was searched for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shrunk: Option<Shrunk>,
+}
+
+/// A reduced script.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Shrunk {
+    /// The case that fails with this script.
+    pub case: Case,
+    /// The script, and the detail of its failure.
+    pub text: String,
 }
 
 /// The result of a failing case in the baseline.
@@ -152,8 +166,8 @@ pub enum InBaseline {
 }
 
 impl Failure {
-    fn new(case: &Case, small::Failure { cause, detail, subject }: small::Failure) -> Self {
-        Self { case: case.clone(), cause, detail, subject, baseline: None }
+    fn new(case: &Case, scripted::Failure { cause, detail, subject }: scripted::Failure) -> Self {
+        Self { case: case.clone(), cause, detail, subject, baseline: None, shrunk: None }
     }
 
     /// Returns whether it comes from a comparison that also raises harmless alarms. The built-in recordings do not:
@@ -163,6 +177,11 @@ impl Failure {
             Some(Guarantee::C82) => has_fresh_recordings,
             guarantee => matches!(guarantee, Some(Guarantee::C83 | Guarantee::C84)),
         }
+    }
+
+    /// Returns whether a night only lists it: a change, or a possibly harmless alarm that is not known to be new.
+    pub fn is_lead(&self, has_fresh_recordings: bool) -> bool {
+        self.cause == changes::CHANGE || (self.may_be_harmless(has_fresh_recordings) && !self.is_regression())
     }
 
     /// Returns whether the baseline is known not to raise it.
@@ -213,10 +232,14 @@ pub struct Checked {
 }
 
 impl Checked {
-    /// Returns the result of a check whose worker did not answer.
-    pub fn died(case: &Case, detail: String) -> Self {
-        let failure = small::Failure { cause: PANIC.to_owned(), detail, subject: None };
-        Self { runs: 1, failures: vec![Failure::new(case, failure)], not_compared: None }
+    /// Returns the result of a check. If its worker did not respond, that is its failure.
+    pub fn of(case: &Case, outcome: campaign::Outcome<Job>) -> anyhow::Result<Self> {
+        let detail = match outcome {
+            Ok(checked) => return Ok(serde_json::from_value(checked)?),
+            Err(detail) => detail,
+        };
+        let failure = scripted::Failure { cause: PANIC.to_owned(), detail, subject: None };
+        Ok(Self { runs: 1, failures: vec![Failure::new(case, failure)], not_compared: None })
     }
 }
 
@@ -226,28 +249,28 @@ pub enum Job {
     Check(Check),
     /// A recording, and the seed of its simulation.
     Replay(Recording, u64),
-    Rest(Script, small::Run),
+    Rest(Script, scripted::Run),
     Disturbed(Script, disturb::Run),
     /// A script, and the seed of its simulation.
     Trace(Script, u64),
 }
 
-/// Does the job that arrives on standard input.
-///
-/// # Errors
-/// Fails if the line is not a job, or if the process of a simulation dies.
-pub fn worker() -> anyhow::Result<()> {
-    pool::work(answer)
-}
+impl campaign::Job for Job {
+    type Output = Value;
 
-fn answer(job: &Job) -> anyhow::Result<Value> {
-    Ok(match job {
-        Job::Check(job) => to_value(check(job)?),
-        Job::Replay(recording, seed) => to_value(replay_once(recording, *seed)),
-        Job::Rest(script, run) => to_value(small::play(script, run, checkers::judge_script)),
-        Job::Disturbed(script, run) => to_value(disturb::play(script, run, checkers::judge_script)),
-        Job::Trace(script, seed) => to_value(changes::trace(script, *seed)),
-    }?)
+    fn run(&self) -> anyhow::Result<Value> {
+        Ok(match self {
+            Job::Check(job) => to_value(check(job)?),
+            Job::Replay(recording, seed) => to_value(replay_once(recording, *seed)),
+            Job::Rest(script, run) => to_value(scripted::play(script, run, checkers::judge_script)),
+            Job::Disturbed(script, run) => to_value(disturb::play(script, run, checkers::judge_script)),
+            Job::Trace(script, seed) => to_value(changes::trace(script, *seed)),
+        }?)
+    }
+
+    fn timeout(&self) -> Duration {
+        TIMEOUT
+    }
 }
 
 fn check(Check { case, script, recordings, disturbances, baseline }: &Check) -> anyhow::Result<Checked> {
@@ -259,8 +282,8 @@ fn check(Check { case, script, recordings, disturbances, baseline }: &Check) -> 
             replay(&case.recording(recordings.as_deref())?, &mut simulations).into_iter().map(plain).collect()
         }
         Oracle::Rest => {
-            let mut play = |run: &small::Run| simulations.run(&Job::Rest(script.clone(), run.clone()));
-            small::check(case.seed, &mut play).into_iter().map(plain).collect()
+            let mut play = |run: &scripted::Run| simulations.run(&Job::Rest(script.clone(), run.clone()));
+            scripted::check(case.seed, &mut play).into_iter().map(plain).collect()
         }
         Oracle::Disturbance => {
             let mut play = |run: &disturb::Run| simulations.run(&Job::Disturbed(script.clone(), run.clone()));
@@ -272,7 +295,7 @@ fn check(Check { case, script, recordings, disturbances, baseline }: &Check) -> 
                 let detail = format!("{}\n{}", disturbance.describe(), failure.detail);
                 Failure::new(
                     &Case { disturbance: Some(disturbance), ..case.clone() },
-                    small::Failure { detail, ..failure },
+                    scripted::Failure { detail, ..failure },
                 )
             };
             findings.into_iter().map(failure).collect()
@@ -306,10 +329,10 @@ fn check(Check { case, script, recordings, disturbances, baseline }: &Check) -> 
 }
 
 /// Returns the failure of a recording. A difference counts only if no seed gives the recorded result.
-fn replay(recording: &Recording, simulations: &mut Simulations) -> Option<small::Failure> {
+fn replay(recording: &Recording, simulations: &mut Simulations) -> Option<scripted::Failure> {
     let mut last = None;
     for seed in 0..REPLAYS {
-        let failure = simulations.run::<Option<small::Failure>>(&Job::Replay(recording.clone(), seed))??;
+        let failure = simulations.run::<Option<scripted::Failure>>(&Job::Replay(recording.clone(), seed))??;
         if last.insert(failure).cause == PANIC {
             break;
         }
@@ -317,11 +340,11 @@ fn replay(recording: &Recording, simulations: &mut Simulations) -> Option<small:
     last
 }
 
-fn replay_once(recording: &Recording, seed: u64) -> Option<small::Failure> {
-    match small::replay(seed, recording) {
-        Ok(differences) => small::Failure::of_differences(Guarantee::C82, &differences).map(|it| {
-            let detail = format!("{} ends otherwise on Kubernetes\n{}", recording.script.name, it.detail);
-            small::Failure { detail, ..it }
+fn replay_once(recording: &Recording, seed: u64) -> Option<scripted::Failure> {
+    match scripted::replay(seed, recording) {
+        Ok(differences) => scripted::Failure::of_differences(Guarantee::C82, &differences).map(|it| {
+            let detail = format!("{} has a different result on Kubernetes\n{}", recording.script.name, it.detail);
+            scripted::Failure { detail, ..it }
         }),
         Err(failure) => Some(failure),
     }
@@ -336,18 +359,21 @@ struct Simulations {
 }
 
 impl Simulations {
-    /// Runs the first simulation here and each later one in a new process, for the reason that [`crate::pool`] gives.
+    /// Runs the first simulation here and each later one in a new process, so that they share no global state.
     fn run<T: DeserializeOwned>(&mut self, job: &Job) -> Option<T> {
         self.runs += 1;
-        let here = || Ok(serde_json::from_value(answer(job)?)?);
-        let result = if self.runs == 1 { here() } else { pool::ask_another(job) };
+        let output = if self.runs == 1 { campaign::Job::run(job) } else { campaign::call(job) };
+        let result = output.and_then(|output| Ok(serde_json::from_value(output)?));
         result.map_err(|error| self.error = Some(error)).ok()
     }
 }
 
 /// Returns a script and the log of its calm run.
 pub fn log(script: &Script, seed: u64) -> anyhow::Result<String> {
-    let outcome =
-        small::play(script, &small::Run { seed, keep_log: true, ..small::Run::default() }, checkers::judge_script);
+    let outcome = scripted::play(
+        script,
+        &scripted::Run { seed, keep_log: true, ..scripted::Run::default() },
+        checkers::judge_script,
+    );
     Ok(format!("{script}{}", outcome.log.context("the simulator panicked")?))
 }

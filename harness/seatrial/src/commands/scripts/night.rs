@@ -1,12 +1,11 @@
 //! The scripts of a night: each oracle gets a share of the time, and comparisons give leads.
 
-use super::case::{Failure, Oracle};
+use super::case::{Case, Failure, Oracle};
 use super::{Baseline, NAME, Report, Scripts, Search};
 use crate::commands::shrink::Deadline;
-use crate::shard::Shard;
+use campaign::{Flags, Results, Runner, Workers};
 use reports::Reduction;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The oracles in their order, each with the share of the remaining time that it may take. Disturbances get a quarter:
@@ -16,8 +15,6 @@ const SHARES: [(Oracle, u32); 4] =
 
 /// The scripts of one night.
 pub struct NightScripts<'a> {
-    pub shard: Option<Shard>,
-    pub jobs: Option<u16>,
     /// The directory of the night.
     pub out: &'a Path,
     pub recordings: Option<&'a PathBuf>,
@@ -32,15 +29,17 @@ impl NightScripts<'_> {
     /// # Errors
     /// Says why it cannot be read.
     pub fn check(&self) -> anyhow::Result<()> {
-        Search::new(&self.arguments(), None).map(drop)
+        Search::new(self.arguments(), None).map(drop)
     }
 
     /// Plays the scripts of `known` seeds. If a time is given, also plays the recordings, and the scripts from `seed` on.
     ///
     /// # Errors
     /// Fails if the machine cannot start workers.
-    pub fn run(&self, known: &[u64], seed: u64, time: Option<Duration>, stop: &AtomicBool) -> anyhow::Result<Report> {
-        let (begun, mut report) = (Instant::now(), Report::new(&self.arguments()));
+    pub fn run(&self, runner: &mut Runner, known: &[u64], seed: u64, time: Option<Duration>) -> anyhow::Result<Report> {
+        let begun = Instant::now();
+        let mut report = Report::new(&self.arguments());
+        report.begun_unix_s = runner.campaign.begun_unix_s;
         let compares = self.baseline.is_some_and(|it| it.has_traces);
         for (oracle, divisor) in SHARES.into_iter().filter(|(oracle, _)| *oracle != Oracle::Baseline || compares) {
             let share = time.map(|it| it.saturating_sub(begun.elapsed()) / divisor);
@@ -49,17 +48,23 @@ impl NightScripts<'_> {
             // Fresh recordings took far longer to make than to replay.
             let plays_all = is_recorded && arguments.recordings.is_some();
             arguments.seconds = share.filter(|_| !plays_all).map(|it| it.as_secs());
-            let search = Search::new(&arguments, self.baseline)?;
-            let seeds = match share {
+            let mut search = Search::new(arguments, self.baseline)?;
+            search.has_leads = true;
+            search.seeds = match share {
                 _ if plays_all => search.seeds.clone(),
                 None => 0..0,
                 Some(_) if is_recorded => 1..search.recordings + 1,
                 Some(_) => seed..seed + super::MAX_COUNT,
             };
-            report.merge(Search { known: known.to_vec(), seeds, ..search }.search(stop)?);
+            let known = known.iter().map(|&seed| Case { oracle, seed, disturbance: None });
+            let totals = runner.run_with(&mut search, known.collect())?;
+            report.merge(search.into_report(totals, &runner.campaign));
+            report.set_leads_apart();
+            if report.interrupted || (runner.until_failure && !report.failures.is_empty()) {
+                break;
+            }
         }
-        (report.took_s, report.interrupted) = (begun.elapsed().as_secs_f64(), stop.load(Ordering::Relaxed));
-        report.set_leads_apart();
+        report.took_s = begun.elapsed().as_secs_f64();
         Ok(report)
     }
 
@@ -67,15 +72,15 @@ impl NightScripts<'_> {
     ///
     /// # Errors
     /// Fails if the machine cannot start workers or write files.
-    pub fn shrink(&self, failure: &Failure, deadline: Deadline<'_>) -> anyhow::Result<Option<Reduction>> {
+    pub fn shrink(&self, failure: &Failure, workers: Workers, deadline: Deadline) -> anyhow::Result<Option<Reduction>> {
         if failure.case.oracle == Oracle::Kubernetes {
             return Ok(None);
         }
         let arguments = self.arguments();
-        let (script, shrunk) = Search::new(&arguments, self.baseline)?.shrink(failure, deadline)?;
+        let shrunk = Search::new(arguments.clone(), self.baseline)?.reduce(failure, workers, deadline)?;
         let [yaml, _] = failure.files();
         Ok(Some(Reduction {
-            text: format!("{script}{}", shrunk.detail),
+            text: shrunk.text,
             repeat: format!("{} --file", Report::new(&arguments).arguments(None, &shrunk.case)),
             file: format!("{NAME}/{}", yaml.display()),
             is_minimal: !deadline.has_passed(),
@@ -84,12 +89,12 @@ impl NightScripts<'_> {
 
     fn arguments(&self) -> Scripts {
         Scripts {
-            shard: self.shard,
-            disturbances: storms::disturb::DEFAULT_LIMIT,
+            disturbances: scripted::disturb::DEFAULT_LIMIT,
             recordings: self.recordings.cloned(),
             baseline: self.baseline_program.cloned(),
-            jobs: self.jobs,
-            out: self.out.join(NAME),
+            // The night shrinks all its alarms at the end.
+            no_shrink: true,
+            flags: Flags { out: self.out.join(NAME), ..Flags::default() },
             ..Scripts::default()
         }
     }

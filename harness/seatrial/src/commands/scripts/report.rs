@@ -1,27 +1,27 @@
 //! The results of a search with scripts: for people, as JSON and JUnit, and for the board of mutants.
 
 use super::Scripts;
-use super::case::{Case, Checked, Failure, Oracle, PANIC};
-use crate::exit::Exit;
-use crate::output::Output;
-use crate::report::write_file;
-use crate::{invocation, machine};
-use anstream::println;
+use super::case::{Case, Checked, Failure, Oracle, PANIC, Shrunk};
+use crate::invocation;
+use campaign::{Campaign, Exit, Results, Runner};
 use mutants::RunSummary;
-use reports::junit::{self, Suite, Verdict};
-use reports::{Standing, counted, titled};
+use reports::junit::{self, Verdict};
+use reports::{Block, Standing, counted, titled};
+use scripted::changes::CHANGE;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use storms::small::changes::CHANGE;
 
 /// Number of further cases that the verdict names for a cause. The JSON has all.
 const NAMED: usize = 5;
 
+/// Limit on the failures that are shrunk. More causes than this usually have one bug in common.
+const MAX_SHRUNK: usize = 3;
+
 /// The results of a search.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
-    begun_unix_s: u64,
+    pub(super) begun_unix_s: u64,
     /// The path of `--file`.
     file: Option<String>,
     /// The path of `--recordings`.
@@ -52,15 +52,13 @@ impl Report {
     pub(super) fn new(arguments: &Scripts) -> Self {
         let [file, recordings, baseline] = [&arguments.file, &arguments.recordings, &arguments.baseline]
             .map(|it| Some(it.as_ref()?.display().to_string()));
-        Self { begun_unix_s: machine::unix_s(), file, recordings, baseline, ..Self::default() }
+        Self { file, recordings, baseline, ..Self::default() }
     }
 
     /// Turns changes into leads, and the alarms that may be harmless, unless the baseline does not raise them.
     pub(super) fn set_leads_apart(&mut self) {
-        let is_lead = |it: &mut Failure| {
-            it.cause == CHANGE || (it.may_be_harmless(self.recordings.is_some()) && !it.is_regression())
-        };
-        self.leads.extend(self.failures.extract_if(.., is_lead));
+        self.leads.extend(self.failures.extract_if(.., |it| it.is_lead(self.recordings.is_some())));
+        self.sort();
     }
 
     /// Returns the failures, and then the leads with their standing.
@@ -72,8 +70,11 @@ impl Report {
     pub(super) fn add(&mut self, oracle: Oracle, checked: Checked) {
         *self.scripts.entry(oracle).or_default() += 1;
         *self.runs.entry(oracle).or_default() += checked.runs;
-        self.failures.extend(checked.failures);
         self.count_not_compared(checked.not_compared.map(|why| (1, why)));
+        if !checked.failures.is_empty() {
+            self.failures.extend(checked.failures);
+            self.sort();
+        }
     }
 
     fn count_not_compared(&mut self, more: Option<(u64, String)>) {
@@ -90,30 +91,20 @@ impl Report {
         skipped.chain(lost).collect()
     }
 
-    /// Adds the results of another shard.
-    pub fn merge(&mut self, other: Self) {
-        self.begun_unix_s = self.begun_unix_s.min(other.begun_unix_s);
-        for (sums, more) in [(&mut self.scripts, other.scripts), (&mut self.runs, other.runs)] {
-            more.into_iter().for_each(|(oracle, count)| *sums.entry(oracle).or_default() += count);
-        }
-        self.took_s = self.took_s.max(other.took_s);
-        self.cpu_s += other.cpu_s;
-        self.failures.extend(other.failures);
-        self.leads.extend(other.leads);
-        self.count_not_compared(other.not_compared);
-        self.lost_baseline |= other.lost_baseline;
-        self.sort();
-    }
-
     /// Makes the report independent of the order in which results arrived.
-    pub(super) fn sort(&mut self) {
+    fn sort(&mut self) {
         for list in [&mut self.failures, &mut self.leads] {
             list.sort_by_key(|it| (it.case.seed, it.case.oracle));
         }
     }
 
-    pub(super) fn cases(&self) -> u64 {
-        self.scripts.values().sum()
+    /// Returns the positions of the failures that are worth shrinking: the first of each of a few causes.
+    pub(super) fn to_shrink(&self) -> Vec<usize> {
+        let mut firsts = BTreeMap::new();
+        for (index, failure) in self.failures.iter().enumerate() {
+            firsts.entry(&failure.cause).or_insert(index);
+        }
+        firsts.into_values().take(MAX_SHRUNK).collect()
     }
 
     /// Returns the lowest failing seeds of each cause.
@@ -122,25 +113,22 @@ impl Report {
         self.by_cause().into_iter().map(|(cause, failures)| (cause.to_owned(), seeds(failures))).collect()
     }
 
-    /// Returns the names of the files that the failures and leads may have.
-    pub fn files(&self) -> BTreeSet<PathBuf> {
-        self.alarms().flat_map(|(it, _)| it.files()).collect()
-    }
-
-    /// Prints the results, writes them into an existing directory, and returns the exit code.
-    ///
-    /// # Errors
-    /// Returns errors of the file system.
-    pub fn conclude(&self, out: &Path, output: Output) -> anyhow::Result<Exit> {
-        let json = serde_json::to_string_pretty(self)?;
-        write_file(&out.join("report.json"), &json)?;
-        write_file(&out.join("junit.xml"), &self.junit())?;
-        if output == Output::Json {
-            println!("{json}")
-        } else {
-            output.line(&self.verdict())
-        }
-        Ok(self.exit())
+    /// Returns the report for a directory, which has the files of the shrunk scripts.
+    pub fn report_in(&self, out: &Path, campaign: &Campaign) -> anyhow::Result<campaign::Report> {
+        let causes = self.by_cause();
+        let mut blocks: Vec<Block> = causes.values().flat_map(|failures| self.blocks(failures, out)).collect();
+        let rows =
+            self.table().into_iter().map(|[oracle, scripts, runs, failures, _]| vec![oracle, scripts, runs, failures]);
+        blocks.push(Block::Table(rows.collect()));
+        blocks.push(Block::Text(format!("CPU time: {:.1} s", self.cpu_s)));
+        blocks.extend(self.warnings().into_iter().map(Block::Text));
+        let named = causes.values().flat_map(|failures| failures.iter().take(1 + NAMED));
+        let failing: BTreeSet<String> = named.map(|it| Case { disturbance: None, ..it.case.clone() }.into()).collect();
+        Ok(campaign::Report {
+            json: serde_json::to_string_pretty(self)?,
+            failing: failing.into_iter().map(Into::into).collect(),
+            ..campaign::Report::new(Self::SUITE, campaign, self.exit(), self.headline(), &blocks, self.tests())
+        })
     }
 
     fn repeat(&self, case: &Case) -> String {
@@ -148,7 +136,7 @@ impl Report {
     }
 
     /// Returns the command that runs a case, with the script of a file if one is given.
-    pub(super) fn repeat_from(&self, file: Option<&str>, case: &Case) -> String {
+    fn repeat_from(&self, file: Option<&str>, case: &Case) -> String {
         format!("{} {}", invocation::command(), self.arguments(file, case))
     }
 
@@ -175,7 +163,7 @@ impl Report {
         }
     }
 
-    pub(super) fn by_cause(&self) -> BTreeMap<&str, Vec<&Failure>> {
+    fn by_cause(&self) -> BTreeMap<&str, Vec<&Failure>> {
         let mut groups: BTreeMap<&str, Vec<&Failure>> = BTreeMap::new();
         self.failures.iter().for_each(|it| groups.entry(&it.cause).or_default().push(it));
         groups
@@ -190,30 +178,33 @@ impl Report {
             Exit::FAILED => "incomplete".to_owned(),
             _ => format!("FAILED: {}", causes.join(", ")),
         };
-        format!("{}, {:.1} CPU s: {result}", counted(self.cases(), "case"), self.cpu_s)
+        format!("{}, {result}", counted(self.scripts.values().sum(), "case"))
     }
 
-    pub(super) fn verdict(&self) -> String {
-        let mut lines = Vec::new();
-        for (cause, failures) in self.by_cause() {
-            let (cause, case, detail) = (titled(cause), &failures[0].case, failures[0].message());
-            lines.push(format!(
-                "{cause} in {case}:\n  {}\n  repeat it with: {}",
-                detail.replace('\n', "\n  "),
-                self.repeat(case)
-            ));
-            if failures.len() > 1 {
-                let others: Vec<_> = failures[1..].iter().take(NAMED).map(|it| it.case.to_string()).collect();
-                lines.push(format!("  {} more, such as {}", failures.len() - 1, others.join(" ")));
-            }
-            lines.push(String::new());
+    /// Describes the failures of one cause.
+    fn blocks(&self, failures: &[&Failure], out: &Path) -> Vec<Block> {
+        let Some((first, others)) = failures.split_first() else { return Vec::new() };
+        let mut blocks = vec![
+            Block::Title(format!("{} in {}", titled(&first.cause), first.case), true),
+            Block::Code(first.message()),
+            Block::Text("Repeat it with".to_owned()),
+            Block::Code(self.repeat(&first.case)),
+        ];
+        if !others.is_empty() {
+            let named: Vec<_> = others.iter().take(NAMED).map(|it| it.case.to_string()).collect();
+            blocks.push(Block::Text(format!("{} more, such as {}", others.len(), named.join(" "))));
         }
-        for [oracle, scripts, runs, failures, _] in self.table() {
-            lines.push(format!("{oracle:<12} {scripts:>7} {runs:>12} {failures:>9}"));
+        if let Some(Shrunk { case, text }) = &first.shrunk {
+            let [yaml, shell] = first.files().map(|name| out.join(name));
+            blocks.extend([
+                Block::Text("Shrunk to".to_owned()),
+                Block::Code(text.clone()),
+                Block::Text("Repeat that with".to_owned()),
+                Block::Code(self.repeat_from(Some(&yaml.to_string_lossy()), case)),
+                Block::Text(format!("As manifests and kubectl commands: {}", shell.display())),
+            ]);
         }
-        lines.extend(self.warnings());
-        lines.push(self.headline());
-        lines.join("\n")
+        blocks
     }
 
     /// Returns a header, and a row for each oracle.
@@ -228,7 +219,7 @@ impl Report {
     }
 
     /// Returns a test case for each failure, and for each oracle that has none.
-    fn junit(&self) -> String {
+    fn tests(&self) -> Vec<junit::Case> {
         let held = self.scripts.keys().filter(|oracle| self.failures.iter().all(|it| it.case.oracle != **oracle));
         let verdict = |oracle: Oracle| match self.warnings().join(" ") {
             warnings if oracle == Oracle::Baseline && !warnings.is_empty() => Verdict::Skipped(warnings),
@@ -243,15 +234,7 @@ impl Report {
             );
             junit::Case { class: "cases", name: case.to_string(), verdict }
         });
-        let suite = Suite {
-            name: super::NAME,
-            started_unix_s: self.begun_unix_s,
-            took_s: self.took_s,
-            properties: Vec::new(),
-            cases: held.chain(failed).collect(),
-            output: self.headline(),
-        };
-        suite.to_xml()
+        held.chain(failed).collect()
     }
 
     pub(super) fn brief(&self) -> RunSummary {
@@ -266,6 +249,38 @@ impl Report {
     }
 }
 
+impl Results for Report {
+    const SUITE: &'static str = super::NAME;
+
+    fn merge(&mut self, other: Self) {
+        self.begun_unix_s = self.begun_unix_s.min(other.begun_unix_s);
+        for (sums, more) in [(&mut self.scripts, other.scripts), (&mut self.runs, other.runs)] {
+            more.into_iter().for_each(|(oracle, count)| *sums.entry(oracle).or_default() += count);
+        }
+        self.took_s = self.took_s.max(other.took_s);
+        self.cpu_s += other.cpu_s;
+        self.failures.extend(other.failures);
+        self.leads.extend(other.leads);
+        self.count_not_compared(other.not_compared);
+        self.lost_baseline |= other.lost_baseline;
+        self.interrupted |= other.interrupted;
+        self.sort();
+        // Each shard has shrunk its own first failures.
+        let kept = self.to_shrink();
+        for (index, failure) in self.failures.iter_mut().enumerate() {
+            failure.shrunk.take_if(|_| !kept.contains(&index));
+        }
+    }
+
+    fn files(&self) -> BTreeSet<PathBuf> {
+        self.alarms().flat_map(|(it, _)| it.files()).collect()
+    }
+
+    fn report(&self, runner: &Runner) -> anyhow::Result<campaign::Report> {
+        self.report_in(&runner.out, &runner.campaign)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::case::InBaseline;
@@ -274,7 +289,7 @@ mod tests {
     /// Returns the exit code of a night with one alarm.
     fn exit(cause: &str, baseline: Option<InBaseline>, recordings: Option<&str>) -> u8 {
         let (case, cause) = ("rest/1".parse().unwrap(), cause.to_owned());
-        let failures = vec![Failure { case, cause, detail: String::new(), subject: None, baseline }];
+        let failures = vec![Failure { case, cause, detail: String::new(), subject: None, baseline, shrunk: None }];
         let mut report = Report { failures, recordings: recordings.map(String::from), ..Report::default() };
         assert_ne!(report.exit(), Exit::HELD, "outside a night, every alarm is a failure");
         report.set_leads_apart();

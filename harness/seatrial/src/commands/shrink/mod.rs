@@ -10,13 +10,11 @@
 
 mod reduce;
 
-use crate::commands::{replay, run};
-use crate::exit::Exit;
-use crate::machine;
-use crate::pool::{self, JobResult, WorkerPool};
-use crate::trial::{self, BUILD, CRASH};
+use crate::commands::replay;
+use crate::trial::{self, BUILD, CRASH, Rerun};
 use anstream::println;
 use anyhow::Context;
+use campaign::{Exit, Workers, is_interrupted, usage};
 use clap::Args;
 use faults::Ns;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -25,9 +23,7 @@ use reduce::{Attempt, StopReason};
 use reports::{Reduction, counted};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 #[derive(Debug, Args)]
@@ -64,21 +60,14 @@ pub struct Shrink {
 /// # Errors
 /// Fails if the machine cannot start workers or write files.
 pub fn shrink(arguments: &Shrink) -> anyhow::Result<Exit> {
-    let (case, failed_ns) = match failing(&arguments.record, arguments.guarantee.as_ref()) {
-        Ok(failing) => failing,
-        Err(why) => {
-            eprintln!("error: {why}");
-            return Ok(Exit::USAGE);
-        }
-    };
+    let (case, failed_ns) = failing(&arguments.record, arguments.guarantee.as_ref()).map_err(usage)?;
     let out = arguments.out.clone().unwrap_or_else(|| arguments.record.with_extension("toml"));
     let mut shrinking = Shrinking {
-        program: machine::this_program()?,
-        slots: machine::jobs(arguments.jobs),
+        workers: Workers::new(arguments.jobs),
         orders: arguments.orders,
         tries_left: arguments.tries,
         // Ctrl-C ends this process and its workers; the best case so far is on disk.
-        deadline: Deadline { at: None, stop: &AtomicBool::new(false) },
+        deadline: Deadline(None),
         out: out.clone(),
         bar: Some(bar()),
     };
@@ -104,14 +93,13 @@ pub fn for_a_night(
     directory: &Path,
     stem: &str,
     fails: &String,
-    jobs: Option<u16>,
-    deadline: Deadline<'_>,
+    workers: Workers,
+    deadline: Deadline,
 ) -> anyhow::Result<Option<Reduction>> {
     let Ok((case, failed_ns)) = failing(&directory.join(format!("{stem}.json")), Some(fails)) else { return Ok(None) };
     let file = format!("{stem}.toml");
     let mut shrinking = Shrinking {
-        program: machine::this_program()?,
-        slots: machine::jobs(jobs),
+        workers,
         orders: NIGHT_ORDERS,
         tries_left: u32::MAX,
         deadline,
@@ -124,21 +112,18 @@ pub fn for_a_night(
 
 /// The moment at which shrinking stops, unless Ctrl-C comes first.
 #[derive(Clone, Copy)]
-pub struct Deadline<'a> {
-    pub at: Option<Instant>,
-    pub stop: &'a AtomicBool,
-}
+pub struct Deadline(pub Option<Instant>);
 
-impl Deadline<'_> {
+impl Deadline {
     /// Returns whether the time is over or the user has interrupted.
     pub fn has_passed(self) -> bool {
-        self.stop.load(Ordering::Relaxed) || self.at.is_some_and(|at| Instant::now() >= at)
+        is_interrupted() || self.0.is_some_and(|at| Instant::now() >= at)
     }
 
     /// Returns the end of the first of several equal parts of the remaining time.
     pub fn share(self, parts: u32) -> Self {
         let now = Instant::now();
-        Self { at: self.at.map(|at| now + at.saturating_duration_since(now) / parts), ..self }
+        Self(self.0.map(|at| now + at.saturating_duration_since(now) / parts))
     }
 }
 
@@ -179,18 +164,17 @@ pub fn failing(path: &Path, asked: Option<&String>) -> Result<(Case, Option<Ns>)
     Ok((case, failed_ns))
 }
 
-struct Shrinking<'a> {
-    program: PathBuf,
-    slots: usize,
+struct Shrinking {
+    workers: Workers,
     orders: u64,
     tries_left: u32,
-    deadline: Deadline<'a>,
+    deadline: Deadline,
     out: PathBuf,
     /// Shows the progress, if somebody watches.
     bar: Option<ProgressBar>,
 }
 
-impl Attempt for Shrinking<'_> {
+impl Attempt for Shrinking {
     fn attempt(&mut self, case: &Case, change: &str) -> Result<Option<u64>, StopReason> {
         self.tries_left =
             self.tries_left.checked_sub(1).filter(|_| !self.deadline.has_passed()).ok_or(StopReason::Spent)?;
@@ -203,7 +187,7 @@ impl Attempt for Shrinking<'_> {
     }
 }
 
-impl Shrinking<'_> {
+impl Shrinking {
     /// Returns the smallest case, and whether nothing more can be removed. Returns `None` if the case does not fail.
     fn run(&mut self, case: &Case, failed_ns: Option<Ns>) -> anyhow::Result<Option<(Case, bool)>> {
         let Some(executor_seed) = self.fails(case)? else { return Ok(None) };
@@ -219,24 +203,13 @@ impl Shrinking<'_> {
     /// Tries the known order of ready tasks and a few more, and returns one in which the requested failure occurs.
     fn fails(&self, case: &Case) -> anyhow::Result<Option<u64>> {
         let orders = (0..self.orders).map(|n| case.executor_seed.wrapping_add(n));
-        let jobs = orders.map(|executor_seed| (executor_seed, Case { executor_seed, ..case.clone() }));
-        let worker = || machine::worker(&self.program, "attempt");
-        let hung_after = HUNG.max(run::hung_after(&case.config));
-        let pool = WorkerPool { slots: self.slots, hung_after, stop: self.deadline.stop };
-        let mut found: Option<u64> = None;
-        pool::run(worker, pool, jobs, |executor_seed, done: JobResult<BTreeSet<String>>| {
-            let fails = match done {
-                JobResult::Answered(failed) => failed.contains(&case.fails),
-                JobResult::Died(_) => case.fails == CRASH,
-            };
-            if fails {
-                found = Some(found.map_or(executor_seed, |known| known.min(executor_seed)));
-                return ControlFlow::Break(());
+        let job = |executor_seed| Rerun { case: Case { executor_seed, ..case.clone() }, swerve: None };
+        for (executor_seed, outcome) in orders.clone().zip(self.workers.map(orders.map(job))) {
+            if !is_interrupted() && outcome?.unwrap_or(case.fails == CRASH) {
+                return Ok(Some(executor_seed));
             }
-            ControlFlow::Continue(())
-        })
-        .context("cannot start a worker")?;
-        Ok(found)
+        }
+        Ok(None)
     }
 
     /// Writes the best case so far to disk, and prints its size.
@@ -250,17 +223,6 @@ impl Shrinking<'_> {
 
 /// Orders of ready tasks for each smaller trial of a night. With less time than `shrink`, it gains more from more trials.
 const NIGHT_ORDERS: u64 = 2;
-
-/// Minimum of the time after which a worker counts as hung.
-const HUNG: Duration = Duration::from_secs(300);
-
-/// Runs the trials that arrive as lines on standard input, and answers with the names of their failures.
-///
-/// # Errors
-/// Fails if a line is not a trial.
-pub fn worker() -> anyhow::Result<()> {
-    pool::work(|case: &Case| Ok(trial::failed(&trial::judged(trial::of_case(case)).record)))
-}
 
 fn bar() -> ProgressBar {
     let bar = ProgressBar::new_spinner();

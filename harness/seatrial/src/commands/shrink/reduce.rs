@@ -176,7 +176,7 @@ impl<A: Attempt> Reduction<'_, A> {
             let half_ns = (config.faults_ns / 2).next_multiple_of(SECOND_NS);
             config.faults_ns = half_ns.max(ends_ns.min(config.faults_ns));
         })?;
-        self.halved("half the calm phase", |config| {
+        self.halved("half the recovery phase", |config| {
             config.calm_ns = (config.calm_ns / 2).next_multiple_of(SECOND_NS).min(config.calm_ns);
         })
     }

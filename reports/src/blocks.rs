@@ -1,20 +1,54 @@
 //! A document as a list of blocks, written for a terminal, as Markdown or as HTML.
 
-use crate::table::{PLAIN, RED};
-use crate::text::md;
+use crate::html::{Page, Tone};
+use crate::table::{GREEN, PLAIN, RED};
+use crate::text::{md, one_line, printable};
 use crate::verdict::BOLD;
 use maud::{Markup, html};
 use std::fmt::Write;
 
+/// A report for people.
+#[derive(Debug)]
+pub struct Document<'a> {
+    /// The overall result in one line.
+    pub title: &'a str,
+    pub tone: Tone,
+    pub blocks: &'a [Block],
+}
+
+impl Document<'_> {
+    /// Returns the document for a terminal, with ANSI colours and without a final newline.
+    pub fn text(&self) -> String {
+        let colour = match self.tone {
+            Tone::Good => GREEN,
+            Tone::Bad => RED,
+            Tone::Warn | Tone::Mute => BOLD,
+        };
+        format!("{colour}{}{PLAIN}\n{}", printable(self.title), terminal(self.blocks)).trim_end().to_owned()
+    }
+
+    /// Returns the document as Markdown.
+    pub fn markdown(&self) -> String {
+        format!("## {}\n\n{}", md(self.title), markdown(self.blocks))
+    }
+
+    /// Returns the document as an HTML page.
+    pub fn page(&self) -> String {
+        let Self { title, tone, blocks } = *self;
+        Page { title, headline: title, tone, summary: html! {}, body: sections(blocks) }.to_html()
+    }
+}
+
 /// A part of a document. All strings are plain text.
-pub(super) enum Block {
+#[derive(Clone, Debug)]
+pub enum Block {
     Heading(String),
     /// The first line of an entry, and true if the entry is a failure.
     Title(String, bool),
     Text(String),
     /// A command, or lines that are shown as they are.
     Code(String),
-    /// Rows of cells, of which the first is the header.
+    /// Rows with equally many cells. The first row is the header, and must exist.
     Table(Vec<Vec<String>>),
     /// A label, and details that a terminal leaves out.
     Folded(String, Vec<Block>),
@@ -23,11 +57,11 @@ pub(super) enum Block {
 }
 
 /// Returns the blocks for a terminal, with ANSI colours.
-pub(super) fn terminal(blocks: &[Block]) -> String {
+pub(crate) fn terminal(blocks: &[Block]) -> String {
     let mut out = String::new();
     for block in blocks {
         let _ = match block {
-            Block::Heading(text) => writeln!(out, "\n{BOLD}{text}{PLAIN}"),
+            Block::Heading(text) => writeln!(out, "\n{BOLD}{}{PLAIN}", printable(text)),
             Block::Title(text, true) => writeln!(out, "\n{RED}{}{PLAIN}", indented(text, "")),
             Block::Title(text, false) => writeln!(out, "\n{}", indented(text, "")),
             Block::Text(text) => writeln!(out, "{}", indented(text, "  ")),
@@ -42,9 +76,7 @@ pub(super) fn terminal(blocks: &[Block]) -> String {
 
 /// Indents each line, and replaces the characters that would control a terminal.
 fn indented(text: &str, indent: &str) -> String {
-    let printable = |c: char| if c.is_control() && c != '\t' { char::REPLACEMENT_CHARACTER } else { c };
-    let lines = text.lines().map(|line| indent.chars().chain(line.chars().map(printable)).collect::<String>());
-    lines.collect::<Vec<_>>().join("\n")
+    text.lines().map(|line| indent.to_owned() + &printable(line)).collect::<Vec<_>>().join("\n")
 }
 
 fn aligned(rows: &[Vec<String>]) -> String {
@@ -63,11 +95,11 @@ fn is_numeric(rows: &[Vec<String>], column: usize) -> bool {
 }
 
 /// Returns the blocks as Markdown.
-pub(super) fn markdown(blocks: &[Block]) -> String {
+pub(crate) fn markdown(blocks: &[Block]) -> String {
     let mut out = String::new();
     for block in blocks {
         let _ = match block {
-            Block::Heading(text) => writeln!(out, "### {text}\n"),
+            Block::Heading(text) => writeln!(out, "### {}\n", md(text)),
             Block::Title(text, _) => writeln!(out, "**{}**\n", md(text)),
             Block::Text(text) => writeln!(out, "{}\n", md(text)),
             Block::Code(text) => {
@@ -82,7 +114,7 @@ pub(super) fn markdown(blocks: &[Block]) -> String {
                 writeln!(out, "{}\n|{}\n{}\n", line(&rows[0]), rule.collect::<String>(), body.join("\n"))
             }
             Block::Folded(label, inner) => {
-                let summary = html! { summary { (label) } };
+                let summary = html! { summary { (printable(&one_line(label))) } };
                 writeln!(out, "<details>{}\n\n{}</details>\n", summary.into_string(), markdown(inner))
             }
             Block::Link(..) => Ok(()),
@@ -92,7 +124,7 @@ pub(super) fn markdown(blocks: &[Block]) -> String {
 }
 
 /// Returns the blocks as HTML, in a section for each heading.
-pub(super) fn sections(blocks: &[Block]) -> Markup {
+pub(crate) fn sections(blocks: &[Block]) -> Markup {
     let sections = blocks.chunk_by(|_, next| !matches!(next, Block::Heading(_)));
     html! { @for blocks in sections { section { (markup(blocks)) } } }
 }

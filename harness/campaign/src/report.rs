@@ -1,0 +1,170 @@
+//! The report of a campaign: the same four files for every suite.
+
+use crate::exit::{Exit, usage};
+use crate::shard::Shard;
+use anstream::{eprintln, println};
+use anyhow::Context;
+use reports::html::Tone;
+use reports::{Block, Document, junit};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::path::Path;
+
+/// The facts that every campaign has.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Campaign {
+    /// Hash of the testbed's sources.
+    pub build: String,
+    /// The start, in seconds since 1970.
+    pub begun_unix_s: u64,
+    /// Wall-clock time; after a merge, that of the slowest shard.
+    pub took_s: f64,
+    /// The share of the cases that ran, unless all did.
+    pub shard: Option<Shard>,
+    /// True if a signal kept some cases from running.
+    pub interrupted: bool,
+}
+
+/// The result of a campaign, in each of its forms.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The exit code. The runner adjusts it for an interruption and for a shard.
+    pub exit: Exit,
+    /// The result in one line.
+    pub headline: String,
+    /// The cases for `--retry`, each as the JSON of a [`crate::Suite::Case`].
+    pub failing: Vec<Value>,
+    /// The text for a terminal, without a final newline.
+    pub text: String,
+    /// A JSON object, which `--json` prints. `report.json` adds the field `campaign` to it.
+    pub json: String,
+    /// The content of `junit.xml`.
+    pub junit: String,
+    /// The content of `summary.md`.
+    pub markdown: String,
+    /// The content of `index.html`.
+    pub page: String,
+}
+
+impl Report {
+    /// Returns a report whose text, summary and page show these blocks. The caller sets `json` and `failing`, and
+    /// replaces any form for which it has a better one.
+    pub fn new(
+        suite: &str,
+        campaign: &Campaign,
+        exit: Exit,
+        headline: String,
+        blocks: &[Block],
+        tests: Vec<junit::Case>,
+    ) -> Self {
+        let tone = match exit.or_interrupted(campaign.interrupted) {
+            Exit::HELD => Tone::Good,
+            Exit::VACUOUS | Exit::INTERRUPTED => Tone::Warn,
+            _ => Tone::Bad,
+        };
+        let document = Document { title: &headline, tone, blocks };
+        let tests = junit::Suite {
+            name: suite,
+            started_unix_s: campaign.begun_unix_s,
+            took_s: campaign.took_s,
+            properties: vec![("interrupted", campaign.interrupted.to_string()), ("build", campaign.build.clone())],
+            cases: tests,
+            output: headline.clone(),
+        };
+        Self {
+            exit,
+            failing: Vec::new(),
+            text: document.text(),
+            json: "{}".to_owned(),
+            junit: tests.to_xml(),
+            markdown: document.markdown(),
+            page: document.page(),
+            headline,
+        }
+    }
+
+    /// Writes the four files into a directory, each completely or not at all.
+    ///
+    /// # Errors
+    /// Returns errors of the file system.
+    pub fn write(&self, directory: &Path, suite: &str, campaign: &Campaign) -> anyhow::Result<()> {
+        let mut envelope = json!(campaign);
+        envelope["suite"] = suite.into();
+        envelope["exit_code"] = self.exit.or_interrupted(campaign.interrupted).code().into();
+        envelope["headline"] = self.headline.as_str().into();
+        envelope["failing"] = self.failing.clone().into();
+        // Parsing the suite's JSON would reorder its fields, and could change the last digit of a number.
+        let fields = self.json.trim_end().strip_suffix('}').context("a report is not a JSON object")?.trim_end();
+        let comma = if fields.ends_with('{') { "" } else { "," };
+        let data = format!("{fields}{comma}\n  \"campaign\": {envelope}\n}}\n");
+        create_directory(directory)?;
+        write_file(&directory.join("junit.xml"), &self.junit)?;
+        write_file(&directory.join("summary.md"), &self.markdown)?;
+        write_file(&directory.join("index.html"), &self.page)?;
+        // Last, so that after an error the next run still compares itself with a complete report.
+        write_file(&directory.join("report.json"), &data)
+    }
+}
+
+/// Reads the failing cases from a `report.json`.
+///
+/// # Errors
+/// Returns a usage error if the file cannot be read, or has cases of another type.
+pub fn failing_cases<Case: DeserializeOwned>(path: &Path) -> anyhow::Result<Vec<Case>> {
+    let read = || -> anyhow::Result<_> {
+        let report: Value = serde_json::from_slice(&std::fs::read(path)?)?;
+        let failing = report.pointer("/campaign/failing").context("it lists no failing cases")?;
+        Ok(Vec::<Case>::deserialize(failing)?)
+    };
+    read().map_err(|error| {
+        usage(format!("cannot retry {}: {error}; pass the report.json of a run of this command", path.display()))
+    })
+}
+
+/// Creates a directory and its parents.
+///
+/// # Errors
+/// Returns errors of the file system.
+pub fn create_directory(path: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))
+}
+
+/// Writes a file completely or not at all.
+///
+/// # Errors
+/// Returns errors of the file system.
+pub fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
+    record::write_whole(path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// The form of the results on standard output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// One screen.
+    Brief,
+    /// All details, and a line for each failing case.
+    Verbose,
+    Json,
+    /// Nothing.
+    Quiet,
+}
+
+impl Output {
+    /// Prints a line for people. With JSON it goes to standard error, because standard output is for programs.
+    pub fn line(self, line: &str) {
+        match self {
+            Self::Brief | Self::Verbose => println!("{line}"),
+            Self::Json => eprintln!("{line}"),
+            Self::Quiet => {}
+        }
+    }
+
+    /// Prints a report.
+    pub fn report(self, report: &Report) {
+        match self {
+            Self::Brief | Self::Verbose | Self::Quiet => self.line(&report.text),
+            Self::Json => println!("{}", report.json.trim_end()),
+        }
+    }
+}

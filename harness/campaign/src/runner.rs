@@ -1,0 +1,226 @@
+//! Runs the cases of a suite, and reports the results.
+
+use crate::exit::{Exit, Interrupted};
+use crate::interrupt::{self, is_interrupted};
+use crate::pool::{Pool, Workers};
+use crate::progress::Progress;
+use crate::report::{Campaign, Output, create_directory, failing_cases};
+use crate::shard::{self, Settings, Shard};
+use crate::suite::{Limit, Results, Suite, Verdict};
+use anyhow::Context;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::time::{Duration, Instant, SystemTime};
+
+/// The flags of every campaign. A command flattens them, and sets its default for `out` with `mut_arg`.
+#[derive(Clone, Debug, Default, clap::Args, Serialize, Deserialize)]
+#[group(skip)]
+pub struct Flags {
+    /// Number of worker processes [default: one per core]
+    #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub jobs: Option<u16>,
+    /// Run only share I of N of the cases, counted from 0; `merge` combines the results
+    #[arg(long, value_name = "I/N")]
+    pub shard: Option<Shard>,
+    /// First run the cases that failed in an earlier run, as listed in its report.json
+    #[arg(long, value_name = "FILE")]
+    pub retry: Option<PathBuf>,
+    /// Start no further case after the first failure
+    #[arg(long)]
+    pub until_failure: bool,
+    /// Directory for the report (index.html, summary.md, junit.xml, report.json) and the files of failures
+    #[arg(long, value_name = "DIR", default_value = "target/campaign")]
+    pub out: PathBuf,
+    /// Print JSON instead of text
+    #[arg(long)]
+    pub json: bool,
+    /// Print all details, and a line for every failing case
+    #[arg(long, short, conflicts_with = "json")]
+    pub verbose: bool,
+}
+
+/// A campaign in progress. A command may change the public fields before it runs a suite.
+#[derive(Clone, Debug)]
+pub struct Runner {
+    pub workers: Workers,
+    /// The directory of the report.
+    pub out: PathBuf,
+    pub output: Output,
+    pub until_failure: bool,
+    pub campaign: Campaign,
+    retry: Option<PathBuf>,
+    /// The cases of `--retry` as JSON, on which shards must agree.
+    retried: String,
+    started: Instant,
+}
+
+/// What running the cases of a suite took, without shrinking.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Totals {
+    /// Number of cases of this shard. With a time limit, the number of those that started.
+    pub cases: u64,
+    /// Wall-clock time.
+    pub took: Duration,
+    /// CPU time of the workers.
+    pub cpu: Duration,
+}
+
+impl Runner {
+    /// Starts a campaign: prepares the output directory, and handles Ctrl-C from now on.
+    ///
+    /// # Errors
+    /// Fails if the file of `--retry` is not a report, or if the directory cannot be prepared.
+    pub fn start(flags: &Flags, build: &str) -> anyhow::Result<Self> {
+        let retried: Option<Vec<serde_json::Value>> = flags.retry.as_deref().map(failing_cases).transpose()?;
+        create_directory(&flags.out)?;
+        shard::remove_earlier(&flags.out)?;
+        interrupt::listen().context("cannot handle signals")?;
+        let output = match (flags.json, flags.verbose) {
+            (true, _) => Output::Json,
+            (false, true) => Output::Verbose,
+            (false, false) => Output::Brief,
+        };
+        let begun_unix_s = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs());
+        Ok(Self {
+            workers: Workers::new(flags.jobs),
+            out: flags.out.clone(),
+            output,
+            until_failure: flags.until_failure,
+            campaign: Campaign { build: build.to_owned(), begun_unix_s, shard: flags.shard, ..Campaign::default() },
+            retry: flags.retry.clone(),
+            retried: serde_json::to_string(&retried)?,
+            started: Instant::now(),
+        })
+    }
+
+    /// Runs this shard's cases, first those of `--retry`, and shrinks the failures. After Ctrl-C it returns early and
+    /// sets [`Campaign::interrupted`].
+    ///
+    /// # Errors
+    /// Fails if `--retry` has cases of another suite, a worker cannot start, or the suite returns an error.
+    pub fn run<S: Suite>(&mut self, suite: &mut S) -> anyhow::Result<Totals> {
+        let retried = self.retry.as_deref().map(failing_cases).transpose()?;
+        self.run_with(suite, retried.unwrap_or_default())
+    }
+
+    /// Like [`Runner::run`], with `first` in place of the cases of `--retry`. No time limit applies to those.
+    ///
+    /// # Errors
+    /// Fails if a worker cannot start, or if the suite returns an error.
+    pub fn run_with<S: Suite>(&mut self, suite: &mut S, first: Vec<S::Case>) -> anyhow::Result<Totals> {
+        let mut failed = BTreeMap::new();
+        let totals = self.run_cases(suite, first, &mut failed)?;
+        self.campaign.took_s = self.started.elapsed().as_secs_f64();
+        for case in failed.values().take_while(|_| !is_interrupted()) {
+            suite.shrink(case, self).or_else(|error| error.downcast::<Interrupted>().map(drop))?;
+        }
+        Ok(totals)
+    }
+
+    /// Runs the cases, and collects those that fail by their position.
+    fn run_cases<S: Suite>(
+        &mut self,
+        suite: &mut S,
+        first: Vec<S::Case>,
+        failed: &mut BTreeMap<usize, S::Case>,
+    ) -> anyhow::Result<Totals> {
+        let shard = self.campaign.shard.unwrap_or_default();
+        let name = |case: &S::Case| serde_json::json!(case).to_string();
+        let mut names = BTreeSet::new();
+        let first = first.into_iter().filter(|case| shard.has(S::shard_key(case)) && names.insert(name(case)));
+        // These cases start before the listed ones. Repetitions join them.
+        let mut queue: VecDeque<(usize, S::Case)> = first.enumerate().collect();
+        let is_due =
+            |case: &S::Case| shard.has(S::shard_key(case)) && (names.is_empty() || !names.contains(&name(case)));
+        let limit = suite.limit();
+        let mut totals = Totals { cases: queue.len() as u64, ..Totals::default() };
+        let mut progress = match limit {
+            Some(Limit::Wall(time) | Limit::Cpu(time)) => Progress::timed(time, S::CASES),
+            None => {
+                totals.cases += suite.cases().filter(is_due).count() as u64;
+                Progress::of(totals.cases, S::CASES)
+            }
+        };
+        let listed = (queue.len()..).zip(suite.cases().filter(is_due));
+        let mut listed = Some(listed.inspect(|_| totals.cases += u64::from(limit.is_some())).fuse());
+
+        let started = Instant::now();
+        let mut pool = Pool::<S::Job>::new(self.workers);
+        let mut running = BTreeMap::new();
+        let mut printed = BTreeSet::new();
+        loop {
+            while pool.has_room()
+                && let Some((position, case)) = queue.pop_front().or_else(|| listed.as_mut()?.next())
+            {
+                match suite.job(&case) {
+                    Some(job) => {
+                        pool.start(position, job);
+                        running.insert(position, case);
+                    }
+                    None => progress.step(),
+                }
+            }
+            let (position, outcome) = match pool.wait() {
+                Ok(Some(finished)) => finished,
+                Ok(None) => break,
+                Err(error) => {
+                    error.downcast::<Interrupted>()?;
+                    self.campaign.interrupted = true;
+                    break;
+                }
+            };
+            let case = running.remove(&position).expect("each job finishes once");
+            let has_died = outcome.is_err();
+            match suite.add(&case, outcome)? {
+                Verdict::Passed => progress.step(),
+                Verdict::Repeat => queue.push_front((position, case)),
+                Verdict::Failed(line) => {
+                    progress.step();
+                    // The report sums up the failures. Until then, the first one and the first dead worker suffice.
+                    if printed.insert(has_died) || self.output != Output::Brief {
+                        progress.suspend(|| self.output.line(&reports::printable(&line)));
+                    }
+                    failed.insert(position, case);
+                    if self.until_failure {
+                        queue.clear();
+                        listed = None;
+                    }
+                }
+            }
+            match limit {
+                Some(Limit::Wall(time)) if started.elapsed() >= time => listed = None,
+                Some(Limit::Cpu(time)) if pool.cpu >= time => listed = None,
+                Some(_) | None => {}
+            }
+        }
+        drop(listed);
+        Ok(Totals { took: started.elapsed(), cpu: pool.cpu, ..totals })
+    }
+
+    /// Prints and writes the report, and returns the exit code. A complete shard also leaves its results for a merge.
+    ///
+    /// # Errors
+    /// Fails if the report cannot be made or written.
+    pub fn finish<R: Results>(&self, settings: Settings, results: &R) -> anyhow::Result<Exit> {
+        let exit = self.conclude(results)?;
+        let Some(shard) = self.campaign.shard.filter(|_| !self.campaign.interrupted) else { return Ok(exit) };
+        let settings = settings.with("--until-failure", self.until_failure).with("--retry", &self.retried);
+        shard::save(&self.out, shard, settings, &self.campaign, results)?;
+        Ok(exit)
+    }
+
+    /// Prints and writes the report, and returns the exit code.
+    pub(crate) fn conclude<R: Results>(&self, results: &R) -> anyhow::Result<Exit> {
+        let mut report = results.report(self)?;
+        report.exit = report.exit.or_interrupted(self.campaign.interrupted);
+        // Another shard may have tested the guarantee.
+        if report.exit == Exit::VACUOUS && self.campaign.shard.is_some() {
+            report.exit = Exit::HELD;
+        }
+        self.output.report(&report);
+        report.write(&self.out, R::SUITE, &self.campaign)?;
+        self.output.line(&format!("report: {}", self.out.join("index.html").display()));
+        Ok(report.exit)
+    }
+}

@@ -1,0 +1,235 @@
+//! The simulated trials of a night: the known seeds, and then fresh ones of each scenario.
+//!
+//! **Invariant:** scenarios get equal shares of the CPU time, whatever their trials cost
+//! (`the_scenario_with_the_least_cpu_time_is_next`).
+
+use super::alarms::Retried;
+use super::known::{self, Known};
+use super::{Night, folder};
+use crate::commands::run::{Job, Storms};
+use crate::commands::scripts;
+use crate::setting::Setting;
+use crate::trial;
+use campaign::{Campaign, Flags, Limit, Outcome, Runner, Suite, Verdict};
+use record::Config;
+use reports::Alarms;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+/// Distance between the fresh seeds of two successive nights: more than a night can run.
+pub const SEEDS_PER_NIGHT: u64 = 1 << 20;
+
+/// The position of a scenario, and a seed.
+type Case = (usize, u64);
+
+/// The trials of all scenarios, as one suite.
+pub struct NightTrials {
+    /// First the scenarios that get fresh seeds, and then those that have only known ones.
+    scenarios: Vec<Storms>,
+    /// Number of scenarios that get fresh seeds.
+    fresh: usize,
+    /// The share of each scenario. The list of cases depends on them.
+    shares: Rc<RefCell<Vec<Share>>>,
+    running: BTreeMap<Case, Instant>,
+    known: Vec<Case>,
+    /// The known seeds of scripts.
+    pub known_scripts: Vec<u64>,
+    pub retried: Retried,
+    time: Duration,
+    alarms: Alarms,
+}
+
+/// The CPU time that a scenario has had.
+#[derive(Clone, Copy, Default)]
+struct Share {
+    last_seed: u64,
+    running: u64,
+    finished: u64,
+    spent_ns: u64,
+}
+
+impl Share {
+    /// Returns the time spent, with the average cost for each running trial. While that cost is unknown, a second
+    /// trial has to wait.
+    fn expected_ns(&self) -> u64 {
+        match self.spent_ns.checked_div(self.finished) {
+            Some(each_ns) => self.spent_ns + each_ns * self.running,
+            None if self.running == 0 => 0,
+            None => u64::MAX,
+        }
+    }
+}
+
+/// Returns the next seed of the scenario that has had the least CPU time.
+fn next_case(shares: &mut [Share]) -> Option<Case> {
+    let (position, share) = shares.iter_mut().enumerate().min_by_key(|(_, share)| share.expected_ns())?;
+    share.last_seed += 1;
+    Some((position, share.last_seed))
+}
+
+impl NightTrials {
+    /// Plans the trials of a night with this number. `earlier` are the seeds that failed in the earlier night.
+    pub fn new(names: &[String], night: u64, earlier: Vec<Known>, flags: &Flags) -> Result<Self, String> {
+        let suite = |name: &str| {
+            let config = trial::config(&Setting { scenario: name.to_owned(), ..Setting::default() })?;
+            let out = flags.out.join(folder(&config.scenario));
+            Ok::<_, String>(Storms::new(config, 0..0, &out))
+        };
+        // Each scenario counts once, however often it is named.
+        let names: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+        let scenarios = names.iter().filter(|it| **it != scripts::NAME).map(|it| suite(it));
+        let mut scenarios = scenarios.collect::<Result<Vec<_>, _>>()?;
+        let fresh = scenarios.len();
+        let mut known = Vec::new();
+        let mut known_scripts = Vec::new();
+        let all = known::with_built_in(earlier.clone(), |scenario| names.contains(scenario));
+        for Known { scenario, seed, .. } in all.into_iter().filter(|it| flags.shard.unwrap_or_default().has(it.seed)) {
+            if scenario == scripts::NAME {
+                known_scripts.push(seed);
+                continue;
+            }
+            match suite(&scenario) {
+                Ok(suite) => {
+                    let position = scenarios.iter().position(|it| it.config.scenario == suite.config.scenario);
+                    known.push((position.unwrap_or(scenarios.len()), seed));
+                    scenarios.extend(position.is_none().then_some(suite));
+                }
+                // A scenario that was renamed since its seed failed must not stop every later night.
+                Err(why) => eprintln!("warning: skipping seed {seed} of {scenario}: {why}"),
+            }
+        }
+        let shares = vec![Share { last_seed: night * SEEDS_PER_NIGHT, ..Share::default() }; scenarios.len()];
+        Ok(Self {
+            scenarios,
+            fresh,
+            shares: Rc::new(RefCell::new(shares)),
+            running: BTreeMap::new(),
+            known,
+            known_scripts,
+            retried: Retried(earlier),
+            time: Duration::ZERO,
+            alarms: Alarms::default(),
+        })
+    }
+
+    /// Returns the scenarios that get fresh seeds.
+    pub fn configs(&self) -> Vec<&Config> {
+        self.scenarios.iter().take(self.fresh).map(|it| &it.config).collect()
+    }
+
+    /// Runs all known seeds, and fresh ones until the time is over.
+    ///
+    /// # Errors
+    /// Fails if the machine cannot start workers.
+    pub fn run(&mut self, runner: &mut Runner, time: Duration) -> anyhow::Result<()> {
+        if self.scenarios.is_empty() || runner.campaign.interrupted {
+            return Ok(());
+        }
+        let names: Vec<&str> = self.scenarios.iter().map(|it| it.config.scenario.as_str()).collect();
+        runner.output.line(&format!("running trials of {} for {} s", names.join(", "), time.as_secs()));
+        self.time = time;
+        let known = std::mem::take(&mut self.known);
+        runner.run_with(self, known).map(drop)
+    }
+
+    /// Adds the results to those of the night.
+    pub fn add_to(self, night: &mut Night, campaign: &Campaign) {
+        for (scenario, share) in self.scenarios.iter().zip(self.shares.take()) {
+            night.add(scenario.trials(campaign), share.spent_ns);
+        }
+        night.alarms.merge(self.alarms);
+        night.unfinished = campaign.interrupted.then_some(self.retried.0);
+    }
+}
+
+impl Suite for NightTrials {
+    type Case = Case;
+    type Job = Job;
+    const CASES: &'static str = "trials";
+
+    fn cases(&self) -> Box<dyn Iterator<Item = Case>> {
+        let shares = Rc::clone(&self.shares);
+        let fresh = self.fresh;
+        Box::new(std::iter::from_fn(move || next_case(&mut shares.borrow_mut()[..fresh])))
+    }
+
+    fn job(&mut self, &(position, seed): &Case) -> Option<Job> {
+        self.running.insert((position, seed), Instant::now());
+        self.shares.borrow_mut()[position].running += 1;
+        self.scenarios[position].job(&seed)
+    }
+
+    fn add(&mut self, &(position, seed): &Case, outcome: Outcome<Job>) -> anyhow::Result<Verdict> {
+        let waited = self.running.remove(&(position, seed)).map_or(Duration::ZERO, |since| since.elapsed());
+        // A trial whose worker did not respond counts with the time that was spent waiting for it.
+        let spent_ns = outcome.as_ref().map_or(u64::try_from(waited.as_nanos())?, |result| result.summary.cpu_ns);
+        let share = &mut self.shares.borrow_mut()[position];
+        share.running -= 1;
+        share.finished += 1;
+        share.spent_ns += spent_ns;
+        let death = outcome.as_ref().err().cloned();
+        let scenario = &mut self.scenarios[position];
+        let verdict = scenario.add(&seed, outcome)?;
+        self.retried.add_trial(&mut self.alarms, &scenario.config, seed, &scenario.results[&seed], death);
+        Ok(match verdict {
+            Verdict::Failed(line) => Verdict::Failed(format!("{}: {line}", scenario.config.scenario)),
+            Verdict::Passed | Verdict::Repeat => verdict,
+        })
+    }
+
+    fn shard_key(&(_, seed): &Case) -> u64 {
+        seed
+    }
+
+    fn limit(&self) -> Option<Limit> {
+        Some(Limit::Wall(self.time))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use campaign::Shard;
+
+    #[test]
+    fn the_scenario_with_the_least_cpu_time_is_next() {
+        let mut shares = [Share::default(); 3];
+        let costs_ns = [1, 10, 80];
+        for _ in 0..2_000 {
+            let (position, _) = next_case(&mut shares).unwrap();
+            shares[position].spent_ns += costs_ns[position];
+            shares[position].finished += 1;
+        }
+        let spent = shares.map(|it| it.spent_ns);
+        assert!(spent.iter().max().unwrap() - spent.iter().min().unwrap() <= 80, "at most one trial apart: {spent:?}");
+    }
+
+    #[test]
+    fn running_trials_count_and_a_new_scenario_first_runs_once() {
+        let share = |running, finished, spent_ns| Share { last_seed: 0, running, finished, spent_ns };
+        let next = |mut shares: [Share; 2]| next_case(&mut shares).unwrap().0;
+        assert_eq!(next([share(0, 0, 0), share(0, 0, 0)]), 0);
+        assert_eq!(next([share(1, 0, 0), share(0, 0, 0)]), 1, "the second has never run");
+        assert_eq!(next([share(0, 1, 1), share(1, 0, 0)]), 0, "the cost of the second is unknown");
+        assert_eq!(next([share(0, 1, 1), share(0, 1, 2)]), 0);
+        assert_eq!(next([share(2, 1, 1), share(0, 1, 2)]), 1, "the first is expected to reach 3");
+    }
+
+    #[test]
+    fn known_seeds_belong_to_their_shard_and_fresh_ones_differ_between_nights() {
+        let plan = |night| {
+            let known = [("calm", 450), ("calm", 451), ("renamed", 2), ("scripts", 4)];
+            let known =
+                known.map(|(scenario, seed)| Known { scenario: scenario.into(), seed, reason: "a test".into() });
+            let flags = Flags { shard: Some(Shard { index: 0, count: 2 }), ..Flags::default() };
+            NightTrials::new(&["busy".to_owned()], night, known.into(), &flags).unwrap()
+        };
+        assert_eq!(plan(3).known_scripts, [4]);
+        assert_eq!(plan(3).known, [(1, 450)]);
+        let fresh = |night| plan(night).cases().take(50).collect::<BTreeSet<Case>>();
+        assert_eq!(fresh(3).iter().filter(|(position, _)| *position == 0).count(), 50);
+        assert!(fresh(3).is_disjoint(&fresh(4)));
+    }
+}

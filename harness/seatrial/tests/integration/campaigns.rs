@@ -1,0 +1,91 @@
+//! What the runner gives every campaign: signals, retries, and a directory that can be used again.
+
+use crate::commands::{Ended, Folder};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+fn run(directory: &Folder, line: &str) -> Ended {
+    directory.run(&line.split(' ').collect::<Vec<_>>())
+}
+
+fn report(directory: &Folder) -> Value {
+    serde_json::from_slice(&fs::read(directory.0.join("out/report.json")).unwrap()).unwrap()
+}
+
+/// Waits until a condition holds, for as long as a loaded machine may take.
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !condition() {
+        assert!(begun.elapsed() < Duration::from_secs(300), "never: {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// Starts a run whose trials would take minutes each. Returns it with the directories of its two workers in `/proc`.
+fn start_long_run(directory: &Folder) -> (Child, Vec<PathBuf>) {
+    fs::write(directory.0.join("long.toml"), "base = 'calm'\ntime = { calm_seconds = 50000 }").unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
+    command.args("run --scenario long.toml --seeds 100 --jobs 2 --out out --shard 0/2".split(' '));
+    let child = command.current_dir(&directory.0).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut workers = Vec::new();
+    wait_until("two workers run", || {
+        // Each thread has its own children.
+        let threads = fs::read_dir(format!("/proc/{}/task", child.id())).unwrap().flatten();
+        let children: String = threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
+        workers = children.split_whitespace().map(|pid| PathBuf::from("/proc").join(pid)).collect();
+        // A worker starts its second thread once it has its job.
+        workers.iter().filter(|it| fs::read_dir(it.join("task")).is_ok_and(|it| it.count() > 1)).count() == 2
+    });
+    (child, workers)
+}
+
+#[test]
+fn an_interrupted_run_ends_its_workers_and_reports_finished_trials() {
+    let directory = Folder::new("interrupt");
+    fs::create_dir(directory.0.join("out")).unwrap();
+    fs::write(directory.0.join("out/shard.json"), "of an earlier run").unwrap();
+    let (child, workers) = start_long_run(&directory);
+    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+    let ended = Ended::from(&child.wait_with_output().unwrap());
+    assert_eq!(ended.code, Some(130), "{ended:?}");
+    assert!(ended.err.contains("interrupted: reporting the trials completed so far"), "{ended:?}");
+    assert!(ended.out.contains("; interrupted before the other 50"), "{ended:?}");
+    assert!(workers.iter().all(|it| !it.exists()), "{workers:?}");
+    let report = report(&directory);
+    assert_eq!([&report["run"]["interrupted"], &report["campaign"]["interrupted"]], [true, true]);
+    assert_eq!(report["failed"], 0, "trials that were running do not count");
+    assert!(!directory.0.join("out/shard.json").exists());
+}
+
+#[test]
+fn workers_end_with_a_run_that_is_killed() {
+    let directory = Folder::new("killed");
+    let (mut child, workers) = start_long_run(&directory);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    let has_ended =
+        |worker: &PathBuf| fs::read_to_string(worker.join("stat")).ok().is_none_or(|it| it.contains(") Z "));
+    wait_until("the workers end", || workers.iter().all(has_ended));
+}
+
+#[test]
+fn a_failure_is_replayed_from_its_record_and_retried_from_its_report() {
+    let directory = Folder::new("retry");
+    assert_eq!(run(&directory, "run --scenario canary --seed 2 --out out").code, Some(10));
+    assert_eq!(report(&directory)["campaign"]["failing"], json!([2]));
+    for replay in ["replay out/2.json", "replay --scenario canary --seed 2"] {
+        let ended = run(&directory, replay);
+        assert_eq!(ended.code, Some(10), "{ended:?}");
+    }
+
+    fs::write(directory.0.join("out/7.json"), "a file of the user").unwrap();
+    let retried = run(&directory, "run --scenario calm --rate 1 --seed 5 --retry out/report.json --out out");
+    assert_eq!(retried.code, Some(0), "{retried:?}");
+    assert_eq!(report(&directory)["run"]["seeds"], json!([[2, 2], [5, 5]]));
+    let exists = |name: &str| directory.0.join("out").join(name).exists();
+    assert_eq!(["2.json", "2.log", "earlier/2.json", "7.json"].map(exists), [false, false, true, true]);
+}
