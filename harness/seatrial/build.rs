@@ -24,13 +24,14 @@ fn main() -> io::Result<()> {
     fs::write(Path::new(&out).join("marks.rs"), marks(&root, &files)?)
 }
 
-/// Folders whose sources have marks: the product, and what clients and machines do during a trial.
+/// Directories whose sources have marks: the product, and the simulated clients and machines.
 const MARKED: [&str; 3] = ["cluster/", "workloads/src/", "harness/suites/storms/src/"];
 
 /// Returns a table of (text, place) as Rust code, in order of text.
 fn marks(root: &Path, files: &[String]) -> io::Result<String> {
     let mut all = BTreeSet::new();
-    let is_marked = |file: &&String| MARKED.iter().any(|folder| file.starts_with(folder)) && file.ends_with(".rs");
+    let is_marked =
+        |file: &&String| MARKED.iter().any(|directory| file.starts_with(directory)) && file.ends_with(".rs");
     for file in files.iter().filter(is_marked) {
         let source = fs::read_to_string(root.join(file))?;
         all.extend(scan::marks(&source).into_iter().map(|it| (it.text, format!("{file}:{}", it.line))));

@@ -25,7 +25,7 @@ pub enum Component {
     Container,
 }
 
-/// The activity in the cluster when a fault struck. A fault belongs to the first of these phases that applies.
+/// The activity in the cluster when a fault was injected. A fault belongs to the first of these phases that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_settled_is_an_election() {
+    fn a_missing_or_new_leader_counts_as_an_election() {
         for from_ns in [2 * S, 10 * S + 1, 12 * S] {
             assert_eq!(places(Kind::Kill, from_ns, &[1], &[], |_| ()), r#"{"member":{"election":1}}"#);
         }

@@ -39,13 +39,13 @@ impl Previous {
 
 /// The status of a finding compared with the previous run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum News {
+pub(crate) enum Status {
     /// It did not fail in the previous run, or there is no run to compare with.
     New,
     /// It failed in the previous run, too.
     Known,
-    /// It failed in the previous run, but not in this one with the same seeds. This is no proof of a fix, because each
-    /// change of the source changes the course of every seed.
+    /// It failed in the previous run, but not in this one with the same seeds. This does not prove a fix, because any
+    /// change of the source changes the trial of every seed.
     Resolved,
     /// It failed in the previous run, but not in this one, which did not repeat all of the failing seeds.
     Untried,
@@ -54,7 +54,7 @@ pub(crate) enum News {
 /// A finding and its status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
-    pub news: News,
+    pub status: Status,
     /// The current finding; for one that no longer fails, the previous one.
     pub finding: Finding,
 }
@@ -113,15 +113,15 @@ pub(crate) fn changes(summary: &Summary, run: &Run, previous: Option<&Previous>)
     let fails = |what: &str| now.iter().any(|it| it.what == what);
     let gone = before.iter().filter(|it| !fails(&it.what)).cloned().map(|finding| {
         let again = finding.seeds.iter().all(|seed| run.seeds.contains(*seed));
-        Change { news: if again { News::Resolved } else { News::Untried }, finding }
+        Change { status: if again { Status::Resolved } else { Status::Untried }, finding }
     });
     let here = now.iter().cloned().map(|finding| {
-        let news = if failed_before(&finding.what) { News::Known } else { News::New };
-        Change { news, finding }
+        let status = if failed_before(&finding.what) { Status::Known } else { Status::New };
+        Change { status, finding }
     });
     let mut changes: Vec<Change> = here.chain(gone).collect();
     // A stable sort, so that guarantees stay in their order.
-    changes.sort_by_key(|change| change.news);
+    changes.sort_by_key(|change| change.status);
     changes
 }
 
@@ -147,13 +147,14 @@ mod tests {
     }
 
     fn check(summary: &Summary, run: &Run, previous: Option<&Previous>) -> String {
-        let line =
-            |it: &Change| format!("{:?} {} in {} {:?}", it.news, it.finding.what, it.finding.trials, it.finding.seeds);
+        let line = |it: &Change| {
+            format!("{:?} {} in {} {:?}", it.status, it.finding.what, it.finding.trials, it.finding.seeds)
+        };
         changes(summary, run, previous).iter().map(line).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
-    fn without_a_run_before_all_is_new_and_in_order() {
+    fn without_a_previous_run_all_findings_are_new() {
         let mut summary = failing(&[(3, Guarantee::C10), (4, Guarantee::C2), (9, Guarantee::C2)]);
         summary.merge(&Summary::crashed(7));
         summary.merge(&Summary::diverged(8));
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_no_more_is_resolved_only_if_its_seeds_were_tried_again() {
+    fn a_finding_is_resolved_only_if_its_seeds_ran_again() {
         let findings = failing(&[(3, Guarantee::C10), (4, Guarantee::C2), (12, Guarantee::C7)]).findings();
         let previous = Previous { run: run(1..=20), findings };
         let now = failing(&[(5, Guarantee::C2), (6, Guarantee::C1)]);
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_something_else_is_not_compared_with() {
+    fn a_run_with_other_settings_is_not_compared() {
         let findings = failing(&[(3, Guarantee::C10), (4, Guarantee::C2)]).findings();
         let previous = Previous { run: Run { scenario: "squall".into(), ..run(1..=20) }, findings };
         let now = failing(&[(5, Guarantee::C2)]);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// Durations are rounded up to the interval at which the store is sampled, which also bounds the size of a summary.
 const STEP_NS: Ns = record::SAMPLE_NS;
 
-/// Name of the family of those faults that kept a node away until its pods ran elsewhere.
+/// Name of the family of faults that kept a node down until its pods ran elsewhere.
 pub(crate) const LOST_NODES: &str = "lost nodes";
 
 /// The faults of one family, and the outages that they caused.

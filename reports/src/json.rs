@@ -76,7 +76,7 @@ struct Row {
 impl Summary {
     /// Returns the data of the tables and the failures as one line of JSON.
     pub fn json(&self) -> String {
-        written(&self.facts())
+        to_line(&self.facts())
     }
 
     fn facts(&self) -> Facts<'_> {
@@ -94,7 +94,7 @@ impl Summary {
             crashed: self.crashed,
             diverged: self.diverged,
             exit_code: crate::exit_code(self),
-            guarantees: self.promised().map(row).collect(),
+            guarantees: self.applicable_guarantees().map(row).collect(),
             not_judged: &self.not_judged,
             exemptions: &self.exemptions,
             faults: &self.faults,
@@ -140,11 +140,11 @@ impl Report<'_> {
     /// Returns the content of `report.json`: the data of [`Summary::json`], and the description of the run under `run`.
     /// [`crate::Previous`] reads it.
     pub fn json(&self) -> String {
-        written(&Reported { facts: self.summary.facts(), run: self.run })
+        to_line(&Reported { facts: self.summary.facts(), run: self.run })
     }
 }
 
-fn written(document: &impl Serialize) -> String {
+fn to_line(document: &impl Serialize) -> String {
     serde_json::to_string(document).expect("strings, numbers and maps with string keys always have a JSON form")
 }
 
@@ -155,7 +155,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn a_script_finds_the_facts_of_the_tables() {
+    fn the_json_has_the_data_of_the_tables() {
         let mut summary = Summary::of(&record(1), 100_000_000);
         let mut failed = record(17);
         violated(&mut failed, Guarantee::C2, 5, "lost");
@@ -197,11 +197,11 @@ mod tests {
         let summary = Summary::of(&failed, 7);
         let seeds = crate::Seeds::of([17]);
         let run = Run { scenario: "store".into(), asked: 1, seeds, took_s: 0.25, ..Run::default() };
-        let written = Report { run: &run, summary: &summary, previous: None }.json();
-        let read = crate::Previous::parse(&written).unwrap();
+        let to_line = Report { run: &run, summary: &summary, previous: None }.json();
+        let read = crate::Previous::parse(&to_line).unwrap();
         assert_eq!((read.run, read.findings), (run, summary.findings()));
         let (facts, own): (Value, Value) =
-            (serde_json::from_str(&written).unwrap(), serde_json::from_str(&summary.json()).unwrap());
+            (serde_json::from_str(&to_line).unwrap(), serde_json::from_str(&summary.json()).unwrap());
         for (name, value) in own.as_object().unwrap() {
             assert_eq!(&facts[name], value, "{name}");
         }
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_tried_has_no_shares() {
+    fn an_empty_run_has_no_shares() {
         let facts: Value = serde_json::from_str(&Summary::default().json()).unwrap();
         assert_eq!(facts["succeeded_share"], Value::Null);
         assert_eq!(facts["simulated_s_per_cpu_s"], Value::Null);

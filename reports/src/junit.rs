@@ -91,7 +91,7 @@ impl Suite<'_> {
 impl Report<'_> {
     /// Returns the content of `junit.xml`.
     pub fn junit(&self) -> String {
-        let guarantees = self.summary.promised().map(|guaranteed| self.of_guarantee(guaranteed));
+        let guarantees = self.summary.applicable_guarantees().map(|guaranteed| self.of_guarantee(guaranteed));
         let failures = self.summary.failures.iter().map(|failure| self.of_failure(failure));
         let recorded = |seed: &&u64| !self.summary.failures.iter().any(|failure| failure.seed == **seed);
         let lost = self.summary.lost_seeds.iter().filter(recorded).map(|seed| self.of_lost(*seed));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_diverged_and_what_was_seen_at_length_are_said_in_short() {
+    fn divergences_and_long_failures_get_short_messages() {
         let mut failed = record(2);
         violated(&mut failed, Guarantee::C2, 5, &"long ".repeat(200));
         let mut summary = Summary::of(&failed, 7);

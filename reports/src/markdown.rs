@@ -1,7 +1,7 @@
 //! A run as Markdown, for the summary page of a CI job.
 
 use crate::Report;
-use crate::findings::{self, News};
+use crate::findings::{self, Status};
 use crate::summary::Operations;
 use crate::table::percent;
 use crate::text::md;
@@ -50,14 +50,14 @@ impl Report<'_> {
         let _ = writeln!(out, "### Findings\n\n{}\n\n| | | trials | seeds |\n|---|---|---:|---|", md(&self.compared()));
         for change in changes {
             let (what, seeds) = (&change.finding.what, findings::seeds(&change.finding));
-            let news = match change.news {
-                News::New => "**new**",
-                News::Known => "known",
-                News::Resolved => "resolved",
-                News::Untried => "not retested",
+            let status = match change.status {
+                Status::New => "**new**",
+                Status::Known => "known",
+                Status::Resolved => "resolved",
+                Status::Untried => "not retested",
             };
             let text = md(findings::sentence(what));
-            let _ = writeln!(out, "| {news} | {} {text} | {} | {seeds} |", md(what), change.finding.trials);
+            let _ = writeln!(out, "| {status} | {} {text} | {} | {seeds} |", md(what), change.finding.trials);
         }
         out.push('\n');
     }
@@ -80,7 +80,7 @@ impl Report<'_> {
 
     fn guarantees(&self, out: &mut String) {
         out.push_str("### Guarantees\n\n| | | held | failed | untested | tested |\n|---|---|---:|---:|---:|---:|\n");
-        for guaranteed in self.summary.promised() {
+        for guaranteed in self.summary.applicable_guarantees() {
             let tally = self.summary.guarantees.get(&guaranteed.id).copied().unwrap_or_default();
             let failed = if tally.failed > 0 { format!("**{}**", tally.failed) } else { "0".to_owned() };
             let (id, text) = (guaranteed.id, md(guaranteed.text));

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 /// A run of many trials.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Run {
-    /// The words that run the testbed; `cargo trial` by default.
+    /// The command that runs the testbed; `cargo trial` by default.
     #[serde(skip)]
     pub program: Option<String>,
     pub scenario: String,
@@ -16,7 +16,7 @@ pub struct Run {
     pub setting: String,
     /// Hash of the sources.
     pub build: String,
-    /// Folder with the records of failed trials, as a path for commands.
+    /// Directory with the records of failed trials, as a path for commands.
     pub folder: String,
     /// Start of the run, in seconds since 1970.
     pub begun_unix_s: u64,
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_have_their_dates() {
+    fn timestamps_are_formatted_in_utc() {
         assert_eq!(timestamp(0), "1970-01-01T00:00:00");
         assert_eq!(timestamp(951_868_799), "2000-02-29T23:59:59");
         assert_eq!(timestamp(951_868_800), "2000-03-01T00:00:00");
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_survive_a_folder_with_spaces() {
+    fn commands_quote_a_directory_with_spaces() {
         let run = Run { folder: "my trials".into(), setting: " --scenario squall".into(), ..Run::default() };
         assert_eq!(run.replay(7), "cargo trial replay --seed 7 --scenario squall");
         assert_eq!(run.shrink(7), "cargo trial shrink 'my trials/7.json'");

@@ -1,4 +1,4 @@
-//! The situations that a trial reached, as a set of names. Their number tells how much a series of trials has seen, by
+//! The situations that a trial reached, as a set of names. Their number measures the coverage of a series of trials, by
 //! which policies are compared.
 //!
 //! ```text
@@ -6,9 +6,8 @@
 //! ```
 //!
 //! A name describes a kind of situation, without times or objects, and with counts only as powers of two. So there are
-//! at most some thousands of situations. They cover the product's behaviour (marks,
-//! leaders, responses, distance from a limit) and the coverage of faults, but not the faults themselves, or every
-//! random schedule would be new.
+//! at most some thousands of situations. They cover the product's behaviour (marks, leaders, responses, distance from a
+//! limit) and the coverage of faults, but not the faults themselves, or every random schedule would be new.
 
 use crate::coverage::{self, Coverage};
 use crate::reigns::{self, Reign};
@@ -18,22 +17,22 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Returns the situations of a trial. Those that depend on verdicts require a judged record.
 pub fn situations(record: &Record) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
-    all.extend(record.marks.iter().filter_map(|(mark, times)| often(&format!("mark {mark}"), *times)));
+    all.extend(record.marks.iter().filter_map(|(mark, times)| with_count(&format!("mark {mark}"), *times)));
     all.extend(places(record));
     all.extend(leadership(record));
-    all.extend(record.operations.iter().filter_map(trouble));
+    all.extend(record.operations.iter().filter_map(failure_name));
     all.extend(record.watches.iter().filter_map(|watch| ended(&watch.end)).map(String::from));
     all.extend(record.cluster.writes.iter().map(|write| format!("user's {} {}", write.what, answer(&write.outcome))));
-    all.extend(record.verdicts.iter().filter_map(|it| close(it.guarantee, it.largest_ns?)));
+    all.extend(record.verdicts.iter().filter_map(|it| nearness_to_bound(it.guarantee, it.largest_ns?)));
     all
 }
 
 /// Exponent of the highest power of two that is distinguished.
-const MOST_OFTEN: u32 = 7;
+const MAX_EXPONENT: u32 = 7;
 
 /// Returns a name with the count rounded down to a power of two, or `None` for zero.
-fn often(what: &str, times: u64) -> Option<String> {
-    let step = times.checked_ilog2()?.min(MOST_OFTEN);
+fn with_count(what: &str, times: u64) -> Option<String> {
+    let step = times.checked_ilog2()?.min(MAX_EXPONENT);
     Some(format!("{what} x{}", 1 << step))
 }
 
@@ -73,12 +72,12 @@ fn leadership(record: &Record) -> Vec<String> {
             *elected.entry(format!("leader of {lease}")).or_default() += 1;
         }
     }
-    let controllers = elected.iter().filter_map(|(what, times)| often(what, *times));
-    counts.iter().filter_map(|(what, times)| often(what, *times)).chain(controllers).collect()
+    let controllers = elected.iter().filter_map(|(what, times)| with_count(what, *times));
+    counts.iter().filter_map(|(what, times)| with_count(what, *times)).chain(controllers).collect()
 }
 
 /// Returns the name of a failed or unanswered request, or `None` if it succeeded.
-fn trouble(operation: &Operation) -> Option<String> {
+fn failure_name(operation: &Operation) -> Option<String> {
     let asked = match operation.request {
         Request::Read { .. } => "read",
         Request::Txn { .. } => "transaction",
@@ -121,7 +120,7 @@ fn answer(answer: &Answer) -> String {
 /// Number of parts into which a limit is divided.
 const PARTS: Ns = 8;
 
-fn close(guarantee: Guarantee, largest_ns: Ns) -> Option<String> {
+fn nearness_to_bound(guarantee: Guarantee, largest_ns: Ns) -> Option<String> {
     let bound_ns = guarantee.guaranteed().bound_ns?;
     let part = largest_ns.saturating_mul(PARTS).checked_div(bound_ns)?.min(PARTS);
     Some(format!("{guarantee} at {part}/{PARTS} of its bound"))
@@ -141,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trial_reached_what_its_record_says() {
+    fn situations_follow_from_the_record() {
         let mut trial = record(1);
         trial.marks.insert("bind conflict".into(), 0);
         trial.marks.insert("proposal forwarded".into(), 1000);
@@ -195,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn another_time_or_another_seed_is_no_other_situation() {
+    fn situations_do_not_depend_on_times_or_seeds() {
         let mut later = record(2);
         later.marks.insert("vote granted".into(), 2);
         later
@@ -208,8 +207,9 @@ mod tests {
     #[test]
     fn a_trial_that_comes_nearer_to_a_bound_is_in_another_situation() {
         let bound_ns = Guarantee::C6.guaranteed().bound_ns.expect("it has one");
-        let parts = [0, bound_ns / 2, bound_ns - 1, bound_ns, bound_ns * 9].map(|ns| close(Guarantee::C6, ns).unwrap());
+        let parts = [0, bound_ns / 2, bound_ns - 1, bound_ns, bound_ns * 9]
+            .map(|ns| nearness_to_bound(Guarantee::C6, ns).unwrap());
         assert_eq!(parts.map(|it| it[6..9].to_owned()), ["0/8", "4/8", "7/8", "8/8", "8/8"]);
-        assert_eq!(close(Guarantee::C2, 5), None, "nothing is bounded there");
+        assert_eq!(nearness_to_bound(Guarantee::C2, 5), None, "nothing is bounded there");
     }
 }

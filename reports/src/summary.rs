@@ -14,7 +14,7 @@ use record::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of trials from which on a run fails if a guarantee was never tested. Fewer trials may miss it by chance.
+/// Minimum number of trials for which a run fails if a guarantee was never tested. Fewer may miss it by chance.
 pub const VACUOUS_FROM: u64 = 100;
 
 /// Maximum number of failures, and of seeds per kind of failure, that are kept, lowest seeds first. So the report of a
@@ -34,9 +34,9 @@ pub struct Summary {
     pub diverged: u64,
     /// Results by guarantee. Guarantees that no trial judged are missing.
     pub guarantees: BTreeMap<Guarantee, Tally>,
-    /// Results by name of the kind of fault. Kinds that never struck are missing.
+    /// Results by name of the kind of fault. Kinds that were never injected are missing.
     pub faults: BTreeMap<String, Struck>,
-    /// Times to heal, by family of faults. Families that never struck are missing.
+    /// Times to heal, by family of faults. Families that were never injected are missing.
     pub healing: BTreeMap<String, Healing>,
     /// Hits by kind of fault, component and phase.
     pub coverage: Coverage,
@@ -62,7 +62,7 @@ pub struct Summary {
     /// The exemptions of trials that were judged from outside.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub exemptions: BTreeMap<Guarantee, String>,
-    /// For trials with real processes, the names of the kinds of faults that can strike them.
+    /// For trials with real processes, the names of the kinds of faults that they support.
     pub real: Option<BTreeSet<String>>,
     /// Names of the kinds of faults that the trials' backend does not support.
     pub lacking: BTreeSet<String>,
@@ -254,8 +254,8 @@ impl Summary {
         self.not_judged.extend(guarantees.iter().map(|guarantee| (*guarantee, why.to_owned())));
     }
 
-    /// Excludes the untested guarantees of failover for which more trials would not help: C38 if the trials are shorter than its
-    /// bound, and those that need a calm cluster, which a storm seldom is.
+    /// Excludes the untested guarantees of failover for which more trials would not help: C38 if the trials are shorter
+    /// than its bound, and those that need a cluster without other faults, which random schedules rarely provide.
     pub fn leave_out_untestable_failover(&mut self) {
         use Guarantee::{C107, C108, C109, C110, C111};
         let mut untested = self.vacuous();
@@ -266,7 +266,7 @@ impl Summary {
         }
     }
 
-    /// Marks the trials as trials with real processes, which only these kinds of faults can strike.
+    /// Marks the trials as trials with real processes, which support only these kinds of faults.
     pub fn of_real_processes(&mut self, kinds: &[Kind]) {
         self.real = Some(kinds.iter().map(|kind| kind.name().to_owned()).collect());
     }
@@ -279,7 +279,7 @@ impl Summary {
     }
 
     /// Returns the guarantees that these trials should test, in order.
-    pub fn promised(&self) -> impl Iterator<Item = &'static GuaranteeRow> {
+    pub fn applicable_guarantees(&self) -> impl Iterator<Item = &'static GuaranteeRow> {
         let tests = self.guarantees.contains_key(&Guarantee::C50);
         let only_clouds = self.all_judged(Guarantee::C90);
         let judged = GUARANTEES.iter().filter(|g| !self.not_judged.contains_key(&g.id));
@@ -289,8 +289,8 @@ impl Summary {
             Scope::Cloud => self.has_cloud(),
             Scope::Operations => self.guarantees.contains_key(&g.id),
             _ if self.has_only_operations() => false,
-            // Conformance tests use only a part of an orchestrator, and its store by way of that alone. So do the users
-            // of a cloud.
+            // Conformance tests and the users of a cloud exercise only part of the orchestrator, and its store only
+            // indirectly.
             _ if tests || only_clouds => self.guarantees.get(&g.id).is_some_and(|tally| tally.tested > 0),
             Scope::Store => true,
             Scope::Cluster => self.clusters.is_some(),
@@ -312,7 +312,7 @@ impl Summary {
     /// Returns the guarantees that no trial tested, in order.
     pub fn vacuous(&self) -> Vec<Guarantee> {
         let untested = |id: &Guarantee| self.guarantees.get(id).is_none_or(|tally| tally.tested == 0);
-        self.promised().map(|g| g.id).filter(untested).collect()
+        self.applicable_guarantees().map(|g| g.id).filter(untested).collect()
     }
 
     /// Returns the expected marks that were never emitted.
@@ -320,7 +320,7 @@ impl Summary {
         self.marks.iter().filter(|(_, times)| **times == 0).map(|(mark, _)| mark.as_str()).collect()
     }
 
-    /// Returns the kinds of faults that could have struck but never did.
+    /// Returns the kinds of faults that were possible but never injected.
     pub fn never_struck(&self) -> Vec<&'static str> {
         let could = |kind: &Kind| match &self.real {
             Some(kinds) => kinds.contains(kind.name()),
@@ -631,7 +631,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_exit_code_is_that_of_the_gravest() {
+    fn the_most_severe_failure_sets_the_exit_code() {
         let mut summary = Summary::of(&record(1), 7);
         assert_eq!(exit_code(&summary), 0);
         summary.merge(&Summary::diverged(2));
@@ -652,7 +652,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_never_tested_fails_the_run_from_a_hundred_trials_on() {
+    fn an_untested_guarantee_fails_a_run_of_a_hundred_trials() {
         let mut summary = Summary::default();
         for seed in 1..VACUOUS_FROM {
             let mut record = record(seed);
@@ -671,7 +671,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn marks_and_faults_that_never_came_are_named() {
+    fn missing_marks_and_faults_are_named() {
         let mut summary = Summary::of(&record(1), 7);
         summary.expect_marks(["vote granted", "torn tail cut"]);
         assert_eq!(summary.never_reached(), ["torn tail cut"]);

@@ -31,7 +31,7 @@ fn guarantees(summary: &Summary, colour: bool) -> String {
     let mut builder = Builder::default();
     builder.push_record(["", "guarantee", "held", "failed", "untested", "tested", "longest", "bound"]);
     let mut colours = Vec::new();
-    for guaranteed in summary.promised() {
+    for guaranteed in summary.applicable_guarantees() {
         let tally = summary.guarantees.get(&guaranteed.id).copied().unwrap_or_default();
         builder.push_record([
             guaranteed.id.to_string(),
@@ -76,8 +76,8 @@ fn faults(summary: &Summary, colour: bool) -> String {
     lines.join("\n")
 }
 
-/// Maximum number of marks that are listed as never emitted. A few trials miss more than anybody reads on a terminal.
-const NAMED_MARKS: usize = 20;
+/// Maximum number of marks that are listed as never emitted. A short run misses too many to list on a terminal.
+const MAX_NAMED_MARKS: usize = 20;
 
 fn figures(summary: &Summary, colour: bool) -> String {
     let Operations { total, succeeded, refused, unknown, overlapping } = summary.operations;
@@ -102,7 +102,7 @@ fn figures(summary: &Summary, colour: bool) -> String {
     let reached = summary.marks.len() - never.len();
     let marks = match never.as_slice() {
         [] => format!("{reached} reached"),
-        few if few.len() <= NAMED_MARKS => format!("{reached} reached; not reached: {}", few.join(", ")),
+        few if few.len() <= MAX_NAMED_MARKS => format!("{reached} reached; not reached: {}", few.join(", ")),
         many => format!("{reached} reached, {} not reached (listed in the report)", many.len()),
     };
 
@@ -235,9 +235,9 @@ mod tests {
     }
 
     #[test]
-    fn more_marks_than_anybody_reads_are_counted_and_not_named() {
+    fn many_missing_marks_are_only_counted() {
         let mut summary = two_trials();
-        let unreached: Vec<String> = (0..NAMED_MARKS).map(|number| format!("mark {number}")).collect();
+        let unreached: Vec<String> = (0..MAX_NAMED_MARKS).map(|number| format!("mark {number}")).collect();
         summary.expect_marks(unreached.iter().map(String::as_str));
         let many = unreached.len() + two_trials().never_reached().len();
         let last = format!("coverage marks   1 reached, {many} not reached (listed in the report)");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_tried_is_a_table_too() {
+    fn an_empty_run_has_tables() {
         expect![[r#"
                  | guarantee                                                  | held | failed | untested | tested | longest | bound
             -----+------------------------------------------------------------+------+--------+----------+--------+---------+-------
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_judged_is_named_with_its_reason_and_in_no_row() {
+    fn unjudged_guarantees_have_a_reason_and_no_row() {
         let mut summary = two_trials();
         summary.leave_out(&[Guarantee::C1, Guarantee::C7], "nobody asked");
         summary.of_real_processes(&[record::Kind::Kill, record::Kind::NodeKill]);
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_backend_has_no_means_for_is_named_apart_from_what_never_struck() {
+    fn unsupported_faults_are_listed_separately() {
         let mut under_turmoil = record(1);
         under_turmoil.config.backend = record::Backend::Turmoil;
         let summary = Summary::of(&under_turmoil, 1);
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn colour_marks_what_failed_and_what_was_never_tested_and_changes_no_text() {
+    fn colours_mark_failed_and_untested_rows() {
         let mut summary = two_trials();
         let untouched = summary.guarantees.get_mut(&Guarantee::C3).expect("it was judged");
         *untouched = crate::summary::Tally { vacuous: 2, ..Default::default() };

@@ -45,13 +45,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_hostile_survives() {
+    fn markup_is_escaped() {
         assert_eq!(md("a | b\n# <b>[x](y)* @me"), r"a \| b \# &lt;b&gt;\[x\]\(y\)\* &#64;me");
         assert_eq!(one_line(" a\n\tb  c "), "a b c");
     }
 
     #[test]
-    fn what_is_shortened_says_so_and_cuts_between_characters() {
+    fn shortened_text_ends_in_an_ellipsis_at_a_character_boundary() {
         assert_eq!(shortened("häher", 3), "häh…");
         assert_eq!(shortened("häh", 3), "häh");
     }

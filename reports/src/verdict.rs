@@ -1,4 +1,5 @@
-//! The verdict of a run: failures, guarantees by subject, and the time to heal. The terminal and the page show the same rows.
+//! The verdict of a run: failures, guarantees by subject, and the time to heal. The terminal and the page show the same
+//! rows.
 //!
 //! **Invariant:** however much failed, the text fits one screen. Only the message of a failure and its command may be
 //! wider, because they are never cut (`the_worst_run_fits_one_screen`).
@@ -68,7 +69,8 @@ impl Results {
 }
 
 impl Summary {
-    /// Returns the verdict for a terminal, with ANSI colours. `repeat` gives the command that repeats the trial of a seed.
+    /// Returns the verdict for a terminal, with ANSI colours. `repeat` gives the command that repeats the trial of a
+    /// seed.
     pub fn verdict(&self, headline: &str, repeat: &dyn Fn(u64) -> String) -> String {
         let colour = if exit_code(self) == 0 && self.trials > 0 { GREEN } else { RED };
         if self.trials == 0 {
@@ -210,7 +212,7 @@ impl Summary {
         head.into_iter().chain(rows).chain(self.unfinished().map(|text| line("", &format!("  {text}")))).collect()
     }
 
-    /// Returns the families of faults that struck: lost nodes first, and those without an outage last.
+    /// Returns the families of injected faults: lost nodes first, and those without an outage last.
     pub(crate) fn families(&self) -> Vec<(&String, &Healing)> {
         let mut families: Vec<_> = self.healing.iter().collect();
         families.sort_by_key(|(name, healing)| (*name != LOST_NODES, healing.outages.is_empty()));

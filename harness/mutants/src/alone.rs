@@ -1,8 +1,8 @@
 //! Tries each mutant alone in the scenario of its patch.
 //!
-//! A bug that no trial found may never have been reached, or may have changed nothing that a guarantee is about. So the
-//! logs of its trials are compared with those of the same seeds without it. And a failure counts as a find only if its seed
-//! holds without the bug, or one false alarm would find every bug of its scenario.
+//! A missed bug may never have been reached, or may have changed nothing that a guarantee covers. To tell which, the
+//! logs of its trials are compared with those of the same seeds without it. A failure counts only if its seed passes
+//! without the bug; otherwise one false alarm would find every bug of its scenario.
 
 use crate::board::Row;
 use crate::patch::Patch;
@@ -19,8 +19,8 @@ use std::{fs, iter, thread};
 /// Maximum number of smaller trials for shrinking one. The largest reductions need only a few dozen.
 const SHRINK_TRIES: u32 = 120;
 
-/// Number of changed trials that are named for a survivor. Finding all of them would cost as much as its search.
-const MOST_CHANGED: usize = 5;
+/// Maximum number of changed trials that are listed for a missed bug. Finding all would cost as much as its search.
+const MAX_CHANGED: usize = 5;
 
 /// A search to do: a patch, its hash, and the variant.
 pub type Pending<'a> = (&'a Patch, String, Variant);
@@ -37,7 +37,7 @@ pub struct Alone<'a> {
 }
 
 impl<'a> Alone<'a> {
-    /// Creates the searches of a board that has `count` to do.
+    /// Prepares `count` searches.
     pub fn new(root: &'a Path, program: &'a Path, setting: SearchSetting<'a>, count: usize) -> Self {
         Self {
             root,
@@ -48,10 +48,10 @@ impl<'a> Alone<'a> {
         }
     }
 
-    /// Does the searches side by side, and passes each result to `done` as it comes.
+    /// Runs the searches concurrently, and passes each result to `done` as it arrives.
     ///
     /// # Errors
-    /// Fails if `done` fails. Searches that have begun end first.
+    /// Fails if `done` fails, after the running searches have finished.
     pub fn run_all(
         &self,
         pending: &[Pending<'_>],
@@ -76,18 +76,18 @@ impl<'a> Alone<'a> {
 
     /// Searches for a mutant with one variant.
     fn run(&self, patch: &Patch, hash: &str, variant: Variant) -> anyhow::Result<Row> {
-        let folder = trials_of(self.root, variant).join(&patch.name);
-        let reached = folder.join("reached");
+        let directory = trials_of(self.root, variant).join(&patch.name);
+        let reached = directory.join("reached");
         // A file of an earlier search would say that this one reached the bug.
         let _ = fs::remove_file(&reached);
         let SearchLimits { seeds, budget_s } = self.setting.effort;
         let (mut summary, mut first, mut unsound) = (RunSummary::default(), 1, None);
         while first <= seeds && summary.cpu_s < budget_s as f64 {
-            let mut command = self.command(&patch.scenario, variant, &folder);
+            let mut command = self.command(&patch.scenario, variant, &directory);
             command.env(switch::BUG, &patch.name).env(switch::REACHED, &reached).arg("--until-failure");
             command.args(["--seed", &first.to_string(), "--seeds", &(seeds + 1 - first).to_string()]);
             command.args(["--budget", &(budget_s - summary.cpu_s as u64).to_string()]);
-            let more = finish(command, &folder)?;
+            let more = finish(command, &directory)?;
             summary = RunSummary { trials: summary.trials + more.trials, cpu_s: summary.cpu_s + more.cpu_s, ..more };
             let Some(seed) = summary.trial.as_ref().and_then(|trial| trial.parse().ok()) else { break };
             let failed = self.original(patch, variant, seed)?.failed.join(", ");
@@ -111,7 +111,7 @@ impl<'a> Alone<'a> {
             row.method = Some(scenario.clone());
             row.case =
                 Some(format!("replay --scenario {scenario} --policy {policy} --backend {backend} --seed {seed}"));
-            row.shrunk_to = self.shrink(&row, &folder, seed)?;
+            row.shrunk_to = self.shrink(&row, &directory, seed)?;
         }
         Ok(row)
     }
@@ -120,7 +120,7 @@ impl<'a> Alone<'a> {
     fn changed(&self, patch: &Patch, variant: Variant, logs: &BTreeMap<u64, u64>) -> anyhow::Result<Vec<u64>> {
         let mut changed = Vec::new();
         for (seed, log) in logs {
-            if changed.len() < MOST_CHANGED && self.original(patch, variant, *seed)?.logs.get(seed) != Some(log) {
+            if changed.len() < MAX_CHANGED && self.original(patch, variant, *seed)?.logs.get(seed) != Some(log) {
                 changed.push(*seed);
             }
         }
@@ -134,30 +134,32 @@ impl<'a> Alone<'a> {
         if let Some(known) = originals().get(&key) {
             return Ok(known.clone());
         }
-        let folder = trials_of(self.root, variant).join(&patch.name).join("original");
-        let mut command = self.command(&patch.scenario, variant, &folder);
+        let directory = trials_of(self.root, variant).join(&patch.name).join("original");
+        let mut command = self.command(&patch.scenario, variant, &directory);
         command.env_remove(switch::BUG).args(["--seed", &seed.to_string(), "--seeds", "1"]);
-        let summary = finish(command, &folder)?;
+        let summary = finish(command, &directory)?;
         originals().insert(key, summary.clone());
         Ok(summary)
     }
 
-    /// Returns the command for trials whose results go to `folder`.
-    fn command(&self, scenario: &str, variant: Variant, folder: &Path) -> Command {
+    /// Returns the command for trials whose results go to `directory`.
+    fn command(&self, scenario: &str, variant: Variant, directory: &Path) -> Command {
         let mut command = Command::new(self.program);
         // The scenario may be a file in the checkout.
         command.current_dir(self.root).args(["run", "--scenario", scenario]);
         command.args(["--policy", variant.policy.name(), "--backend", variant.backend.name()]);
-        command.args(["--jobs", &self.shares.1.to_string()]).arg("--out").arg(folder);
+        command.args(["--jobs", &self.shares.1.to_string()]).arg("--out").arg(directory);
         command
     }
 
-    /// Shrinks a failing trial if asked to, and returns the number of faults that are left. Returns `None` if the trial has left no
-    /// record or does not fail again.
-    pub fn shrink(&self, row: &Row, folder: &Path, trial: &str) -> anyhow::Result<Option<usize>> {
-        let record = folder.join(format!("{trial}.json"));
-        let Some(what) = row.telling().filter(|_| self.setting.shrink && record.is_file()) else { return Ok(None) };
-        let small = folder.join(format!("{trial}.toml"));
+    /// Shrinks a failing trial if asked to, and returns the number of faults that are left. Returns `None` if the trial
+    /// has left no record or does not fail again.
+    pub fn shrink(&self, row: &Row, directory: &Path, trial: &str) -> anyhow::Result<Option<usize>> {
+        let record = directory.join(format!("{trial}.json"));
+        let Some(what) = row.failure_to_keep().filter(|_| self.setting.shrink && record.is_file()) else {
+            return Ok(None);
+        };
+        let small = directory.join(format!("{trial}.toml"));
         let mut command = Command::new(self.program);
         command.env(switch::BUG, &row.name);
         command.arg("shrink").arg(&record).arg("--out").arg(&small);
@@ -179,17 +181,18 @@ impl<'a> Alone<'a> {
     }
 }
 
-/// Divides `jobs` workers among `count` searches: returns how many run at once, and the workers of each. Most bugs show in their
-/// first trial, which makes a second worker's trial useless, so a search gets several only if there are too few searches.
+/// Divides `jobs` workers among `count` searches: returns how many run at once, and the workers of each. Most bugs show
+/// in their first trial, which makes a second worker's trial useless, so a search gets several only if there are too
+/// few searches.
 fn shares(jobs: usize, count: usize) -> (usize, usize) {
     let at_once = count.clamp(1, jobs);
     (at_once, jobs / at_once)
 }
 
 /// Runs the trials of `command`, and returns their short result.
-fn finish(mut command: Command, folder: &Path) -> anyhow::Result<RunSummary> {
-    let brief = folder.join("brief.json");
-    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+fn finish(mut command: Command, directory: &Path) -> anyhow::Result<RunSummary> {
+    let brief = directory.join("brief.json");
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     command.arg("--brief").arg(&brief).stdin(Stdio::null()).stdout(Stdio::null());
     let status = command.status().with_context(|| format!("cannot run {}", command.get_program().display()))?;
     let text = fs::read(&brief).with_context(|| format!("{command:?} did not write a result ({status})"))?;

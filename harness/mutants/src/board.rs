@@ -1,9 +1,9 @@
 //! The results of the mutants: rows that are kept from one board to the next, the table, and the score.
 //!
-//! **Invariant:** a row is reused only for the sources and the patch that it came from, and one of a mutant that was
-//! not found only for a search with no more effort (`a_row_answers_for_what_it_came_from_and_no_more`).
+//! **Invariant:** a row is reused only for the same sources and patch, and a miss only for a search with no higher
+//! limits (`a_row_is_reused_only_for_the_same_patch_and_no_higher_limits`).
 //! **Invariant:** whenever a board is stopped, the results until then are on disk, complete
-//! (`what_is_added_is_there_when_the_board_is_opened_again`).
+//! (`added_rows_survive_reopening_the_board`).
 
 use crate::RunSummary;
 use crate::cli::{MUTANT_BUDGET_S, MUTANT_SEEDS, Method};
@@ -80,10 +80,10 @@ pub struct Row {
     /// Number of situations that the trials reached.
     #[serde(default)]
     pub situations: u64,
-    /// True if any trial came to the planted code.
+    /// True if any trial reached the planted code.
     #[serde(default)]
     pub reached: bool,
-    /// The first seeds whose trials went another way than without the bug, if it was named, reached and not found.
+    /// The first seeds whose trials differed from those without the bug, if it was named, reached and not found.
     #[serde(default)]
     pub changed: Vec<u64>,
     /// True if it is a bug that was found at once.
@@ -97,7 +97,7 @@ pub struct Row {
 impl Row {
     /// Returns the row of a mutant whose trials ran.
     pub fn tried(patch: &Patch, hash: &str, effort: SearchLimits, brief: &RunSummary) -> Self {
-        // The comparisons of scripts are about every kind of bug.
+        // The comparisons of scripts apply to every kind of bug.
         let general =
             || record::GUARANTEES.iter().filter(|it| it.scope == record::Scope::Scripts).map(|it| it.id.to_string());
         let is_expected = |what: &String| {
@@ -137,16 +137,16 @@ impl Row {
         Self { broken: Some(why), ..Self::tried(patch, hash, effort, &RunSummary::default()) }
     }
 
-    /// Returns whether the row can stand for a search with these limits. A mutant that does not build may do so
-    /// tomorrow.
-    pub fn answers(&self, effort: SearchLimits, shrink: bool) -> bool {
+    /// Returns whether the row can replace a search with these limits. A broken row never can, because the mutant may
+    /// build next time.
+    pub fn covers(&self, effort: SearchLimits, shrink: bool) -> bool {
         let looked_as_hard = self.effort.seeds >= effort.seeds && self.effort.budget_s >= effort.budget_s;
         let found = self.found != SearchOutcome::No;
         self.broken.is_none() && (found || looked_as_hard) && (!shrink || !found || self.shrunk_to.is_some())
     }
 
     /// Returns the failure that has to remain when the failing trial is shrunk.
-    pub fn telling(&self) -> Option<String> {
+    pub fn failure_to_keep(&self) -> Option<String> {
         self.found_by.iter().find(|by| self.named.contains(by)).or(self.found_by.first()).cloned()
     }
 
@@ -412,12 +412,12 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_build_is_neither_found_nor_a_good_control() {
+    fn a_broken_mutant_is_neither_found_nor_a_good_control() {
         for named in [&["C1"][..], &[]] {
             let broken = Row::broken(&patch(named), "p", EFFORT, "it does not build".into());
             let score = BoardSummary::of(std::slice::from_ref(&broken));
             assert_eq!((score.found, score.broken, score.good()), (0, 1, false));
-            assert!(!broken.answers(EFFORT, false), "it may build the next time");
+            assert!(!broken.covers(EFFORT, false), "it may build the next time");
         }
     }
 
@@ -430,18 +430,18 @@ mod tests {
     }
 
     #[test]
-    fn a_row_answers_for_what_it_came_from_and_no_more() {
+    fn a_row_is_reused_only_for_the_same_patch_and_no_higher_limits() {
         let more = SearchLimits { budget_s: EFFORT.budget_s + 1, ..EFFORT };
         let (found, missed) = (row(&["C1"], &["C1"], 30), row(&["C1"], &[], 400));
-        assert!(found.answers(more, false), "more effort finds it too");
-        assert!(missed.answers(EFFORT, false) && missed.answers(EFFORT, true));
-        assert!(!missed.answers(more, false));
-        assert!(!found.answers(EFFORT, true), "nobody has shrunk it");
-        assert!(Row { shrunk_to: Some(2), ..found }.answers(EFFORT, true));
+        assert!(found.covers(more, false), "more effort finds it too");
+        assert!(missed.covers(EFFORT, false) && missed.covers(EFFORT, true));
+        assert!(!missed.covers(more, false));
+        assert!(!found.covers(EFFORT, true), "nobody has shrunk it");
+        assert!(Row { shrunk_to: Some(2), ..found }.covers(EFFORT, true));
     }
 
     #[test]
-    fn what_is_added_is_there_when_the_board_is_opened_again() {
+    fn added_rows_survive_reopening_the_board() {
         let path = std::env::temp_dir().join(format!("seatrial-board-{}.json", std::process::id()));
         let open = |sources: &str| Board::open(&path, sources).expect("a board");
         let mut board = open("s1");
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_says_what_was_tried_and_what_came_of_it() {
+    fn the_table_lists_each_mutant_with_its_result() {
         let rows = [Row { shrunk_to: Some(2), ..row(&["C1"], &["C1"], 3) }, row(&[], &[], 400)];
         let expected = [
             "mutant  scenario    named        by       trials    CPU s easy faults  result",

@@ -15,17 +15,17 @@ use std::{fs, thread};
 /// Name of the failure of a simulation that exceeded its limit of time.
 pub const HANG: &str = "hang";
 
-/// Memory limit of a process, many times that of a squall. A bug that allocates without end must not end the board.
+/// Memory limit of a process, many times what a short trial needs. A bug that leaks memory must not stop the board.
 const MEMORY_BYTES: u64 = 6 << 30;
 
 /// Interval between checks whether a run has ended. A script takes tens of milliseconds.
-const POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Interval between measurements of a run's CPU time.
-const MEASURE_EVERY: Duration = Duration::from_millis(250);
+const MEASURE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A case of many simulations is abandoned, without a failure, after this many times the limit of one.
-const CASE_TIMES: f64 = 3.0;
+const CASE_LIMIT_FACTOR: f64 = 3.0;
 
 /// A recording, script or trial.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +54,7 @@ impl Case {
 #[derive(Clone, Debug, Default)]
 pub struct Run {
     pub summary: RunSummary,
-    /// The bugs whose blocks ran, also those that were off.
+    /// The bugs whose blocks ran, including those that were switched off.
     pub reached: BTreeSet<String>,
     /// CPU time of its longest simulation.
     pub longest_s: f64,
@@ -70,26 +70,26 @@ impl Run {
 /// Runs cases with the program that has all mutants.
 pub struct Runner<'a> {
     program: &'a Path,
-    folder: &'a Path,
+    directory: &'a Path,
     runs: AtomicU64,
     /// CPU time of all children that were waited for.
     children_s: Mutex<f64>,
 }
 
 impl<'a> Runner<'a> {
-    /// Creates a runner that keeps the records of single bugs in `folder`.
-    pub fn new(program: &'a Path, folder: &'a Path) -> Self {
-        Self { program, folder, runs: AtomicU64::new(0), children_s: Mutex::new(cpu_s(std::process::id()).1) }
+    /// Creates a runner that keeps the records of single bugs in `directory`.
+    pub fn new(program: &'a Path, directory: &'a Path) -> Self {
+        Self { program, directory, runs: AtomicU64::new(0), children_s: Mutex::new(cpu_s(std::process::id()).1) }
     }
 
-    /// Runs a case. A process that hangs or leaves no result is a failure of the case, and no error.
+    /// Runs a case. A process that hangs or leaves no result counts as a failure of the case, not as an error.
     pub fn run(&self, case: &Case, bugs: &[&str], limit_s: f64) -> anyhow::Result<Run> {
-        let scratch = self.folder.join(format!(".run-{}", self.runs.fetch_add(1, Ordering::Relaxed)));
+        let scratch = self.directory.join(format!(".run-{}", self.runs.fetch_add(1, Ordering::Relaxed)));
         // An interrupted board may have left it.
         let _ = fs::remove_dir_all(&scratch);
         fs::create_dir_all(&scratch).with_context(|| format!("cannot create {}", scratch.display()))?;
         let (brief, reached) = (scratch.join("brief.json"), scratch.join("reached"));
-        let out = if let [bug] = bugs { self.folder.join(bug) } else { scratch.clone() };
+        let out = if let [bug] = bugs { self.directory.join(bug) } else { scratch.clone() };
         let mut command = Command::new(self.program);
         command.args(case.arguments().split(' ')).args(["--jobs", "1", "--until-failure"]);
         command.arg("--brief").arg(&brief).arg("--out").arg(out);
@@ -103,8 +103,11 @@ impl<'a> Runner<'a> {
             if case.method == Method::Kubernetes && status.code() == Some(campaign::Exit::USAGE.code().into()) {
                 return RunSummary::default();
             }
-            let failure =
-                if longest_s > limit_s { Some(HANG) } else { (total_s <= CASE_TIMES * limit_s).then_some(CRASH) };
+            let failure = if longest_s > limit_s {
+                Some(HANG)
+            } else {
+                (total_s <= CASE_LIMIT_FACTOR * limit_s).then_some(CRASH)
+            };
             RunSummary { trials: 1, failed: failure.into_iter().map(String::from).collect(), ..RunSummary::default() }
         });
         summary.cpu_s = summary.cpu_s.max(total_s);
@@ -121,13 +124,13 @@ impl<'a> Runner<'a> {
         let _ = prlimit(Some(Pid::from_child(&child)), Resource::Data, limit);
         let (mut usage, mut measured, mut progressed) = (Usage::default(), Instant::now(), Instant::now());
         loop {
-            thread::sleep(POLL);
+            thread::sleep(POLL_INTERVAL);
             let mut waited_s = self.children_s.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(status) = child.try_wait()? {
                 let before_s = std::mem::replace(&mut *waited_s, cpu_s(std::process::id()).1);
                 return Ok((status, Usage { total_s: usage.total_s.max(*waited_s - before_s), ..usage }));
             }
-            if measured.elapsed() < MEASURE_EVERY {
+            if measured.elapsed() < MEASURE_INTERVAL {
                 continue;
             }
             measured = Instant::now();
@@ -136,7 +139,7 @@ impl<'a> Runner<'a> {
                 (usage.total_s, progressed) = (now.total_s, measured);
             }
             usage.longest_s = usage.longest_s.max(now.longest_s).max(progressed.elapsed().as_secs_f64());
-            if usage.longest_s > limit_s || usage.total_s > CASE_TIMES * limit_s {
+            if usage.longest_s > limit_s || usage.total_s > CASE_LIMIT_FACTOR * limit_s {
                 child.kill()?;
             }
         }
@@ -147,7 +150,7 @@ impl<'a> Runner<'a> {
 #[derive(Default)]
 struct Usage {
     total_s: f64,
-    /// The most of a single process, or the longest time in which none ran.
+    /// The highest CPU time of a single process, or the longest time without progress.
     longest_s: f64,
 }
 

@@ -1,4 +1,4 @@
-//! Arguments that the board of mutants has, and shares with the trials that it runs.
+//! The arguments of `cargo mutants`, some of which it shares with the trials that it runs.
 
 use crate::patch::Patch;
 use clap::{Args, ValueEnum};
@@ -65,7 +65,7 @@ impl Method {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Policy {
     /// Pick a random subset of the fault kinds for each trial, and inject each once or a few times
-    // Once the name of a policy of its own.
+    // `guided` was a separate policy in an earlier release.
     #[default]
     #[value(alias = "guided")]
     Swarm,
@@ -98,8 +98,9 @@ pub enum Backend {
     Both,
 }
 
-/// Default CPU time for a chosen mutant, in seconds. 400 trials of a store take a minute, and as many of a small orchestrator
-/// would take half an hour. A bug that is not found in twenty minutes would not be found by a daily run either.
+/// Default CPU time for a chosen mutant, in seconds. 400 trials of a store take a minute, and as many of a small
+/// orchestrator would take half an hour. A bug that is not found in twenty minutes would not be found by a daily run
+/// either.
 pub const MUTANT_BUDGET_S: u64 = 20 * 60;
 
 /// Default CPU time for each mutant of the whole board, in seconds. Survivors use all of it, so that
@@ -142,21 +143,22 @@ pub struct Mutants {
     /// Try the patches with the header `Round: N`, by the default search only and with a separate board
     #[arg(long, value_name = "N", conflicts_with_all = ["compare", "policy", "backend", "budget", "seeds"])]
     pub round: Option<u32>,
-    /// CPU time of the default search in seconds, for all bugs together; 0 skips it [default: 900, 1200 with --round, or 180
-    /// with NAME]
+    /// CPU time of the default search in seconds, for all bugs together; 0 skips it [default: 900, 1200 with --round,
+    /// or 180 with NAME]
     #[arg(long, value_name = "CPU-SECONDS", conflicts_with_all = ["compare", "policy", "backend"])]
     pub search: Option<u64>,
     /// Methods of the default search, in order
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Method::ALL)]
     pub methods: Vec<Method>,
     /// Maximum number of trials for each mutant alone; the first failure ends them
-    #[arg(long, value_name = "N", default_value_t = MUTANT_SEEDS, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    #[arg(long, value_name = "N", default_value_t = MUTANT_SEEDS)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub seeds: u64,
     /// Number of worker processes [default: one per core]
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Maximum CPU time for each mutant alone in seconds, user and system, summed over all workers [default: 40, or 1200 with
-    /// NAME or --compare]
+    /// Maximum CPU time for each mutant alone in seconds, user and system, summed over all workers [default: 40, or
+    /// 1200 with NAME or --compare]
     #[arg(long, value_name = "CPU-SECONDS", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub budget: Option<u64>,
     /// How to choose faults; each policy has a separate board
@@ -187,7 +189,8 @@ pub struct Mutants {
 }
 
 impl Mutants {
-    /// Returns the CPU time of the default search for `count` mutants, in seconds. Policies and simulators concern only trials.
+    /// Returns the CPU time of the default search for `count` mutants, in seconds. Policies and simulators concern only
+    /// trials.
     pub(crate) fn search_s(&self, count: usize) -> u64 {
         if self.compare || self.policy != Policy::default() || self.backend != Backend::default() {
             return 0;

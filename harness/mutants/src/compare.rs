@@ -13,7 +13,7 @@ pub fn table(rows: &Rows) -> String {
         "{:<width$}  {:<11} {:<names$} {:>6} {:>8} {:>10}  result",
         "mutant", "scenario", "search", "trials", "CPU s", "situations"
     )];
-    for (variant, row) in together(rows) {
+    for (variant, row) in sorted_rows(rows) {
         lines.push(format!(
             "{:<width$}  {:<11} {:<names$} {:>6} {:>8.1} {:>10}  {}",
             row.name,
@@ -34,7 +34,7 @@ pub fn table(rows: &Rows) -> String {
 }
 
 /// Returns all rows, ordered by the mutant's name and then by variant.
-fn together(rows: &Rows) -> Vec<(Variant, &Row)> {
+fn sorted_rows(rows: &Rows) -> Vec<(Variant, &Row)> {
     let mut all: Vec<(Variant, &Row)> =
         rows.iter().flat_map(|(variant, rows)| rows.iter().map(|row| (*variant, row))).collect();
     all.sort_by(|a, b| (&a.1.name, a.0).cmp(&(&b.1.name, b.0)));
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mutants_rows_stand_together_and_policies_are_summed_up() {
+    fn rows_are_grouped_by_mutant_and_summed_by_policy() {
         let expected = [
             "mutant  scenario    search  trials    CPU s situations  result",
             "a       squall      swarm       30     15.0        130  found by C1",
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_way_finds_otherwise_is_named() {
+    fn differing_findings_of_a_variant_are_named() {
         let first = [row("a", &["C1"], 1), row("b", &["C7", "C1"], 1), row("c", &["C1"], 1), row("d", &[], 9)];
         let other = [row("a", &["C2"], 1), row("b", &["C7"], 1), row("c", &[], 9), row("d", &["C1"], 1)];
         let expected = "of 3 mutants found by A, B finds 1 by the same guarantee; the others are a, c";
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_finds_the_same() {
+    fn the_json_has_the_same_results() {
         let all: serde_json::Value = serde_json::from_str(&json(&rows()).expect("rows")).expect("a document");
         assert_eq!((&all[0]["policy"], &all[0]["found"]), (&"swarm".into(), &1.into()));
         assert_eq!((&all[1]["policy"], &all[1]["found"]), (&"uniform".into(), &2.into()));

@@ -7,14 +7,12 @@
 //!                '-> table, exit code
 //! ```
 //!
-//! A bug is an arm beside the original block (`switch.rs`), and the environment of a process says which it has. So all
-//! bugs cost one build, and a build of the checkout has no trace of them.
+//! Each bug is a match arm beside the original block (`switch.rs`), and an environment variable selects the bugs of a
+//! process. So all bugs need only one build, and a build of the checkout has no trace of them.
 //!
-//! Each policy in each of the simulators has a board of its own. To compare them, every
-//! bug is searched for by each of them.
+//! Each combination of a policy and a simulator has its own board. To compare them, each one searches for every bug.
 //!
-//! A test harness is worth as much as it finds. So there are harmless changes beside the bugs, as controls: a harness
-//! that flags one of those flags anything.
+//! Harmless changes serve as controls: flagging one of them is a false alarm.
 //!
 //! **Invariant:** a program runs only if it reports that it was built from exactly the files of the copy (`build-hash`
 //! against [`sources::hash`]); a stale binary is refused.
@@ -70,11 +68,11 @@ pub struct RunSummary {
     pub logs: BTreeMap<u64, u64>,
 }
 
-/// Folder of the patches, from the root.
-const FOLDER: &str = "harness/mutants/patches";
+/// Directory of the patches, from the root.
+const PATCH_DIRECTORY: &str = "harness/mutants/patches";
 
-/// Folders in which no file may name a mutant, because a harness that knows its mutants finds them too easily.
-const IGNORANT: [&str; 3] = ["faults", "workloads", "harness/checkers"];
+/// Directories in which no file may name a mutant, because a harness that knows its mutants finds them too easily.
+const BLIND_DIRECTORIES: [&str; 3] = ["faults", "workloads", "harness/checkers"];
 
 /// Scenarios of a store alone.
 pub const STORES: [&str; 4] = ["store", "store-5", "busy", "calm"];
@@ -83,10 +81,10 @@ pub const STORES: [&str; 4] = ["store", "store-5", "busy", "calm"];
 pub const CLUSTERS: [&str; 8] =
     ["deployments", "harbour", "squall", "self-healing", "cloud", "operations", "conformance", "conformance-storm"];
 
-/// Name of a failure that is no guarantee's: product code panicked, or a process died.
+/// Name of the failure in which product code panicked or a process died.
 pub const CRASH: &str = "crash";
 
-/// The instructions for each mutant.
+/// The settings of the search for each mutant.
 #[derive(Clone, Copy, Debug)]
 struct SearchSetting<'a> {
     /// CPU time of the default search, in seconds.
@@ -119,13 +117,13 @@ impl Variant {
         }
     }
 
-    /// Returns the name of a file or folder that only this variant uses, in the folder of all mutants.
+    /// Returns the name of a file or directory that only this variant uses, in the directory of all mutants.
     fn named(self, stem: &str) -> String {
         if self == Self::default() { stem.to_owned() } else { format!("{stem}-{}", self.name()) }
     }
 
     /// Returns whether the simulator can run a patch's trials.
-    fn can(self, patch: &Patch) -> bool {
+    fn supports(self, patch: &Patch) -> bool {
         self.backend == Backend::Madsim || STORES.contains(&&*patch.scenario)
     }
 }
@@ -145,9 +143,9 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Exit> {
     let names = names_of(&root, arguments)?;
     let all = read_all(&root)?;
     if let Some(unknown) = names.iter().find(|name| !all.iter().any(|(it, _)| it == *name)) {
-        return Err(usage(format!("no mutant is named {unknown}; the patches in {FOLDER} give the names")));
+        return Err(usage(format!("no mutant is named {unknown}; the patches in {PATCH_DIRECTORY} give the names")));
     }
-    // All are planted, whichever are tried.
+    // All patches are planted, even if only some are tried.
     let problems = problems(&root, &all)?;
     if !problems.is_empty() {
         problems.iter().for_each(|problem| println!("{problem}"));
@@ -158,7 +156,7 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Exit> {
     let is_chosen = |patch: &Patch| patch.round == arguments.round || (arguments.check && arguments.round.is_none());
     patches.retain(|patch| if names.is_empty() { is_chosen(patch) } else { names.contains(&patch.name) });
     if let Some(round) = arguments.round.filter(|_| patches.is_empty()) {
-        return Err(usage(format!("no patch in {FOLDER} has the line `Round: {round}`")));
+        return Err(usage(format!("no patch in {PATCH_DIRECTORY} has the line `Round: {round}`")));
     }
     if arguments.check {
         println!("{}", catalogue(&patches));
@@ -177,7 +175,7 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Exit> {
         resume: arguments.resume,
     };
     let variants = variants(arguments);
-    let cannot = retain(&mut patches, |patch| variants.iter().all(|variant| variant.can(patch)));
+    let cannot = retain(&mut patches, |patch| variants.iter().all(|variant| variant.supports(patch)));
     if !cannot.is_empty() {
         eprintln!("skipped, because turmoil supports only the store: {}", cannot.join(", "));
     }
@@ -188,7 +186,7 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Exit> {
         let score = BoardSummary::of(&rows);
         if arguments.save {
             let names: Vec<&str> = all.iter().map(|patch| patch.name.as_str()).collect();
-            results::save(&root.join(FOLDER).join(results::FILE), &rows, &names, &sources)?;
+            results::save(&root.join(PATCH_DIRECTORY).join(results::FILE), &rows, &names, &sources)?;
         }
         println!("{}", if arguments.json { board::json(&rows, &score)? } else { board::table(&rows) });
         return Ok(if score.good() { Exit::HELD } else { Exit::SAFETY });
@@ -242,7 +240,7 @@ fn names_of(root: &Path, arguments: &Mutants) -> anyhow::Result<Vec<String>> {
     let path = board_of(root, Variant::default());
     let mut names = board::hardest(&path, HARDEST)
         .context("no board to choose mutants from; name some, or create a board with: cargo trial mutants")?;
-    names.retain(|name| root.join(FOLDER).join(format!("{name}.patch")).is_file());
+    names.retain(|name| root.join(PATCH_DIRECTORY).join(format!("{name}.patch")).is_file());
     if names.is_empty() {
         bail!("none of the mutants in {} exists any more; name some", path.display());
     }
@@ -254,7 +252,7 @@ fn board_of(root: &Path, variant: Variant) -> PathBuf {
     root.join("target/mutants").join(variant.named("board")).with_extension("json")
 }
 
-/// Returns the folder for the failing trials of mutants.
+/// Returns the directory for the failing trials of mutants.
 fn trials_of(root: &Path, variant: Variant) -> PathBuf {
     root.join("target/mutants").join(variant.named("trials"))
 }
@@ -300,7 +298,7 @@ pub fn build_seaworthy(names: &[String]) -> anyhow::Result<PathBuf> {
     let mut patches = all(&root)?;
     patches.retain(|patch| names.contains(&patch.name));
     if let Some(unknown) = names.iter().find(|name| !patches.iter().any(|patch| patch.name == **name)) {
-        bail!("no mutant is named {unknown}; the patches in {FOLDER} give the names");
+        bail!("no mutant is named {unknown}; the patches in {PATCH_DIRECTORY} give the names");
     }
     let mirror = Mirror::open(&root, &root.join("target/mutants/copy"))?;
     mirror.sync(&planted(&root, &patches).map_err(anyhow::Error::msg)?.0)?;
@@ -323,7 +321,7 @@ fn source_hash(root: &Path) -> anyhow::Result<String> {
 }
 
 fn patch_hash(root: &Path, patch: &Patch) -> anyhow::Result<String> {
-    let file = format!("{FOLDER}/{}.patch", patch.name);
+    let file = format!("{PATCH_DIRECTORY}/{}.patch", patch.name);
     sources::hash(root, std::slice::from_ref(&file)).with_context(|| format!("cannot read {file}"))
 }
 
@@ -335,9 +333,9 @@ type Read = (String, Result<Patch, String>);
 
 /// Reads all patches, in order of name, each with its content or its error.
 fn read_all(root: &Path) -> anyhow::Result<Vec<Read>> {
-    let folder = root.join(FOLDER);
+    let directory = root.join(PATCH_DIRECTORY);
     let mut read = Vec::new();
-    for entry in fs::read_dir(&folder).with_context(|| format!("cannot read {}", folder.display()))? {
+    for entry in fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))? {
         let path = entry?.path();
         if path.extension().is_some_and(|it| it == "patch") {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -396,7 +394,8 @@ fn mentions(text: &str, name: &str) -> bool {
 
 fn texts_below(root: &Path) -> anyhow::Result<Vec<(String, String)>> {
     let files = sources::list(root).context("cannot read the sources")?;
-    let of_interest = |file: &String| IGNORANT.iter().any(|folder| file.starts_with(&format!("{folder}/")));
+    let of_interest =
+        |file: &String| BLIND_DIRECTORIES.iter().any(|directory| file.starts_with(&format!("{directory}/")));
     files
         .into_iter()
         .filter(of_interest)
@@ -411,7 +410,7 @@ fn texts_below(root: &Path) -> anyhow::Result<Vec<(String, String)>> {
 struct Planted {
     path: PathBuf,
     overlaps: switch::Overlaps,
-    /// The mutants that it lacks, because they do not compile, each with what the compiler says.
+    /// The mutants that were left out because they do not compile, each with the compiler's error.
     broken: BTreeMap<String, String>,
 }
 
@@ -482,7 +481,7 @@ fn planted(root: &Path, patches: &[Patch]) -> Result<(BTreeMap<String, String>, 
     for (path, changes) in changes {
         let text = switch::plant(&original(path)?, &changes, &mut overlaps).map_err(|why| format!("{why} ({path})"))?;
         planted.insert(path.to_owned(), text);
-        crates.extend(path.split_once("/src/").map(|(folder, _)| format!("{folder}/src/lib.rs")));
+        crates.extend(path.split_once("/src/").map(|(directory, _)| format!("{directory}/src/lib.rs")));
     }
     for path in crates {
         let text = planted.remove(&path).map_or_else(|| original(&path), Ok)?;
@@ -497,7 +496,7 @@ mod tests {
     use crate::patch::STORE;
 
     #[test]
-    fn a_scenario_that_there_is_not_is_a_problem() {
+    fn an_unknown_scenario_is_reported() {
         let root = cargo::root().expect("a checkout");
         let path = "harness/mutants/patches/control-heartbeat-interval.patch";
         let text = fs::read_to_string(root.join(path)).expect("a patch");
@@ -512,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_seen_however_it_is_joined() {
+    fn a_name_is_found_with_any_separator() {
         for text in ["see vote-not-persisted", "fn vote_not_persisted()", "a vote not persisted"] {
             assert!(mentions(text, "vote-not-persisted"), "{text}");
         }
@@ -520,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn every_patch_is_in_order_and_applies() {
+    fn every_patch_is_valid_and_applies() {
         let root = cargo::root().expect("a checkout");
         let patches = read_all(&root).expect("the board's folder");
         assert_eq!(problems(&root, &patches).expect("readable sources"), Vec::<String>::new());

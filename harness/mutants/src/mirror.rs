@@ -1,10 +1,10 @@
 //! A copy of the sources in which bugs can be planted.
 //!
-//! Cargo decides by the time of a file and by its path in the workspace whether to build. So the copy always has the
-//! same place and the same target directory, and a file whose content has not changed keeps its time.
+//! Cargo rebuilds a file if its modification time or path changes. So the copy always has the same location and target
+//! directory, and unchanged files keep their modification times.
 //!
 //! **Invariant:** after a sync, the copy has exactly the files and contents of the sources, except for those that were
-//! given, and only files that differed were written (`a_sync_writes_what_differs_and_removes_what_is_gone`).
+//! given, and only files that differed were written (`a_sync_writes_changed_files_and_removes_deleted_ones`).
 
 use anyhow::{Context, bail};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Opens the copy of `source` at `copy`, and creates the folder if there is none.
+    /// Opens the copy of `source` at `copy`, and creates the directory if there is none.
     ///
     /// # Errors
     /// Fails if another process works in the copy, or if it cannot be made.
@@ -78,8 +78,8 @@ impl Mirror {
         if fs::read(&path).is_ok_and(|present| present == content) {
             return Ok(());
         }
-        let folder = path.parent().unwrap_or(&self.copy);
-        fs::create_dir_all(folder)
+        let directory = path.parent().unwrap_or(&self.copy);
+        fs::create_dir_all(directory)
             .and_then(|()| fs::write(&path, content))
             .with_context(|| format!("cannot write {}", path.display()))
     }
@@ -140,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_writes_what_differs_and_removes_what_is_gone() {
-        let folder = Folder::new("sync");
-        let mirror = folder.open().expect("a copy");
+    fn a_sync_writes_changed_files_and_removes_deleted_ones() {
+        let directory = Folder::new("sync");
+        let mirror = directory.open().expect("a copy");
         mirror.sync(&BTreeMap::new()).expect("in sync");
         let manifest = mirror.path().join("Cargo.toml");
         let before = modified(&manifest);
@@ -159,11 +159,11 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_held_by_one() {
-        let folder = Folder::new("lock");
-        let held = folder.open().expect("a copy");
-        assert!(folder.open().is_err_and(|error| error.to_string().contains("another `cargo trial mutants`")));
+    fn only_one_process_can_lock_the_copy() {
+        let directory = Folder::new("lock");
+        let held = directory.open().expect("a copy");
+        assert!(directory.open().is_err_and(|error| error.to_string().contains("another `cargo trial mutants`")));
         drop(held);
-        assert!(folder.open().is_ok());
+        assert!(directory.open().is_ok());
     }
 }

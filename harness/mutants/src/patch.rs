@@ -21,7 +21,7 @@ use std::ops::Range;
 /// Scenario of a store alone.
 pub const STORE: &str = "store";
 
-/// Folders with the code that a trial of a store alone can reach.
+/// Directories with the code that a trial of a store alone can reach.
 pub const STORE_FOLDERS: [&str; 3] = ["cluster/raft/", "cluster/rt/", "cluster/store/"];
 
 /// Stands for every guarantee in a header.
@@ -53,7 +53,7 @@ pub struct Patch {
 impl Patch {
     /// Returns how many of its files belong to the store.
     pub(crate) fn store_files(&self) -> usize {
-        self.files.iter().filter(|file| STORE_FOLDERS.iter().any(|folder| file.path.starts_with(folder))).count()
+        self.files.iter().filter(|file| STORE_FOLDERS.iter().any(|directory| file.path.starts_with(directory))).count()
     }
 
     /// Returns whether it is a control, which nothing may flag.
@@ -228,14 +228,14 @@ fn parse_hunk<'a>(
     Ok(hunk)
 }
 
-/// A change of a text: what is in `range`, in bytes, becomes `text`.
+/// An edit that replaces the bytes in `range` with `text`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edit {
     pub range: Range<usize>,
     pub text: String,
 }
 
-/// Returns what the patch changes in the text, in order. The error is one sentence.
+/// Returns the edits that the patch makes to the text, in order. The error is one sentence.
 pub fn edits(file: &FilePatch, original: &str) -> Result<Vec<Edit>, String> {
     let lines: Vec<&str> = original.split('\n').collect();
     let starts: Vec<usize> = lines
@@ -249,7 +249,7 @@ pub fn edits(file: &FilePatch, original: &str) -> Result<Vec<Edit>, String> {
         .collect();
     let mut edits = Vec::new();
     for (number, hunk) in file.hunks.iter().enumerate() {
-        let mut place = place_of(&hunk.before(), hunk.line.saturating_sub(1), &lines)
+        let mut place = position_of(&hunk.before(), hunk.line.saturating_sub(1), &lines)
             .map_err(|why| format!("hunk {} of {} {why}", number + 1, file.path))?;
         for run in hunk.lines.chunk_by(|a, b| matches!(a, Line::Kept(_)) == matches!(b, Line::Kept(_))) {
             let first = place;
@@ -266,7 +266,7 @@ pub fn edits(file: &FilePatch, original: &str) -> Result<Vec<Edit>, String> {
     Ok(edits)
 }
 
-/// Returns the change without what the old and the new text have in common at both ends.
+/// Returns the edit without the common prefix and suffix of the old and the new text.
 pub fn narrowed(original: &str, range: Range<usize>, new: &str) -> Edit {
     let common = |a: &mut dyn Iterator<Item = char>, b: &mut dyn Iterator<Item = char>| -> usize {
         a.zip(b).take_while(|(a, b)| a == b).map(|(a, _)| a.len_utf8()).sum()
@@ -289,7 +289,7 @@ fn apply(file: &FilePatch, original: &str) -> Result<String, String> {
 }
 
 /// Returns the position of `old` in `lines`: the stated one, or else the only one where it occurs.
-fn place_of(old: &[&str], stated: usize, lines: &[&str]) -> Result<usize, &'static str> {
+fn position_of(old: &[&str], stated: usize, lines: &[&str]) -> Result<usize, &'static str> {
     let at = |place: usize| lines.get(place..place + old.len()).is_some_and(|there| there == old);
     if at(stated) {
         return Ok(stated);

@@ -15,13 +15,14 @@ use std::io::Write as _;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-/// The CPU time of the controls, as a share of that of the bugs. They search apart, since they change the timing of every run.
+/// The CPU time of the controls, as a share of that of the bugs. They search apart, since they change the timing of
+/// every run.
 const CONTROLS_SHARE: f64 = 0.08;
 
 /// The effort of a mutant that was not tried alone.
 const NO_EFFORT: SearchLimits = SearchLimits { seeds: 0, budget_s: 0 };
 
-/// Tries `patches` in each variant. To resume, leaves out what a variant's board has a result for.
+/// Tries `patches` in each variant. When resuming, skips those that already have a result on the variant's board.
 pub(crate) fn try_all(
     root: &Path,
     all: &[Patch],
@@ -82,8 +83,8 @@ fn search(
 ) -> Result<()> {
     let (variant, results) = (Variant::default(), Mutex::new(results));
     let results = || results.lock().unwrap_or_else(PoisonError::into_inner);
-    let folder = trials_of(root, variant);
-    let runner = Runner::new(&program.path, &folder);
+    let directory = trials_of(root, variant);
+    let runner = Runner::new(&program.path, &directory);
     let row_of = |bug: &Patch, summary: &RunSummary| -> Result<Row> {
         Ok(Row { reached: summary.trials > 0, ..Row::tried(bug, &patch_hash(root, bug)?, NO_EFFORT, summary) })
     };
@@ -119,7 +120,7 @@ fn search(
     // Shrinking comes last, so that it takes nothing from the search's CPU time.
     for (row, trial) in finds.into_inner().unwrap_or_else(PoisonError::into_inner) {
         if let Some(faults) =
-            Alone::new(root, &program.path, setting, 1).shrink(&row, &folder.join(&row.name), &trial)?
+            Alone::new(root, &program.path, setting, 1).shrink(&row, &directory.join(&row.name), &trial)?
         {
             results().save(variant, Row { shrunk_to: Some(faults), ..row })?;
         }
@@ -153,9 +154,10 @@ impl Results {
     fn needs_scenario(&self, (patch, _, variant): &Pending<'_>, setting: SearchSetting<'_>) -> bool {
         let row = self.rows.get(&(*variant, patch.name.clone()));
         let is_only_searched = setting.round.is_some() || (patch.is_control() && setting.search_s > 0);
-        // The scenario may lack what the default search has found, so such a row is never replaced for the sake of shrinking.
+        // The scenario may lack what the default search has found, so such a row is never replaced for the sake of
+        // shrinking.
         !is_only_searched
-            && row.is_none_or(|row| !row.answers(setting.effort, setting.shrink && row.effort != NO_EFFORT))
+            && row.is_none_or(|row| !row.covers(setting.effort, setting.shrink && row.effort != NO_EFFORT))
     }
 
     fn add(&mut self, variant: Variant, row: Row) -> Result<()> {

@@ -23,19 +23,20 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 const FIRST_GROUP: usize = 48;
 
 /// A single bug gets this many times the method's limit, because its hang counts as a find.
-const ALONE_TIMES: f64 = 4.0;
+const SINGLE_BUG_LIMIT_FACTOR: f64 = 4.0;
 
 /// CPU seconds by which a bisection may exceed its method's share.
 const OVERTIME_S: f64 = 20.0;
 
-/// Factor by which a bug is more suspect if its patch names a guarantee that failed. It affects only the bisection's order.
+/// Factor by which a bug is more suspect if its patch names a guarantee that failed. It affects only the bisection's
+/// order.
 const NAMED_WEIGHT: f64 = 60.0;
 
 /// Number of suspects that are tried alone if a bisection loses the failure. Other bugs shift the timing of a race.
 const LAST_SUSPECTS: usize = 3;
 
-/// Number of cases in a row that fail without bugs, after which a method is given up.
-const MOST_UNSOUND: u32 = 10;
+/// Maximum number of consecutive cases that fail without bugs before a method is abandoned.
+const MAX_UNSOUND: u32 = 10;
 
 /// Progress of a search.
 pub enum Event<'a> {
@@ -107,7 +108,7 @@ struct State<'a> {
     seed: u64,
     /// True once all recordings have run.
     is_exhausted: bool,
-    /// Recordings, with the bugs that they reach and have not had yet.
+    /// Recordings, each with the bugs that it reaches and that have not been tried on it yet.
     unfinished: VecDeque<(u64, Vec<&'a Patch>)>,
     /// For each bug, the number of runs that reached it and held.
     passes: BTreeMap<&'a str, u32>,
@@ -148,7 +149,7 @@ impl<'a> Stage<'a> {
 
     fn is_over(&self) -> bool {
         let state = self.state();
-        state.totals.cpu_s >= self.until_s || state.left.is_empty() || state.unsound_in_a_row >= MOST_UNSOUND
+        state.totals.cpu_s >= self.until_s || state.left.is_empty() || state.unsound_in_a_row >= MAX_UNSOUND
     }
 
     fn next(&self) -> Option<(u64, Vec<&'a Patch>)> {
@@ -301,7 +302,7 @@ impl<'a> Stage<'a> {
     }
 
     fn run(&self, case: &Case, bugs: &[&'a Patch]) -> Result<Run> {
-        let limit_s = self.method.limit_s() * if bugs.len() == 1 { ALONE_TIMES } else { 1.0 };
+        let limit_s = self.method.limit_s() * if bugs.len() == 1 { SINGLE_BUG_LIMIT_FACTOR } else { 1.0 };
         let run = (self.search.run)(case, &names(bugs), limit_s)?;
         let mut state = self.state();
         state.totals.cpu_s += run.summary.cpu_s;

@@ -10,40 +10,40 @@
 use std::io;
 use std::path::Path;
 
-/// The folders with crates.
-const FOLDERS: [&str; 5] = ["cluster", "faults", "harness", "reports", "workloads"];
+/// The directories with crates.
+const DIRECTORIES: [&str; 5] = ["cluster", "faults", "harness", "reports", "workloads"];
 
 /// The files of the workspace itself that determine how it is built.
 const ROOT_FILES: [&str; 3] = [".cargo/config.toml", "Cargo.lock", "Cargo.toml"];
 
-/// Folders below [`FOLDERS`] from which no trial is built: tests beside the sources, the project's own check, planted
-/// bugs, and scenarios, which are read when they are tried.
+/// Directories below [`DIRECTORIES`] from which no trial is built: tests beside the sources, the project's own check,
+/// planted bugs, and scenarios, which are read when they are tried.
 const NO_SOURCES: [&str; 8] =
     ["target", "tests", "benches", "examples", "xtask", "patches", "scenarios", "proptest-regressions"];
 
 /// Lists every source file below `root`, as a path from there with `/` between its parts, in order.
 ///
 /// # Errors
-/// Fails if a folder cannot be read.
+/// Fails if a directory cannot be read.
 pub fn list(root: &Path) -> io::Result<Vec<String>> {
     let mut files: Vec<String> =
         ROOT_FILES.iter().filter(|name| root.join(name).is_file()).map(|name| String::from(*name)).collect();
-    for folder in FOLDERS.iter().filter(|folder| root.join(folder).is_dir()) {
-        walk(root, folder, &mut files)?;
+    for directory in DIRECTORIES.iter().filter(|directory| root.join(directory).is_dir()) {
+        walk(root, directory, &mut files)?;
     }
     files.sort();
     Ok(files)
 }
 
-fn walk(root: &Path, folder: &str, files: &mut Vec<String>) -> io::Result<()> {
-    for entry in std::fs::read_dir(root.join(folder))? {
+fn walk(root: &Path, directory: &str, files: &mut Vec<String>) -> io::Result<()> {
+    for entry in std::fs::read_dir(root.join(directory))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         // Editors create such files beside the one that is open.
         if name.starts_with('.') || name.ends_with('~') {
             continue;
         }
-        let path = format!("{folder}/{name}");
+        let path = format!("{directory}/{name}");
         if !entry.file_type()?.is_dir() {
             files.push(path);
         } else if !NO_SOURCES.contains(&name.as_str()) {
@@ -77,7 +77,7 @@ impl Fnv {
         Self(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d)
     }
 
-    /// The length comes first, so that two different lists of parts never give the same bytes.
+    /// Adds the length and the bytes, so that two different lists of parts never give the same input.
     fn part(&mut self, bytes: &[u8]) {
         let length = (bytes.len() as u64).to_le_bytes();
         for byte in length.iter().chain(bytes) {

@@ -7,8 +7,8 @@
 //! }                               } }
 //! ```
 //!
-//! What is there twice is the innermost block or closure around a change, so that the rest of the function can have other
-//! bugs. Within macros, constants and `const fn` nothing can choose at run time; the next block outside is taken.
+//! Only the innermost block or closure around a change is duplicated, so that the rest of the function can have other
+//! bugs. Macros, constants and `const fn` cannot choose at run time, so their enclosing block is duplicated instead.
 //!
 //! **Invariant:** the arm of a bug is the block as its patch leaves it, and the last arm the block as it was
 //! (`each_bug_has_an_arm_beside_the_original`).
@@ -21,7 +21,7 @@ use std::ops::Range;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-/// Environment variable that names the bugs of a process, with commas between them. Of those in one block, the first counts.
+/// Environment variable with the comma-separated bugs of a process. If several share a block, the first one applies.
 pub const BUG: &str = "SEATRIAL_BUG";
 
 /// Environment variable with the path of a file to which a process appends the bugs of each block that it runs.
@@ -36,10 +36,10 @@ const MATCH: &str = "match crate::planted::bug(";
 /// Gives each block a place for its choice, which is made once.
 const CHOICE: &str = ", { static IT: crate::planted::Choice = crate::planted::Choice::new(); &IT }";
 
-/// Stands above the last arm.
+/// The comment above the last arm.
 const ORIGINAL: &str = "// as it was";
 
-/// Returns the module that says which bugs a process has. Each crate with bugs ends with it.
+/// Returns the module that selects the bugs of a process. It is appended to each crate with bugs.
 pub fn module() -> String {
     format!(
         r#"
@@ -68,7 +68,7 @@ pub fn reached(path: &std::path::Path) -> BTreeSet<String> {
     std::fs::read_to_string(path).unwrap_or_default().split_whitespace().map(str::to_owned).collect()
 }
 
-/// For each bug, those whose blocks are the same, within its own or around them. Only one of two such bugs acts in a process.
+/// For each bug, the bugs whose blocks equal, contain or lie within its own. Only one of two such bugs can be active.
 pub type Overlaps = BTreeMap<String, BTreeSet<String>>;
 
 /// A block, with the changes of a bug there.
@@ -99,8 +99,8 @@ pub fn plant(original: &str, bugs: &[(&str, Vec<Edit>)], overlaps: &mut Overlaps
     Ok(render(original, 0..original.len(), &arms))
 }
 
-/// Returns the bugs that may be the reason for an error in this line of a planted file, counted from 1: the one to whose
-/// arm it belongs, or all that share a block with the original.
+/// Returns the bugs that may have caused an error in this line of a planted file, counted from 1: the bug of the
+/// enclosing arm, or all bugs of the block if the line is in the original.
 pub fn bugs_at(planted: &str, line: usize) -> Vec<&str> {
     let above: Vec<&str> = planted.lines().take(line).collect();
     let mut marks = above.iter().rev().take_while(|line| !line.contains(MATCH)).filter_map(|line| match *line {
@@ -136,7 +136,7 @@ fn render(original: &str, range: Range<usize>, arms: &[(Range<usize>, Arms<'_>)]
     text + &original[at..range.end]
 }
 
-/// Returns the blocks that have to be there twice for these changes, each with the changes in it.
+/// Returns the blocks that must be duplicated for these edits, each with its edits.
 fn places<'a>(original: &str, blocks: &[Range<usize>], edits: &'a [Edit]) -> Result<Vec<Place<'a>>, String> {
     let mut chosen: Vec<Range<usize>> = Vec::new();
     for edit in edits {
@@ -230,7 +230,8 @@ mod tests {
     use super::*;
     use crate::patch;
 
-    const SOURCE: &str = "const LIMIT: u32 = { 7 };\n\nfn outer(it: bool) -> u32 {\n    let é = 1;\n    if it {\n        \
+    const SOURCE: &str = "const LIMIT: u32 = { 7 };\n\nfn outer(it: bool) -> u32 {\n    let é = 1;\n    \
+                          if it {\n        \
                           return inner();\n    }\n    é\n}\n\nfn inner() -> u32 { 5 }\n";
 
     /// Plants changes that replace one text by another.
@@ -293,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_decided_while_compiling_is_refused() {
+    fn a_change_in_a_constant_is_refused() {
         let why = "the change at line 1 is not within the body of a function";
         assert_eq!(planted(&[("constant", &[("7", "8")])]), Err(format!("constant: {why}")));
     }

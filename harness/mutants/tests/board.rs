@@ -9,8 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Replacement for cargo: makes a script whose trials fail as its bug says. It writes each build to `builds`, and each run
-/// with its bug and budget to `runs`. Code that says "broken" does not compile.
+/// Replacement for cargo: makes a script whose trials fail as its bug says. It writes each build to `builds`, and each
+/// run with its bug and budget to `runs`. Code that says "broken" does not compile.
 const CARGO: &str = r##"#!/bin/sh
 root=$(dirname "$0")
 file=cluster/x/src/lib.rs

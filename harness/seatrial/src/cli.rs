@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_begin_where_they_are_told() {
+    fn seeds_start_at_the_given_one() {
         assert_eq!(run(&[]).seeds(), 1..5);
         assert_eq!(run(&["--seed", "17"]).seeds(), 17..18);
         assert_eq!(run(&["--seeds", "3"]).seeds(), 1..4);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_is_gone_means_the_default_one() {
+    fn a_removed_policy_means_the_default_one() {
         assert_eq!(run(&["--policy", "guided"]).setting.policy, Policy::default());
     }
 

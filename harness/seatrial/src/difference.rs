@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_around_a_difference_is_shown_as_far_as_there_is_something() {
+    fn context_is_limited_to_existing_lines() {
         let around = |context| first_difference(b"a\nb\nc\nd\ne\nf\n", b"a\nb\nc\nx\n", context).expect("they differ");
         let difference = around(2);
         assert_eq!((difference.line, difference.before), (4, vec!["b".to_owned(), "c".to_owned()]));
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_tells_its_instant_and_its_host() {
+    fn the_instant_and_host_of_a_line_are_parsed() {
         for (line, ns, expected) in [
             ("5277725846 mark 2 vote granted", Some(5_277_725_846), Some("s3")),
             ("7 mark client watch resumed", Some(7), None),

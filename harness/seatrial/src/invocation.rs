@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 /// The name in a checkout. The help texts are written with it.
 const ALIAS: &str = "cargo trial";
 
-/// Returns the words that run this program in the user's shell.
+/// Returns the command that runs this program in the user's shell.
 pub fn command() -> &'static str {
     static COMMAND: LazyLock<String> = LazyLock::new(|| {
         // Cargo describes the package to the program that it runs.

@@ -11,15 +11,15 @@ pub fn cpu_ns() -> u64 {
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
-/// Returns the resident memory of this process, in bytes, or 0 if the system does not tell.
+/// Returns the resident memory of this process, in bytes, or 0 if it is unknown.
 pub fn rss_bytes() -> u64 {
     let pages =
         std::fs::read_to_string("/proc/self/statm").ok().and_then(|it| it.split(' ').nth(1)?.parse::<u64>().ok());
     pages.unwrap_or(0) * rustix::param::page_size() as u64
 }
 
-/// Returns the peak of this process's resident memory since its start or [`forget_peak`], in bytes, or 0 if the system
-/// does not tell.
+/// Returns the peak of this process's resident memory since its start or [`reset_peak`], in bytes, or 0 if it is
+/// unknown.
 pub fn peak_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let kib =
@@ -28,13 +28,13 @@ pub fn peak_bytes() -> u64 {
 }
 
 /// Resets the peak for [`peak_bytes`] (proc_pid_clear_refs(5)). If the system refuses, the peak since the start stays.
-pub fn forget_peak() {
+pub fn reset_peak() {
     let _ = std::fs::write("/proc/self/clear_refs", "5");
 }
 
 /// Returns memory to the system that the allocator holds for threads that have ended, if this program has grown large.
 /// Does nothing on any thread but the first.
-pub fn give_back_memory() {
+pub fn release_memory() {
     if rss_bytes() < LARGE_BYTES {
         return;
     }
@@ -51,7 +51,7 @@ const LARGE_BYTES: u64 = 128 << 20;
 /// Returns the path of this program.
 ///
 /// # Errors
-/// Fails if the system does not tell.
+/// Fails if the system does not report it.
 pub fn this_program() -> anyhow::Result<PathBuf> {
     std::env::current_exe().context("cannot find the path of this program")
 }

@@ -52,6 +52,7 @@ fn serve_jobs() {
     campaign::serve::<commands::scripts::Job>();
     campaign::serve::<commands::real::Job>();
     campaign::serve::<commands::bench::Job>();
+    campaign::serve::<drill::suite::Job>();
     campaign::serve::<trial::Rerun>();
     operator_process::serve_jobs();
 }

@@ -111,7 +111,7 @@ fn is_record(path: &Path) -> bool {
     File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == START
 }
 
-/// Returns the timeline of a failed trial from the files that its worker left, or `None` if somebody has removed them.
+/// Returns the timeline of a failed trial from the files that its worker left, or `None` if they were removed.
 fn drawn(out: &Path, seed: u64) -> Option<Trial> {
     let record = record::read(&out.join(format!("{seed}.json")), BUILD).ok()?;
     let case = Case::read(&out.join(format!("{seed}.toml"))).ok().filter(|case| case.seed == record.seed);

@@ -30,7 +30,8 @@ mod tests {
 
     #[test]
     fn marks_are_found_and_mentions_are_not() {
-        let source = "//! `sometimes!(\"mentioned\")`\nmark::sometimes!(\"vote granted\"); sometimes!(\"b\");\n  // sometimes!(\"c\")\n";
+        let source = "//! `sometimes!(\"mentioned\")`\nmark::sometimes!(\"vote granted\"); sometimes!(\"b\");\n  // \
+                      sometimes!(\"c\")\n";
         let texts: Vec<(usize, String)> = marks(source).into_iter().map(|it| (it.line, it.text)).collect();
         assert_eq!(texts, [(2, "vote granted".to_owned()), (2, "b".to_owned())]);
     }

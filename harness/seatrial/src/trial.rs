@@ -42,7 +42,7 @@ pub fn config(setting: &Setting) -> Result<Config, String> {
     }
     match setting.policy {
         Policy::Swarm => {}
-        Policy::Uniform => config.rules = evenly(&config),
+        Policy::Uniform => config.rules = uniform_rules(&config),
     }
     config.backend = backend(setting.backend, &config)?;
     config.rate = setting.rate.unwrap_or(config.rate);
@@ -72,7 +72,8 @@ fn backend(asked: setting::Backend, config: &Config) -> Result<Backend, String> 
             let stores = storms::SCENARIOS.iter().map(|(name, _)| *name);
             let stores = stores.filter(|name| storms::scenario(name).is_some_and(|config| config.is_store()));
             Err(format!(
-                "--backend turmoil supports only the store, not {:?}; use one of the scenarios {}, or a file based on one",
+                "--backend turmoil supports only the store, not {:?}; use one of the scenarios {}, or a file based on \
+                 one",
                 config.scenario,
                 stores.collect::<Vec<_>>().join(", ")
             ))
@@ -98,8 +99,8 @@ fn scenario(name: &str) -> Result<Config, String> {
     })
 }
 
-/// Returns the rules for the faults in this configuration's trials: the kinds from which they are drawn, and the
-/// strikes that every trial has in addition. Without faults, both are empty.
+/// Returns the rules for the faults in this configuration's trials: the kinds from which they are drawn, and the fixed
+/// faults of every trial. Without faults, both are empty.
 pub fn rules(config: &Config) -> FaultRules {
     let swarm = storms::swarm(config);
     if !config.faults {
@@ -108,10 +109,10 @@ pub fn rules(config: &Config) -> FaultRules {
     config.rules.clone().unwrap_or(FaultRules { swarm, strikes: vec![] })
 }
 
-/// Returns rules by which every kind of fault strikes once in each trial. That gives up to twice as many faults as a swarm, in
-/// which a third to a half of the kinds strike up to four times. So policies differ in how faults are spread more than in how
-/// many there are, except in short trials, whose swarms are narrowed to about half. Returns `None` without faults.
-fn evenly(config: &Config) -> Option<FaultRules> {
+/// Returns rules that inject every kind of fault once in each trial. That gives up to twice as many faults as a swarm,
+/// in which a third to a half of the kinds occur up to four times. So policies differ more in the spread of faults than
+/// in their number, except in short trials, whose swarms are narrowed to about half. Returns `None` without faults.
+fn uniform_rules(config: &Config) -> Option<FaultRules> {
     let FaultRules { swarm, strikes } = rules(config);
     let own_permille = swarm.kinds.iter().map(|kind| (*kind, 1000)).collect();
     config.faults.then_some(FaultRules { swarm: Swarm { most: 1, own_permille, ..swarm }, strikes })
@@ -122,7 +123,7 @@ pub fn is_file(scenario: &str) -> bool {
     Path::new(scenario).extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
 }
 
-/// Returns the scenarios on which a user's own can be based. One with faults of its own is a file, which users copy instead.
+/// Returns the scenarios on which a user's own can be based. Those with fixed faults are files, which users copy.
 fn bases() -> Vec<Base> {
     let all = storms::SCENARIOS.iter().filter_map(|(name, _)| storms::scenario(name));
     all.filter(|config| config.rules.is_none() && config.steps.is_none())
@@ -134,7 +135,7 @@ fn bases() -> Vec<Base> {
 pub fn judged(trial: storms::Trial) -> JudgedTrial {
     let storms::Outcome { mut record, log, cost } = storms::run(canary::with_disks(trial));
     BUILD.clone_into(&mut record.build);
-    machine::give_back_memory();
+    machine::release_memory();
     let begun_ns = machine::cpu_ns();
     checkers::assess(&mut record);
     let checkers_ns = machine::cpu_ns() - begun_ns;
@@ -174,8 +175,8 @@ impl campaign::Job for Rerun {
     }
 }
 
-/// Returns the gravest failure of a judged trial, and of equals the first, as [`failed`] names it.
-pub fn gravest(record: &Record) -> Option<String> {
+/// Returns the most severe failure of a judged trial, and of equal ones the first, as [`failed`] names it.
+pub fn most_severe(record: &Record) -> Option<String> {
     let first = Failure::first_of(record)?;
     // [`Failure`] has another name for a panic.
     Some(if failed(record).contains(&first.what) { first.what } else { CRASH.to_owned() })
@@ -198,11 +199,11 @@ pub fn failed_ns(record: &Record, what: &str) -> Option<Ns> {
 
 /// Returns the command that repeats a trial.
 pub fn repeat(config: &Config, seed: u64) -> String {
-    format!("{} replay --seed {seed}{}", crate::invocation::command(), setting_words(config))
+    format!("{} replay --seed {seed}{}", crate::invocation::command(), setting_arguments(config))
 }
 
 /// Returns the arguments by which a trial differs from the default one: empty, or with a space in front.
-pub fn setting_words(config: &Config) -> String {
+pub fn setting_arguments(config: &Config) -> String {
     let mut command = String::new();
     if config.scenario != DEFAULT_SCENARIO {
         command += &format!(" --scenario {}", config.scenario);
@@ -215,7 +216,7 @@ pub fn setting_words(config: &Config) -> String {
     if own.rate != config.rate {
         command += &format!(" --rate {}", config.rate);
     }
-    if own.rules != config.rules && config.rules == evenly(&own) {
+    if own.rules != config.rules && config.rules == uniform_rules(&own) {
         command += &format!(" --policy {}", Policy::Uniform.name());
     }
     if let (Some(own), Some(is)) = (own.cluster, &config.cluster) {
@@ -246,7 +247,7 @@ impl Clock {
 
     /// Returns the time since the start.
     pub fn now_ns(self) -> Ns {
-        // It has room for half a millennium.
+        // 64 bits of nanoseconds cover 500 years.
         u64::try_from(self.0.elapsed().as_nanos()).unwrap_or(Ns::MAX)
     }
 }
@@ -269,14 +270,14 @@ mod tests {
     #[test]
     fn the_scenarios_that_are_shipped_can_be_tried_and_differ_from_their_base() {
         let root = cargo::root().expect("a checkout");
-        let folder = root.join("workloads/scenarios");
-        let folders = [folder.clone(), root.join("harness/mutants/scenarios")];
+        let directory = root.join("workloads/scenarios");
+        let folders = [directory.clone(), root.join("harness/mutants/scenarios")];
         let entries = folders.iter().flat_map(|it| std::fs::read_dir(it).expect("a folder"));
         let files = entries.map(|entry| entry.expect("an entry").path());
         let mut count = 0;
-        let aliases = std::fs::read_to_string(folder.join("aliases.txt")).expect("the aliases");
+        let aliases = std::fs::read_to_string(directory.join("aliases.txt")).expect("the aliases");
         let aliases = aliases.lines().filter_map(|line| line.split_once(':')).flat_map(|it| it.1.split_whitespace());
-        let aliases = aliases.map(|name| folder.join(format!("{name}.toml")));
+        let aliases = aliases.map(|name| directory.join(format!("{name}.toml")));
         for path in files.filter(|it| !it.ends_with("aliases.txt")).chain(aliases) {
             let name = path.display().to_string();
             let config = config(&Setting { scenario: name.clone(), ..Setting::default() });
@@ -301,7 +302,7 @@ mod tests {
             assert!(repeat(&uniform, 3).ends_with(" --policy uniform"), "{}", repeat(&uniform, 3));
             let swarm = config(&Setting { scenario: name.into(), ..Setting::default() }).expect("there is one");
             assert!(!repeat(&swarm, 3).contains("--policy"));
-            let (mut evenly, mut swarming) = (0, 0);
+            let (mut uniform_rules, mut swarming) = (0, 0);
             for seed in 0..40 {
                 let trial = storms::trial(uniform.clone(), seed);
                 // A minority that is never healed is drawn separately, whatever the policy.
@@ -309,10 +310,10 @@ mod tests {
                 let faults: Vec<_> = drawn.collect();
                 let on: BTreeSet<_> = faults.iter().map(|fault| fault.kind).collect();
                 assert_eq!(on.len(), kinds, "seed {seed} of {name}");
-                evenly += faults.len();
+                uniform_rules += faults.len();
                 swarming += storms::trial(swarm.clone(), seed).schedule.faults.len();
             }
-            let share = evenly * 100 / swarming;
+            let share = uniform_rules * 100 / swarming;
             assert!((70..200).contains(&share), "{name}: {share} % of a swarm's faults");
         }
         let root = cargo::root().expect("a checkout");

@@ -90,7 +90,8 @@ fn a_reader_clicks_through_the_page() {
     let place = "(() => {
         const it = document.querySelector('#seed-3 .scroll');
         const [edge, mark, name] =
-            ['.names', '.m.fault > rect', '.m.fault text'].map((part) => it.querySelector(part).getBoundingClientRect());
+            ['.names', '.m.fault > rect', '.m.fault text']
+                .map((part) => it.querySelector(part).getBoundingClientRect());
         return {past: mark.left + mark.width / 2 - edge.right, name: Math.round(name.left - edge.right)};
     })()";
     let past = &browser.eval(place)["past"];

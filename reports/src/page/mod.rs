@@ -17,7 +17,7 @@ pub use trial::{Shrunk, Trial, trial_page, trial_page_with};
 pub(crate) use verdict::verdict;
 
 use crate::Report;
-use crate::findings::{self, Change, Finding, News};
+use crate::findings::{self, Change, Finding, Status};
 use crate::html::{Page, Tone, pill};
 use crate::summary::{Operations, Summary, exit_code};
 use crate::table::percent;
@@ -109,12 +109,12 @@ impl Report<'_> {
         }
     }
 
-    fn finding_row(&self, Change { news, finding }: &Change) -> Markup {
-        let (status, seeds) = match news {
-            News::New => (pill(Tone::Bad, "new"), self.links(finding)),
-            News::Known => (pill(Tone::Warn, "known"), self.links(finding)),
-            News::Resolved => (pill(Tone::Good, "resolved"), html! { (findings::seeds(finding)) }),
-            News::Untried => (pill(Tone::Mute, "not retested"), html! { (findings::seeds(finding)) }),
+    fn finding_row(&self, Change { status, finding }: &Change) -> Markup {
+        let (status, seeds) = match status {
+            Status::New => (pill(Tone::Bad, "new"), self.links(finding)),
+            Status::Known => (pill(Tone::Warn, "known"), self.links(finding)),
+            Status::Resolved => (pill(Tone::Good, "resolved"), html! { (findings::seeds(finding)) }),
+            Status::Untried => (pill(Tone::Mute, "not retested"), html! { (findings::seeds(finding)) }),
         };
         html! {
             tr {

@@ -16,7 +16,7 @@ pub(super) fn guarantees(summary: &Summary) -> Markup {
                     th {} th { "Guarantee" } th { "Trials" }
                     @for heading in ["Held", "Failed", "Untested", "Tested", "Longest", "Bound"] { th.n { (heading) } }
                 } }
-                @for row in summary.promised() {
+                @for row in summary.applicable_guarantees() {
                     @let tally = summary.guarantees.get(&row.id).copied().unwrap_or_default();
                     tr.bad[tally.failed > 0].warn[tally.failed == 0 && tally.tested == 0] {
                         th { (row.id) }
@@ -103,8 +103,8 @@ pub(super) fn coverage(summary: &Summary) -> Markup {
     }
 }
 
-/// Returns a heat from 1 to 5 on a logarithmic scale, because a kind that strikes ten times as often is not ten times
-/// as well covered.
+/// Returns a heat from 1 to 5 on a logarithmic scale, because ten times as many faults do not give ten times the
+/// coverage.
 fn heat(times: u64, largest: u64) -> u32 {
     let share = (times as f64).ln_1p() / (largest as f64).ln_1p().max(1e-9);
     (share * 5.0).ceil().clamp(1.0, 5.0) as u32

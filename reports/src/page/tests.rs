@@ -206,6 +206,6 @@ fn a_run_that_was_interrupted_or_tried_nothing_says_so() {
 }
 
 #[test]
-fn thousands_stand_apart() {
+fn thousands_are_separated() {
     assert_eq!(["0", "999", "1\u{202f}000", "12\u{202f}345\u{202f}678"], [0, 999, 1_000, 12_345_678].map(grouped)[..]);
 }

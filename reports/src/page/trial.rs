@@ -38,7 +38,7 @@ pub fn trial_page(record: &Record, repeat: &str) -> String {
     trial_page_with(record, &Summary::of(record, 0), repeat)
 }
 
-/// Returns the [`trial_page`] with a summary that says more than the record does.
+/// Returns the [`trial_page`] with a summary that has facts beyond the record.
 pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> String {
     let time = if summary.real.is_some() { "of real time" } else { "simulated" };
     let failure = Failure::first_of(record);

@@ -22,7 +22,7 @@ const ARGUMENTS: [&str; 9] = [
     "--disable-dev-shm-usage",
 ];
 
-/// Time limit of a response. A browser that takes longer, even on a loaded machine, hangs.
+/// Timeout of a response. A browser that takes longer, even on a loaded machine, hangs.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// ChromeDriver with one browser.
@@ -59,8 +59,8 @@ impl Browser {
         let length = body.len();
         write!(
             stream,
-            "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\
-             Connection: close\r\n\r\n{body}"
+            "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nContent-Length: \
+             {length}\r\nConnection: close\r\n\r\n{body}"
         )
         .expect("it reads");
         // ChromeDriver keeps the connection open in any case, so `Content-Length` tells where the response ends.
@@ -150,7 +150,7 @@ impl Drop for Browser {
     }
 }
 
-/// A folder that is removed on drop.
+/// A directory that is removed on drop.
 pub struct Folder(pub PathBuf);
 
 impl Drop for Folder {

@@ -6,7 +6,7 @@ use record::{ClusterEvent, Ns, Observation, Record};
 use std::collections::BTreeMap;
 
 /// Height of the row that shows leadership, with the term in it.
-const REIGN: u32 = 14;
+const LEADER_ROW_HEIGHT: u32 = 14;
 
 pub(super) fn lanes(record: &Record) -> Vec<Lane> {
     (0..record.config.members).map(|member| lane(record, member)).collect()
@@ -22,7 +22,7 @@ fn lane(record: &Record, member: u32) -> Lane {
             from_ns: reign.from_ns,
             until_ns: reign.until_ns,
             y: top,
-            height: REIGN - 2,
+            height: LEADER_ROW_HEIGHT - 2,
             label: format!("term {}", reign.term),
             title: format!("{name} leads in term {} until {}", reign.term, words::at(reign.until_ns)),
         });
@@ -34,13 +34,13 @@ fn lane(record: &Record, member: u32) -> Lane {
             from_ns,
             until_ns,
             y: top,
-            height: REIGN - 2,
+            height: LEADER_ROW_HEIGHT - 2,
             label: "down".to_owned(),
             title: format!("{name} is down until {}", words::at(until_ns)),
         });
     }
-    let elected = elected(record, member, &name, top + REIGN);
-    let rows = elected.iter().map(|mark| mark.y + ROW).max().unwrap_or(top + REIGN);
+    let elected = elected(record, member, &name, top + LEADER_ROW_HEIGHT);
+    let rows = elected.iter().map(|mark| mark.y + ROW).max().unwrap_or(top + LEADER_ROW_HEIGHT);
     marks.extend(elected);
     Lane { name, height: rows + 2, marks }
 }

@@ -29,14 +29,14 @@ use std::collections::btree_map::Entry;
 const MAX_MARKS: usize = 400;
 
 /// Number of intervals into which the trial is divided to combine marks, if there are more.
-const STRETCHES: u64 = 120;
+const INTERVALS: u64 = 120;
 
 /// Maximum number of failures with their own flags. More of them would be too close to tell apart.
 const MAX_FLAGS: usize = 40;
 
 /// Maximum number of events before the first failure that are described in words: as many as people read before they
 /// look at the picture.
-const MAX_EVE: usize = 14;
+const MAX_PRECEDING_EVENTS: usize = 14;
 
 /// Height in pixels of a row of faults, which are labelled.
 const STRIP: u32 = 14;
@@ -214,7 +214,7 @@ fn bound(lanes: &mut [Lane], (centre_ns, near): (Ns, &str), ended_ns: Ns) -> Vec
         for lane in &mut *lanes {
             let (far, others): (Vec<Mark>, Vec<Mark>) = lane.marks.drain(..).partition(far);
             lane.marks = others;
-            lane.marks.extend(together(far, (ended_ns / STRETCHES).max(1)));
+            lane.marks.extend(combine(far, (ended_ns / INTERVALS).max(1)));
         }
         let alone = distances.partition_point(|it| *it < nearest);
         said.push(format!("{} of {all} {} far from {near} are drawn together", all - alone, sort.name()));
@@ -228,7 +228,7 @@ fn distance(mark: &Mark, at_ns: Ns) -> Ns {
 }
 
 /// Combines marks of the same row, shade and interval.
-fn together(marks: Vec<Mark>, stretch_ns: Ns) -> Vec<Mark> {
+fn combine(marks: Vec<Mark>, stretch_ns: Ns) -> Vec<Mark> {
     let mut groups: BTreeMap<(u32, String, Ns), (Mark, u64)> = BTreeMap::new();
     for mark in marks {
         match groups.entry((mark.y, mark.shade.clone(), mark.from_ns / stretch_ns)) {
@@ -266,12 +266,12 @@ fn eve(lanes: &[Lane], at_ns: Ns) -> Vec<(Ns, String)> {
         }
     }
     events.sort();
-    // A fault that strikes several hosts is on the lanes of all of them.
+    // A fault of several hosts is on the lanes of all of them.
     events.dedup();
-    events.split_off(events.len().saturating_sub(MAX_EVE))
+    events.split_off(events.len().saturating_sub(MAX_PRECEDING_EVENTS))
 }
 
-/// Returns the marks of the faults that struck a host, and the total height of their rows.
+/// Returns the marks of a host's faults, and the total height of their rows.
 fn faults<'a>(strikes: impl Iterator<Item = &'a Strike>) -> (Vec<Mark>, u32) {
     let mut strikes: Vec<&Strike> = strikes.collect();
     strikes.sort_by_key(|strike| strike.from_ns);

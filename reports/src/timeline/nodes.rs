@@ -49,7 +49,7 @@ fn lane(record: &Record, node: u32, pods: &Pods) -> Lane {
 }
 
 /// The run of a container, from its start to its end.
-struct Ran<'a> {
+struct ContainerRun<'a> {
     container: &'a Container,
     from_ns: Ns,
     until_ns: Ns,
@@ -58,8 +58,8 @@ struct Ran<'a> {
 }
 
 /// Returns the containers that ran on a node, in order of their starts.
-fn runs(record: &Record, node: u32) -> Vec<Ran<'_>> {
-    let mut runs: Vec<Ran<'_>> = Vec::new();
+fn runs(record: &Record, node: u32) -> Vec<ContainerRun<'_>> {
+    let mut runs: Vec<ContainerRun<'_>> = Vec::new();
     let mut open: BTreeMap<&str, usize> = BTreeMap::new();
     for sight in &record.cluster.sights {
         match sight {
@@ -67,7 +67,7 @@ fn runs(record: &Record, node: u32) -> Vec<Ran<'_>> {
                 open.insert(&container.id, runs.len());
                 let (from_ns, until_ns) = (container.at_ns, record.ended_ns.max(container.at_ns));
                 let (shade, end) = (words::OK, "still running at the end of the trial".to_owned());
-                runs.push(Ran { container, from_ns, until_ns, shade, end });
+                runs.push(ContainerRun { container, from_ns, until_ns, shade, end });
             }
             ClusterEvent::Signalled { container, kill } if container.node == node => {
                 if let Some(index) = open.get(container.id.as_str()) {

@@ -14,7 +14,7 @@ const HEAD: u32 = 36;
 const GAP: u32 = 5;
 
 /// Minimum height of a lane, in pixels, so that its name fits.
-const LEAST: u32 = 18;
+const MIN_LANE_HEIGHT: u32 = 18;
 
 /// Pixels per simulated second before zooming: a trial of two minutes is up to twice as wide as a screen.
 const PIXELS_PER_SECOND: f64 = 12.0;
@@ -23,7 +23,7 @@ const PIXELS_PER_SECOND: f64 = 12.0;
 const WIDTHS: (f64, f64) = (900.0, 4_000.0);
 
 /// Marks that are shorter than the trial's length divided by this have no label, because it would not fit at any zoom.
-const LEAST_LABELLED: u64 = 250;
+const LABEL_DIVISOR: u64 = 250;
 
 /// Flags that are closer than the trial's length divided by this share a label.
 const FLAG_LABEL: u64 = 40;
@@ -36,7 +36,7 @@ impl Timeline {
     /// Returns the picture with its controls, for a page with this crate's style sheet and script.
     pub(crate) fn html(&self) -> Markup {
         let tops = self.tops();
-        let height = tops.last().map_or(HEAD, |(top, lane)| top + tall(lane) + GAP);
+        let height = tops.last().map_or(HEAD, |(top, lane)| top + lane_height(lane) + GAP);
         let seconds = self.ended_ns as f64 / 1e9;
         // A trial that held is shown whole: the style sheet stretches it to the width of the page.
         let widest = if self.first.is_some() { WIDTHS.1 } else { WIDTHS.0 };
@@ -48,7 +48,7 @@ impl Timeline {
                 div.scroll tabindex="0" role="group" aria-label="timeline, scrolls sideways" {
                     div.names style={ "height:" (height) "px" } {
                         @for (top, lane) in &tops {
-                            span style={ "top:" (top) "px;height:" (tall(lane)) "px" } { (lane.name) }
+                            span style={ "top:" (top) "px;height:" (lane_height(lane)) "px" } { (lane.name) }
                         }
                     }
                     svg.picture role="img" width=(width) height=(height) data-width=(width) aria-label=(label) {
@@ -69,7 +69,7 @@ impl Timeline {
         let mut top = HEAD;
         let place = |lane| {
             let at = top;
-            top += tall(lane) + GAP;
+            top += lane_height(lane) + GAP;
             (at, lane)
         };
         self.lanes.iter().map(place).collect()
@@ -118,9 +118,10 @@ impl Timeline {
     /// Draws a lane. Behind its marks, each fault has a band of the lane's full height.
     fn lane(&self, lane: &Lane) -> Markup {
         html! {
-            rect.ground width="100%" height=(tall(lane)) {}
+            rect.ground width="100%" height=(lane_height(lane)) {}
             @for mark in lane.marks.iter().filter(|mark| mark.sort == Sort::Fault) {
-                rect.band.fault.(mark.shade) x=(self.x(mark.from_ns)) width=(self.width(mark)) height=(tall(lane)) {}
+                rect.band.fault.(mark.shade) x=(self.x(mark.from_ns)) width=(self.width(mark))
+                    height=(lane_height(lane)) {}
             }
             @for mark in &lane.marks { (self.mark(mark)) }
         }
@@ -136,7 +137,7 @@ impl Timeline {
                 @if *sort == Sort::Outage {
                     // Most outages are too short to hold their label.
                     text x=(self.x(mark.until_ns)) y=(y + height - 2) dx="4" { (label) }
-                } @else if !label.is_empty() && (mark.until_ns - mark.from_ns) * LEAST_LABELLED >= self.ended_ns {
+                } @else if !label.is_empty() && (mark.until_ns - mark.from_ns) * LABEL_DIVISOR >= self.ended_ns {
                     // A nested SVG cuts off the part of a label that is longer than the mark.
                     svg x=(x) y=(y) width=(width) height=(height) {
                         text x="3" y=(height.saturating_sub(3)) { (label) }
@@ -200,8 +201,8 @@ fn percent(ns: Ns, of_ns: Ns) -> String {
     percent.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-fn tall(lane: &Lane) -> u32 {
-    lane.height.max(LEAST)
+fn lane_height(lane: &Lane) -> u32 {
+    lane.height.max(MIN_LANE_HEIGHT)
 }
 
 /// Returns the interval between ticks of the time axis: a round number of seconds, for about twenty ticks.

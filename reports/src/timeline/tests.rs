@@ -38,18 +38,18 @@ fn failing() -> Record {
 }
 
 /// Returns the marks of a lane, one per line.
-fn told(timeline: &Timeline, lane: &str) -> Vec<String> {
+fn marks_of(timeline: &Timeline, lane: &str) -> Vec<String> {
     let lane = timeline.lanes.iter().find(|it| it.name == lane).expect("there is such a host");
     lane.marks.iter().map(|mark| format!("{} {}: {}", mark.sort.class(), mark.shade, mark.title)).collect()
 }
 
 #[test]
-fn a_lane_tells_what_struck_who_led_and_what_was_down() {
+fn a_lane_shows_faults_leadership_and_downtime() {
     let timeline = Timeline::of(&failing());
     let names: Vec<&str> = timeline.lanes.iter().map(|lane| lane.name.as_str()).collect();
     assert_eq!(names, ["s1", "s2", "s3", "c1"]);
     assert_eq!(
-        told(&timeline, "s1"),
+        marks_of(&timeline, "s1"),
         [
             "fault power: kill on s1 until 14.000 s (fault 3)",
             "fault net: link-loss on s1, s2, c1 until 20.000 s (fault 4)",
@@ -57,9 +57,9 @@ fn a_lane_tells_what_struck_who_led_and_what_was_down() {
             "proc down: s1 is down until 14.000 s",
         ]
     );
-    assert_eq!(told(&timeline, "s3"), ["lead store: s3 leads in term 2 until 40.000 s"]);
+    assert_eq!(marks_of(&timeline, "s3"), ["lead store: s3 leads in term 2 until 40.000 s"]);
     assert_eq!(
-        told(&timeline, "c1")[1..],
+        marks_of(&timeline, "c1")[1..],
         [
             "oper ok: operation 0 of client 0: read a; nothing from s1 at revision 1, after 100.0 ms",
             "oper unknown: operation 1 of client 0: read a; no response: timeout, after 100.0 ms",
@@ -70,11 +70,11 @@ fn a_lane_tells_what_struck_who_led_and_what_was_down() {
 }
 
 #[test]
-fn the_eve_of_a_failure_is_told_in_order_and_each_fault_once() {
-    let told: Vec<String> =
+fn events_before_a_failure_are_listed_in_order_and_once() {
+    let marks_of: Vec<String> =
         Timeline::of(&failing()).eve.iter().map(|(at_ns, text)| format!("{}: {text}", at(*at_ns))).collect();
     assert_eq!(
-        told,
+        marks_of,
         [
             "1.000 s: s1 leads in term 1 until 10.000 s",
             "10.000 s: kill on s1 until 14.000 s (fault 3)",
@@ -131,7 +131,7 @@ fn a_picture_is_bounded_and_says_what_is_drawn_together() {
     let marks = timeline.lanes.iter().flat_map(|lane| &lane.marks).filter(|mark| mark.sort == Sort::Operation);
     let (alone, together): (Vec<&Mark>, Vec<&Mark>) = marks.partition(|mark| mark.title.starts_with("operation"));
     assert!((MAX_MARKS - 2..=MAX_MARKS).contains(&alone.len()), "{}", alone.len());
-    assert!(together.len() <= STRETCHES as usize * 3 + 3, "{}", together.len());
+    assert!(together.len() <= INTERVALS as usize * 3 + 3, "{}", together.len());
     assert!(alone.iter().all(|mark| mark.from_ns.abs_diff(21 * S) < S / 2), "those near the failure");
     assert_eq!(together[0].title, "133 store operations, answered, from 0.004 s to 0.333 s");
     let html = timeline.html().into_string();
@@ -143,7 +143,7 @@ fn a_picture_is_bounded_and_says_what_is_drawn_together() {
 }
 
 #[test]
-fn containers_are_from_their_start_to_their_end_under_their_pods_name() {
+fn containers_span_their_run_and_name_their_pod() {
     let mut trial = record(1);
     trial.ended_ns = 100;
     trial.config.cluster = Some(record::Cluster {
@@ -189,7 +189,7 @@ fn containers_are_from_their_start_to_their_end_under_their_pods_name() {
     ];
     let timeline = Timeline::of(&trial);
     assert_eq!(
-        told(&timeline, "n1"),
+        marks_of(&timeline, "n1"),
         [
             "cont failed: container main of default/web-1 on n1 from 0.000 s to 0.000 s: exit code 143 after \
              SIGTERM at 0.000 s",
@@ -199,7 +199,7 @@ fn containers_are_from_their_start_to_their_end_under_their_pods_name() {
     let lane = timeline.lanes.iter().find(|lane| lane.name == "n1").unwrap();
     let places: Vec<(Ns, Ns, u32)> = lane.marks.iter().map(|mark| (mark.from_ns, mark.until_ns, mark.y)).collect();
     assert_eq!(places, [(10, 40, ROW), (20, 50, 2 * ROW)], "side by side");
-    assert_eq!(told(&timeline, "n2")[0], "proc down: the agent of n2 is down until 0.000 s");
+    assert_eq!(marks_of(&timeline, "n2")[0], "proc down: the agent of n2 is down until 0.000 s");
 }
 
 #[test]

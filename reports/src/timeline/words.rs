@@ -8,7 +8,7 @@ use record::{Answer, Call, Callee, Change, Kind, Ns, Operation, Outcome, Refusal
 pub(super) const OK: &str = "ok";
 /// Shade of operations that were refused.
 pub(super) const REFUSED: &str = "refused";
-/// Shade of operations that were never answered.
+/// Shade of operations without a response.
 pub(super) const UNKNOWN: &str = "unknown";
 
 /// Returns the name of an outcome that reports show.
@@ -21,7 +21,7 @@ pub(super) fn outcome(shade: &str) -> &str {
 }
 
 /// Maximum number of characters of a mark's description.
-const MAX_WORDS: usize = 240;
+const MAX_DESCRIPTION: usize = 240;
 
 /// Formats a time in seconds.
 pub(crate) fn at(ns: Ns) -> String {
@@ -29,7 +29,7 @@ pub(crate) fn at(ns: Ns) -> String {
 }
 
 pub(super) fn limited(text: &str) -> String {
-    shortened(&one_line(text), MAX_WORDS)
+    shortened(&one_line(text), MAX_DESCRIPTION)
 }
 
 /// Returns the family of a kind of fault, which determines its colour.
@@ -54,20 +54,24 @@ pub(super) fn strike(strike: &Strike) -> String {
 }
 
 pub(super) fn operation(op: &Operation) -> (&'static str, String) {
-    let (shade, came) = match &op.outcome {
+    let (shade, result) = match &op.outcome {
         Outcome::Ok { revision, member, reply } => {
-            (OK, format!("{} from s{} at revision {revision}", replied(reply), member + 1))
+            (OK, format!("{} from s{} at revision {revision}", describe_reply(reply), member + 1))
         }
         Outcome::Refused { why } => (REFUSED, format!("refused: {}", refused(why))),
         Outcome::Unknown { why } => (UNKNOWN, format!("no response: {why}")),
     };
     let took_ms = op.completed_ns.saturating_sub(op.invoked_ns) as f64 / 1e6;
-    let text =
-        format!("operation {} of client {}: {}; {came}, after {took_ms:.1} ms", op.id, op.client, asked(&op.request));
+    let text = format!(
+        "operation {} of client {}: {}; {result}, after {took_ms:.1} ms",
+        op.id,
+        op.client,
+        describe_request(&op.request)
+    );
     (shade, limited(&text))
 }
 
-fn asked(request: &Request) -> String {
+fn describe_request(request: &Request) -> String {
     match request {
         Request::Read { range, revision } => {
             let until = range.until.as_ref().map_or(String::new(), |until| format!("..{until}"));
@@ -94,7 +98,7 @@ fn changed(change: &Change) -> String {
     }
 }
 
-fn replied(reply: &Reply) -> String {
+fn describe_reply(reply: &Reply) -> String {
     match reply {
         Reply::Read(found) => match found.as_slice() {
             [] => "nothing".to_owned(),
@@ -119,17 +123,17 @@ fn refused(why: &Refusal) -> String {
 }
 
 pub(super) fn write(write: &UserWrite) -> (&'static str, String) {
-    let (shade, came) = match &write.outcome {
+    let (shade, result) = match &write.outcome {
         Answer::Ok { resource_version } => (OK, format!("done, version {resource_version}")),
         Answer::Refused { code, reason } => (REFUSED, format!("refused: {code} {reason}")),
         Answer::Unknown { why } => (UNKNOWN, format!("no response: {why}")),
     };
     let took_ms = write.completed_ns.saturating_sub(write.invoked_ns) as f64 / 1e6;
-    (shade, limited(&format!("a user's {} of {}; {came}, after {took_ms:.1} ms", write.what, write.object)))
+    (shade, limited(&format!("a user's {} of {}; {result}, after {took_ms:.1} ms", write.what, write.object)))
 }
 
 pub(super) fn call(call: &Call, answered_by: impl Fn(&str) -> String) -> (&'static str, String) {
-    let (shade, came) = match &call.answer {
+    let (shade, result) = match &call.answer {
         Ok(uid) => (OK, format!("answered by {}", answered_by(uid))),
         Err(why) => (UNKNOWN, format!("no response: {why}")),
     };
@@ -141,5 +145,5 @@ pub(super) fn call(call: &Call, answered_by: impl Fn(&str) -> String) -> (&'stat
         Callee::Known { token, member } => format!("s{} with a token for {}", member + 1, token.object),
     };
     let took_ms = call.completed_ns.saturating_sub(call.invoked_ns) as f64 / 1e6;
-    (shade, limited(&format!("call to {to}; {came}, after {took_ms:.1} ms")))
+    (shade, limited(&format!("call to {to}; {result}, after {took_ms:.1} ms")))
 }

@@ -51,7 +51,7 @@ pub struct Triage<'a> {
     pub pages: Vec<(String, String)>,
     /// The trials of all scenarios together.
     pub summary: &'a Summary,
-    /// The words that run the testbed.
+    /// The command that runs the testbed.
     pub program: &'a str,
     /// The directory of the night, as a path for commands.
     pub directory: String,

@@ -1,10 +1,9 @@
 //! `bench`: measures simulated seconds per CPU second, and where the time goes.
 //!
-//! At each rate, every seed runs three times, one trial after the other, in a worker process like those of `run`. The
-//! first run has the checkers and nothing else on, and gives the figure. The second one, called quiet, has almost no
-//! load and no faults, and is the baseline. The third one has the profiler on, which shows where time goes but takes
-//! time of its own. For several sizes of an orchestrator, a table at the end shows how it scales. Absolute figures
-//! depend on the machine; the ratios hold for others, too.
+//! At each rate, every seed runs three times, one trial at a time, in a worker process. The first run has only the
+//! checkers on, and gives the result. The second, called quiet, has almost no load and no faults, and is the baseline.
+//! The third has the profiler on, which shows where the time goes but adds overhead. For several cluster sizes, a final
+//! table shows the scaling. Absolute figures depend on the machine; the ratios do not.
 
 use crate::machine;
 use crate::setting::{DEFAULT_SCENARIO, Setting};
@@ -54,7 +53,8 @@ pub struct Bench {
     /// for the standard trial
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub seeds: u64,
-    /// Cluster, workload and faults to measure: a built-in scenario, or a TOML file as described in docs/testbed/scenarios.md
+    /// Cluster, workload and faults to measure: a built-in scenario, or a TOML file as described in
+    /// docs/testbed/scenarios.md
     #[arg(long, value_name = "NAME|FILE.toml", default_value = DEFAULT_SCENARIO)]
     pub scenario: String,
     /// Print JSON instead of the table
@@ -84,7 +84,7 @@ struct BenchResult {
     slowest: f64,
     fastest: f64,
     operations_per_simulated_s: f64,
-    /// Requests that API servers answered, per CPU second and per simulated second; 0 without an orchestrator.
+    /// Requests that API servers served, per CPU second and per simulated second; 0 without an orchestrator.
     requests_per_cpu_s: f64,
     requests_per_simulated_s: f64,
     network_events_per_cpu_s: f64,
@@ -144,7 +144,7 @@ pub fn bench(arguments: &Bench) -> anyhow::Result<Exit> {
         let config = without_a_quiet_tail(of_length(config, arguments.seconds));
         let measured = measure(&config, arguments.seeds, &mut progress)?;
         if !arguments.json {
-            progress.suspend(|| println!("{}", shown(&measured)));
+            progress.suspend(|| println!("{}", describe(&measured)));
         }
         all.push(measured);
     }
@@ -169,12 +169,12 @@ fn settings(arguments: &Bench) -> Vec<(Setting, Option<u32>)> {
     if arguments.hosts.is_empty() {
         return of_size(None, None, None);
     }
-    let pods = |nodes: u32| (nodes > ROOMY_NODES).then_some(nodes * PODS_PER_NODE);
+    let pods = |nodes: u32| (nodes > SMALL_CLUSTER_NODES).then_some(nodes * PODS_PER_NODE);
     arguments.hosts.iter().flat_map(|(members, nodes)| of_size(Some(*members), Some(*nodes), pods(*nodes))).collect()
 }
 
 /// Clusters of up to this many nodes have the scenario's own pods.
-const ROOMY_NODES: u32 = 10;
+const SMALL_CLUSTER_NODES: u32 = 10;
 /// Pods per node in larger clusters.
 const PODS_PER_NODE: u32 = 5;
 
@@ -220,7 +220,7 @@ fn without_a_quiet_tail(mut config: Config) -> Config {
 /// Users' writes in a benchmark, per thousand simulated seconds: twice as many as in the standard trial.
 const BUSY_WRITES_PER_KS: u32 = 2_000;
 
-/// Time for users to leave everything in order, and for readers to read the final state.
+/// Time for users to clean up, and for readers to read the final state.
 const TAIL_NS: u64 = 10_000_000_000;
 
 fn measure(config: &Config, seeds: u64, progress: &mut Progress) -> anyhow::Result<BenchResult> {
@@ -228,7 +228,7 @@ fn measure(config: &Config, seeds: u64, progress: &mut Progress) -> anyhow::Resu
     let kinds = [(config, false), (&quiet, false), (config, true)];
     let [trials, quiets, profiled] = kinds.map(|(config, profile)| costs(config, seeds, profile, progress));
     let (mut trials, mut quiets, profiled) = (trials?, quiets?, profiled?);
-    let peak_bytes = trials.iter().map(|once| once.peak_bytes).max().unwrap_or(0);
+    let peak_bytes = trials.iter().map(|cost| cost.peak_bytes).max().unwrap_or(0);
     let shares = shares(&profiled);
     let by_ratio = |a: &TrialCost, b: &TrialCost| a.ratio().total_cmp(&b.ratio());
     trials.sort_by(by_ratio);
@@ -272,7 +272,7 @@ impl campaign::Job for Job {
     type Output = TrialCost;
 
     fn run(&self) -> anyhow::Result<TrialCost> {
-        Ok(once(self))
+        Ok(measure_once(self))
     }
 
     fn timeout(&self) -> Duration {
@@ -280,8 +280,8 @@ impl campaign::Job for Job {
     }
 }
 
-fn once(job: &Job) -> TrialCost {
-    machine::forget_peak();
+fn measure_once(job: &Job) -> TrialCost {
+    machine::reset_peak();
     let begun_ns = machine::cpu_ns();
     let trial = storms::trial(job.config.clone(), job.seed);
     let judged = trial::judged(storms::Trial { profile: job.profile, ..trial });
@@ -302,8 +302,8 @@ fn once(job: &Job) -> TrialCost {
 }
 
 /// Returns the most frequent API requests, each with its share of all requests.
-fn asked_most(once: &TrialCost) -> Vec<(String, f64)> {
-    let mut asked = parts_of(once.asked.clone(), once.asked.values().sum());
+fn asked_most(cost: &TrialCost) -> Vec<(String, f64)> {
+    let mut asked = parts_of(cost.asked.clone(), cost.asked.values().sum());
     asked.truncate(SHOWN_REQUESTS);
     asked
 }
@@ -314,13 +314,13 @@ const SHOWN_REQUESTS: usize = 20;
 /// Returns the shares of CPU time over all seeds: those of tasks by name, of the checkers, and of everything else.
 fn shares(profiled: &[TrialCost]) -> Vec<(String, f64)> {
     let mut spent: BTreeMap<String, u64> = BTreeMap::new();
-    for once in profiled {
-        *spent.entry("checkers".to_owned()).or_default() += once.checkers_ns;
-        for (name, cpu_ns) in &once.tasks_ns {
+    for cost in profiled {
+        *spent.entry("checkers".to_owned()).or_default() += cost.checkers_ns;
+        for (name, cpu_ns) in &cost.tasks_ns {
             *spent.entry(format!("task {name}")).or_default() += cpu_ns;
         }
     }
-    shares_of(spent, profiled.iter().map(|once| once.cpu_ns).sum())
+    shares_of(spent, profiled.iter().map(|cost| cost.cpu_ns).sum())
 }
 
 fn shares_of(mut spent: BTreeMap<String, u64>, total_ns: u64) -> Vec<(String, f64)> {
@@ -337,7 +337,7 @@ fn parts_of(counts: BTreeMap<String, u64>, whole: u64) -> Vec<(String, f64)> {
     parts
 }
 
-fn shown(it: &BenchResult) -> String {
+fn describe(it: &BenchResult) -> String {
     let percent = |name: &str, share: f64| format!("  {:5.1} %  {name}", share * 100.0);
     let mut lines = vec![
         format!(
@@ -367,8 +367,8 @@ fn shown(it: &BenchResult) -> String {
         lines.extend(it.asked_most.iter().map(|(what, share)| percent(what, *share)));
     }
     lines.push("  CPU time by task:".to_owned());
-    let (shown, small): (Vec<_>, Vec<_>) = it.shares.iter().partition(|(_, share)| *share >= SHOWN_SHARE);
-    lines.extend(shown.iter().map(|(name, share)| percent(name, *share)));
+    let (describe, small): (Vec<_>, Vec<_>) = it.shares.iter().partition(|(_, share)| *share >= SHOWN_SHARE);
+    lines.extend(describe.iter().map(|(name, share)| percent(name, *share)));
     lines.push(percent(&format!("{} more", small.len()), small.iter().map(|(_, share)| share).sum()));
     lines.join("\n")
 }

@@ -55,13 +55,13 @@ pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
     if hashes[0] != hashes[1] {
         bail!("the sources changed between the two builds; run the command again");
     }
-    let folder = root.join("target/determinism");
-    campaign::create_directory(&folder)?;
+    let directory = root.join("target/determinism");
+    campaign::create_directory(&directory)?;
     let mut differing = 0;
     let mut bytes = 0;
     let mut progress = Progress::of(arguments.seeds, "seeds");
     for seed in arguments.seed..arguments.seed.saturating_add(arguments.seeds) {
-        let logs = [first, second].map(|name| folder.join(format!("{seed}-{name}.log")));
+        let logs = [first, second].map(|name| directory.join(format!("{seed}-{name}.log")));
         let contents = run_both(&builds, seed, &arguments.setting, &logs)?;
         bytes += contents[0].len();
         match first_difference(&contents[0], &contents[1], 0) {

@@ -63,7 +63,7 @@ pub fn diff(arguments: &Diff) -> anyhow::Result<Exit> {
             Ok(Exit::HELD)
         }
         Some(difference) => {
-            print!("{}", shown(&left.name, &right.name, &difference));
+            print!("{}", describe(&left.name, &right.name, &difference));
             Ok(Exit::DIVERGENCE)
         }
     }
@@ -76,7 +76,7 @@ enum ArgumentContent {
     Trial,
 }
 
-/// Reads an argument: a seed, or a file whose extension tells its kind. The error is one sentence.
+/// Reads an argument: a seed, or a file whose extension determines its kind. The error is one sentence.
 fn find(given: &str, setting: &Setting) -> Result<ArgumentContent, String> {
     let path = Path::new(given);
     if !path.exists() && given.parse::<u64>().is_ok() {
@@ -115,7 +115,7 @@ fn log_of(name: &str, setting: &Setting) -> anyhow::Result<Vec<u8>> {
     } else {
         command.args(["log", "--seed", name, "--out"]).arg(&log).args(setting.arguments());
     }
-    // `replay` fails if the trial does, which has a log all the same.
+    // `replay` fails if the trial does, but still writes the log.
     command.stdin(Stdio::null()).stdout(Stdio::null()).status().context("cannot run this program")?;
     let text = fs::read(&log).with_context(|| format!("{name} has no log"));
     let _ = fs::remove_file(log);
@@ -123,7 +123,7 @@ fn log_of(name: &str, setting: &Setting) -> anyhow::Result<Vec<u8>> {
 }
 
 /// Formats a difference for people: its place, and both sides.
-fn shown(left: &str, right: &str, difference: &Difference) -> String {
+fn describe(left: &str, right: &str, difference: &Difference) -> String {
     let firsts = [difference.first_left(), difference.first_right()];
     let instants: Vec<String> = firsts
         .iter()
@@ -158,13 +158,13 @@ mod tests {
         let difference = difference::first_difference(left.as_bytes(), right.as_bytes(), 1).expect("they differ");
         let expected = "the runs differ from line 2, at 1.500000000 s or 1.500000007 s, on s2 or s3\n    5 mark 0 a\n\
                         A: a.log\n  A 1500000000 leads 1 4\nB: 18\n  B 1500000007 leads 2 4\n  B 7 x\n";
-        assert_eq!(shown("a.log", "18", &difference), expected);
+        assert_eq!(describe("a.log", "18", &difference), expected);
     }
 
     #[test]
     fn a_log_that_ends_is_shown_as_such() {
         let difference = difference::first_difference(b"5 mark 0 a\n", b"5 mark 0 a\n6 mark 0 b\n", 0);
-        let text = shown("a", "b", &difference.expect("they differ"));
+        let text = describe("a", "b", &difference.expect("they differ"));
         assert_eq!(
             text,
             "the runs differ from line 2, at 0.000000006 s, on s1\nA: a\n  A (ends here)\nB: b\n  B 6 mark 0 b\n"

@@ -35,39 +35,41 @@ pub struct Options {
     /// Path of a `seaworthy` binary [default: a development build by cargo]
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Directory with etcd and the programs of Kubernetes [default: where `harness/upstream/compare/kubernetes.sh install` puts them]
+    /// Directory with etcd and the programs of Kubernetes [default: where `harness/upstream/compare/kubernetes.sh
+    /// install` puts them]
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
     /// Report on these saved runs instead of starting clusters
-    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["rounds", "jobs", "fast", "program", "programs"])]
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    #[arg(conflicts_with_all = ["rounds", "jobs", "fast", "program", "programs"])]
     from: Vec<PathBuf>,
     /// Directory in which to create a directory for the runs, logs and reports
     #[arg(long, value_name = "DIR", default_value = "target/trials")]
     out: PathBuf,
 }
 
-/// Prints the table and writes the reports. The exit code tells whether an acknowledged write was lost.
+/// Prints the table and writes the reports. The exit code is 10 if an acknowledged write was lost.
 ///
 /// # Errors
 /// Fails if the machine is unfit, a cluster does not work without faults, or a file cannot be read or written.
 pub fn compare(options: &Options) -> anyhow::Result<Exit> {
-    let folder = options.out.join(format!("recovery-{}", std::process::id()));
-    let paths = if options.from.is_empty() { run_rounds(options, &folder)? } else { options.from.clone() };
+    let directory = options.out.join(format!("recovery-{}", std::process::id()));
+    let paths = if options.from.is_empty() { run_rounds(options, &directory)? } else { options.from.clone() };
     let comparison = Comparison::of(&paths.iter().map(|path| read(path)).collect::<anyhow::Result<Vec<_>>>()?);
     print!("{}", comparison.table());
-    create_directory(&folder)?;
-    write_file(&folder.join("comparison.md"), &comparison.table())?;
-    write_file(&folder.join("comparison.json"), &serde_json::to_string_pretty(&comparison)?)?;
-    write_file(&folder.join("comparison.svg"), &comparison.chart())?;
-    eprintln!("the table, the samples and the chart are in {}", folder.display());
+    create_directory(&directory)?;
+    write_file(&directory.join("comparison.md"), &comparison.table())?;
+    write_file(&directory.join("comparison.json"), &serde_json::to_string_pretty(&comparison)?)?;
+    write_file(&directory.join("comparison.svg"), &comparison.chart())?;
+    eprintln!("the table, the samples and the chart are in {}", directory.display());
     Ok(if comparison.has_lost_writes() { Exit::SAFETY } else { Exit::HELD })
 }
 
 /// Returns the paths of the saved runs.
-fn run_rounds(options: &Options, folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+fn run_rounds(options: &Options, directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let kubernetes = System::Kubernetes { programs: kubernetes_programs(options.programs.as_deref())? };
     // Before the build, which takes minutes.
-    Plan::new(&order(&kubernetes, options.fast, 1, folder))?;
+    Plan::new(&order(&kubernetes, options.fast, 1, directory))?;
     let program = match &options.program {
         Some(path) => fs::canonicalize(path)
             .with_context(|| format!("no program at {}; omit --program to build one", path.display()))?,
@@ -75,7 +77,7 @@ fn run_rounds(options: &Options, folder: &Path) -> anyhow::Result<Vec<PathBuf>> 
     };
     let systems = [System::Seaworthy { program, etcd: None }, kubernetes];
     let rounds =
-        (1..=options.rounds).flat_map(|round| systems.iter().map(move |it| order(it, options.fast, round, folder)));
+        (1..=options.rounds).flat_map(|round| systems.iter().map(move |it| order(it, options.fast, round, directory)));
     let mut paths = Vec::new();
     for orders in rounds.collect::<Vec<_>>().chunks(usize::from(options.jobs) * systems.len()) {
         let plans = orders.iter().map(Plan::new).collect::<Result<Vec<_>, _>>()?;
@@ -84,16 +86,16 @@ fn run_rounds(options: &Options, folder: &Path) -> anyhow::Result<Vec<PathBuf>> 
                 orders.iter().zip(plans).map(|(order, plan)| scope.spawn(|| run(order, plan))).collect();
             threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a run panicked"))?).collect()
         });
-        let advice = || format!("the comparison is incomplete; --from reports on the runs in {}", folder.display());
+        let advice = || format!("the comparison is incomplete; --from reports on the runs in {}", directory.display());
         paths.extend(results.into_iter().collect::<anyhow::Result<Vec<_>>>().with_context(advice)?);
     }
     Ok(paths)
 }
 
-fn order(system: &System, is_fast: bool, round: u32, folder: &Path) -> Order {
+fn order(system: &System, is_fast: bool, round: u32, directory: &Path) -> Order {
     let stem = name(system, is_fast).to_lowercase().replace(", ", "-");
-    let (runtime, folder) = (Runtime::Containerd, folder.join(format!("{stem}-{round}")));
-    let mut order = Order::new(system.clone(), runtime, real::local_hosts(runtime), 1, round.into(), folder);
+    let (runtime, directory) = (Runtime::Containerd, directory.join(format!("{stem}-{round}")));
+    let mut order = Order::new(system.clone(), runtime, real::local_hosts(runtime), 1, round.into(), directory);
     order.config.cluster.iter_mut().for_each(|cluster| cluster.fast_failover = is_fast);
     let timeouts = if is_fast { Timeouts::Short } else { Timeouts::Default };
     order.schedule = timeouts.schedule(round);
@@ -117,8 +119,8 @@ fn run(order: &Order, plan: Plan) -> anyhow::Result<PathBuf> {
     }
     // The hosts clean up by themselves when this process ends, so an interrupt needs no handler.
     let (strikes, probes) = rt::task::block_on(real::probe(order, plan))
-        .inspect_err(|error| eprintln!("{}: {error}", order.folder.display()))?;
-    let path = order.folder.with_extension("json");
+        .inspect_err(|error| eprintln!("{}: {error}", order.directory.display()))?;
+    let path = order.directory.with_extension("json");
     let system = name(&order.system, order.config.cluster.as_ref().is_some_and(|cluster| cluster.fast_failover));
     write_file(&path, &serde_json::to_string(&Run { system, strikes, probes })?)?;
     Ok(path)

@@ -22,7 +22,8 @@ Examples:
   cargo trial replay target/trials/17.toml   the trial as reduced by `shrink`")]
 pub struct Replay {
     /// Record written by `run` (built from the same sources), or a `.toml` file written by `shrink`
-    #[arg(value_name = "RECORD", required_unless_present = "seed", conflicts_with_all = ["seed", "scenario", "rate", "policy", "backend"])]
+    #[arg(value_name = "RECORD", required_unless_present = "seed")]
+    #[arg(conflicts_with_all = ["seed", "scenario", "rate", "policy", "backend"])]
     pub record: Option<PathBuf>,
     /// Seed of the trial, instead of a record
     #[arg(long, value_name = "S")]
@@ -45,7 +46,7 @@ pub struct Replay {
 /// # Errors
 /// Fails if a file cannot be written.
 pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
-    let (trial, recorded) = asked(arguments).map_err(usage)?;
+    let (trial, recorded) = requested(arguments).map_err(usage)?;
     let (config, seed) = (trial.config.clone(), trial.seed);
     let JudgedTrial { record, log, .. } = trial::judged(storms::Trial { keep_log: true, ..trial });
     let path = arguments.log.clone().unwrap_or_else(|| PathBuf::from(format!("target/trials/{seed}.log")));
@@ -91,7 +92,7 @@ pub fn log_of(trial: storms::Trial) -> anyhow::Result<String> {
 }
 
 /// Returns the requested trial, and its record if one was given. The error is one sentence.
-fn asked(arguments: &Replay) -> Result<(storms::Trial, Option<Record>), String> {
+fn requested(arguments: &Replay) -> Result<(storms::Trial, Option<Record>), String> {
     let Some(path) = &arguments.record else {
         let seed = arguments.seed.ok_or("no trial given; pass a record or --seed")?;
         return Ok((storms::trial(trial::config(&arguments.setting)?, seed), None));
@@ -121,8 +122,8 @@ pub fn is_case(path: &Path) -> bool {
 /// # Errors
 /// Returns errors of the file system.
 pub fn write_log(path: &Path, log: &str) -> anyhow::Result<()> {
-    let folder = path.parent().unwrap_or(Path::new("."));
-    std::fs::create_dir_all(folder)
+    let directory = path.parent().unwrap_or(Path::new("."));
+    std::fs::create_dir_all(directory)
         .and_then(|()| std::fs::write(path, log))
         .with_context(|| format!("cannot write {}", path.display()))
 }

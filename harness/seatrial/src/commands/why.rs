@@ -1,16 +1,16 @@
-//! `why`: finds the time at which it was decided that a trial fails.
+//! `why`: finds the time from which a trial was bound to fail.
 //!
 //! ```text
-//! record -> points in time before the failure -> of each, some runs that are the same until then and go other ways
-//!        from there on -> how many of them fail too -> a bar per point; more points where it changes most
+//! record -> instants before the failure -> runs that are identical until each instant, and then diverge
+//!        -> the share of them that fail -> a bar per instant; more instants where the share changes most
 //! ```
 //!
-//! Seeds, faults and the random choices of network, disks and clients stay as they are. Only the order in which ready
-//! tasks run is different, and everything that follows from it. If the trial fails in every other way, the failure was
-//! decided before; if it fails in hardly any, it was not decided yet.
+//! Seeds, faults and the random choices of network, disks and clients stay the same. Only the order of ready tasks
+//! changes, and everything that follows from it. If the trial fails in every order, the failure was already inevitable;
+//! if it fails in hardly any, it was not.
 //!
 //! **Invariant:** nothing is reported about a trial that does not fail in its own order
-//! (`what_does_not_fail_is_not_shrunk` in tests/integration/commands.rs).
+//! (`a_passing_trial_is_not_shrunk` in tests/integration/commands.rs).
 
 use crate::commands::shrink;
 use crate::trial::{self, CRASH, JudgedTrial, Rerun};
@@ -33,8 +33,8 @@ Examples:
   cargo trial why target/trials/17.toml --points 20 --ways 16
   cargo trial why target/trials/17.json --guarantee C20
 
-Repeats the failing trial up to a series of instants, and runs ready tasks in a different order from there on, with the same
-faults. The more of these runs fail, the more the outcome was already decided at that instant.")]
+Repeats the failing trial up to a series of instants, and runs ready tasks in a different order from there on, with the
+same faults. The more of these runs fail, the more the outcome was already decided at that instant.")]
 pub struct Why {
     /// Failing trial: a record written by `run`, or a `.toml` file written by `shrink`
     #[arg(value_name = "RECORD")]
@@ -53,7 +53,7 @@ pub struct Why {
     pub jobs: Option<u16>,
 }
 
-/// The number of failures among the runs that take other ways from an instant on.
+/// The number of failures among the runs that diverge at an instant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct FailureCount {
     failed: u32,
@@ -95,11 +95,11 @@ pub fn why(arguments: &Why) -> anyhow::Result<Exit> {
         let new: Vec<Ns> = between.into_iter().filter(|at_ns| !chances.contains_key(at_ns)).collect();
         chances.extend(explore(arguments, &case, &new)?);
     }
-    println!("{}", shown(&chances, &record.strikes));
+    println!("{}", describe(&chances, &record.strikes));
     Ok(Exit::HELD)
 }
 
-/// Returns instants at which a trial can take another way, in equal steps from the first one on and before the last.
+/// Returns evenly spaced instants at which a trial can diverge, from `from_ns` on and before `until_ns`.
 fn spread(from_ns: Ns, until_ns: Ns, points: u32) -> Vec<Ns> {
     let step = |point: u32| from_ns + (until_ns - from_ns) / Ns::from(points.max(1)) * Ns::from(point);
     let all = (0..points).map(|point| step(point).next_multiple_of(SAMPLE_NS).max(SAMPLE_NS));
@@ -114,7 +114,7 @@ fn steepest(chances: &BTreeMap<Ns, FailureCount>) -> Option<(Ns, Ns)> {
     rises.filter(|(rise, ..)| *rise > 0).max().map(|(_, from_ns, until_ns)| (from_ns, until_ns))
 }
 
-/// Runs the trial in several other ways from each of these instants on.
+/// Runs the trial with several other task orders from each of these instants on.
 fn explore(arguments: &Why, case: &Case, points: &[Ns]) -> anyhow::Result<BTreeMap<Ns, FailureCount>> {
     let swerves = points.iter().flat_map(|at_ns| (1..=arguments.ways).map(|way| Swerve { at_ns: *at_ns, way }));
     let jobs = swerves.clone().map(|swerve| Rerun { case: case.clone(), swerve: Some(swerve) });
@@ -127,8 +127,8 @@ fn explore(arguments: &Why, case: &Case, points: &[Ns]) -> anyhow::Result<BTreeM
     Ok(chances)
 }
 
-/// Draws a bar per instant, and lists the faults that struck where the chance rises most.
-fn shown(chances: &BTreeMap<Ns, FailureCount>, strikes: &[Strike]) -> String {
+/// Draws a bar per instant, and lists the faults that were active where the failure rate rises most.
+fn describe(chances: &BTreeMap<Ns, FailureCount>, strikes: &[Strike]) -> String {
     let mut lines: Vec<String> = chances
         .iter()
         .map(|(at_ns, chance)| {
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn bars_show_how_likely_it_is_and_what_struck_meanwhile() {
+    fn bars_show_the_failure_rate_and_the_active_faults() {
         let strike = |kind, from_ns, until_ns| Strike {
             fault: 7,
             kind,
@@ -203,7 +203,7 @@ mod tests {
             severed: vec![],
         };
         let strikes = [strike(Kind::Kill, SECOND_NS * 3 / 2, SECOND_NS * 9 / 5), strike(Kind::Pause, 0, SECOND_NS / 2)];
-        let text = shown(&chances(&[1, 10]), &strikes);
+        let text = describe(&chances(&[1, 10]), &strikes);
         let expected = [
             "        1.0 s  ###...........................  1 of 10",
             "        2.0 s  ##############################  10 of 10",
@@ -211,11 +211,11 @@ mod tests {
             "  during kill, 1.500 s to 1.800 s (fault 7)",
         ];
         assert_eq!(text.lines().collect::<Vec<_>>(), expected);
-        assert!(shown(&chances(&[4, 4]), &strikes).ends_with("no single moment decides"));
+        assert!(describe(&chances(&[4, 4]), &strikes).ends_with("no single moment decides"));
     }
 
     #[test]
-    fn what_failed_first_is_where_it_is_looked_for() {
+    fn the_first_occurrence_is_the_time_of_a_failure() {
         let mut record = storms::run(storms::trial(
             record::Config {
                 faults_ns: SECOND_NS,

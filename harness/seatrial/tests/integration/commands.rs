@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// A folder of one test, in which the testbed runs.
+/// A directory of one test, in which the testbed runs.
 pub struct Folder(pub PathBuf);
 
 impl Folder {
@@ -127,7 +127,7 @@ fn a_record_of_another_build_is_refused() {
 }
 
 #[test]
-fn a_replay_that_goes_as_its_record_says_is_judged_and_logged() {
+fn a_replay_that_matches_its_record_is_judged_and_logged() {
     let folder = Folder::new("same");
     let ended = replayed(&folder, &written(&folder, |_| ()));
     assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -138,7 +138,7 @@ fn a_replay_that_goes_as_its_record_says_is_judged_and_logged() {
 }
 
 #[test]
-fn a_replay_that_goes_another_way_names_the_first_second_that_differs() {
+fn a_diverging_replay_names_the_first_differing_second() {
     let folder = Folder::new("differs");
     let path = written(&folder, |record| {
         record.log_hash ^= 1;
@@ -290,7 +290,7 @@ fn a_trial_that_is_given_as_a_file_is_the_one_that_it_describes() {
 }
 
 #[test]
-fn what_does_not_fail_is_not_shrunk() {
+fn a_passing_trial_is_not_shrunk() {
     let folder = Folder::new("shrink");
     let record = written(&folder, |record| record.panics.clear());
     let ended = folder.run(&["shrink", record.to_str().unwrap()]);
@@ -353,7 +353,7 @@ fn a_scenario_of_a_users_own_is_tried_and_its_record_needs_no_file() {
 }
 
 #[test]
-fn both_simulators_try_the_same_seeds_and_what_turmoil_lacks_is_said() {
+fn both_simulators_run_the_same_seeds_and_list_unsupported_faults() {
     let folder = Folder::new("both");
     fs::write(folder.0.join("own.toml"), SCENARIO).unwrap();
     let ended = folder.run(&["run", "--scenario", "own.toml", "--seeds", "2", "--backend", "both", "--json"]);
@@ -378,7 +378,7 @@ fn recorded(config: record::Config) -> Record {
 }
 
 #[test]
-fn a_scenario_that_makes_no_sense_is_refused_with_its_line_wherever_it_is_given() {
+fn every_command_refuses_an_invalid_scenario_with_its_line() {
     let folder = Folder::new("nonsense");
     fs::write(folder.0.join("own.toml"), SCENARIO.replace("rate = 20", "rate = 0")).unwrap();
     let commands: [&[&str]; 4] = [&["run"], &["bench"], &["determinism"], &["replay", "--seed", "1"]];
@@ -390,7 +390,7 @@ fn a_scenario_that_makes_no_sense_is_refused_with_its_line_wherever_it_is_given(
 }
 
 #[test]
-fn what_is_no_record_of_this_build_is_refused_in_one_sentence_by_whoever_reads_records() {
+fn every_command_refuses_an_invalid_record_in_one_sentence() {
     let folder = Folder::new("records");
     let whole = fs::read(written(&folder, |_| ())).unwrap();
     let given = |name: &str, content: &[u8]| fs::write(folder.0.join(name), content).unwrap();

@@ -15,7 +15,7 @@ const SEATRIAL: &str = env!("CARGO_BIN_EXE_seatrial");
 const STORM: [&str; 7] = ["real", "--minutes", "1", "--faults", "node-pause,node-partition", "--seed", "20"];
 
 /// Time after which a test gives up on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 #[ignore = "needs python3"]
@@ -56,7 +56,7 @@ fn a_testbed_that_is_killed_in_a_storm_leaves_nothing_running() {
     let folder = Folder::new("real-killed");
     let mut first = start(&folder, &program);
     let is_paused = |pid: &u32| status(*pid).is_some_and(|(state, _)| state == "T");
-    wait_until("a pause", || family(first.id()).iter().any(is_paused));
+    wait_until("a pause", || descendants(first.id()).iter().any(is_paused));
     end(&mut first, Signal::KILL);
 
     let mut second = start(&folder, &program);
@@ -74,9 +74,9 @@ fn start(folder: &Folder, program: &Path) -> Child {
     testbed
 }
 
-/// Signals the testbed alone, and waits until all that it started has ended. Namespaces and their rules end with their processes.
+/// Signals only the testbed, and waits until all its descendants have exited. Namespaces end with their processes.
 fn end(testbed: &mut Child, signal: Signal) {
-    let processes = family(testbed.id());
+    let processes = descendants(testbed.id());
     kill_process(Pid::from_child(testbed), signal).unwrap();
     testbed.wait().unwrap();
     wait_until("the end of all processes", || {
@@ -87,13 +87,13 @@ fn end(testbed: &mut Child, signal: Signal) {
 fn wait_until(what: &str, is_true: impl Fn() -> bool) {
     let begun = Instant::now();
     while !is_true() {
-        assert!(begun.elapsed() < PATIENCE, "gave up waiting for {what}");
+        assert!(begun.elapsed() < TIMEOUT, "gave up waiting for {what}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
 /// Returns a process and its descendants.
-fn family(root: u32) -> BTreeSet<u32> {
+fn descendants(root: u32) -> BTreeSet<u32> {
     let pids = fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     pids.filter(|pid| std::iter::successors(Some(*pid), |pid| Some(status(*pid)?.1)).any(|it| it == root)).collect()
 }

@@ -1,4 +1,5 @@
-//! A few seeded trials and a check of determinism, so that plain `cargo test` includes them. `cargo ci` runs other seeds.
+//! A few seeded trials and a check of determinism, so that plain `cargo test` includes them. `cargo ci` runs other
+//! seeds.
 
 use crate::commands::Folder;
 

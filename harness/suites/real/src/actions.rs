@@ -7,7 +7,7 @@ use hosts::{Fault, Victim};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The part of one machine in a fault.
+/// One machine's share of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Lease(Fault),
@@ -16,7 +16,7 @@ pub(crate) enum Action {
     Reboot,
 }
 
-/// The machines and processes that faults strike.
+/// The machines and processes that faults can target.
 #[derive(Debug)]
 pub(crate) struct Victims {
     pub(crate) placement: Placement,
@@ -33,7 +33,8 @@ pub(crate) fn is_supported(what: &FaultAction) -> bool {
 }
 
 impl Victims {
-    /// Returns the actions of a fault of these hosts in order, each with its machine, or `None` if it has no equivalent.
+    /// Returns the actions of a fault of these hosts in order, each with its machine, or `None` if it has no
+    /// equivalent.
     pub(crate) fn actions(&self, what: &FaultAction, hosts: &[Host]) -> Option<Vec<(usize, Action)>> {
         let topology = self.placement.topology();
         let on_each = |action: Action| hosts.iter().map(|it| (self.placement.machine(*it), action.clone())).collect();
@@ -54,7 +55,7 @@ impl Victims {
             FaultAction::Restart { .. } => self.on_daemons(hosts, Fault::Stop),
             FaultAction::Pause { .. } => self.on_daemons(hosts, |name| Fault::Pause(Victim::Process(name))),
             FaultAction::Containers { fault: ContainerFault::RuntimeDown, .. } => self.on_runtimes(hosts, Fault::Kill),
-            // A paused process answers late, or never to clients that do not wait long enough.
+            // A paused process responds late, or not at all if the client times out.
             FaultAction::Containers {
                 fault: ContainerFault::RuntimeMute | ContainerFault::RuntimeLate(_) | ContainerFault::RuntimeFlaky,
                 ..
@@ -68,7 +69,7 @@ impl Victims {
                 on_each(Action::Lease(Fault::Clock { offset_ns: step_ns, every: Some(Duration::from_nanos(every_ns)) }))
             }
             FaultAction::PowerLoss { .. } => on_each(Action::Reboot),
-            // The rows of the kinds say what must be here: see `a_schedule_has_the_chosen_kinds_and_no_others`.
+            // The table of kinds determines the cases above: see `a_schedule_has_the_chosen_kinds_and_no_others`.
             _ => return None,
         })
     }

@@ -1,7 +1,7 @@
 //! A cluster of store members, each a process.
 
 use crate::ports;
-use crate::process::{Error, LOOK_EVERY, Process, Program, name};
+use crate::process::{Error, POLL_INTERVAL, Process, Program, name};
 use std::ffi::OsString;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-/// Members of a store, each a process with a data directory and a log file below one folder. Dropping the cluster kills
-/// them all and keeps the folder for inspection.
+/// Members of a store, each a process with a data directory and a log file below one directory. Dropping the cluster
+/// kills them all and keeps the directory for inspection.
 #[derive(Debug)]
 pub struct Cluster {
     clients: Vec<u16>,
@@ -18,18 +18,19 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Returns a cluster of `members` members that are not started yet. Creates `folder`, which must be new or empty.
+    /// Returns a cluster of `members` members that are not started yet. Creates `directory`, which must be new or
+    /// empty.
     ///
     /// # Errors
-    /// Fails if the folder cannot be created or there are not enough free ports.
-    pub fn new(program: &Program, folder: &Path, members: u32) -> Result<Self, Error> {
-        fs::create_dir_all(folder).map_err(Error::machine(format!("cannot create {}", folder.display())))?;
+    /// Fails if the directory cannot be created or there are not enough free ports.
+    pub fn new(program: &Program, directory: &Path, members: u32) -> Result<Self, Error> {
+        fs::create_dir_all(directory).map_err(Error::machine(format!("cannot create {}", directory.display())))?;
         let count = members as usize;
         let ports = ports::for_a_cluster(2 * count).map_err(Error::machine("no ports on 127.0.0.1"))?;
         let (peers, clients) = ports.split_at(count);
         let members = (0..members).map(|member| {
-            let words = words(folder, member, peers, clients);
-            Process::new(program, &name("s", member), &words, folder)
+            let arguments = arguments(directory, member, peers, clients);
+            Process::new(program, &name("s", member), &arguments, directory)
         });
         Ok(Self { clients: clients.to_vec(), members: members.collect() })
     }
@@ -57,15 +58,15 @@ impl Cluster {
         self.members[member as usize].kill();
     }
 
-    /// Sends SIGTERM to a member and waits up to `patience`, then kills it. Returns its exit status if it ended by
-    /// itself.
-    pub fn stop(&mut self, member: u32, patience: Duration) -> Option<ExitStatus> {
+    /// Sends SIGTERM to a member and waits up to `timeout`, then kills it. Returns its exit status if it exited in
+    /// time.
+    pub fn stop(&mut self, member: u32, timeout: Duration) -> Option<ExitStatus> {
         let process = &mut self.members[member as usize];
-        process.ask_to_end();
-        process.wait(patience)
+        process.terminate();
+        process.wait(timeout)
     }
 
-    /// Checks that no member has ended without being killed.
+    /// Checks that no member has exited unexpectedly.
     ///
     /// # Errors
     /// Fails with the first member that has.
@@ -76,17 +77,17 @@ impl Cluster {
     /// Waits until every running member accepts client connections.
     ///
     /// # Errors
-    /// Fails if a member ends, or is not ready within `patience`.
-    pub fn wait_ready(&mut self, patience: Duration) -> Result<(), Error> {
+    /// Fails if a member exits, or is not ready within `timeout`.
+    pub fn wait_ready(&mut self, timeout: Duration) -> Result<(), Error> {
         let begun = Instant::now();
         for member in 0..self.members.len() {
             let address = SocketAddr::from((Ipv4Addr::LOCALHOST, self.clients[member]));
             while self.members[member].is_running() && TcpStream::connect(address).is_err() {
                 self.check()?;
-                if begun.elapsed() > patience {
-                    return Err(self.members[member].not_ready(patience));
+                if begun.elapsed() > timeout {
+                    return Err(self.members[member].not_ready(timeout));
                 }
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(POLL_INTERVAL);
             }
         }
         Ok(())
@@ -94,16 +95,16 @@ impl Cluster {
 }
 
 /// Returns a member's command line arguments.
-fn words(folder: &Path, member: u32, peers: &[u16], clients: &[u16]) -> Vec<OsString> {
-    let mut words: Vec<OsString> = ["store", "--name"].map(OsString::from).to_vec();
-    words.push(name("s", member).into());
-    words.push("--data-dir".into());
-    words.push(folder.join(name("s", member)).into());
+fn arguments(directory: &Path, member: u32, peers: &[u16], clients: &[u16]) -> Vec<OsString> {
+    let mut arguments: Vec<OsString> = ["store", "--name"].map(OsString::from).to_vec();
+    arguments.push(name("s", member).into());
+    arguments.push("--data-dir".into());
+    arguments.push(directory.join(name("s", member)).into());
     for (number, (peer, client)) in (0..).zip(peers.iter().zip(clients)) {
-        words.push("--member".into());
-        words.push(format!("{}=127.0.0.1:{peer},127.0.0.1:{client}", name("s", number)).into());
+        arguments.push("--member".into());
+        arguments.push(format!("{}=127.0.0.1:{peer},127.0.0.1:{client}", name("s", number)).into());
     }
-    words
+    arguments
 }
 
 #[cfg(test)]
@@ -111,10 +112,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_told_who_it_is_and_who_the_others_are() {
-        let words = words(Path::new("/run"), 1, &[1, 2], &[3, 4]);
+    fn the_arguments_name_the_member_and_its_peers() {
+        let arguments = arguments(Path::new("/run"), 1, &[1, 2], &[3, 4]);
         let expected = "store --name s2 --data-dir /run/s2 --member s1=127.0.0.1:1,127.0.0.1:3 \
                         --member s2=127.0.0.1:2,127.0.0.1:4";
-        assert_eq!(words, expected.split(' ').collect::<Vec<_>>());
+        assert_eq!(arguments, expected.split(' ').collect::<Vec<_>>());
     }
 }

@@ -1,4 +1,4 @@
-//! The containerd of a node, which outlives the node's agent: finds its socket and ends it.
+//! Finds the socket of a node's containerd and stops it, because it outlives the node's agent.
 
 use crate::process::Error;
 use std::fs::{self, File};
@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A killed agent may hold the lock of its directory for a moment. Until then, nobody can end its containers.
-const END_WITHIN: Duration = Duration::from_secs(60);
-const AGAIN: Duration = Duration::from_millis(200);
+/// Timeout for the cleanup. A killed agent may briefly keep the lock of its directory, which blocks the cleanup.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns the path of the configuration that the agent of `node` writes.
 pub(crate) fn config(data_dir: &Path, node: &str) -> PathBuf {
@@ -21,18 +21,18 @@ pub(crate) fn socket(config: &[u8]) -> Option<PathBuf> {
     Some(address.trim_matches('"').into())
 }
 
-/// Returns the folder of the socket on this machine, if it exists.
+/// Returns the directory of the socket on this machine, if it exists.
 fn run_dir(data_dir: &Path, node: &str) -> Option<PathBuf> {
     let socket = socket(&fs::read(config(data_dir, node)).ok()?)?;
     socket.parent().filter(|dir| dir.exists()).map(Path::to_owned)
 }
 
-/// Ends everything that the agents with these data directories have left running, all at once: containers, containerds,
+/// Concurrently removes everything that the agents with these data directories have left: containers, containerds,
 /// mounts and pod networks. Skips directories without any.
 ///
 /// # Errors
 /// Fails with the first directory that cannot be cleaned up, and the output of `seaworthy`.
-pub(crate) fn end_all(program: &Path, agents: &[(String, PathBuf)]) -> Result<(), Error> {
+pub(crate) fn clean_up(program: &Path, agents: &[(String, PathBuf)]) -> Result<(), Error> {
     let begun = Instant::now();
     let mut left: Vec<_> = agents.iter().filter_map(|(node, dir)| Some((run_dir(dir, node)?, dir))).collect();
     while !left.is_empty() {
@@ -49,15 +49,15 @@ pub(crate) fn end_all(program: &Path, agents: &[(String, PathBuf)]) -> Result<()
             if ended.success() {
                 // The next boot would remove it.
                 let _ = fs::remove_dir_all(run_dir);
-            } else if begun.elapsed() > END_WITHIN {
-                let said = fs::read_to_string(&log).unwrap_or_default();
-                return Err(Error::Left { dir: dir.clone(), said: said.trim().to_owned() });
+            } else if begun.elapsed() > CLEANUP_TIMEOUT {
+                let stderr = fs::read_to_string(&log).unwrap_or_default();
+                return Err(Error::Left { dir: dir.clone(), stderr: stderr.trim().to_owned() });
             } else {
                 left.push((run_dir, dir));
             }
         }
         if !left.is_empty() {
-            std::thread::sleep(AGAIN);
+            std::thread::sleep(RETRY_INTERVAL);
         }
     }
     Ok(())

@@ -15,7 +15,7 @@ const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 pub(crate) const PORTS: [u16; 2] = [CLIENT_PORT, PEER_PORT];
 
-/// Time limit of a request for a member's status. A paused member never answers.
+/// Timeout of a request for a member's status. A paused member never responds.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running etcd cluster.
@@ -25,7 +25,7 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Starts the members, and waits for a leader. A fault of a server also strikes its member.
+    /// Starts the members, and waits for a leader. A fault of a server also affects its member.
     pub(crate) async fn start(program: &Path, supervisor: &mut Supervisor) -> Result<Self, Error> {
         let (authority, servers) = (Authority::new("etcd")?, supervisor.servers());
         let peers =

@@ -4,8 +4,8 @@
 //! ProcessEvent { at, process, what } of all processes, in order of time -> convert -> observations, sights, marks
 //! ```
 //!
-//! **Invariant:** a process that ends no longer leads or holds a Lease (`an_ended_process_leads_nothing`), and a container that
-//! a new process adopts has not started again (`an_adopted_container_has_not_started_again`).
+//! **Invariant:** a process that ends no longer leads or holds a Lease (`an_ended_process_leads_nothing`), and a
+//! container that a new process adopts has not started again (`an_adopted_container_has_not_started_again`).
 
 use crate::logs::{Event, LogEvent};
 use faults::Ns;
@@ -64,7 +64,7 @@ impl Converter {
             (Host::Member(member), EventKind::Started) => {
                 self.parts.observations.push(Observation::Process { at_ns, member, up: true });
             }
-            (Host::Member(member), EventKind::Ended) => self.member_ends(at_ns, member),
+            (Host::Member(member), EventKind::Ended) => self.member_exited(at_ns, member),
             (Host::Node(node), EventKind::Started) => {
                 self.parts.sights.push(ClusterEvent::Agent { at_ns, node, up: true })
             }
@@ -88,7 +88,7 @@ impl Converter {
         }
     }
 
-    fn member_ends(&mut self, at_ns: Ns, member: u32) {
+    fn member_exited(&mut self, at_ns: Ns, member: u32) {
         if let Some(term) = self.leading.remove(&member) {
             self.parts.observations.push(Observation::StepsDown { at_ns, member, term });
         }
@@ -139,13 +139,13 @@ impl Converter {
                 self.parts.sights.push(ClusterEvent::Started(container));
             }
             Event::Adopted => {
-                // Its old process may have died before it could report the start.
+                // The previous process may have died before it could report the start.
                 if self.running.insert(key) {
                     self.parts.sights.push(ClusterEvent::Started(container));
                 }
             }
             Event::Exited(code) => {
-                // A new process reports the exits before its time again.
+                // A new process reports earlier exits again.
                 if self.running.remove(&key) {
                     self.parts.sights.push(ClusterEvent::Exited { container, code });
                 }

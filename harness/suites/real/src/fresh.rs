@@ -1,8 +1,8 @@
-//! A cluster of one process for a single use: `seaworthy up` in a folder of its own.
+//! A cluster of one process for a single use: `seaworthy up` in a directory of its own.
 
 use crate::containerd;
 use crate::ports;
-use crate::process::{Error, LOOK_EVERY, Process, Program};
+use crate::process::{Error, POLL_INTERVAL, Process, Program};
 use crate::runtime::Runtime;
 use crate::seaworthy::{NO_REGISTRY, NODE_SETTINGS};
 use std::ffi::OsString;
@@ -10,11 +10,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// A running cluster. Dropping it ends it with all its containers and removes its folder.
+/// A running cluster. Dropping it stops the cluster and its containers, and removes its directory.
 #[derive(Debug)]
 pub struct FreshCluster {
     program: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
     runtime: Runtime,
     process: Process,
 }
@@ -24,26 +24,27 @@ pub struct FreshCluster {
 pub enum Nodes<'a> {
     /// This many hollow nodes.
     Hollow(u32),
-    /// This machine as a node with real containers, whose images are the archives of a folder.
+    /// This machine as a node with real containers, whose images are the archives of a directory.
     Containerd(&'a Path),
 }
 
-/// Time limit for the start, on a machine that may be compiling.
-const READY_WITHIN: Duration = Duration::from_secs(120);
+/// Timeout for the start, on a machine that may be compiling.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What `seaworthy up` prints when all nodes are ready.
+/// The text that `seaworthy up` prints when all nodes are ready.
 const READY: &str = "again to resume it.";
 
 impl FreshCluster {
-    /// Starts a cluster in `folder`, which must not exist.
+    /// Starts a cluster in `directory`, which must not exist.
     ///
     /// # Errors
-    /// Fails if the cluster does not become ready. Its folder is then kept for its logs.
-    pub fn start(program: &Program, folder: &Path, nodes: Nodes<'_>) -> Result<Self, Error> {
-        fs::create_dir_all(folder).map_err(Error::machine(format!("cannot create {}", folder.display())))?;
-        let folder = std::path::absolute(folder).map_err(Error::machine("the working directory does not exist"))?;
+    /// Fails if the cluster does not become ready. Its directory is then kept for its logs.
+    pub fn start(program: &Program, directory: &Path, nodes: Nodes<'_>) -> Result<Self, Error> {
+        fs::create_dir_all(directory).map_err(Error::machine(format!("cannot create {}", directory.display())))?;
+        let directory =
+            std::path::absolute(directory).map_err(Error::machine("the working directory does not exist"))?;
         let port = ports::for_a_cluster(1).map_err(Error::machine("no port on 127.0.0.1"))?[0];
-        let mut words: Vec<OsString> = vec!["up".into(), "--data-dir".into(), folder.join("data").into()];
+        let mut words: Vec<OsString> = vec!["up".into(), "--data-dir".into(), directory.join("data").into()];
         let (number, mut program) = (std::process::id(), program.clone());
         let (runtime, own) = match nodes {
             Nodes::Hollow(nodes) => {
@@ -56,9 +57,9 @@ impl FreshCluster {
             Nodes::Containerd(images) => {
                 program.before.extend(["env", &format!("HTTPS_PROXY={NO_REGISTRY}")].map(OsString::from));
                 words.extend(["--image-archive".into(), images.into()]);
-                words.extend(["--root-dir".into(), folder.join("kubelet").into()]);
+                words.extend(["--root-dir".into(), directory.join("kubelet").into()]);
                 words.extend(NODE_SETTINGS.iter().flat_map(|setting| ["--node-setting".into(), setting.into()]));
-                // Neither the ranges of trials nor those of tests.
+                // These ranges differ from those of trials and tests.
                 let [pods, services] = [204, 230].map(|first| format!("10.{}.0.0/16", first + number % 26));
                 let own = [
                     ("--runtime", Runtime::Containerd.name().to_owned()),
@@ -70,12 +71,12 @@ impl FreshCluster {
             }
         };
         words.extend(own.into_iter().flat_map(|(flag, value)| [flag.into(), value.into()]));
-        let process = Process::new(&program, "up", &words, &folder);
-        let mut cluster = Self { program: program.path, folder, runtime, process };
+        let process = Process::new(&program, "up", &words, &directory);
+        let mut cluster = Self { program: program.path, directory, runtime, process };
         if let Err(error) = cluster.wait_ready() {
             cluster.end();
-            // Its folder is kept for its logs.
-            cluster.folder = PathBuf::new();
+            // Its directory is kept for its logs.
+            cluster.directory = PathBuf::new();
             return Err(error);
         }
         Ok(cluster)
@@ -87,29 +88,29 @@ impl FreshCluster {
         let begun = Instant::now();
         while !fs::read_to_string(process.log()).is_ok_and(|text| text.contains(READY)) {
             process.check()?;
-            if begun.elapsed() > READY_WITHIN {
-                return Err(process.not_ready(READY_WITHIN));
+            if begun.elapsed() > READY_TIMEOUT {
+                return Err(process.not_ready(READY_TIMEOUT));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
     /// Returns the path of its administrator's kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
-        self.folder.join("data/kubeconfig")
+        self.directory.join("data/kubeconfig")
     }
 }
 
 impl FreshCluster {
-    /// Ends the cluster and everything that its node has started.
+    /// Stops the cluster and everything that its node has started.
     fn end(&mut self) {
         self.process.kill();
         if self.runtime == Runtime::Containerd {
-            let data = self.folder.join("data");
+            let data = self.directory.join("data");
             let nodes = fs::read_dir(data.join("nodes")).into_iter().flatten().flatten();
             let nodes = nodes.map(|node| (node.file_name().to_string_lossy().into_owned(), data.clone()));
-            if let Err(error) = containerd::end_all(&self.program, &nodes.collect::<Vec<_>>()) {
+            if let Err(error) = containerd::clean_up(&self.program, &nodes.collect::<Vec<_>>()) {
                 eprintln!("error: {error}");
             }
         }
@@ -118,10 +119,10 @@ impl FreshCluster {
 
 impl Drop for FreshCluster {
     fn drop(&mut self) {
-        if !self.folder.as_os_str().is_empty() {
+        if !self.directory.as_os_str().is_empty() {
             self.end();
-            // What stays behind is in the target directory.
-            let _ = fs::remove_dir_all(&self.folder);
+            // Any leftovers are in the target directory.
+            let _ = fs::remove_dir_all(&self.directory);
         }
     }
 }

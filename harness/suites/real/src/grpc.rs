@@ -25,7 +25,7 @@ impl Connection {
     /// Connects to the socket at this path.
     ///
     /// # Errors
-    /// Fails if nobody listens there.
+    /// Fails if nothing listens on the socket.
     pub(crate) async fn open(socket: &str) -> io::Result<Self> {
         let stream = UnixStream::connect(socket).await?;
         let (sender, connection) = client::handshake(stream).await.map_err(io::Error::other)?;
@@ -50,7 +50,7 @@ impl Connection {
     ///
     /// # Errors
     /// Fails if the connection breaks.
-    pub(crate) async fn stream<Q: Message>(&self, method: &str, request: &Q) -> io::Result<Answers> {
+    pub(crate) async fn stream<Q: Message>(&self, method: &str, request: &Q) -> io::Result<Responses> {
         let mut sender = self.sender.clone().ready().await.map_err(io::Error::other)?;
         let head = Request::post(format!("http://localhost/{method}"))
             .header(http::header::CONTENT_TYPE, "application/grpc")
@@ -62,21 +62,21 @@ impl Connection {
         let length = u32::try_from(message.len()).map_err(io::Error::other)?;
         let framed = [&[0], &length.to_be_bytes()[..], &message].concat();
         body.send_data(framed.into(), true).map_err(io::Error::other)?;
-        Ok(Answers::Coming(response))
+        Ok(Responses::Pending(response))
     }
 }
 
 /// The responses of a call.
-pub(crate) enum Answers {
+pub(crate) enum Responses {
     /// The server has not started to respond: it does so with its first message.
-    Coming(ResponseFuture),
+    Pending(ResponseFuture),
     Here {
         body: RecvStream,
         bytes: BytesMut,
     },
 }
 
-impl Answers {
+impl Responses {
     /// Returns the next response, or `None` after the last one. Cancel safe.
     ///
     /// # Errors
@@ -84,12 +84,12 @@ impl Answers {
     pub(crate) async fn next<A: Message + Default>(&mut self) -> io::Result<Option<A>> {
         loop {
             match self {
-                Answers::Coming(response) => {
+                Responses::Pending(response) => {
                     let body = response.await.map_err(io::Error::other)?.into_body();
-                    *self = Answers::Here { body, bytes: BytesMut::new() };
+                    *self = Responses::Here { body, bytes: BytesMut::new() };
                 }
-                Answers::Here { body, bytes } => {
-                    if let Some(message) = cut(bytes) {
+                Responses::Here { body, bytes } => {
+                    if let Some(message) = take_message(bytes) {
                         return A::decode(message).map(Some).map_err(io::Error::other);
                     }
                     let Some(data) = body.data().await else { return Ok(None) };
@@ -103,7 +103,7 @@ impl Answers {
 }
 
 /// Removes the first message from `bytes` and returns it, if it is complete.
-fn cut(bytes: &mut BytesMut) -> Option<Bytes> {
+fn take_message(bytes: &mut BytesMut) -> Option<Bytes> {
     let length = bytes.get(1..HEAD_BYTES)?.get_u32() as usize;
     if bytes.len() < HEAD_BYTES + length {
         return None;
@@ -117,11 +117,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_cut_off_when_all_of_it_is_there() {
+    fn a_message_is_taken_once_it_is_complete() {
         let mut bytes = BytesMut::from(&[0, 0, 0, 0, 2, 7][..]);
-        assert_eq!(cut(&mut bytes), None);
+        assert_eq!(take_message(&mut bytes), None);
         bytes.extend_from_slice(&[8, 0]);
-        assert_eq!(cut(&mut bytes).as_deref(), Some(&[7, 8][..]));
-        assert_eq!((cut(&mut bytes), &bytes[..]), (None, &[0][..]));
+        assert_eq!(take_message(&mut bytes).as_deref(), Some(&[7, 8][..]));
+        assert_eq!((take_message(&mut bytes), &bytes[..]), (None, &[0][..]));
     }
 }

@@ -24,9 +24,9 @@ use std::path::Path;
 use std::process::Command;
 
 /// Line that a program logs once it handles SIGTERM.
-pub(crate) const LISTENS: &str = "listening for SIGTERM";
+pub(crate) const HANDLES_SIGTERM: &str = "listening for SIGTERM";
 /// Line that a program logs when it receives SIGTERM.
-pub(crate) const ASKED: &str = "asked to end";
+pub(crate) const RECEIVED_SIGTERM: &str = "asked to end";
 
 /// Busybox applets that the scripts use.
 const APPLETS: [&str; 6] = ["sh", "cat", "dd", "hexdump", "nc", "sleep"];
@@ -54,7 +54,7 @@ exit 1
 
 /// Serves one connection: any HTTP/1.1 request, or one gRPC health check as soon as the HEADERS frame of its call has
 /// arrived. The SETTINGS frame goes out at once, because Go's client waits for it.
-const ANSWER: &str = r#"#!/bin/sh
+const RESPONDER: &str = r#"#!/bin/sh
 read -r method rest
 if [ "$method" != PRI ]; then
   while read -r line && [ ${#line} -gt 1 ]; do :; done
@@ -98,7 +98,7 @@ fn healthy() -> Vec<u8> {
 }
 
 /// Writes an archive in the format of `docker save`. One image in it has the tags of all versions up to `versions`; the
-/// others differ from it in an environment variable. The files that it is made of stay in a folder next to it.
+/// others differ from it in an environment variable. The files that it is made of stay in a directory next to it.
 ///
 /// # Errors
 /// Fails if a file cannot be written or `tar` fails.
@@ -107,20 +107,20 @@ pub(crate) fn make(archive: &Path, versions: u32) -> Result<(), Error> {
     made.map_err(Error::machine(format!("cannot create {}", archive.display())))
 }
 
-fn write(folder: &Path, versions: u32, archive: &Path) -> io::Result<()> {
-    let root = folder.join("root");
+fn write(directory: &Path, versions: u32, archive: &Path) -> io::Result<()> {
+    let root = directory.join("root");
     fs::create_dir_all(root.join("bin"))?;
     fs::copy(BUSYBOX, root.join("bin/busybox"))?;
     for applet in APPLETS {
         symlink("busybox", root.join("bin").join(applet))?;
     }
     fs::write(root.join("healthy"), healthy())?;
-    let program = PROGRAM.replace("ASKED", ASKED).replace("LISTENS", LISTENS);
-    for (name, script) in [("program", program.as_str()), ("answer", ANSWER)] {
+    let program = PROGRAM.replace("ASKED", RECEIVED_SIGTERM).replace("LISTENS", HANDLES_SIGTERM);
+    for (name, script) in [("program", program.as_str()), ("answer", RESPONDER)] {
         fs::write(root.join(name), script)?;
         fs::set_permissions(root.join(name), fs::Permissions::from_mode(0o755))?;
     }
-    let layer = folder.join("layer.tar");
+    let layer = directory.join("layer.tar");
     tar(&root, &layer, &["."])?;
     let diff_id = format!("sha256:{}", digest(&fs::read(&layer)?));
     let web = (1..=versions).map(|version| format!("docker.io/hollow/web:{version}"));
@@ -141,17 +141,17 @@ fn write(folder: &Path, versions: u32, archive: &Path) -> io::Result<()> {
             "config": {"Entrypoint": ["/program"], "Env": environment, "WorkingDir": "/"},
             "rootfs": {"type": "layers", "diff_ids": [diff_id]},
         });
-        fs::write(folder.join(file), config.to_string())?;
+        fs::write(directory.join(file), config.to_string())?;
         manifest.push(json!({"Config": file, "RepoTags": names, "Layers": ["layer.tar"]}));
     }
-    fs::write(folder.join("manifest.json"), json!(manifest).to_string())?;
+    fs::write(directory.join("manifest.json"), json!(manifest).to_string())?;
     let configs = images.iter().map(|(file, ..)| *file);
-    tar(folder, archive, &["manifest.json", "layer.tar"].into_iter().chain(configs).collect::<Vec<_>>())
+    tar(directory, archive, &["manifest.json", "layer.tar"].into_iter().chain(configs).collect::<Vec<_>>())
 }
 
-fn tar(folder: &Path, archive: &Path, files: &[&str]) -> io::Result<()> {
+fn tar(directory: &Path, archive: &Path, files: &[&str]) -> io::Result<()> {
     let mut command = Command::new("tar");
-    command.args(["--owner=0", "--group=0", "--create", "--file"]).arg(archive).arg("--directory").arg(folder);
+    command.args(["--owner=0", "--group=0", "--create", "--file"]).arg(archive).arg("--directory").arg(directory);
     let output = command.args(files).output()?;
     if output.status.success() {
         return Ok(());
@@ -171,15 +171,15 @@ mod tests {
     use std::path::PathBuf;
     use std::process::{Child, Stdio};
 
-    /// The files of the image, in a folder that is removed on drop.
+    /// The files of the image, in a directory that is removed on drop.
     struct Image(PathBuf);
 
     impl Image {
         fn new(name: &str) -> Self {
             needs::programs(&[BUSYBOX, "tar"]);
-            let folder = std::env::temp_dir().join(format!("real-image-{name}-{}", std::process::id()));
-            fs::create_dir_all(&folder).unwrap();
-            let image = Self(folder);
+            let directory = std::env::temp_dir().join(format!("real-image-{name}-{}", std::process::id()));
+            fs::create_dir_all(&directory).unwrap();
+            let image = Self(directory);
             make(&image.0.join("images.tar"), 2).unwrap();
             image
         }
@@ -192,13 +192,13 @@ mod tests {
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap()
         }
 
-        fn answer(&self, request: &[u8]) -> Vec<u8> {
+        fn respond(&self, request: &[u8]) -> Vec<u8> {
             let mut child = self.run("answer");
             child.stdin.take().unwrap().write_all(request).unwrap();
-            let mut answer = Vec::new();
-            child.stdout.take().unwrap().read_to_end(&mut answer).unwrap();
+            let mut respond = Vec::new();
+            child.stdout.take().unwrap().read_to_end(&mut respond).unwrap();
             child.wait().unwrap();
-            answer
+            respond
         }
     }
 
@@ -210,27 +210,27 @@ mod tests {
 
     #[test]
     #[ignore = "needs busybox"]
-    fn a_server_answers_by_http_and_by_grpc() {
+    fn a_server_responds_to_http_and_grpc() {
         let image = Image::new("answer");
-        let answer = image.answer(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n");
+        let respond = image.respond(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n");
         let expected = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\n7\n";
-        assert_eq!(String::from_utf8(answer).unwrap(), expected);
+        assert_eq!(String::from_utf8(respond).unwrap(), expected);
         // A SETTINGS frame of six bytes comes first, and the call's message last.
         let frames = [&[0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0], &[0, 0, 1, 1, 4, 0, 0, 0, 1, 0x83][..], &[0; 14]];
         let call = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &frames.concat()[..]].concat();
-        assert_eq!(image.answer(&call), healthy());
-        assert_eq!(image.answer(&call[..40]), healthy()[..9]);
+        assert_eq!(image.respond(&call), healthy());
+        assert_eq!(image.respond(&call[..40]), healthy()[..9]);
     }
 
     #[test]
     #[ignore = "needs busybox"]
-    fn a_program_says_when_it_is_asked_to_end() {
+    fn a_program_logs_sigterm() {
         let image = Image::new("program");
         let mut child = image.run("program");
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
-        assert_eq!(lines.next().as_deref(), Some(LISTENS));
+        assert_eq!(lines.next().as_deref(), Some(HANDLES_SIGTERM));
         kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
-        assert_eq!(lines.next().as_deref(), Some(ASKED));
+        assert_eq!(lines.next().as_deref(), Some(RECEIVED_SIGTERM));
         assert_eq!(child.wait().unwrap().code(), Some(143));
     }
 

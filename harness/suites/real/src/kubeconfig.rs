@@ -19,7 +19,7 @@ pub enum KubeconfigError {
 /// Fails if the file cannot be read, is incomplete, or has credentials that only another program can produce.
 pub fn client_config(path: &Path) -> Result<ClientConfig, KubeconfigError> {
     let bytes = fs::read(path).map_err(|error| KubeconfigError::Unreadable { path: path.to_owned(), error })?;
-    let folder = path.parent().unwrap_or(Path::new(""));
-    let read = |file: &str| fs::read_to_string(folder.join(file)).map_err(|error| format!("{file}: {error}"));
+    let directory = path.parent().unwrap_or(Path::new(""));
+    let read = |file: &str| fs::read_to_string(directory.join(file)).map_err(|error| format!("{file}: {error}"));
     client::kubeconfig::parse(&bytes, &read).map_err(|why| KubeconfigError::Unusable { path: path.to_owned(), why })
 }

@@ -1,4 +1,4 @@
-//! Follows which servers lead and vote, so that faults can aim at them.
+//! Tracks which servers lead and vote, so that faults can target them.
 
 use crate::events::{EventKind, ProcessEvent};
 use crate::logs::LogEvent;
@@ -15,9 +15,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Interval between queries: shorter than an election.
-const POLL_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time limit for reading a Lease, after which another server is asked.
+/// Timeout for reading a Lease, after which another server is asked.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Each attempt waits for up to two seconds.
@@ -37,7 +37,7 @@ struct Known {
 }
 
 impl Leadership {
-    /// Starts to poll for what the faults of a schedule depend on.
+    /// Starts to poll the state that the faults of a schedule depend on.
     pub(crate) fn follow(admin: &ClientConfig, store_leader: Option<LeaderQuery>, schedule: &Schedule) -> Self {
         let mut this = Self::default();
         if let Some(query) = store_leader {
@@ -71,7 +71,7 @@ impl Leadership {
                 if let Some(answer) = query().await {
                     note(&mut rt::lock(&known), answer);
                 }
-                rt::time::sleep(POLL_EVERY).await;
+                rt::time::sleep(POLL_INTERVAL).await;
             }
         });
         self.tasks.push(task.abort_on_drop());
@@ -114,7 +114,7 @@ struct Member {
     role: String,
 }
 
-/// Returns whether every server is a voter. Asks several times, because a busy server may answer too late.
+/// Returns whether every server is a voter. Retries, because a busy server may respond too late.
 pub(crate) async fn all_vote(admin: &ClientConfig) -> bool {
     for _ in 0..ROSTER_ATTEMPTS {
         if agreed_voters(Server::all(admin)).await.is_some() {

@@ -43,7 +43,7 @@ pub(crate) enum LogEvent {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Event {
     Started,
-    /// A new agent process manages it.
+    /// A new agent process has adopted it.
     Adopted,
     Exited(i32),
     Signalled {
@@ -132,24 +132,25 @@ mod tests {
         assert_eq!([wall_ns("yesterday"), wall_ns("1969-12-31T23:59:59Z")], [None; 2]);
     }
 
-    fn said(fields: &str) -> Option<LogEvent> {
+    fn event_of(fields: &str) -> Option<LogEvent> {
         let line = format!(r#"{{"timestamp":"2025-01-02T03:04:05.678901Z","level":"INFO",{fields}}}"#);
-        parse(&line).map(|said| said.what)
+        parse(&line).map(|event_of| event_of.what)
     }
 
     #[test]
-    fn lines_are_what_crate_mark_says() {
-        assert_eq!(said(r#""mark":"vote granted","target":"mark""#), Some(LogEvent::Mark("vote granted".into())));
-        let leads = said(r#""lead":"steps down","member":2,"term":7,"target":"lead""#);
+    fn events_of_the_crate_mark_are_parsed() {
+        assert_eq!(event_of(r#""mark":"vote granted","target":"mark""#), Some(LogEvent::Mark("vote granted".into())));
+        let leads = event_of(r#""lead":"steps down","member":2,"term":7,"target":"lead""#);
         assert_eq!(leads, Some(LogEvent::Leads { term: 7, leads: false }));
-        let elected = said(r#""lead":"elected","lease":"a/b","identity":"s1","transitions":3,"target":"lead""#);
+        let elected = event_of(r#""lead":"elected","lease":"a/b","identity":"s1","transitions":3,"target":"lead""#);
         assert_eq!(elected, Some(LogEvent::Elected { lease: "a/b".into(), epoch: 3, leads: true }));
-        let effect =
-            |phase: &str| said(&format!(r#""controller":"c","key":"k","index":1,"phase":"{phase}","target":"effect""#));
+        let effect = |phase: &str| {
+            event_of(&format!(r#""controller":"c","key":"k","index":1,"phase":"{phase}","target":"effect""#))
+        };
         assert_eq!(effect("before"), Some(LogEvent::Effect { controller: "c".into(), key: "k".into() }));
         assert_eq!(effect("after"), None);
         let container = |event: &str, more: &str| {
-            said(&format!(
+            event_of(&format!(
                 r#""container":"{event}","node":"n1","pod_uid":"u","name":"web","id":"c1",{more}"target":"container""#
             ))
         };
@@ -161,8 +162,8 @@ mod tests {
     }
 
     #[test]
-    fn other_lines_say_nothing() {
-        assert_eq!(said(r#""message":"slow","id":7,"target":"store""#), None);
+    fn other_lines_are_ignored() {
+        assert_eq!(event_of(r#""message":"slow","id":7,"target":"store""#), None);
         assert_eq!(parse("thread 'main' panicked at src/main.rs:1:1:"), None);
     }
 

@@ -24,8 +24,8 @@ pub struct Order {
     pub system: System,
     pub runtime: Runtime,
     pub inventory: Inventory,
-    /// Absolute path of a new folder for logs, and for the data of local hosts.
-    pub folder: PathBuf,
+    /// Absolute path of a new directory for logs, and for the data of local hosts.
+    pub directory: PathBuf,
     /// Seed of the workload and the schedule.
     pub seed: u64,
     pub config: Config,
@@ -45,7 +45,7 @@ impl Order {
         inventory: Inventory,
         minutes: u32,
         seed: u64,
-        folder: PathBuf,
+        directory: PathBuf,
     ) -> Self {
         let topology = Placement::of(&inventory).topology();
         let mut config = Config {
@@ -68,12 +68,12 @@ impl Order {
             steps: None,
         };
         config.habits = Some(crate::outside::habits(&config, seed));
-        let (folder, schedule) = (std::path::absolute(&folder).unwrap_or(folder), Schedule::default());
+        let (directory, schedule) = (std::path::absolute(&directory).unwrap_or(directory), Schedule::default());
         Self {
             system,
             runtime,
             inventory,
-            folder,
+            directory,
             seed,
             config,
             kinds: Vec::new(),
@@ -121,7 +121,7 @@ impl Order {
 
     /// Returns the path, on the testbed, of the archive with the images that pods use.
     pub(crate) fn images(&self) -> PathBuf {
-        self.folder.join("images.tar")
+        self.directory.join("images.tar")
     }
 }
 
@@ -130,8 +130,8 @@ pub fn kinds() -> Vec<Kind> {
     Kind::all().chain(Kind::only_real()).filter(|kind| kind.row().real != Real::Never).collect()
 }
 
-/// Returns hosts on this machine, one for each server and node. They are namespaces, unless the nodes are hollow and this
-/// machine or user cannot make any.
+/// Returns hosts on this machine, one for each server and node. They are namespaces, unless the nodes are hollow and
+/// this machine or user cannot make any.
 pub fn local_hosts(runtime: Runtime) -> Inventory {
     let servers = (0..LOCAL_SERVERS).map(|server| name("s", server));
     let names: Vec<String> = servers.chain((0..runtime.cluster().nodes).map(|node| name("n", node))).collect();

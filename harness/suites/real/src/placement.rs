@@ -1,6 +1,6 @@
 //! The assignment of servers and nodes to machines.
 //!
-//! A schedule takes every server and node for a host of its own ([`Host`]). Here one machine may run one of each. Machines are
+//! A schedule treats every server and node as a separate [`Host`], but one machine may run one of each. Machines are
 //! numbered in the order of the inventory.
 
 use faults::aim::{Host, Topology};
@@ -34,7 +34,7 @@ impl Placement {
         }
     }
 
-    /// Returns the hosts that faults can strike. Clients run in the testbed, so they are not among them.
+    /// Returns the hosts that faults can target. Clients run in the testbed, so they are not among them.
     pub(crate) fn topology(&self) -> Topology {
         Topology { members: self.servers.len() as u32, client_hosts: 0, nodes: self.nodes.len() as u32 }
     }

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// Seaworthy's limit.
-const MOST_SERVERS: usize = 7;
+/// Maximum number of servers that Seaworthy supports.
+const MAX_SERVERS: usize = 7;
 
-/// With fewer servers, the others are no majority that a wiped one could join.
-const FEWEST_SERVERS_TO_WIPE: usize = 3;
+/// With fewer servers, the remaining ones have no majority that a wiped server could rejoin.
+const MIN_SERVERS_TO_WIPE: usize = 3;
 
 /// A trial whose hosts are fit for it. It displays as the list of its hosts and faults.
 pub struct Plan {
@@ -37,10 +37,10 @@ impl Plan {
     pub fn new(order: &Order) -> Result<Self, Error> {
         let placement = Placement::of(&order.inventory);
         let (servers, nodes) = (placement.servers.len(), placement.nodes.len());
-        if !(1..=MOST_SERVERS).contains(&servers) || nodes == 0 {
+        if !(1..=MAX_SERVERS).contains(&servers) || nodes == 0 {
             return Err(Error::Needs(format!(
-                "a trial needs 1 to {MOST_SERVERS} servers and a node, but there are {servers} servers and {nodes} nodes; \
-                 change `roles` in the hosts file"
+                "a trial needs 1 to {MAX_SERVERS} servers and a node, but there are {servers} servers and {nodes} \
+                 nodes; change `roles` in the hosts file"
             )));
         }
         let mut needs = order.system.needs()?;
@@ -55,7 +55,7 @@ impl Plan {
     }
 }
 
-/// Returns the faults that can strike, and the reasons why the others cannot.
+/// Returns the faults that can be injected, and the reasons why the others cannot.
 fn select(order: &Order, placement: &Placement, lacks: Lacks<'_>) -> (Schedule, BTreeMap<String, String>) {
     let of_kind = |kind: Kind| Some((kind.name().to_owned(), obstacle(order, placement, lacks, kind)?));
     let of_fault = |fault: &Fault| {
@@ -72,15 +72,15 @@ fn select(order: &Order, placement: &Placement, lacks: Lacks<'_>) -> (Schedule, 
     (Schedule { faults }, left_out)
 }
 
-/// Returns the reason why a kind of fault cannot strike. Targets such as the leader are not known beforehand, so every machine
-/// that it may hit must support it.
+/// Returns the reason why a kind of fault cannot be injected. Targets such as the leader are not known beforehand, so
+/// every possible target must support it.
 fn obstacle(order: &Order, placement: &Placement, lacks: Lacks<'_>, kind: Kind) -> Option<String> {
     let row = kind.row();
     if let Some(reason) = order.system.lacks(kind) {
         return Some(reason.to_owned());
     }
-    if kind == Kind::DiskWipe && placement.servers.len() < FEWEST_SERVERS_TO_WIPE {
-        return Some(format!("needs {FEWEST_SERVERS_TO_WIPE} servers"));
+    if kind == Kind::DiskWipe && placement.servers.len() < MIN_SERVERS_TO_WIPE {
+        return Some(format!("needs {MIN_SERVERS_TO_WIPE} servers"));
     }
     let capability = match row.real {
         Real::Never => return Some("only the simulator has it".to_owned()),
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_server_is_not_wiped_or_struck_through_its_node() {
+    fn a_lone_server_gets_no_wipes_or_node_faults() {
         let (_, left_out) = without(9, Capability::Delay, |placement| placement.servers = vec![3]);
         assert_eq!(left_out, "container-runtime disk-wipe node-clock node-link node-partition node-power-loss");
     }

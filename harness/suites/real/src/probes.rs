@@ -1,6 +1,6 @@
 //! Probes that measure a cluster's recovery from outside, through the Kubernetes API and a NodePort.
 //!
-//! Requests start at a fixed rate, without retries and whether or not earlier ones were answered. So a server that hangs
+//! Requests start at a fixed rate, without retries and without waiting for earlier responses. So a server that hangs
 //! does not hide the recovery of the others, and no result depends on a client's backoff.
 
 use crate::clock::Clock;
@@ -24,9 +24,9 @@ const NAMESPACE: &str = "default";
 const NODE_PORT: u16 = 30080;
 /// Interval of writes and of requests to the Service. The Lease and the pods are read half as often.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Time limit of a request to the API: more than two elections of a store. It also bounds the requests in progress.
+/// Timeout of a request to the API: more than two elections of a store. It also bounds the requests in progress.
 const API_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time limit of a request to the Service. It ends before TCP repeats a lost SYN.
+/// Timeout of a request to the Service. It ends before TCP repeats a lost SYN.
 const SERVICE_TIMEOUT: Duration = Duration::from_millis(900);
 /// The default of 300 s would add five minutes of waiting to each round, on either system.
 const TOLERATION_SECONDS: u32 = 5;
@@ -45,7 +45,7 @@ pub(crate) struct Probes {
 #[derive(Default)]
 struct State {
     log: ProbeLog,
-    /// The newest versions seen. A server that was paused answers late, with older ones.
+    /// The newest versions seen. A server that was paused responds late, with older ones.
     lease_version: i64,
     pods_version: i64,
     /// The pod to delete, until a server has confirmed it.
@@ -53,7 +53,7 @@ struct State {
 }
 
 impl Probes {
-    /// Creates the apps and their Service, and waits until it answers at the address of the first node.
+    /// Creates the apps and their Service, and waits until it responds at the address of the first node.
     pub(crate) async fn deploy(admin: &ClientConfig, supervisor: &mut Supervisor) -> Result<Self, Error> {
         let node = supervisor.nodes()[App::Steady.node() as usize].address();
         let client = |endpoint: &String| {

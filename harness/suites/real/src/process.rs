@@ -9,30 +9,30 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-/// Polling interval for things that take milliseconds.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// Polling interval for operations that take milliseconds.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The command that every process runs.
 #[derive(Clone, Debug)]
 pub struct Program {
     /// Path of the `seaworthy` binary.
     pub path: PathBuf,
-    /// A command line that replaces itself by the one appended to it, or nothing. With it, a caller ensures that no
-    /// process outlives its own, however that one ends.
+    /// An optional wrapper that execs the command appended to it. With it, a caller ensures that no process outlives
+    /// its own.
     pub before: Vec<OsString>,
 }
 
 /// Errors of running processes. Each is a problem of this machine, not of the product.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// An operation on a folder, a log, a port or a program failed.
+    /// An operation on a directory, a log, a port or a program failed.
     #[error("{what}: {error}")]
     Machine {
         /// The action that failed.
         what: String,
         error: io::Error,
     },
-    /// A process ended without being killed.
+    /// A process exited unexpectedly.
     #[error("{name} ended by itself ({status}); its log is {log}")]
     Ended { name: String, status: ExitStatus, log: PathBuf },
     #[error("{name} is not ready after {} s; its log is {log}", .after.as_secs())]
@@ -41,13 +41,16 @@ pub enum Error {
     #[error("{0}")]
     Needs(String),
     /// Containers may still be running.
-    #[error("cannot stop the processes of the agent in {}: {said}; `seaworthy reset --data-dir` tries again", .dir.display())]
+    #[error(
+        "cannot stop the processes of the agent in {}: {stderr}; `seaworthy reset --data-dir` tries again",
+        .dir.display()
+    )]
     Left {
         dir: PathBuf,
-        /// The error output of the attempt to end them.
-        said: String,
+        /// The error output of the attempt to stop them.
+        stderr: String,
     },
-    /// Something did not appear in time.
+    /// A wait timed out.
     #[error("gave up waiting for {what} after {} s; the logs say more", .after.as_secs())]
     Nothing { what: String, after: Duration },
     #[error("{name} failed while the cluster started: {cause}; its log is {log}")]
@@ -66,7 +69,7 @@ impl Error {
     }
 }
 
-/// A command line that can run again and again, but only once at a time. Dropping it kills the process.
+/// A command that can be restarted, with at most one process at a time. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -77,12 +80,12 @@ pub struct Process {
 
 impl Process {
     /// Returns a process that runs the program with these arguments, not started yet. Its stdout and stderr are
-    /// appended to `NAME.log` in `folder`.
-    pub fn new(program: &Program, name: &str, arguments: &[OsString], folder: &Path) -> Self {
+    /// appended to `NAME.log` in `directory`.
+    pub fn new(program: &Program, name: &str, arguments: &[OsString], directory: &Path) -> Self {
         let mut words = program.before.clone();
         words.push(program.path.clone().into());
         words.extend_from_slice(arguments);
-        Self { name: name.to_owned(), words, log: folder.join(format!("{name}.log")), child: None }
+        Self { name: name.to_owned(), words, log: directory.join(format!("{name}.log")), child: None }
     }
 
     /// Returns the process's name.
@@ -130,7 +133,7 @@ impl Process {
     }
 
     /// Sends SIGTERM.
-    pub fn ask_to_end(&self) {
+    pub fn terminate(&self) {
         self.signal(Signal::TERM);
     }
 
@@ -147,20 +150,20 @@ impl Process {
         Some(status)
     }
 
-    /// Waits up to `patience` for the process to end, then kills it. Returns the exit status if it ended by itself.
-    pub fn wait(&mut self, patience: Duration) -> Option<ExitStatus> {
+    /// Waits up to `timeout` for the process to exit, then kills it. Returns the exit status if it exited in time.
+    pub fn wait(&mut self, timeout: Duration) -> Option<ExitStatus> {
         let begun = Instant::now();
-        while self.is_running() && begun.elapsed() < patience {
+        while self.is_running() && begun.elapsed() < timeout {
             if let Some(status) = self.ended() {
                 return Some(status);
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         self.kill();
         None
     }
 
-    /// Checks that the process has not ended by itself.
+    /// Checks that the process has not exited.
     ///
     /// # Errors
     /// Fails if it has.
@@ -193,7 +196,7 @@ mod tests {
     use super::*;
     use std::fs;
 
-    /// The folder of a test, with a process in it that stands in for the product.
+    /// The directory of a test, with a process in it that stands in for the product.
     struct Folder(PathBuf);
 
     impl Folder {
@@ -232,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_killed_is_gone_and_can_be_started_again() {
+    fn a_killed_process_can_be_restarted() {
         let (_folder, mut process) = Folder::new("kill", "echo life; exec sleep 600");
         process.start().unwrap();
         let first = pid(&process);
@@ -244,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_and_what_is_said_arrive() {
+    fn arguments_are_passed_and_output_is_logged() {
         let (_folder, mut process) = Folder::new("words", "echo \"$@\"; echo no >&2");
         process.start().unwrap();
         assert!(process.wait(Duration::from_secs(60)).unwrap().success());
@@ -252,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_by_itself_is_noticed() {
+    fn an_unexpected_exit_is_detected() {
         let (_folder, mut process) = Folder::new("ended", "exit 3");
         process.start().unwrap();
         let error = loop {
@@ -265,13 +268,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_to_end_may_do_so_in_its_own_way() {
+    fn a_process_can_handle_sigterm() {
         let (_folder, mut process) = Folder::new("stop", "trap 'exit 5' TERM; echo up; while :; do sleep 0.01; done");
         process.start().unwrap();
         while fs::read_to_string(process.log()).unwrap().is_empty() {
             std::thread::yield_now();
         }
-        process.ask_to_end();
+        process.terminate();
         assert_eq!(process.wait(Duration::from_secs(60)).expect("by itself").code(), Some(5));
     }
 }

@@ -1,5 +1,4 @@
-//! The container runtimes of a trial's nodes, with what depends on them: the cluster's size and
-//! the programs that the machine needs.
+//! The container runtimes of a trial's nodes, and what depends on them: the cluster's size and the required programs.
 
 use crate::process::Error;
 use record::Cluster;
@@ -48,11 +47,11 @@ pub(crate) const BUSYBOX: &str = "/bin/busybox";
 const PROGRAMS: [(&str, &str); 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("iptables", "iptables"), ("tar", "tar")];
 
-/// Possible paths of a CNI plug-in that stands for all of them.
+/// Possible paths of one CNI plug-in, whose presence implies that of the others.
 pub(crate) const PLUGINS: [&str; 4] =
     ["/usr/lib/cni/ptp", "/opt/cni/bin/ptp", "/usr/libexec/cni/ptp", "/usr/local/libexec/cni/ptp"];
 
-/// Folders of system programs. They need not be in `PATH`.
+/// Directories of system programs. They need not be in `PATH`.
 const SYSTEM: &str = "/usr/local/sbin:/usr/sbin:/sbin";
 
 impl Runtime {
@@ -122,7 +121,7 @@ impl Runtime {
 fn missing(exists: impl Fn(&Path) -> bool, has_busybox: bool) -> Vec<&'static str> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders: Vec<PathBuf> = std::env::split_paths(&path).chain(std::env::split_paths(SYSTEM)).collect();
-    let is_there = |program: &str| folders.iter().any(|folder| exists(&folder.join(program)));
+    let is_there = |program: &str| folders.iter().any(|directory| exists(&directory.join(program)));
     let mut missing: Vec<&str> =
         PROGRAMS.into_iter().filter(|(program, _)| !is_there(program)).map(|(_, package)| package).collect();
     if !PLUGINS.iter().any(|plugin| exists(Path::new(plugin))) {
@@ -136,19 +135,20 @@ fn missing(exists: impl Fn(&Path) -> bool, has_busybox: bool) -> Vec<&'static st
 
 /// Returns whether a program is statically linked, so that an image needs no libraries: it names no dynamic loader.
 fn is_static(program: &Path) -> bool {
-    std::fs::read(program).is_ok_and(|bytes| !bytes.windows(LOADER.len()).take(LOADER_WITHIN).any(|it| it == LOADER))
+    std::fs::read(program)
+        .is_ok_and(|bytes| !bytes.windows(LOADER.len()).take(LOADER_SEARCH_BYTES).any(|it| it == LOADER))
 }
 
-/// Part of the path of every dynamic loader, which a program names within its first [`LOADER_WITHIN`] bytes.
+/// Part of the path of every dynamic loader, which a program names within its first [`LOADER_SEARCH_BYTES`] bytes.
 const LOADER: &[u8] = b"/ld-linux";
-const LOADER_WITHIN: usize = 4096;
+const LOADER_SEARCH_BYTES: usize = 4096;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_named_by_its_package() {
+    fn missing_programs_are_named_by_package() {
         assert_eq!(missing(|_| true, true), [""; 0]);
         let all = ["containerd", "runc", "iptables", "tar", "containernetworking-plugins", "busybox-static"];
         assert_eq!(missing(|_| false, false), all);

@@ -7,7 +7,7 @@
 //! at the end:                     /debug/caches    -> the cached objects of each component that leads
 //! ```
 //!
-//! **Invariant:** each revision is reported once (`the_first_server_to_show_a_revision_tells_it`).
+//! **Invariant:** each revision is reported once (`each_revision_is_reported_by_the_first_server`).
 
 use crate::clock::{Clock, SECOND};
 use crate::process::name;
@@ -22,14 +22,14 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// Time limit of a request. A server that is stopped never answers.
+/// Timeout of a request. A paused server never responds.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval between samples of the queues. A key that waits too long does so for minutes.
-const QUEUES_EVERY: Duration = Duration::from_secs(5);
+const QUEUE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Largest tolerance, however late changes were seen: with more, checkers would excuse real failures.
-pub(crate) const MOST_SLACK_NS: Ns = 10 * SECOND;
+pub(crate) const MAX_SLACK_NS: Ns = 10 * SECOND;
 
 /// Samples all servers until it is finished or dropped.
 pub(crate) struct Sampler {
@@ -56,11 +56,11 @@ pub(crate) struct Server {
 #[derive(Debug, Default)]
 pub(crate) struct Samples {
     observations: Vec<Observation>,
-    /// The most keys and the longest wait of each queue, by process, component and queue.
+    /// The highest number of keys and the longest wait of each queue, by process, component and queue.
     queues: BTreeMap<String, (u64, Ns)>,
     /// The longest time that may have passed between a change and its observation.
     longest_delay_ns: Ns,
-    /// The last time at which a server was asked that then had no revision after the last reported one.
+    /// The time of the last request that showed no revision beyond the last reported one.
     complete_ns: Ns,
     /// The last revision that was reported.
     revision: i64,
@@ -71,7 +71,7 @@ pub(crate) struct Samples {
     requested: BTreeMap<(u32, Ns), Ns>,
     /// The caches at the end, by server and component.
     caches: BTreeMap<String, Cached>,
-    /// The servers that did not answer at the end.
+    /// The servers that did not respond at the end.
     silent: Vec<u32>,
 }
 
@@ -132,7 +132,7 @@ impl Server {
         (0..).zip(&admin.endpoints).map(server).collect()
     }
 
-    /// Sends a GET request. Returns `None` if the server does not answer it with a valid response.
+    /// Sends a GET request. Returns `None` without a valid response.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
         let answer = self.client.request(Method::GET, path, JSON, Vec::new().into()).await.ok()?;
         if answer.code != 200 {
@@ -142,7 +142,7 @@ impl Server {
     }
 
     /// Returns the cached objects of each component, by the names of the server and the component, or `None` if the
-    /// server does not answer.
+    /// server does not respond.
     async fn caches(&self) -> Option<BTreeMap<String, Cached>> {
         let known: BTreeMap<String, Known> = self.ask("/debug/caches").await?;
         let name = |component: String| format!("s{}/{component}", self.member + 1);
@@ -164,7 +164,7 @@ impl Sampler {
     }
 
     /// Returns whether the member was seen to apply something within the last `ns` nanoseconds.
-    pub(crate) fn at_work(&self, member: u32, ns: Ns) -> bool {
+    pub(crate) fn is_active(&self, member: u32, ns: Ns) -> bool {
         let last = self.shared.seen().applied.get(&member).map(|(_, at_ns)| *at_ns);
         last.is_some_and(|last_ns| last_ns + ns >= self.shared.clock.now_ns())
     }
@@ -201,11 +201,11 @@ impl Shared {
     async fn follow_queues(self, server: Server) {
         loop {
             self.sample_queues(&server).await;
-            rt::time::sleep(QUEUES_EVERY).await;
+            rt::time::sleep(QUEUE_INTERVAL).await;
         }
     }
 
-    /// Samples a server's history until nothing new is left. Returns whether the server answered.
+    /// Samples a server's history until nothing new is left. Returns whether the server responded.
     async fn sample(&self, server: &Server) -> bool {
         loop {
             let path = format!("/debug/history/{}", self.seen().revision + 1);
@@ -243,11 +243,11 @@ impl Samples {
         record.observations.sort_by_key(Observation::at_ns);
         record.cluster.end.queues = self.queues;
         record.cluster.end.caches = self.caches;
-        record.slack_ns = self.longest_delay_ns.clamp(record.slack_ns, MOST_SLACK_NS);
+        record.slack_ns = self.longest_delay_ns.clamp(record.slack_ns, MAX_SLACK_NS);
         report_silent(record, &self.silent);
     }
 
-    /// Drops the states during whose request the server ended or started, because either process may have answered.
+    /// Drops the states during whose request the server exited or started, because either process may have responded.
     fn drop_ambiguous_states(&mut self, others: &[Observation]) {
         let change = |it: &Observation| {
             if let Observation::Process { at_ns, member, .. } = *it { Some((member, at_ns)) } else { None }
@@ -259,7 +259,8 @@ impl Samples {
         });
     }
 
-    /// Adds a server's response to a request that took the time `asked`. Returns whether the server has more revisions to show.
+    /// Adds a server's response to a request that took the time `asked`. Returns whether the server has more revisions
+    /// to show.
     fn take(&mut self, asked: Range<Ns>, member: u32, History { store, changes }: History) -> bool {
         let at_ns = asked.end;
         let before = self.applied.get(&member).map_or(0, |(applied, _)| *applied);
@@ -287,7 +288,7 @@ impl Samples {
     }
 }
 
-/// Fails a trial for each server that did not answer at its end, once however many observers noticed it.
+/// Records one failure for each server that did not respond at the end of the trial.
 pub(crate) fn report_silent(record: &mut Record, members: &[u32]) {
     for member in members {
         let message = "it does not answer, although no fault is active".to_owned();
@@ -344,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_server_to_show_a_revision_tells_it() {
+    fn each_revision_is_reported_by_the_first_server() {
         let mut seen = Samples::default();
         assert!(!seen.take(5..5, 0, history(8, 3, 2..=3)));
         assert_eq!(shapes(&mut seen), ["5 s0 r2", "5 s0 r3", "5 s0 at 8: r3 #255"]);
@@ -366,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_told_at_once_is_asked_for() {
+    fn a_partial_history_is_continued() {
         let mut seen = Samples::default();
         assert!(seen.take(5..5, 0, history(8, 9, 2..=5)));
         assert!(!seen.take(5..5, 0, history(8, 9, 6..=9)));
@@ -374,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_as_late_as_the_last_request_that_missed_it_is_old() {
+    fn delay_counts_from_the_last_request_without_the_change() {
         let mut seen = Samples::default();
         seen.take(1..2, 0, history(8, 3, 2..=3));
         seen.take(10..11, 1, history(8, 3, 3..=3));

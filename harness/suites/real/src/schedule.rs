@@ -9,26 +9,26 @@ use record::CONVERGE_NS;
 pub const SLOT_NS: Ns = 2_000_000_000;
 
 /// Shortest time until a killed process is started again.
-const SHORTEST_NS: Ns = 100_000_000;
+const MIN_DOWNTIME_NS: Ns = 100_000_000;
 /// Longest time until a killed process is started again. An election takes one to two seconds, so a killed leader is
 /// sometimes back before another one is elected.
-const LONGEST_NS: Ns = 1_500_000_000;
+const MAX_DOWNTIME_NS: Ns = 1_500_000_000;
 
 /// Time between the kill of all agents and the end of the faults, and the time until the agents are started again.
-const LAST_NS: Ns = 10_000_000_000;
-const LAST_FOR_NS: Ns = 3_000_000_000;
+const AGENT_KILL_LEAD_NS: Ns = 10_000_000_000;
+const AGENT_DOWNTIME_NS: Ns = 3_000_000_000;
 
-/// Kills all agents at once shortly before the faults end, and removes the faults that would strike nodes in the minute
-/// before. Containers must survive the restart of an agent unaffected only if nothing else is wrong with the node, and
-/// random schedules rarely leave a node with containers alone for that long.
+/// Kills all agents at once shortly before the faults end, and removes the faults of nodes in the minute before.
+/// Containers must survive the restart of an agent only if the node is otherwise healthy, and random schedules rarely
+/// leave a node with containers healthy for that long.
 pub(crate) fn kill_agents_alone(schedule: &mut Schedule, nodes: u32, faults_ns: Ns) {
-    let at_ns = faults_ns.saturating_sub(LAST_NS);
-    let peace_ns = at_ns.saturating_sub(CONVERGE_NS + LAST_NS);
+    let at_ns = faults_ns.saturating_sub(AGENT_KILL_LEAD_NS);
+    let peace_ns = at_ns.saturating_sub(CONVERGE_NS + AGENT_KILL_LEAD_NS);
     let strikes_nodes = |fault: &Fault| matches!(fault.what.target(), Target::Node(_) | Target::Nodes(_));
     schedule.faults.retain(|fault| !strikes_nodes(fault) || fault.when.earliest() + fault.for_ns <= peace_ns);
     let id = schedule.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(0);
     let what = FaultAction::Kill { target: Target::Nodes((0..nodes).collect()) };
-    schedule.faults.push(Fault { id, kind: Kind::NodeKill, when: Trigger::At(at_ns), for_ns: LAST_FOR_NS, what });
+    schedule.faults.push(Fault { id, kind: Kind::NodeKill, when: Trigger::At(at_ns), for_ns: AGENT_DOWNTIME_NS, what });
 }
 
 /// Draws `kills` kills of random members, one in each of `kills` equal parts of `during_ns`.
@@ -38,8 +38,8 @@ pub fn schedule(seed: u64, kills: u32, members: u32, during_ns: Ns) -> Schedule 
     let slot_ns = during_ns / Ns::from(kills.max(1));
     let faults = (0..kills).map(|id| {
         let target = Target::Member(below(Ns::from(members)) as u32);
-        let longest_ns = LONGEST_NS.min(slot_ns * 3 / 4);
-        let for_ns = SHORTEST_NS.min(longest_ns) + below(longest_ns.saturating_sub(SHORTEST_NS));
+        let longest_ns = MAX_DOWNTIME_NS.min(slot_ns * 3 / 4);
+        let for_ns = MIN_DOWNTIME_NS.min(longest_ns) + below(longest_ns.saturating_sub(MIN_DOWNTIME_NS));
         let at_ns = Ns::from(id) * slot_ns + below(slot_ns - for_ns.min(slot_ns));
         Fault { id, kind: Kind::Kill, when: Trigger::At(at_ns), for_ns, what: FaultAction::Kill { target } }
     });
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn agents_are_killed_after_a_minute_of_peace() {
+    fn agents_are_killed_after_a_minute_without_node_faults() {
         const SECOND: Ns = 1_000_000_000;
         let fault = |id, at_s, target| {
             let (when, what) = (Trigger::At(at_s * SECOND), FaultAction::Pause { target });

@@ -150,7 +150,8 @@ impl<'a> Setup<'a> {
         Ok(Self { order, programs, peers: addresses(0), apis: addresses(1), pod_cidr, etcd_flags: Vec::new() })
     }
 
-    /// Starts etcd. Each server prefers the next host's member, so that a fault of one host makes another server fail over.
+    /// Starts etcd. Each server prefers the next host's member, so that a fault of one host makes another server fail
+    /// over.
     async fn start_etcd(&mut self, program: &Path, supervisor: &mut Supervisor) -> Result<LeaderQuery, Error> {
         if let Inventory::Loopback(_) = self.order.inventory {
             return Err(Error::Needs(
@@ -208,8 +209,8 @@ impl<'a> Setup<'a> {
         Ok(Daemon { name: own, owner: Node(node), command, role: Role::Main, may_exit: false })
     }
 
-    /// Issues the administrator's credentials. They are a certificate, because a server that is cut off accepts no token, and
-    /// must still be sampled.
+    /// Issues the administrator's credentials. They are a certificate, because a server that is cut off accepts no
+    /// token, and must still be sampled.
     fn admin(&self, first: &Host) -> Result<ClientConfig, Error> {
         let command = self.command(first, "kubeconfig", &server_dir(first));
         let kubeconfig =

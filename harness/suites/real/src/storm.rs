@@ -1,6 +1,6 @@
-//! Decides when the faults of a schedule strike real hosts. Does no I/O.
+//! Decides when the faults of a schedule are injected into real hosts. Does no I/O.
 //!
-//! A strike lasts until the hosts have reported that it is healed, which may be later than the schedule says.
+//! A fault lasts until the hosts have reported that it is healed, which may be later than the schedule says.
 //!
 //! **Invariant:** a disk is wiped only after the last wiped server votes again (`one_disk_is_wiped_at_a_time`).
 
@@ -15,7 +15,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 /// Shortest lease of a wipe. The server must not start again before its host has received the request to wipe.
-const SHORTEST_WIPE_NS: Ns = SECOND;
+const MIN_WIPE_NS: Ns = SECOND;
 
 /// The faults of a trial.
 pub(crate) struct Storm {
@@ -64,7 +64,7 @@ impl Storm {
         let injection = |turn| match turn {
             Turn::Struck(strike) => {
                 let Active { fault, effect, .. } = self.faults.active().get(&strike.fault)?;
-                let shortest_ns = if fault.kind == Kind::DiskWipe { SHORTEST_WIPE_NS } else { 0 };
+                let shortest_ns = if fault.kind == Kind::DiskWipe { MIN_WIPE_NS } else { 0 };
                 Some(Injection { fault: fault.id, for_ns: fault.for_ns.max(shortest_ns), actions: effect.clone() })
             }
             Turn::Healed(_) => None,
@@ -141,7 +141,7 @@ mod tests {
     use crate::actions::tests::victims;
     use faults::{FaultAction, MembershipFault, Target, Trigger};
 
-    /// Returns a storm in which a fault strikes for 5 ns at each of the triggers.
+    /// Returns a storm with a fault of 5 ns at each of the triggers.
     fn storm(kind: Kind, what: &FaultAction, triggers: &[Trigger]) -> Storm {
         let fault = |(id, when): (u32, &Trigger)| Fault { id, kind, when: when.clone(), for_ns: 5, what: what.clone() };
         Storm::new(&Schedule { faults: (0..).zip(triggers).map(fault).collect() }, victims(), 100)

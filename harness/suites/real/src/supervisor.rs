@@ -30,19 +30,19 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 /// Time after which a process that received SIGTERM counts as hung. Requests in progress take a few seconds at most.
-const STOP_WITHIN: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Time until a process that ended by itself is started again, as an init system would do.
-const RESTART_AFTER: Duration = Duration::from_secs(1);
+/// Delay before a process that exited is restarted, as an init system would do.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Time limit for each step of a start, on a machine that is emulated or compiles at the same time.
-const READY_WITHIN: Duration = Duration::from_secs(300);
+/// Timeout for each step of a start, on a machine that is emulated or compiles at the same time.
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Interval between checks while the cluster starts or stops.
-const WAIT_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A process may still exit from a full disk this long after the disk has room again.
-const FULL_DISK_LINGERS_NS: Ns = 2 * SECOND;
+const FULL_DISK_GRACE_NS: Ns = 2 * SECOND;
 
 /// The daemons and faults on all hosts of a trial. Dropping it closes the hosts.
 pub(crate) struct Supervisor {
@@ -50,7 +50,7 @@ pub(crate) struct Supervisor {
     witnesses: Vec<Witness>,
     hosts: Hosts,
     placement: Placement,
-    folder: PathBuf,
+    directory: PathBuf,
     clock: Clock,
     daemons: BTreeMap<String, Supervised>,
     /// The leases that are not healed yet, by machine, each with the id of its fault.
@@ -87,13 +87,13 @@ struct Supervised {
 }
 
 impl Supervisor {
-    /// Takes over hosts whose logs go to `folder`.
-    pub(crate) fn new(hosts: Hosts, placement: Placement, folder: &Path) -> Self {
+    /// Takes over hosts whose logs go to `directory`.
+    pub(crate) fn new(hosts: Hosts, placement: Placement, directory: &Path) -> Self {
         Self {
             witnesses: Vec::new(),
             hosts,
             placement,
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             clock: Clock::begin(),
             daemons: BTreeMap::new(),
             leases: BTreeMap::new(),
@@ -131,18 +131,18 @@ impl Supervisor {
     /// Fails if that takes too long, or a daemon fails meanwhile.
     pub(crate) async fn until<T>(&mut self, what: &str, find: impl AsyncFn() -> Option<T>) -> Result<T, Error> {
         let begun = Instant::now();
-        while begun.elapsed() < READY_WITHIN {
+        while begun.elapsed() < READY_TIMEOUT {
             self.update()?;
             if let Some(Panic { host, message, .. }) = self.observed.panics.first() {
-                let log = self.folder.join(format!("{host}.log"));
+                let log = self.directory.join(format!("{host}.log"));
                 return Err(Error::Start { name: host.clone(), cause: message.clone(), log });
             }
             if let Some(found) = find().await {
                 return Ok(found);
             }
-            rt::time::sleep(WAIT_EVERY).await;
+            rt::time::sleep(POLL_INTERVAL).await;
         }
-        Err(Error::Nothing { what: what.to_owned(), after: READY_WITHIN })
+        Err(Error::Nothing { what: what.to_owned(), after: READY_TIMEOUT })
     }
 
     /// Starts the clock of the trial, and observes the nodes' runtimes. Everything before is recorded at time 0.
@@ -156,7 +156,7 @@ impl Supervisor {
         Ok(self.clock)
     }
 
-    /// Returns the owners and names of the daemons that faults strike.
+    /// Returns the owners and names of the daemons that faults can target.
     pub(crate) fn victims(&self) -> Vec<(Host, String)> {
         let struck = self.daemons.iter().filter(|(_, it)| it.daemon.role != Role::Support);
         struck.map(|(name, it)| (it.daemon.owner, name.clone())).collect()
@@ -190,7 +190,7 @@ impl Supervisor {
                     if let Fault::Stop(name) = &fault
                         && let Some(it) = self.daemons.get_mut(name).filter(|it| it.is_running)
                     {
-                        it.stopping.get_or_insert((now + STOP_WITHIN, Some(id)));
+                        it.stopping.get_or_insert((now + STOP_TIMEOUT, Some(id)));
                     }
                     self.leases.insert((machine, host.lease(&fault, duration)), (id, fault));
                 }
@@ -223,10 +223,10 @@ impl Supervisor {
         for (_, name) in judged.iter().rev() {
             if let Some(it) = self.daemons.get_mut(name).filter(|it| it.is_running) {
                 self.hosts.all()[it.machine].signal(name, Signal::Term);
-                it.stopping = Some((Instant::now() + STOP_WITHIN, None));
+                it.stopping = Some((Instant::now() + STOP_TIMEOUT, None));
             }
             while self.daemons[name].stopping.is_some() {
-                rt::time::sleep(WAIT_EVERY).await;
+                rt::time::sleep(POLL_INTERVAL).await;
                 self.update()?;
             }
         }
@@ -287,10 +287,10 @@ impl Supervisor {
         let Some(it) = self.daemons.get_mut(name) else { return };
         (it.is_running, it.stopping) = (false, None);
         if !expected {
-            it.start_at.get_or_insert(at + RESTART_AFTER);
+            it.start_at.get_or_insert(at + RESTART_DELAY);
         }
         let full_ns = self.full_ns.get(&it.machine).filter(|_| it.daemon.owner.member().is_some());
-        let is_disk_full = full_ns.is_some_and(|full_ns| self.clock.of(at) <= full_ns + FULL_DISK_LINGERS_NS);
+        let is_disk_full = full_ns.is_some_and(|full_ns| self.clock.of(at) <= full_ns + FULL_DISK_GRACE_NS);
         if let Some(message) = exit_failure(status, expected, is_disk_full) {
             self.fail(name, at, message);
         }
@@ -306,7 +306,7 @@ impl Supervisor {
             }
             let Some((deadline, _)) = &mut it.stopping else { continue };
             if self.leases.values().any(|(_, fault)| *fault == Fault::Pause(Victim::Process(name.clone()))) {
-                *deadline = now + STOP_WITHIN;
+                *deadline = now + STOP_TIMEOUT;
             } else if *deadline <= now {
                 // Unlike a signal, a lease lets the host start the process again.
                 host.lease(&Fault::Kill(Victim::Process(name.clone())), Duration::ZERO);
@@ -315,7 +315,7 @@ impl Supervisor {
             }
         }
         for name in hung {
-            self.fail(&name, now, format!("it had not ended {} s after SIGTERM", STOP_WITHIN.as_secs()));
+            self.fail(&name, now, format!("it had not ended {} s after SIGTERM", STOP_TIMEOUT.as_secs()));
         }
     }
 
@@ -364,11 +364,11 @@ mod tests {
 
     /// Runs a script as a server under these faults until it has started twice. Returns the failures.
     fn failures_until_restart(test: &str, script: &str, faults: Vec<Fault>) -> Vec<String> {
-        let folder = std::env::temp_dir().join(format!("real-supervisor-{test}-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+        let directory = std::env::temp_dir().join(format!("real-supervisor-{test}-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
         let inventory = Inventory::Loopback(vec!["s1".to_owned()]);
-        let hosts = hosts::check(&inventory, &Needs::default()).unwrap().open(&folder).unwrap();
-        let mut supervisor = Supervisor::new(hosts, Placement::of(&inventory), &folder);
+        let hosts = hosts::check(&inventory, &Needs::default()).unwrap().open(&directory).unwrap();
+        let mut supervisor = Supervisor::new(hosts, Placement::of(&inventory), &directory);
         let command = Command::new("/bin/sh").args(["-c", script]);
         supervisor.start(Daemon {
             name: "s1".to_owned(),
@@ -381,13 +381,13 @@ mod tests {
         supervisor.inject(Injection { fault: 7, for_ns: 1_000_000, actions });
         let (begun, mut events) = (Instant::now(), Vec::new());
         while events.len() < 3 || !supervisor.unhealed().is_empty() {
-            assert!(begun.elapsed() < READY_WITHIN, "{events:?}");
+            assert!(begun.elapsed() < READY_TIMEOUT, "{events:?}");
             events.extend(supervisor.poll().unwrap().iter().map(|event| event.what.clone()));
-            std::thread::sleep(WAIT_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         assert_eq!(events[..3], [EventKind::Started, EventKind::Ended, EventKind::Started]);
         supervisor.hosts.close().unwrap();
-        std::fs::remove_dir_all(folder).unwrap();
+        std::fs::remove_dir_all(directory).unwrap();
         supervisor.observed.panics.into_iter().map(|panic| panic.message).collect()
     }
 

@@ -31,7 +31,7 @@ impl System {
         }
     }
 
-    /// Returns the reason why this system is spared a kind of fault.
+    /// Returns the reason why a kind of fault does not apply to this system.
     pub(crate) fn lacks(&self, kind: Kind) -> Option<&'static str> {
         match self {
             System::Seaworthy { etcd: None, .. } => None,
@@ -55,13 +55,13 @@ impl System {
     }
 }
 
-/// The ways into a system that has started.
+/// The endpoints and credentials of a system that has started.
 pub(crate) struct Installation {
     /// The administrator's credentials, with one endpoint for each server, in order.
     pub(crate) admin: ClientConfig,
     /// The containerd of each node; empty for hollow nodes.
     pub(crate) runtimes: Vec<NodeRuntime>,
-    /// `None` if the servers log who leads the store.
+    /// `None` if the servers log which member leads the store.
     pub(crate) store_leader: Option<LeaderQuery>,
 }
 
@@ -87,13 +87,13 @@ pub(crate) struct Daemon {
     pub(crate) may_exit: bool,
 }
 
-/// The part of a daemon in kills, restarts and pauses of its owner.
+/// How kills, restarts and pauses of its owner affect a daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// Struck. The record shows its owner as up while it runs, so each owner has one.
+    /// Affected. The record shows its owner as up while it runs, so each owner has one.
     Main,
-    /// Struck together with the main daemon.
+    /// Affected together with the main daemon.
     Companion,
-    /// Spared.
+    /// Not affected.
     Support,
 }

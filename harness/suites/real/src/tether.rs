@@ -6,8 +6,8 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Replaces this process by `command`, which the kernel kills when the parent's thread ends. Only returns if that fails, with the
-/// reason.
+/// Replaces this process by `command`, which the kernel kills when the parent's thread ends. Only returns if that
+/// fails, with the reason.
 pub fn tether(command: &[OsString]) -> io::Error {
     let Some((program, arguments)) = command.split_first() else {
         return io::Error::new(io::ErrorKind::InvalidInput, "no command given");

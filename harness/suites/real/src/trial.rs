@@ -7,12 +7,12 @@
 //!                      └─ workloads::cluster: users ──▶ writes                ─┘
 //! ```
 //!
-//! The record has objects as the stores have them, revision by revision, and leaders and effects as the processes logged
-//! them. Events of hollow containers come from the agents' logs, and those of real ones from containerd
+//! The record has objects as the stores have them, revision by revision, and leaders and effects as the processes
+//! logged them. Events of hollow containers come from the agents' logs, and those of real ones from containerd
 //! ([`crate::witness`]). [`NOT_JUDGED`] lists the guarantees that such a record cannot be checked for.
 //!
-//! All times are those of the testbed's [`Clock`]. A busy machine delays actions and observations, so checkers widen short
-//! bounds by the longest delay of the trial's own samples (`Record::slack_ns`).
+//! All times are those of the testbed's [`Clock`]. A busy machine delays actions and observations, so checkers widen
+//! short bounds by the longest delay of the trial's own samples (`Record::slack_ns`).
 
 use crate::actions::Victims;
 use crate::clock::{Clock, SECOND};
@@ -38,8 +38,8 @@ use rt::task::AbortOnDrop;
 use std::time::{Duration, Instant};
 use workloads::{RecordedHistory, Recorder, cluster};
 
-/// Least tolerance for delays of observations and actions. On a machine that compiles at the same time, a process may wait
-/// for tenths of a second.
+/// Minimum tolerance for delays of observations and actions. On a machine that compiles at the same time, a process may
+/// wait for tenths of a second.
 pub const SLACK_NS: Ns = SECOND;
 
 /// The guarantees that cannot be checked here, with the reasons.
@@ -53,30 +53,30 @@ pub const NOT_JUDGED: [(&[Guarantee], &str); 4] = [
     (&[Guarantee::C68, Guarantee::C69], "the starts and ends of containers are not observed exactly enough"),
 ];
 
-/// Interval between two turns of the storm. A fault may be late by this much.
-const TURN: Duration = Duration::from_millis(10);
+/// Interval between checks for due faults. A fault may be late by this much.
+const FAULT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Time limit for the last faults to heal. The reboot of an emulated machine takes minutes.
-const HEAL_WITHIN_NS: Ns = 600 * SECOND;
+/// Timeout for the last faults to heal. The reboot of an emulated machine takes minutes.
+const HEAL_TIMEOUT_NS: Ns = 600 * SECOND;
 
-/// A member is busy if it applied something within this time before it was struck.
+/// A member counts as busy if it applied something within this time before a fault.
 const BUSY_NS: Ns = SECOND;
 
-/// The number of versions of an app that have images: [`FEWEST_VERSIONS`], and one more per [`WRITES_PER_VERSION`]
+/// The number of versions of an app that have images: [`MIN_VERSIONS`], and one more per [`WRITES_PER_VERSION`]
 /// writes of users. At most a third of the writes concerns the same app and asks for a new version.
-const FEWEST_VERSIONS: u32 = 20;
+const MIN_VERSIONS: u32 = 20;
 const WRITES_PER_VERSION: u64 = 3;
 
-/// Runs a trial. The record has no verdicts and names no build. However this ends, the hosts heal all faults and end all
-/// processes.
+/// Runs a trial. The record has no verdicts and names no build. However this ends, the hosts heal all faults and end
+/// all processes.
 ///
 /// # Errors
 /// Fails on a problem of a host, or if the cluster does not become ready.
 pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
     let Plan { schedule, placement, checked, .. } = plan;
-    let folder = &order.folder;
-    std::fs::create_dir_all(folder).map_err(Error::machine(format!("cannot create {}", folder.display())))?;
-    let mut supervisor = Supervisor::new(checked.open(folder)?, placement.clone(), folder);
+    let directory = &order.directory;
+    std::fs::create_dir_all(directory).map_err(Error::machine(format!("cannot create {}", directory.display())))?;
+    let mut supervisor = Supervisor::new(checked.open(directory)?, placement.clone(), directory);
     let Installation { admin, runtimes, store_leader } = start(order, &mut supervisor).await?;
 
     let clock = supervisor.begin(&runtimes)?;
@@ -87,14 +87,14 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
     let runtimes = runtimes.into_iter().map(|runtime| runtime.victim).collect();
     let victims = Victims { placement, daemons: supervisor.victims(), runtimes };
     let storm = Storm::new(&schedule, victims, order.config.faults_ns);
-    let at_work = |member| observers.at_work(member);
-    let strikes = inject_faults(order, storm, &mut supervisor, &leadership, clock, &at_work).await?;
+    let is_active = |member| observers.is_active(member);
+    let strikes = inject_faults(order, storm, &mut supervisor, &leadership, clock, &is_active).await?;
     drop(leadership);
 
     let calm_until_ns = clock.now_ns() + order.config.calm_ns;
     while clock.now_ns() < calm_until_ns {
         supervisor.poll()?;
-        rt::time::sleep(TURN).await;
+        rt::time::sleep(FAULT_POLL_INTERVAL).await;
     }
     drop(users);
     let outsider = check_rejoined(&admin, &strikes, clock).await;
@@ -112,9 +112,9 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
 /// As [`run`]. Also fails if the probes' Service does not work before the faults, or an API server after them.
 pub async fn probe(order: &Order, plan: Plan) -> Result<(Vec<Strike>, recovery::ProbeLog), Error> {
     let Plan { schedule, placement, checked, .. } = plan;
-    let folder = &order.folder;
-    std::fs::create_dir_all(folder).map_err(Error::machine(format!("cannot create {}", folder.display())))?;
-    let mut supervisor = Supervisor::new(checked.open(folder)?, placement.clone(), folder);
+    let directory = &order.directory;
+    std::fs::create_dir_all(directory).map_err(Error::machine(format!("cannot create {}", directory.display())))?;
+    let mut supervisor = Supervisor::new(checked.open(directory)?, placement.clone(), directory);
     let Installation { admin, store_leader, .. } = start(order, &mut supervisor).await?;
     let probes = Probes::deploy(&admin, &mut supervisor).await?;
 
@@ -140,10 +140,10 @@ impl Observers {
         Ok(Self { sampler, api: Observer::start(admin, clock).await? })
     }
 
-    fn at_work(&self, member: u32) -> bool {
+    fn is_active(&self, member: u32) -> bool {
         match &self.sampler {
-            Some(sampler) => sampler.at_work(member, BUSY_NS),
-            None => self.api.at_work(member, BUSY_NS),
+            Some(sampler) => sampler.is_active(member, BUSY_NS),
+            None => self.api.is_active(member, BUSY_NS),
         }
     }
 
@@ -166,7 +166,7 @@ async fn start(order: &Order, supervisor: &mut Supervisor) -> Result<Installatio
     if order.runtime == Runtime::Containerd {
         let writes = config.faults_ns / SECOND * u64::from(cluster.writes_per_ks) / 1000;
         let versions = u32::try_from(writes / WRITES_PER_VERSION).unwrap_or(u32::MAX);
-        images::make(&order.images(), FEWEST_VERSIONS.saturating_add(versions))?;
+        images::make(&order.images(), MIN_VERSIONS.saturating_add(versions))?;
     }
     let installation = order.system.start(order, supervisor).await?;
     let api = Client::new(installation.admin.clone());
@@ -215,11 +215,11 @@ async fn inject_faults(
     supervisor: &mut Supervisor,
     leadership: &Leadership,
     clock: Clock,
-    at_work: &dyn Fn(u32) -> bool,
+    is_active: &dyn Fn(u32) -> bool,
 ) -> Result<Vec<Strike>, Error> {
     while clock.now_ns() < order.config.faults_ns || storm.is_active() {
-        if clock.now_ns() > order.config.faults_ns + HEAL_WITHIN_NS {
-            let after = Duration::from_nanos(HEAL_WITHIN_NS);
+        if clock.now_ns() > order.config.faults_ns + HEAL_TIMEOUT_NS {
+            let after = Duration::from_nanos(HEAL_TIMEOUT_NS);
             return Err(Error::Nothing { what: "the hosts to heal their faults".to_owned(), after });
         }
         for event in supervisor.poll()? {
@@ -227,7 +227,7 @@ async fn inject_faults(
             storm.observe(event);
         }
         let is_busy = |host| match host {
-            Host::Member(member) => at_work(member),
+            Host::Member(member) => is_active(member),
             Host::Node(node) => supervisor.has_containers(node),
             Host::Client(_) => false,
         };
@@ -237,7 +237,7 @@ async fn inject_faults(
         for injection in storm.advance(clock.now_ns(), &state) {
             supervisor.inject(injection);
         }
-        rt::time::sleep(TURN).await;
+        rt::time::sleep(FAULT_POLL_INTERVAL).await;
     }
     Ok(storm.into_strikes())
 }
@@ -249,7 +249,7 @@ async fn check_rejoined(admin: &ClientConfig, strikes: &[Strike], clock: Clock) 
     (!leadership::all_vote(admin).await).then(|| Panic { at_ns: clock.now_ns(), host: name("s", wiped), message })
 }
 
-/// Builds the record from what the hosts and the users saw until `ended_ns`.
+/// Builds the record from the observations of the hosts and the users until `ended_ns`.
 fn record(
     order: &Order,
     schedule: Schedule,

@@ -14,7 +14,7 @@
 
 use crate::clock::Clock;
 use crate::grpc::Connection;
-use crate::images::{ASKED, LISTENS};
+use crate::images::{HANDLES_SIGTERM, RECEIVED_SIGTERM};
 use crate::logs::{self, Event, LogEvent};
 use faults::Ns;
 use hosts::{HeldFile, Host};
@@ -26,11 +26,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Interval between attempts to reach a containerd that is down.
-const AGAIN: Duration = Duration::from_millis(50);
-/// Interval between listings, which find what no event reported.
-const LIST_EVERY: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval between listings, which find changes that no event reported.
+const LIST_INTERVAL: Duration = Duration::from_secs(5);
 /// Time within which the last output of a container appears in its log.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
+const LOG_DELAY: Duration = Duration::from_secs(2);
 /// Longest delay of a SIGKILL after the end of a grace period, on a busy machine.
 const KILL_DELAY: Duration = Duration::from_secs(5);
 /// Annotation of a container with the grace period of its pod in seconds, and the default of that.
@@ -63,7 +63,7 @@ impl Witness {
             loop {
                 // It returns when the connection breaks, which is normal: faults kill containerd.
                 drop(listen(&node, &mut seen, &into).await);
-                rt::time::sleep(AGAIN).await;
+                rt::time::sleep(RETRY_INTERVAL).await;
             }
         });
         Ok(Self { events, _task: task.abort_on_drop() })
@@ -97,12 +97,12 @@ async fn listen(node: &Node, seen: &mut Containers, into: &Mutex<Vec<(Ns, LogEve
     let mut events = connection.stream(SUBSCRIBE, &proto::SubscribeRequest { filters: filters.to_vec() }).await?;
     let mut listed: Option<Instant> = None;
     loop {
-        if listed.is_none_or(|listed| listed.elapsed() >= LIST_EVERY) {
+        if listed.is_none_or(|listed| listed.elapsed() >= LIST_INTERVAL) {
             list(node, &connection, seen, listed.is_none()).await?;
             listed = Some(Instant::now());
             seen.read_logs(node);
         }
-        if let Ok(event) = rt::time::timeout(WRITTEN_WITHIN, events.next::<proto::Envelope>()).await {
+        if let Ok(event) = rt::time::timeout(LOG_DELAY, events.next::<proto::Envelope>()).await {
             let Some(event) = event? else { return Ok(()) };
             handle(node, &connection, seen, event).await?;
         }
@@ -139,8 +139,8 @@ async fn handle(node: &Node, connection: &Connection, seen: &mut Containers, eve
     Ok(())
 }
 
-/// Finds changes that no event reported. On a new connection (`anew`), these are all changes since the last one.
-async fn list(node: &Node, connection: &Connection, seen: &mut Containers, anew: bool) -> io::Result<()> {
+/// Finds changes that no event reported. On a new connection (`is_new`), these are all changes since the previous one.
+async fn list(node: &Node, connection: &Connection, seen: &mut Containers, is_new: bool) -> io::Result<()> {
     // A runtime that has just started refuses the call, which does not mean that there are no containers.
     let list: Option<proto::Containers> = connection.call(LIST, &()).await?;
     let list = list.ok_or(io::ErrorKind::NotConnected)?;
@@ -159,7 +159,7 @@ async fn list(node: &Node, connection: &Connection, seen: &mut Containers, anew:
             }
         }
     }
-    if anew {
+    if is_new {
         let now_ns = node.clock.now_ns();
         let is_listed = |id: &String| list.containers.iter().any(|it| it.id == *id);
         let gone: Vec<String> = seen.containers.keys().filter(|id| !is_listed(id)).cloned().collect();
@@ -244,14 +244,14 @@ impl Containers {
         }
     }
 
-    /// Opens the logs of containers that have started. Reads which signals those received that ended a while ago.
+    /// Opens the logs of started containers, and reads the signals from the logs of those that exited a while ago.
     fn read_logs(&mut self, node: &Node) {
         let mut received = Vec::new();
         for (id, known) in &mut self.containers {
             if let Some(path) = known.log_path.take_if(|_| known.started_ns.is_some()) {
                 known.log = Some(node.host.hold(Path::new(&path)));
             }
-            let Some((_, at_ns, code)) = known.ended.filter(|(told, _, _)| told.elapsed() >= WRITTEN_WITHIN) else {
+            let Some((_, at_ns, code)) = known.ended.filter(|(told, _, _)| told.elapsed() >= LOG_DELAY) else {
                 continue;
             };
             // A log that cannot be read shows no signals.
@@ -278,9 +278,9 @@ fn signals(log: &str, time_of: impl Fn(u64) -> Ns, ended_ns: u64, code: i32, gra
         let line = log.lines().find(|line| line.ends_with(text))?;
         logs::wall_ns(line.split(' ').next()?).map(&time_of)
     };
-    let asked = when(ASKED).map(|at_ns| (at_ns.min(ended_ns), false));
-    // Before a program handles SIGTERM, the kernel does not deliver it, so nobody knows whether it was sent.
-    let listened = when(LISTENS).map(|at_ns| Duration::from_nanos(ended_ns.saturating_sub(at_ns)));
+    let asked = when(RECEIVED_SIGTERM).map(|at_ns| (at_ns.min(ended_ns), false));
+    // The kernel does not deliver SIGTERM before a program handles it, so it is unknown whether one was sent.
+    let listened = when(HANDLES_SIGTERM).map(|at_ns| Duration::from_nanos(ended_ns.saturating_sub(at_ns)));
     let would_know = asked.is_some() || listened.is_some_and(|listened| listened > grace + KILL_DELAY);
     asked.into_iter().chain((code == KILLED && would_know).then_some((ended_ns, true))).collect()
 }
@@ -400,7 +400,7 @@ mod tests {
     fn repeated_reports_count_once() {
         let mut seen = Containers::default();
         let status = proto::ContainerStatus { id: "a".to_owned(), ..proto::ContainerStatus::default() };
-        // A sandbox, which was never learned of.
+        // A sandbox, whose status was never read.
         seen.started("pause", 1);
         for at_ns in [2, 3] {
             seen.learn(status.clone());
@@ -429,10 +429,11 @@ mod tests {
         seen.events.iter().map(event).collect()
     }
 
-    /// Checks the signals of a container that began to handle SIGTERM at 1 s and has 20 s of grace, in seconds; `-9` for SIGKILL.
+    /// Checks the signals of a container that began to handle SIGTERM at 1 s and has 20 s of grace, in seconds; `-9`
+    /// for SIGKILL.
     fn check(log: &str, ended_s: u64, code: i32, expected: &str) {
-        let log = log.replace("ASKED", ASKED);
-        let log = format!("1970-01-01T01:00:01.5+01:00 stdout F {LISTENS}\n{log}");
+        let log = log.replace("ASKED", RECEIVED_SIGTERM);
+        let log = format!("1970-01-01T01:00:01.5+01:00 stdout F {HANDLES_SIGTERM}\n{log}");
         let signals = signals(&log, |wall_ns| wall_ns, ended_s * SECOND_NS, code, Duration::from_secs(20));
         let signals: Vec<String> = signals
             .into_iter()
@@ -442,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_tells_by_log_and_code_which_signals_it_had() {
+    fn signals_follow_from_the_log_and_the_exit_code() {
         let asked = "1970-01-01T00:00:20.25Z stdout F ASKED\n";
         check("", 30, 0, "");
         check(asked, 20, 0, "20");

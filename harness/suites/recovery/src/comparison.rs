@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Serialize)]
 pub struct Comparison {
     pub(crate) systems: BTreeSet<String>,
-    /// For each family that struck, a row for each system.
+    /// For each family that was injected, a row for each system.
     pub(crate) rows: Vec<Row>,
 }
 

@@ -13,7 +13,7 @@ pub(crate) struct Family {
     kind: Kind,
     action: fn() -> FaultAction,
     slot: Slot,
-    /// Its slot with [`Timeouts::Short`], if it strikes then.
+    /// Its slot with [`Timeouts::Short`], if it is injected with those.
     short_slot: Option<Slot>,
 }
 
@@ -78,7 +78,7 @@ pub(crate) const FAMILIES: [Family; 10] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timeouts {
     Default,
-    /// Leases of 3 s, and nodes that are lost after 10 s. A round has only the faults that show their gain and their price.
+    /// Leases of 3 s, and nodes that are lost after 10 s. A round has only the faults that show their benefit and cost.
     Short,
 }
 
@@ -110,8 +110,8 @@ impl Timeouts {
     }
 }
 
-/// Returns the times at which the pod of [`App::Deleted`] is deleted: a second into each fault of servers, when the fault
-/// has certainly taken effect.
+/// Returns the times at which the pod of [`App::Deleted`] is deleted: a second into each fault of servers, when the
+/// fault has certainly taken effect.
 pub fn deletions(schedule: &Schedule) -> Vec<Ns> {
     let deletion = |fault: &Fault| {
         let Trigger::At(at_ns) = fault.when else { return None };

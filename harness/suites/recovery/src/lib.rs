@@ -1,4 +1,5 @@
-//! Measures how clusters recover from faults, and compares them. Pure: the crate `real` runs the clusters and the probes.
+//! Measures how clusters recover from faults, and compares them. Pure: the crate `real` runs the clusters and the
+//! probes.
 //!
 //! ```text
 //! schedule(round) ─▶ a cluster, with probes ─▶ Run { strikes, probes } ─▶ Comparison ─▶ table, JSON, chart
@@ -26,7 +27,7 @@ const SECOND: Ns = 1_000_000_000;
 pub struct Run {
     /// Name of the system in reports.
     pub system: String,
-    /// The faults of [`Timeouts::schedule`] that struck, in order of time.
+    /// The faults of [`Timeouts::schedule`] that were injected, in order of time.
     pub strikes: Vec<Strike>,
     pub probes: ProbeLog,
 }
@@ -77,7 +78,7 @@ pub enum App {
     Steady,
     /// The other backend, on the node that is partitioned.
     Evicted,
-    /// The pod that is deleted during each fault of a server. It is no backend.
+    /// The pod that is deleted during each fault of a server. It is not a backend.
     Deleted,
 }
 

@@ -55,7 +55,7 @@ pub(crate) struct Window<'a> {
 }
 
 impl<'a> Window<'a> {
-    /// Returns `None` if the fault with this id did not strike.
+    /// Returns `None` if the fault with this id was not injected.
     pub(crate) fn of(run: &'a Run, fault: u32) -> Option<Self> {
         let mut strikes = run.strikes.iter().skip_while(|strike| strike.fault != fault);
         let strike = strikes.next()?;
@@ -79,8 +79,8 @@ impl<'a> Window<'a> {
     }
 }
 
-/// Counts acknowledged writes that are missing at the end. A crash loses earlier writes, so each counts for the first fault
-/// that ended after it, or else for the last.
+/// Counts acknowledged writes that are missing at the end. A crash loses earlier writes, so each counts for the first
+/// fault that ended after it, or else for the last.
 fn writes_lost(window: &Window<'_>) -> Option<Sample> {
     let Run { strikes, probes, .. } = window.run;
     let blamed = |at_ns: Ns| strikes.iter().find(|strike| at_ns <= strike.until_ns).or(strikes.last());
@@ -106,7 +106,7 @@ fn without_api(window: &Window<'_>) -> Option<Sample> {
     Some(Sample::time(gap[1] - gap[0], gap[1] == window.time.end))
 }
 
-/// Returns the time until the Lease has a new term. Does not apply if the old leader went on working.
+/// Returns the time until the Lease has a new term. Does not apply if the old leader kept working.
 fn new_leader(window: &Window<'_>) -> Option<Sample> {
     let leaders = &window.run.probes.leaders;
     let old = window.before(leaders)?;
@@ -114,7 +114,7 @@ fn new_leader(window: &Window<'_>) -> Option<Sample> {
     (!sample.censored || pod_replaced(window)?.censored).then_some(sample)
 }
 
-/// Counts the new terms of the Lease. Under packet loss, each is needless.
+/// Counts the new terms of the Lease. Under packet loss, each of them is unnecessary.
 fn leader_changes(window: &Window<'_>) -> Option<Sample> {
     let leaders = &window.run.probes.leaders;
     window.before(leaders)?;

@@ -1,7 +1,7 @@
 //! Collects the alarms of a night, and shrinks them.
 
-use super::folder;
 use super::known::Known;
+use super::subdirectory;
 use crate::commands::run::TrialResult;
 use crate::commands::scripts::{self, NightScripts};
 use crate::commands::shrink::{self, Deadline};
@@ -11,8 +11,8 @@ use record::Config;
 use reports::{Alarm, Alarms, CRASH, DIVERGENCE, GroupKey, Standing};
 use std::time::{Duration, Instant};
 
-/// The cases that share the remaining time for shrinking at once. Later ones get what these leave.
-const SHARING: usize = 3;
+/// Number of cases among which the remaining time for shrinking is divided. Later cases get any time that is left.
+const TIME_SHARES: usize = 3;
 
 /// The seeds that failed in the earlier night.
 #[derive(Default)]
@@ -23,7 +23,7 @@ impl Retried {
         if self.0.iter().any(|it| it.scenario == scenario && it.seed == seed) { Standing::Known } else { Standing::New }
     }
 
-    /// Adds the gravest failure of a trial, if it has one. `death` describes the end of a worker that did not respond.
+    /// Adds the most severe failure of a trial, if any. `death` describes the exit of a worker that did not respond.
     pub fn add_trial(
         &self,
         alarms: &mut Alarms,
@@ -41,7 +41,7 @@ impl Retried {
         let diverged = (result.summary.diverged > 0).then(|| (DIVERGENCE, "two runs gave different logs".to_owned()));
         for (what, message) in recorded.into_iter().chain(death.map(|why| (CRASH, why))).chain(diverged) {
             let (scenario, standing) = (config.scenario.clone(), self.standing(&config.scenario, seed));
-            let repeat = format!("replay --seed {seed}{}", trial::setting_words(config));
+            let repeat = format!("replay --seed {seed}{}", trial::setting_arguments(config));
             let alarm = Alarm { seed, case: format!("seed {seed}"), message, repeat, shrunk: None };
             alarms.add(GroupKey { standing, what: what.to_owned(), scenario, subject: None }, alarm);
         }
@@ -60,7 +60,7 @@ impl Retried {
     }
 }
 
-/// Shrinks as many alarms as fit into `time`. A case that cannot be shrunk stays as it is, and the night goes on.
+/// Shrinks as many alarms as fit into `time`. A case that cannot be shrunk is left unchanged.
 pub fn shrink_all(
     alarms: &mut Alarms,
     scripts: &NightScripts<'_>,
@@ -73,13 +73,13 @@ pub fn shrink_all(
     let count = cases.len();
     for (done, (key, alarm)) in cases.into_iter().enumerate().take_while(|_| !end.has_passed()) {
         runner.output.line(&format!("shrinking {} of {} in {}", key.what, alarm.case, key.scenario));
-        let deadline = end.share((count - done).min(SHARING) as u32);
+        let deadline = end.share((count - done).min(TIME_SHARES) as u32);
         let shrunk = if key.scenario == scripts::NAME {
             let mut all = report.into_iter().flat_map(scripts::Report::alarms).map(|(failure, _)| failure);
             let failure = all.find(|it| it.cause == key.what && it.case.to_string() == alarm.case);
             failure.map_or(Ok(None), |it| scripts.shrink(it, runner.workers, deadline))
         } else {
-            let stem = format!("{}/{}", folder(&key.scenario), alarm.seed);
+            let stem = format!("{}/{}", subdirectory(&key.scenario), alarm.seed);
             shrink::for_a_night(scripts.out, &stem, &key.what, runner.workers, deadline)
         };
         match shrunk {

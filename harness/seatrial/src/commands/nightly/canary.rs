@@ -1,4 +1,4 @@
-//! The canary: a trial that must fail, and that takes the same way as every other trial.
+//! The canary: a trial that must fail, and that runs through the same code as every other trial.
 //!
 //! The worker, the checkers, the printed line, the record on disk and the exit code must each report its failure.
 
@@ -36,11 +36,11 @@ pub fn run(runner: &Runner) -> anyhow::Result<Result<String, String>> {
     }
     let report = suite.trials(&runner.campaign).report_in(&out, Output::Quiet);
     report.write(&out, Trials::SUITE, &runner.campaign)?;
-    Ok(heard(&suite.results, report.exit, &out))
+    Ok(check_reported(&suite.results, report.exit, &out))
 }
 
 /// Checks that every part of the testbed has reported the failure, and returns the line for people.
-fn heard(results: &BTreeMap<u64, TrialResult>, exit: Exit, out: &Path) -> Result<String, String> {
+fn check_reported(results: &BTreeMap<u64, TrialResult>, exit: Exit, out: &Path) -> Result<String, String> {
     let mut failed = results.iter().filter(|(_, result)| result.failed.iter().any(|name| is_safety(name)));
     let (seed, result) = failed.next().ok_or("no checker detected that acknowledged writes were lost")?;
     let headline = result.headline.clone().ok_or("the failure was not printed")?;
@@ -71,7 +71,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn a_disk_that_lies_is_told_of_and_an_honest_one_is_not() {
+    fn the_canary_fails_only_on_disks_that_lose_data() {
         let failed = |seed, scenario: &str| {
             let config = record::Config { scenario: scenario.to_owned(), ..canary::config() };
             trial::failed(&trial::judged(storms::trial(config, seed)).record)
@@ -83,21 +83,21 @@ mod tests {
     }
 
     #[test]
-    fn a_trial_that_holds_or_a_report_that_says_so_is_silence() {
+    fn each_unreported_failure_is_detected() {
         let result = |failed: &[&str]| TrialResult {
             failed: failed.iter().map(|name| String::from(*name)).collect(),
             headline: Some("C2 failed".to_owned()),
             ..TrialResult::default()
         };
-        let silence = |result: Option<TrialResult>, exit| {
+        let problem = |result: Option<TrialResult>, exit| {
             let results = result.map(|result| (1, result)).into_iter().collect();
-            heard(&results, exit, Path::new("/nonexistent")).expect_err("is silence")
+            check_reported(&results, exit, Path::new("/nonexistent")).expect_err("is silence")
         };
-        assert!(silence(None, Exit::SAFETY).contains("no checker"));
-        assert!(silence(Some(result(&[])), Exit::SAFETY).contains("no checker"));
-        assert!(silence(Some(result(&["C6"])), Exit::SAFETY).contains("no checker"));
-        assert!(silence(Some(result(&["C2"])), Exit::HELD).contains("exit code 0"));
-        assert!(silence(Some(TrialResult { headline: None, ..result(&["C2"]) }), Exit::SAFETY).contains("not printed"));
-        assert!(silence(Some(result(&["C2"])), Exit::SAFETY).contains("left no record"));
+        assert!(problem(None, Exit::SAFETY).contains("no checker"));
+        assert!(problem(Some(result(&[])), Exit::SAFETY).contains("no checker"));
+        assert!(problem(Some(result(&["C6"])), Exit::SAFETY).contains("no checker"));
+        assert!(problem(Some(result(&["C2"])), Exit::HELD).contains("exit code 0"));
+        assert!(problem(Some(TrialResult { headline: None, ..result(&["C2"]) }), Exit::SAFETY).contains("not printed"));
+        assert!(problem(Some(result(&["C2"])), Exit::SAFETY).contains("left no record"));
     }
 }

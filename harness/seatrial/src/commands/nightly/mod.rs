@@ -1,5 +1,4 @@
-//! `nightly`: runs trials for a given time while nobody watches, and reports whether somebody should look at the
-//! results.
+//! `nightly`: runs trials unattended for a given time, and reports the results that need attention.
 //!
 //! ```text
 //! the canary, which must fail ─▶ if it passes, nothing else runs        in DIR/canary
@@ -35,11 +34,11 @@ use trials::{NightTrials, SEEDS_PER_NIGHT};
 /// The name of the suite.
 const NAME: &str = "nightly";
 
-/// Minimum of the time for shrinking, which is a tenth of the night. One squall takes about a minute of CPU time.
-const LEAST_FOR_SHRINKING: Duration = Duration::from_secs(180);
+/// Minimum time for shrinking, which otherwise gets a tenth of the night. One short trial needs about a CPU minute.
+const MIN_SHRINKING_TIME: Duration = Duration::from_secs(180);
 
 /// Minimum time for starting another mutant, which takes minutes to build.
-const LEAST_FOR_A_MUTANT: Duration = Duration::from_secs(240);
+const MIN_MUTANT_TIME: Duration = Duration::from_secs(240);
 
 #[derive(Debug, Args)]
 #[command(mut_arg("out", |it| it.default_value("target/nightly")), mut_arg("shard", |it| it.requires("seed")))]
@@ -65,14 +64,17 @@ pub struct Nightly {
     /// Number to derive new seeds from, such as the date [default: random, and printed]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u64).range(0..NIGHTS))]
     pub seed: Option<u64>,
-    /// The seatrial of an earlier build, such as that of the last green night; a lead that it does not raise is a failure
+    /// The seatrial of an earlier build, such as that of the last green night; a lead that it does not raise is a
+    /// failure
     #[arg(long, value_name = "PROGRAM")]
     pub baseline: Option<PathBuf>,
-    /// Replay the recordings of this file, which `cargo compare` wrote, instead of the built-in ones; differences are leads
+    /// Replay the recordings of this file, which `cargo compare` wrote, instead of the built-in ones; differences are
+    /// leads
     #[arg(long, value_name = "FILE")]
     pub recordings: Option<PathBuf>,
     /// Scenarios to run, with equal shares of the CPU time; `scripts` stands for recorded and generated scripts
-    #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',', default_values_t = ["store", "squall", "deployments", "operations", scripts::NAME].map(String::from))]
+    #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',')]
+    #[arg(default_values_t = ["store", "squall", "deployments", "operations", scripts::NAME].map(String::from))]
     pub scenario: Vec<String>,
     /// Percentage of the time to reserve for a sample of the planted bugs; `mutants` tries all of them
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=90))]
@@ -101,7 +103,7 @@ impl Nightly {
 /// Fails if the machine cannot start workers or write files.
 pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let Nightly { minutes, flags, .. } = arguments;
-    let seed = arguments.seed.map_or_else(drawn, Ok)?;
+    let seed = arguments.seed.map_or_else(random_night, Ok)?;
     let baseline = arguments.baseline.as_deref().map(Baseline::open).transpose().map_err(usage)?;
     let scripts = arguments.scripts(baseline.as_ref());
     scripts.check().map_err(usage)?;
@@ -170,7 +172,7 @@ fn run_parts(
     }
     // Ctrl-C after this point only skips work that changes no result.
     trials.add_to(night, &runner.campaign);
-    let for_shrinking = LEAST_FOR_SHRINKING.max(whole / 10);
+    let for_shrinking = MIN_SHRINKING_TIME.max(whole / 10);
     alarms::shrink_all(&mut night.alarms, scripts, night.scripts.as_ref(), for_shrinking, runner);
     if arguments.mutants > 0 && !is_interrupted() {
         let Flags { jobs, shard, .. } = arguments.flags;
@@ -194,7 +196,7 @@ fn options(Nightly { scenario, flags, baseline, recordings, mutants, .. }: &Nigh
 }
 
 /// Returns a random number.
-fn drawn() -> anyhow::Result<u64> {
+fn random_night() -> anyhow::Result<u64> {
     use std::io::Read;
     let mut bytes = [0; 8];
     let mut source = fs::File::open("/dev/urandom").context("cannot read random bytes from /dev/urandom")?;
@@ -202,8 +204,8 @@ fn drawn() -> anyhow::Result<u64> {
     Ok(u64::from_le_bytes(bytes) % NIGHTS)
 }
 
-/// Returns the folder for a scenario's report: the scenario's name, or the path of its file in one word.
-fn folder(scenario: &str) -> String {
+/// Returns the directory for a scenario's report: the scenario's name, or the path of its file in one word.
+fn subdirectory(scenario: &str) -> String {
     scenario.replace(['/', '\\'], "_")
 }
 
@@ -212,13 +214,13 @@ fn sample(jobs: Option<u16>, shard: Shard, night: u64, until: Instant) -> anyhow
     let mut rows = Vec::new();
     for (_, name) in (0..).zip(shuffled(mutants::names()?, night)).filter(|(at, _)| shard.has(*at)) {
         let left = until.saturating_duration_since(Instant::now());
-        if left < LEAST_FOR_A_MUTANT {
+        if left < MIN_MUTANT_TIME {
             break;
         }
         let budget_s = (left.as_secs() * campaign::jobs(jobs) as u64).min(MUTANT_BUDGET_S);
         let effort = SearchLimits { budget_s, ..SearchLimits::default() };
         let row = mutants::one(&name, effort, jobs)?;
-        // If a bug was not found only because the night was over, that says nothing.
+        // A miss is meaningless if the search was cut short by the end of the night.
         if !(row.is_missed() && budget_s < MUTANT_BUDGET_S) {
             rows.push(row);
         }
@@ -242,9 +244,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn a_report_goes_where_no_other_one_does() {
-        let folders: BTreeSet<String> = ["store", "store.toml", "a/store.toml", "../a/store.toml"].map(folder).into();
+    fn each_scenario_has_its_own_directory() {
+        let folders: BTreeSet<String> =
+            ["store", "store.toml", "a/store.toml", "../a/store.toml"].map(subdirectory).into();
         assert_eq!(folders.len(), 4);
-        assert!(folders.iter().all(|folder| !folder.contains('/')));
+        assert!(folders.iter().all(|name| !name.contains('/')));
     }
 }

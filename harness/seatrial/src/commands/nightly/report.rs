@@ -16,7 +16,7 @@ use std::path::Path;
 pub struct Report {
     /// Number from which its seeds are derived.
     pub seed: u64,
-    /// The failure that the canary has reported, or the reason why it was silent.
+    /// The failure that the canary has reported, or the reason why it reported none.
     #[serde(serialize_with = "either")]
     pub canary: Result<String, String>,
     pub baseline: Option<Baseline>,
@@ -32,7 +32,7 @@ pub struct Report {
     pub summary: Summary,
 }
 
-/// The summary of a scenario's trials. Their full report is in a folder of its own.
+/// The summary of a scenario's trials. Their full report is in a directory of its own.
 #[derive(Debug, Serialize)]
 pub struct Scenario {
     name: String,
@@ -132,7 +132,7 @@ impl Report {
             notes: self.notes(),
             alarms: &self.alarms,
             tables: self.tables(),
-            pages: with_pages.map(|it| (it.name.clone(), super::folder(&it.name))).collect(),
+            pages: with_pages.map(|it| (it.name.clone(), super::subdirectory(&it.name))).collect(),
             summary: &self.summary,
             program: invocation::command(),
             directory: out.display().to_string(),
@@ -159,7 +159,8 @@ impl Report {
         if let Some((score, _)) = &self.mutants {
             let BoardSummary { found, mutants, flagged, controls, broken, .. } = score;
             notes.push(format!(
-                "{found} of {mutants} planted bugs found, {flagged} of {controls} harmless changes flagged, {broken} broken."
+                "{found} of {mutants} planted bugs found, {flagged} of {controls} harmless changes flagged, {broken} \
+                 broken."
             ));
         }
         notes
@@ -191,7 +192,7 @@ pub fn remove_earlier(out: &Path) -> anyhow::Result<()> {
     let text = std::fs::read(out.join("nightly.json")).unwrap_or_default();
     let earlier: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
     let names = earlier["scenarios"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
-    for directory in names.chain([scripts::NAME]).map(super::folder).filter(|it| it != "..") {
+    for directory in names.chain([scripts::NAME]).map(super::subdirectory).filter(|it| it != "..") {
         move_earlier_records(&out.join(&directory))?;
         let paths = ["index.html", "junit.xml", "summary.md"].map(|name| out.join(&directory).join(name));
         for path in paths.iter().filter(|it| it.is_file()) {
@@ -216,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_night_that_was_cut_short_is_no_good_one() {
+    fn an_unfinished_night_is_reported_as_failed() {
         let report = Report::new(7);
         let json: serde_json::Value =
             serde_json::from_slice(&serde_json::to_vec(&report).expect("JSON")).expect("JSON");

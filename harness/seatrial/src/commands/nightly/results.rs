@@ -1,8 +1,8 @@
 //! The results of a night, of one machine or merged from shards, and its exit code.
 
-use super::folder;
 use super::known::{self, Known};
 use super::report::{Report, Scenario};
+use super::subdirectory;
 use crate::commands::scripts;
 use crate::report::Trials;
 use campaign::{Exit, Output, Results, Runner};
@@ -58,7 +58,7 @@ impl Results for Night {
     }
 
     fn files(&self) -> BTreeSet<PathBuf> {
-        let trials = self.scenarios.iter().map(|(it, _)| (folder(&it.run.scenario), it.files()));
+        let trials = self.scenarios.iter().map(|(it, _)| (subdirectory(&it.run.scenario), it.files()));
         let all = trials.chain(self.scripts.iter().map(|it| (scripts::NAME.to_owned(), it.files())));
         all.flat_map(|(directory, files)| files.into_iter().map(move |it| Path::new(&directory).join(it))).collect()
     }
@@ -71,14 +71,14 @@ impl Results for Night {
             if *output == Output::Verbose {
                 details += &format!("\n{name}:\n{}\n", report.text);
             }
-            report.write(&out.join(folder(name)), suite, campaign)
+            report.write(&out.join(subdirectory(name)), suite, campaign)
         };
         if let Some(scripts) = &self.scripts {
             write(scripts::NAME, scripts::NAME, scripts.report_in(&out.join(scripts::NAME), campaign)?)?;
         }
         for (trials, _) in self.scenarios.iter().filter(|(it, _)| it.summary.trials > 0) {
             let name = &trials.run.scenario;
-            write(name, Trials::SUITE, trials.report_in(&out.join(folder(name)), *output))?;
+            write(name, Trials::SUITE, trials.report_in(&out.join(subdirectory(name)), *output))?;
         }
         let scenarios =
             self.scenarios.iter().map(|(it, spent_ns)| Scenario::of(&it.run.scenario, &it.summary, *spent_ns));
@@ -161,7 +161,7 @@ mod tests {
     use crate::commands::run;
 
     #[test]
-    fn what_few_orchestrators_did_not_test_is_no_failure_of_a_night() {
+    fn few_cluster_trials_may_leave_guarantees_untested() {
         let mut merged = Summary { trials: VACUOUS_FROM + 5, ..Summary::default() };
         for guaranteed in record::GUARANTEES.iter().filter(|it| it.scope == Scope::Store) {
             merged.guarantees.entry(guaranteed.id).or_default().tested = 1;

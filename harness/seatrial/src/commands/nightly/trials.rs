@@ -5,7 +5,7 @@
 
 use super::alarms::Retried;
 use super::known::{self, Known};
-use super::{Night, folder};
+use super::{Night, subdirectory};
 use crate::commands::run::{Job, Storms};
 use crate::commands::scripts;
 use crate::setting::Setting;
@@ -74,7 +74,7 @@ impl NightTrials {
     pub fn new(names: &[String], night: u64, earlier: Vec<Known>, flags: &Flags) -> Result<Self, String> {
         let suite = |name: &str| {
             let config = trial::config(&Setting { scenario: name.to_owned(), ..Setting::default() })?;
-            let out = flags.out.join(folder(&config.scenario));
+            let out = flags.out.join(subdirectory(&config.scenario));
             Ok::<_, String>(Storms::new(config, 0..0, &out))
         };
         // Each scenario counts once, however often it is named.

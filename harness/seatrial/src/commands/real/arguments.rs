@@ -31,15 +31,19 @@ host ends its faults and processes by itself, even if this program is killed. Se
     .conflicts_with_all(["system", "hosts", "faults", "mutants", "dry_run", "clean", "keep"]))]
 pub struct Real {
     /// Test a whole orchestrator instead of a store, and inject faults for this many minutes
-    #[arg(long, value_name = "M", conflicts_with_all = ["kills", "rate", "seconds"], value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    #[arg(long, value_name = "M", conflicts_with_all = ["kills", "rate", "seconds"])]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub minutes: Option<u32>,
     /// Container runtime of the nodes: `hollow` for programs in memory, `containerd` for real containers
-    #[arg(long, value_name = "RUNTIME", default_value = Runtime::Hollow.name(), default_value_if("system", "kubernetes", Runtime::Containerd.name()), requires_if(Runtime::Containerd.name(), "minutes"), value_parser = runtime())]
+    #[arg(long, value_name = "RUNTIME", value_parser = runtime(), default_value = Runtime::Hollow.name())]
+    #[arg(default_value_if("system", "kubernetes", Runtime::Containerd.name()))]
+    #[arg(requires_if(Runtime::Containerd.name(), "minutes"))]
     pub runtime: Runtime,
     /// Orchestrator to test
     #[arg(long, value_enum, default_value_t, requires = "minutes")]
     pub system: System,
-    /// Directory with etcd and the programs of Kubernetes [default: where `harness/upstream/compare/kubernetes.sh install` puts them]
+    /// Directory with etcd and the programs of Kubernetes [default: where `harness/upstream/compare/kubernetes.sh
+    /// install` puts them]
     #[arg(long, value_name = "DIR", requires = "system")]
     pub programs: Option<PathBuf>,
     /// Keep Seaworthy's state in this etcd program, with a member on each server; implies --outside
@@ -128,7 +132,7 @@ fn runtime() -> impl TypedValueParser<Value = Runtime> {
         .map(|name| Runtime::ALL.into_iter().find(|runtime| runtime.name() == name).unwrap_or_default())
 }
 
-/// Returns a parser for the name of a kind of fault that can strike real hosts.
+/// Returns a parser for the name of a kind of fault that real hosts support.
 fn real_kind() -> impl TypedValueParser<Value = Kind> {
     PossibleValuesParser::new(real::kinds().into_iter().map(Kind::name))
         .try_map(|name| real::kinds().into_iter().find(|kind| kind.name() == name).ok_or("no such kind"))

@@ -25,10 +25,10 @@ use store::types::{
 use workloads::RecorderEvent;
 
 /// Delay between a broken watch and the next one.
-const REDIAL: Duration = Duration::from_millis(50);
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
 /// Interval between checks of a lease. Each is a request that the leader has to confirm.
-const LEASE_NS: Ns = 5 * SAMPLE_NS;
+const LEASE_INTERVAL_NS: Ns = 5 * SAMPLE_NS;
 
 /// Start and end of the range that has every key.
 const EVERY_KEY: &[u8] = &[0];
@@ -38,7 +38,7 @@ pub struct Observer {
     seen: Arc<Mutex<MemberState>>,
     clock: Clock,
     /// Client for requests about leases, which go to any member.
-    anyone: Client,
+    any_member: Client,
     watches: Vec<AbortOnDrop<()>>,
     polls: Vec<AbortOnDrop<()>>,
 }
@@ -72,7 +72,7 @@ impl Observer {
     pub fn new(endpoints: &[String], clock: Clock) -> Self {
         let members = endpoints.iter().map(|_| Member::default()).collect();
         let seen = Arc::new(Mutex::new(MemberState { members, ..MemberState::default() }));
-        let anyone = Client::new(endpoints.to_vec(), ClientConfig::default());
+        let any_member = Client::new(endpoints.to_vec(), ClientConfig::default());
         let (mut watches, mut polls) = (Vec::new(), Vec::new());
         for (member, endpoint) in endpoints.iter().enumerate() {
             let view = View { seen: Arc::clone(&seen), member, endpoint: endpoint.clone(), clock };
@@ -80,9 +80,10 @@ impl Observer {
             polls.push(rt::task::spawn("observed status", poll(view)).abort_on_drop());
         }
         polls.push(
-            rt::task::spawn("observed leases", poll_leases(Arc::clone(&seen), anyone.clone(), clock)).abort_on_drop(),
+            rt::task::spawn("observed leases", poll_leases(Arc::clone(&seen), any_member.clone(), clock))
+                .abort_on_drop(),
         );
-        Self { seen, clock, anyone, watches, polls }
+        Self { seen, clock, any_member, watches, polls }
     }
 
     /// Returns a listener for a recorder. It adds leases that are granted to those that are observed.
@@ -109,13 +110,13 @@ impl Observer {
     }
 
     /// Returns whether the member has shown anything within the last `ns`.
-    pub fn at_work(&self, member: u32, ns: Ns) -> bool {
+    pub fn is_active(&self, member: u32, ns: Ns) -> bool {
         let last_ns = lock(&self.seen).members[member as usize].last_ns;
         last_ns.is_some_and(|last_ns| last_ns + ns >= self.clock.now_ns())
     }
 
     /// Returns the newest revision that every member has shown.
-    pub fn everywhere(&self) -> i64 {
+    pub fn common_revision(&self) -> i64 {
         lock(&self.seen).members.iter().map(|member| member.seen_up_to).min().unwrap_or(0)
     }
 
@@ -123,7 +124,7 @@ impl Observer {
     pub async fn finish(self) -> (Vec<Observation>, Vec<ClusterEvent>) {
         drop((self.watches, self.polls));
         // If a watch has shown the changes at the end of a lease, the lease is observed to be gone, too.
-        look_at_leases(&self.seen, &self.anyone, self.clock).await;
+        check_leases(&self.seen, &self.any_member, self.clock).await;
         let mut seen = lock(&self.seen);
         (std::mem::take(&mut seen.observations), std::mem::take(&mut seen.compactions))
     }
@@ -144,7 +145,7 @@ impl View {
     }
 
     /// Records a response of the member's watch, and returns whether the watch continues.
-    fn said(&self, response: &WatchResponse) -> bool {
+    fn record_response(&self, response: &WatchResponse) -> bool {
         let at_ns = self.clock.now_ns();
         let mut guard = lock(&self.seen);
         let seen = &mut *guard;
@@ -217,11 +218,11 @@ async fn watch(view: View) {
             ..WatchRequest::default()
         });
         while let Ok(response) = watcher.next().await {
-            if !view.said(&response) {
+            if !view.record_response(&response) {
                 break;
             }
         }
-        rt::time::sleep(REDIAL).await;
+        rt::time::sleep(RECONNECT_DELAY).await;
     }
 }
 
@@ -236,26 +237,26 @@ async fn poll(view: View) {
     }
 }
 
-async fn poll_leases(seen: Arc<Mutex<MemberState>>, anyone: Client, clock: Clock) {
+async fn poll_leases(seen: Arc<Mutex<MemberState>>, any_member: Client, clock: Clock) {
     loop {
-        look_at_leases(&seen, &anyone, clock).await;
-        rt::time::sleep(Duration::from_nanos(LEASE_NS)).await;
+        check_leases(&seen, &any_member, clock).await;
+        rt::time::sleep(Duration::from_nanos(LEASE_INTERVAL_NS)).await;
     }
 }
 
 /// Checks each lease that is not known to be gone.
-async fn look_at_leases(seen: &Mutex<MemberState>, anyone: &Client, clock: Clock) {
+async fn check_leases(seen: &Mutex<MemberState>, any_member: &Client, clock: Clock) {
     let leases: Vec<i64> = lock(seen).leases.keys().copied().collect();
     for id in leases {
-        let answer = anyone.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false }).await;
-        lock(seen).lease(id, &answer, clock.now_ns());
+        let response = any_member.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false }).await;
+        lock(seen).lease(id, &response, clock.now_ns());
     }
 }
 
 impl MemberState {
-    /// Records the answer to a request about a lease.
-    fn lease(&mut self, lease: i64, answer: &Result<LeaseTimeToLiveResponse, ClientError>, at_ns: Ns) {
-        match answer {
+    /// Records the response to a request about a lease.
+    fn lease(&mut self, lease: i64, response: &Result<LeaseTimeToLiveResponse, ClientError>, at_ns: Ns) {
+        match response {
             Ok(LeaseTimeToLiveResponse { header, granted_ttl_s, .. }) => {
                 if !self.leases.insert(lease, true).unwrap_or(true) {
                     let member = workloads::store::member_number(header.member);
@@ -264,7 +265,7 @@ impl MemberState {
             }
             Err(ClientError::Refused(RefusedKind::LeaseNotFound)) => {
                 self.leases.remove(&lease);
-                // The answer does not name the member.
+                // The response does not name the member.
                 self.observations.push(Observation::LeaseGone { at_ns, member: 0, lease });
             }
             // The state is unknown for now; the next check asks again.

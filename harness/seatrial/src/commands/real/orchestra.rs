@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Scenario from which the simulated store gets its clients' load, since the trial itself has none.
-const LIKE: &str = "squall";
+const LOAD_SCENARIO: &str = "squall";
 
 /// Checks the hosts, and returns the trial that the flags ask for with its plan. Changes nothing.
 ///
@@ -142,7 +142,8 @@ fn kubernetes(arguments: &Real) -> anyhow::Result<System> {
     Ok(System::Kubernetes { programs: kubernetes_programs(arguments.programs.as_deref())? })
 }
 
-/// Returns the absolute path of the given directory, or else of the one that `harness/upstream/compare/kubernetes.sh` installs.
+/// Returns the absolute path of the given directory, or else of the one that `harness/upstream/compare/kubernetes.sh`
+/// installs.
 ///
 /// # Errors
 /// Fails if neither is known.
@@ -206,7 +207,8 @@ fn not_judged(record: &Record) -> &'static [(&'static [Guarantee], &'static str)
 /// Runs the same trial in the simulator, with the same users, cluster and faults, and with clients of the store in
 /// addition.
 fn simulated(real: &Record) -> anyhow::Result<JudgedTrial> {
-    let like = storms::scenario(LIKE).with_context(|| format!("the built-in scenario {LIKE} is missing"))?;
+    let like =
+        storms::scenario(LOAD_SCENARIO).with_context(|| format!("the built-in scenario {LOAD_SCENARIO} is missing"))?;
     let config = Config { rate: like.rate, keys: like.keys, ..real.config.clone() };
     let trial = storms::trial(Config { faults: false, ..config.clone() }, real.seed);
     Ok(trial::judged(storms::Trial { config, schedule: real.schedule.clone(), ..trial }))
@@ -249,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn who_agrees_says_the_same_of_what_both_tested() {
+    fn only_guarantees_that_both_tested_are_compared() {
         let real = [
             verdict(Guarantee::C3, 5, false),
             verdict(Guarantee::C4, 5, false),
@@ -267,8 +269,8 @@ mod tests {
         let other = [verdict(Guarantee::C3, 1, true), verdict(Guarantee::C8, 1, false)];
         assert_eq!(
             compare(&real, &other),
-            "agreement with the simulator: 0 of 2 guarantees that both tested; \
-             C3 held only on real processes, C8 failed only on real processes"
+            "agreement with the simulator: 0 of 2 guarantees that both tested; C3 held only on real processes, C8 \
+             failed only on real processes"
         );
     }
 }

@@ -25,22 +25,22 @@ use store::types::RangeRequest;
 use workloads::Recorder;
 use workloads::store::Setting;
 
-/// Time limit for a cluster of processes to accept connections and elect a leader. Two builds may be running beside it.
-const READY_WITHIN: Duration = Duration::from_secs(30);
+/// Timeout for a cluster of processes to accept connections and elect a leader, on a machine that may be compiling.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time without kills at the end: longer than a write may take to commit, so that this is tested.
 const CALM_NS: Ns = 30_000_000_000;
 
-/// Interval between checks whether a member has ended by itself.
-const LOOK_EVERY_NS: Ns = 50_000_000;
+/// Interval between checks whether a member has exited.
+const POLL_INTERVAL_NS: Ns = 50_000_000;
 
-/// Time limit for a member to stop, for which it hands over leadership and syncs. If it takes longer, it hangs.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
+/// Timeout for a member to stop, for which it hands over leadership and syncs. If it takes longer, it hangs.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time limit for observers to catch up when the trial is over.
-const CATCH_UP_WITHIN: Duration = Duration::from_secs(20);
+/// Timeout for observers to catch up when the trial is over.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A member counts as busy if it showed anything within this time before it was struck.
+/// A member counts as busy if it was active within this time before a fault.
 const BUSY_NS: Ns = 1_000_000_000;
 
 /// Runs and judges a trial. Keeps its directory, with the record, if it fails.
@@ -70,13 +70,13 @@ pub fn run(job: &Job) -> anyhow::Result<Judged> {
 }
 
 /// Runs the trial. Returns the judged record, and whether every member stopped properly when it was asked to.
-async fn trial(arguments: &Real, program: Program, folder: &Path) -> anyhow::Result<(Record, bool)> {
+async fn trial(arguments: &Real, program: Program, directory: &Path) -> anyhow::Result<(Record, bool)> {
     let config = config(arguments)?;
     let schedule = real::schedule(arguments.seed, arguments.kills, config.members, config.faults_ns);
-    let mut cluster = Cluster::new(&program, folder, config.members)?;
+    let mut cluster = Cluster::new(&program, directory, config.members)?;
     (0..config.members).try_for_each(|member| cluster.start(member))?;
-    cluster.wait_ready(READY_WITHIN)?;
-    wait_led(&cluster).await?;
+    cluster.wait_ready(READY_TIMEOUT)?;
+    wait_for_leader(&cluster).await?;
     eprintln!(
         "{} kills of {} members in {:.0} s, {} operations/s",
         arguments.kills,
@@ -98,7 +98,7 @@ async fn trial(arguments: &Real, program: Program, folder: &Path) -> anyhow::Res
     let hosts: Vec<_> = (0..config.client_hosts)
         .map(|host| rt::task::spawn("client host", workloads::store::run_host(setting.clone(), host)).abort_on_drop())
         .collect();
-    let strikes = strike(&mut cluster, &observer, clock, &schedule).await?;
+    let strikes = inject_kills(&mut cluster, &observer, clock, &schedule).await?;
     until(&mut cluster, clock, workloads::store::timeline(&config).ended_ns).await?;
     for host in hosts {
         host.await.context("a client host panicked")?;
@@ -153,16 +153,16 @@ fn config(arguments: &Real) -> anyhow::Result<Config> {
 }
 
 /// Waits until a consistent read succeeds: then there is a leader that has committed an entry in its term.
-async fn wait_led(cluster: &Cluster) -> anyhow::Result<()> {
+async fn wait_for_leader(cluster: &Cluster) -> anyhow::Result<()> {
     let client =
-        Client::new(cluster.endpoints(), ClientConfig { request_timeout: READY_WITHIN, ..ClientConfig::default() });
+        Client::new(cluster.endpoints(), ClientConfig { request_timeout: READY_TIMEOUT, ..ClientConfig::default() });
     let anything = RangeRequest { key: b"k"[..].into(), ..RangeRequest::default() };
     client.range(anything).await.map_err(|error| anyhow::anyhow!("the cluster did not elect a leader: {error}"))?;
     Ok(())
 }
 
 /// Kills and restarts members according to the schedule.
-async fn strike(
+async fn inject_kills(
     cluster: &mut Cluster,
     observer: &Observer,
     clock: Clock,
@@ -172,7 +172,7 @@ async fn strike(
     for fault in &schedule.faults {
         let (member, at_ns) = kill_of(fault)?;
         until(cluster, clock, at_ns).await?;
-        let busy = observer.at_work(member, BUSY_NS);
+        let busy = observer.is_active(member, BUSY_NS);
         cluster.kill(member);
         observer.process(member, false);
         let from_ns = clock.now_ns();
@@ -203,7 +203,7 @@ fn kill_of(fault: &Fault) -> anyhow::Result<(u32, Ns)> {
     }
 }
 
-/// Waits until `at_ns`, and fails if a member ends by itself meanwhile.
+/// Waits until `at_ns`, and fails if a member exits meanwhile.
 async fn until(cluster: &mut Cluster, clock: Clock, at_ns: Ns) -> anyhow::Result<()> {
     loop {
         cluster.check()?;
@@ -211,19 +211,19 @@ async fn until(cluster: &mut Cluster, clock: Clock, at_ns: Ns) -> anyhow::Result
         if left_ns == 0 {
             return Ok(());
         }
-        rt::time::sleep(Duration::from_nanos(left_ns.min(LOOK_EVERY_NS))).await;
+        rt::time::sleep(Duration::from_nanos(left_ns.min(POLL_INTERVAL_NS))).await;
     }
 }
 
 /// Waits until every member has shown all revisions that clients know of, so that the record has the whole history.
 async fn catch_up(observer: &Observer, revision: i64) -> anyhow::Result<()> {
     let caught_up = async {
-        while observer.everywhere() < revision {
-            rt::time::sleep(Duration::from_nanos(LOOK_EVERY_NS)).await;
+        while observer.common_revision() < revision {
+            rt::time::sleep(Duration::from_nanos(POLL_INTERVAL_NS)).await;
         }
     };
-    let waited = rt::time::timeout(CATCH_UP_WITHIN, caught_up).await;
-    let shown = observer.everywhere();
+    let waited = rt::time::timeout(CATCH_UP_TIMEOUT, caught_up).await;
+    let shown = observer.common_revision();
     waited.ok().with_context(|| format!("a client saw revision {revision}, but a member has only caught up to {shown}"))
 }
 
@@ -231,7 +231,7 @@ async fn catch_up(observer: &Observer, revision: i64) -> anyhow::Result<()> {
 fn stop(cluster: &mut Cluster, members: u32) -> bool {
     let mut all = true;
     for member in 0..members {
-        match cluster.stop(member, STOP_WITHIN) {
+        match cluster.stop(member, STOP_TIMEOUT) {
             Some(status) if status.success() => {}
             Some(status) => {
                 eprintln!(

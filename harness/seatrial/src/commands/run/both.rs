@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_only_one_finds_is_a_disagreement_and_what_only_one_has_tried_is_not() {
+    fn only_seeds_that_both_ran_can_disagree() {
         let failed = |seeds: &[(u64, &[&str])]| -> Failures {
             seeds.iter().map(|(seed, names)| (*seed, names.iter().map(|name| (*name).to_owned()).collect())).collect()
         };

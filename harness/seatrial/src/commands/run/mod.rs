@@ -72,10 +72,10 @@ impl Run {
 pub struct Job {
     pub seed: u64,
     pub config: Config,
-    /// Folder for the record and the log, if the trial fails.
+    /// Directory for the record and the log, if the trial fails.
     pub out: PathBuf,
-    /// True for the board of mutants, which counts situations and expects failures. The log is then kept from the start, so
-    /// that a failed trial need not run again.
+    /// True for the board of mutants, which counts situations and expects failures. The log is then kept from the
+    /// start, so that a failed trial need not run again.
     pub for_board: bool,
     /// True for a trial that has failed and is run again, for its record and log.
     pub again: bool,
@@ -102,7 +102,7 @@ impl campaign::Job for Job {
     }
 }
 
-/// A worker's answer about a trial.
+/// The result of a trial.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct TrialResult {
     /// Summary of this one trial.
@@ -192,7 +192,7 @@ impl Storms {
     pub fn trials(&self, campaign: &Campaign) -> Trials {
         let run = reports::Run {
             scenario: self.config.scenario.clone(),
-            setting: trial::setting_words(&self.config),
+            setting: trial::setting_arguments(&self.config),
             build: BUILD.to_owned(),
             begun_unix_s: campaign.begun_unix_s,
             took_s: campaign.took_s,
@@ -273,7 +273,7 @@ fn attempt(job: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) -> anyhow
 /// Writes `STEM.json` and `STEM.log`.
 ///
 /// # Errors
-/// Fails if the folder or a file cannot be written.
+/// Fails if the directory or a file cannot be written.
 pub fn write(out: &Path, stem: &str, record: &Record, log: Option<&str>) -> anyhow::Result<()> {
     assert_eq!(record.build, BUILD, "a record names its build");
     campaign::create_directory(out)?;
@@ -332,8 +332,8 @@ mod tests {
             TrialResult::died(&storms::scenario(trial::STORE).unwrap(), 9, "the worker\nwas killed by signal 9");
         assert_eq!(
             result.headline.expect("it failed"),
-            "crash of seed 9: the worker was killed by signal 9; repeat it with: cargo trial replay --seed 9 --scenario \
-             store"
+            "crash of seed 9: the worker was killed by signal 9; repeat it with: cargo trial replay --seed 9 \
+             --scenario store"
         );
     }
 }

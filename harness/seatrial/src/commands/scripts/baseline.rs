@@ -17,7 +17,7 @@ use std::process::{Command, Output, Stdio};
 /// Seeds to try for a disturbance. Another build may order the calls of one seed differently, and disturb another call.
 const DISTURBANCE_SEEDS: u64 = 4;
 
-/// A `seatrial` that has been seen to run.
+/// A `seatrial` that is known to run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Baseline {
     pub program: PathBuf,
@@ -31,7 +31,7 @@ impl Baseline {
     /// Checks that a file is a `seatrial` that plays scripts.
     ///
     /// # Errors
-    /// Says what is wrong with the file.
+    /// Fails with the reason why the file cannot be used.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
         let open = || {
             // A bare name would be looked up in PATH.

@@ -101,7 +101,8 @@ impl FromStr for Case {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let expected = "expected kubernetes/NUMBER, rest/SEED, disturbance/SEED/DISTURBANCE or baseline/SEED, as named by a failure";
+        let expected = "expected kubernetes/NUMBER, rest/SEED, disturbance/SEED/DISTURBANCE or baseline/SEED, as \
+                        named by a failure";
         let mut parts = text.splitn(3, '/');
         let oracle = parts.next().and_then(|it| Oracle::from_str(it, false).ok()).ok_or(expected)?;
         let seed = parts.next().and_then(|it| it.parse().ok()).ok_or(expected)?;
@@ -353,7 +354,7 @@ fn replay_once(recording: &Recording, seed: u64) -> Option<scripted::Failure> {
 /// The simulations of one check.
 struct Simulations {
     runs: u64,
-    /// Those of the baseline.
+    /// Number of simulations in the baseline.
     others: u64,
     error: Option<anyhow::Error>,
 }
@@ -368,7 +369,7 @@ impl Simulations {
     }
 }
 
-/// Returns a script and the log of its calm run.
+/// Returns a script and the log of its run without faults.
 pub fn log(script: &Script, seed: u64) -> anyhow::Result<String> {
     let outcome = scripted::play(
         script,

@@ -27,12 +27,13 @@ impl NightScripts<'_> {
     /// Checks the file of `--recordings`.
     ///
     /// # Errors
-    /// Says why it cannot be read.
+    /// Fails if it cannot be read.
     pub fn check(&self) -> anyhow::Result<()> {
         Search::new(self.arguments(), None).map(drop)
     }
 
-    /// Plays the scripts of `known` seeds. If a time is given, also plays the recordings, and the scripts from `seed` on.
+    /// Plays the scripts of `known` seeds. If a time is given, also plays the recordings, and the scripts from `seed`
+    /// on.
     ///
     /// # Errors
     /// Fails if the machine cannot start workers.

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// Number of further cases that the verdict names for a cause. The JSON has all.
-const NAMED: usize = 5;
+const MAX_NAMED: usize = 5;
 
 /// Limit on the failures that are shrunk. More causes than this usually have one bug in common.
 const MAX_SHRUNK: usize = 3;
@@ -55,7 +55,7 @@ impl Report {
         Self { file, recordings, baseline, ..Self::default() }
     }
 
-    /// Turns changes into leads, and the alarms that may be harmless, unless the baseline does not raise them.
+    /// Moves the leads out of the failures.
     pub(super) fn set_leads_apart(&mut self) {
         self.leads.extend(self.failures.extract_if(.., |it| it.is_lead(self.recordings.is_some())));
         self.sort();
@@ -109,7 +109,7 @@ impl Report {
 
     /// Returns the lowest failing seeds of each cause.
     pub fn failing(&self) -> BTreeMap<String, BTreeSet<u64>> {
-        let seeds = |failures: Vec<&Failure>| failures.iter().take(1 + NAMED).map(|it| it.case.seed).collect();
+        let seeds = |failures: Vec<&Failure>| failures.iter().take(1 + MAX_NAMED).map(|it| it.case.seed).collect();
         self.by_cause().into_iter().map(|(cause, failures)| (cause.to_owned(), seeds(failures))).collect()
     }
 
@@ -122,7 +122,7 @@ impl Report {
         blocks.push(Block::Table(rows.collect()));
         blocks.push(Block::Text(format!("CPU time: {:.1} s", self.cpu_s)));
         blocks.extend(self.warnings().into_iter().map(Block::Text));
-        let named = causes.values().flat_map(|failures| failures.iter().take(1 + NAMED));
+        let named = causes.values().flat_map(|failures| failures.iter().take(1 + MAX_NAMED));
         let failing: BTreeSet<String> = named.map(|it| Case { disturbance: None, ..it.case.clone() }.into()).collect();
         Ok(campaign::Report {
             json: serde_json::to_string_pretty(self)?,
@@ -140,7 +140,7 @@ impl Report {
         format!("{} {}", invocation::command(), self.arguments(file, case))
     }
 
-    /// Returns the same without the program.
+    /// Returns the arguments that run a case.
     pub fn arguments(&self, file: Option<&str>, case: &Case) -> String {
         let flag = |flag, path: Option<&str>| path.map(|it| format!(" --{flag} {}", reports::quoted(it)));
         let sources = match case.oracle {
@@ -191,7 +191,7 @@ impl Report {
             Block::Code(self.repeat(&first.case)),
         ];
         if !others.is_empty() {
-            let named: Vec<_> = others.iter().take(NAMED).map(|it| it.case.to_string()).collect();
+            let named: Vec<_> = others.iter().take(MAX_NAMED).map(|it| it.case.to_string()).collect();
             blocks.push(Block::Text(format!("{} more, such as {}", others.len(), named.join(" "))));
         }
         if let Some(Shrunk { case, text }) = &first.shrunk {

@@ -55,7 +55,7 @@ pub struct Shrink {
     pub out: Option<PathBuf>,
 }
 
-/// Shrinks a trial and prints what is left of it.
+/// Shrinks a trial and prints the result.
 ///
 /// # Errors
 /// Fails if the machine cannot start workers or write files.
@@ -84,8 +84,8 @@ pub fn shrink(arguments: &Shrink) -> anyhow::Result<Exit> {
     Ok(Exit::HELD)
 }
 
-/// Shrinks the trial `STEM.json` of a night's directory to `STEM.toml`. Returns `None` if it left no record, or does not
-/// fail again.
+/// Shrinks the trial `STEM.json` of a night's directory to `STEM.toml`. Returns `None` if it left no record, or does
+/// not fail again.
 ///
 /// # Errors
 /// Fails if the machine cannot start workers or write files.
@@ -127,8 +127,8 @@ impl Deadline {
     }
 }
 
-/// Reads a failing trial from a file. Returns it with its failure, which is the requested one or the gravest, and with
-/// the time at which that first occurred, if the file tells. The error is one sentence.
+/// Reads a failing trial from a file. Returns it with the requested or else the most severe failure, and with the time
+/// at which that first occurred, if the file has it. The error is one sentence.
 pub fn failing(path: &Path, asked: Option<&String>) -> Result<(Case, Option<Ns>), String> {
     if replay::is_case(path) {
         let case = Case::read(path).map_err(|error| error.to_string())?;
@@ -140,9 +140,9 @@ pub fn failing(path: &Path, asked: Option<&String>) -> Result<(Case, Option<Ns>)
     }
     let record = record::read(path, BUILD).map_err(|error| error.to_string())?;
     let failed = trial::failed(&record);
-    let fails = match (asked, trial::gravest(&record)) {
+    let fails = match (asked, trial::most_severe(&record)) {
         (_, None) => return Err(format!("nothing failed in {}", path.display())),
-        (None, Some(gravest)) => gravest,
+        (None, Some(most_severe)) => most_severe,
         (Some(asked), Some(_)) => {
             let known = failed.iter().find(|name| name.eq_ignore_ascii_case(asked));
             let all: Vec<&str> = failed.iter().map(String::as_str).collect();
@@ -170,7 +170,7 @@ struct Shrinking {
     tries_left: u32,
     deadline: Deadline,
     out: PathBuf,
-    /// Shows the progress, if somebody watches.
+    /// The progress bar, unless the shrinking is unattended.
     bar: Option<ProgressBar>,
 }
 
@@ -221,7 +221,8 @@ impl Shrinking {
     }
 }
 
-/// Orders of ready tasks for each smaller trial of a night. With less time than `shrink`, it gains more from more trials.
+/// Orders of ready tasks for each smaller trial of a night. With less time than `shrink`, it gains more from more
+/// trials.
 const NIGHT_ORDERS: u64 = 2;
 
 fn bar() -> ProgressBar {

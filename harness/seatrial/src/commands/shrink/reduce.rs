@@ -4,7 +4,7 @@
 //! Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). Then the trial becomes shorter, its users do
 //! less, and its faults last less long, until nothing more can be removed.
 //!
-//! **Invariant:** every case that is kept failed when it was tried (`only_what_failed_is_kept`).
+//! **Invariant:** every case that is kept failed when it was tried (`only_failing_cases_are_kept`).
 
 use faults::{Fault, Kind, Ns};
 use record::{Case, Cluster, Config, Step};
@@ -20,7 +20,7 @@ pub trait Attempt {
     fn attempt(&mut self, case: &Case, change: &str) -> Result<Option<u64>, StopReason>;
 }
 
-/// The reason for an end before everything was tried.
+/// The reason for stopping before everything was tried.
 #[derive(Debug)]
 pub enum StopReason {
     /// The maximum number of trials, or the deadline, was reached.
@@ -41,7 +41,7 @@ pub fn reduce(case: Case, failed_ns: Option<Ns>, attempt: &mut impl Attempt) -> 
 }
 
 /// Minimum duration of a fault.
-const SHORTEST_NS: Ns = 1_000_000;
+const MIN_FAULT_NS: Ns = 1_000_000;
 /// Trials are shortened by whole seconds.
 const SECOND_NS: Ns = 1_000_000_000;
 /// Maximum number of rounds over all passes. Each pass can make room for the others, and a round without progress is
@@ -172,7 +172,7 @@ impl<A: Attempt> Reduction<'_, A> {
         let ends_ns = (last_ns(&self.best) + SECOND_NS).min(self.best.config.faults_ns);
         self.configured("fault phase ending with the last fault", |config| config.faults_ns = ends_ns)?;
         self.halved("half the fault phase", |config| {
-            // Every fault needs time to strike.
+            // The phase must still include every fault.
             let half_ns = (config.faults_ns / 2).next_multiple_of(SECOND_NS);
             config.faults_ns = half_ns.max(ends_ns.min(config.faults_ns));
         })?;
@@ -212,10 +212,10 @@ impl<A: Attempt> Reduction<'_, A> {
             loop {
                 let mut case = self.best.clone();
                 let fault = &mut case.faults[at];
-                if fault.for_ns <= SHORTEST_NS {
+                if fault.for_ns <= MIN_FAULT_NS {
                     break;
                 }
-                fault.for_ns = (fault.for_ns / 2).max(SHORTEST_NS);
+                fault.for_ns = (fault.for_ns / 2).max(MIN_FAULT_NS);
                 let change = format!("{} for {:.3} s", fault.kind.name(), fault.for_ns as f64 / SECOND_NS as f64);
                 if !self.keep_if_fails(case, &change)? {
                     break;
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_it_failed_goes_first() {
+    fn the_time_after_the_failure_is_removed_first() {
         let begun = |failed_ns, most, when: fn(&Case) -> bool| {
             let mut fails = Fails { when, tried: 0, most, kept: vec![] };
             let best = reduce(case(), Some(failed_ns), &mut fails).0;
@@ -347,14 +347,14 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_without_faults_has_none_left() {
+    fn all_faults_are_removed_if_none_is_needed() {
         let (best, done, _) = reduced(1000, |_| true);
         assert!(done);
         assert!(best.faults.is_empty(), "{best:?}");
     }
 
     #[test]
-    fn only_what_failed_is_kept() {
+    fn only_failing_cases_are_kept() {
         let (best, done, kept) = reduced(7, |case| case.faults.iter().any(|fault| fault.kind == Kind::Pause));
         assert!(!done, "seven tries are not enough");
         assert_eq!(kept.last(), Some(&best));
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_made_smaller_stays_as_it_is() {
+    fn a_minimal_case_is_unchanged() {
         let (best, done, kept) = reduced(1000, |_| false);
         assert!(done);
         assert_eq!((best, kept), (case(), vec![]));

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Run Seaworthy's own versions of Kubernetes' conformance tests against a cluster
 #[derive(Debug, Parser)]
-#[command(name = "cargo conformance", bin_name = "cargo conformance", after_help = AFTER)]
+#[command(name = "cargo conformance", bin_name = "cargo conformance", after_help = AFTER_HELP)]
 struct Arguments {
     /// Run only tests whose group, source or name contains this text, in any case; can be repeated
     #[arg(long, value_name = "TEXT")]
@@ -36,7 +36,7 @@ struct Arguments {
     list: bool,
 }
 
-const AFTER: &str = "\
+const AFTER_HELP: &str = "\
 Exit codes:
   0  no test failed
   1  a test failed, or there is no cluster to test
@@ -51,10 +51,11 @@ Examples:
 /// Number of hollow nodes of a fresh cluster: some tests need two, and spread pods over more.
 const NODES: u32 = 3;
 
-/// The API server's own limit. A busy Kubernetes takes longer to build its OpenAPI document than our components would wait.
+/// The API server's own limit. A busy Kubernetes takes longer to build its OpenAPI document than our components would
+/// wait.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// First argument with which this program replaces itself by another that ends with its parent.
+/// First argument that makes this program exec another one, which is killed when its parent exits.
 const TETHER: &str = "--tether";
 
 fn runtime(name: &str) -> Result<Runtime, String> {
@@ -83,7 +84,7 @@ fn main() -> ExitCode {
 
 /// Returns whether no test failed.
 fn run(arguments: &Arguments) -> anyhow::Result<bool> {
-    // Hollow nodes do not run what containers contain. Whose containers do is not known of other clusters.
+    // Hollow nodes do not run the programs in containers. For other clusters this is unknown.
     let is_hollow = arguments.kubeconfig.is_none() && arguments.runtime == Runtime::Hollow;
     let most = if is_hollow || arguments.no_containers { Needs::Pods } else { Needs::Containers };
     let chosen: Vec<&'static Behaviour> =
@@ -121,7 +122,7 @@ fn line(behaviour: &Behaviour) -> String {
     format!("[{}] {} ({})", behaviour.group, behaviour.name, behaviour.source)
 }
 
-/// Returns what runs programs for a test, with these environment variables.
+/// Returns a runner for the programs of a test, with these environment variables.
 fn programs(variables: Vec<(&'static str, PathBuf)>) -> Programs {
     Programs::new(move |words, input| {
         let variables = variables.clone();
@@ -136,7 +137,7 @@ fn run_program(words: &[String], input: &str, variables: Vec<(&str, PathBuf)>) -
     command.args(arguments).envs(variables);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
-        // Inputs are shorter than what a pipe holds, and who does not read them does not need them.
+        // Inputs fit into the pipe's buffer, and a program that does not read them does not need them.
         let _ = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output()?;
@@ -160,7 +161,8 @@ async fn test(api: ClientConfig, programs: Programs, chosen: &[&'static Behaviou
     .await
 }
 
-/// Prints the totals, with the number of tests that need what the cluster is `lacking`. Returns whether no test failed.
+/// Prints the totals, with the number of tests that need a feature that the cluster lacks. Returns whether no test
+/// failed.
 fn summary(reports: &[Report], beyond: usize, lacking: &str) -> bool {
     let count = |is: fn(&Verdict) -> bool| reports.iter().filter(|report| is(&report.verdict)).count();
     let passed = count(|verdict| matches!(verdict, Verdict::Passed));
@@ -179,7 +181,7 @@ fn fresh(runtime: Runtime) -> anyhow::Result<FreshCluster> {
     runtime.check()?;
     let own = std::env::current_exe().context("cannot find this program")?;
     let path = mutants::cargo::build_seaworthy(&mutants::cargo::root()?)?;
-    let folder = own.with_file_name(format!("conformance-{}", std::process::id()));
+    let directory = own.with_file_name(format!("conformance-{}", std::process::id()));
     let program = Program { path, before: vec![own.clone().into(), TETHER.into()] };
     let archives;
     let nodes = match runtime {
@@ -189,23 +191,23 @@ fn fresh(runtime: Runtime) -> anyhow::Result<FreshCluster> {
             Nodes::Containerd(&archives)
         }
     };
-    Ok(FreshCluster::start(&program, &folder, nodes)?)
+    Ok(FreshCluster::start(&program, &directory, nodes)?)
 }
 
-/// Returns the folder of the archives with the images that tests use. They are made once, from Debian's packages.
+/// Returns the directory of the archives with the images that tests use. They are made once, from Debian's packages.
 fn images(own: &Path) -> anyhow::Result<PathBuf> {
     let target = own.parent().and_then(Path::parent).context("this program is not in a target directory")?;
-    // The tests of real containers have theirs here, too. Folders of older versions lack the newest image.
-    let folder = target.join("tmp/images");
-    if !folder.join("nautilus.tar").exists() {
-        let unfinished = folder.with_extension(format!("new-{}", std::process::id()));
+    // The tests of real containers keep their images here too. Directories of older versions lack the newest image.
+    let directory = target.join("tmp/images");
+    if !directory.join("nautilus.tar").exists() {
+        let unfinished = directory.with_extension(format!("new-{}", std::process::id()));
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../workloads/examples/images.sh");
         let status = Command::new(script).arg(&unfinished).status().context("cannot run images.sh")?;
         if !status.success() {
             bail!("the images of the tests cannot be made; the output of images.sh above says why");
         }
-        let _ = std::fs::remove_dir_all(&folder);
-        std::fs::rename(&unfinished, &folder).context("cannot keep the images of the tests")?;
+        let _ = std::fs::remove_dir_all(&directory);
+        std::fs::rename(&unfinished, &directory).context("cannot keep the images of the tests")?;
     }
-    Ok(folder)
+    Ok(directory)
 }

@@ -7,8 +7,8 @@
 //! node:    containerd ◀── kubelet, kube-proxy ──────────▶ HAProxy
 //! ```
 //!
-//! A kubelet knows one address of the API. Each node has its own load balancer, so that a node fails over as Seaworthy's
-//! agents do, and no balancer leads around a partition.
+//! A kubelet knows only one address of the API. Each node has its own load balancer, so that it fails over as
+//! Seaworthy's agents do, and no balancer bypasses a partition.
 
 mod node;
 mod server;
@@ -37,8 +37,8 @@ const STORAGE_CLASS: &str = "local-path";
 /// A class that a user creates, for one claim at a time. Every tenth volume has it.
 const LATE_CLASS: &str = "late";
 
-/// Time of faults for which each node gets one volume. Users create claims less often.
-const VOLUME_EVERY_NS: u64 = 6_000_000_000;
+/// Each node gets one volume per this much time with faults. Users create claims less often.
+const VOLUME_INTERVAL_NS: u64 = 6_000_000_000;
 
 /// Returns the needs of the hosts.
 ///
@@ -48,7 +48,8 @@ pub(crate) fn needs(programs: &Path) -> Result<Needs, Error> {
     let missing: Vec<&str> = PROGRAMS.into_iter().filter(|program| !programs.join(program).is_file()).collect();
     if !missing.is_empty() {
         return Err(Error::Needs(format!(
-            "{} lacks {}; `harness/upstream/compare/kubernetes.sh install` installs Kubernetes, and prints the directory for --programs",
+            "{} lacks {}; `harness/upstream/compare/kubernetes.sh install` installs Kubernetes, and prints the \
+             directory for --programs",
             programs.display(),
             missing.join(", ")
         )));
@@ -82,7 +83,7 @@ pub(crate) async fn start(programs: &Path, order: &Order, supervisor: &mut Super
         runtimes.push(node::start(&setup, host, index, &order.images(), supervisor).await?);
     }
     let api = Client::new(admin.clone());
-    for (path, object) in storage((0..).take(setup.nodes.len()), order.config.faults_ns / VOLUME_EVERY_NS) {
+    for (path, object) in storage((0..).take(setup.nodes.len()), order.config.faults_ns / VOLUME_INTERVAL_NS) {
         let create = async || {
             let answer = api.request(Method::POST, path, JSON, object.to_string().into()).await.ok()?;
             matches!(answer.code, 201 | 409).then_some(())
@@ -112,7 +113,10 @@ impl Setup<'_> {
         let config = json!({
             "apiVersion": "v1",
             "kind": "Config",
-            "clusters": [{"name": "trial", "cluster": {"server": server, "certificate-authority": credentials.authority}}],
+            "clusters": [{
+                "name": "trial",
+                "cluster": {"server": server, "certificate-authority": credentials.authority},
+            }],
             "users": [{"name": "trial", "user": user}],
             "contexts": [{"name": "trial", "context": {"cluster": "trial", "user": "trial"}}],
             "current-context": "trial",
@@ -128,7 +132,8 @@ impl Setup<'_> {
     }
 }
 
-/// Returns a daemon that may exit: components of Kubernetes do when they lose their Lease, or start without a dependency.
+/// Returns a daemon that may exit: components of Kubernetes do when they lose their Lease, or start without a
+/// dependency.
 fn daemon(owner: aim::Host, program: &str, role: Role, command: Command) -> Daemon {
     let host = match owner {
         aim::Host::Member(index) => name("s", index),

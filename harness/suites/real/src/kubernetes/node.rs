@@ -72,8 +72,8 @@ registry = {{ config_path = "{dir}/registries" }}
     Ok(Command::new("containerd").args(["--config", &write(host, "containerd.toml", &config)?]))
 }
 
-/// Returns HAProxy with its default health checks: a server is down after three failures, 2 s apart. Its connections are
-/// then closed, or watches would stay at a server that has lost etcd.
+/// Returns HAProxy with its default health checks: a server is down after three failures, 2 s apart. Its connections
+/// are then closed, or watches would stay at a server that has lost etcd.
 fn balancer(setup: &Setup<'_>, host: &Host) -> Result<Command, Error> {
     let servers = setup.servers.iter().map(|it| format!("  server {} {}:{API_PORT}\n", it.name(), it.address()));
     let config = format!(

@@ -15,10 +15,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Pause before the next attempt. The other servers show the changes meanwhile.
-pub(super) const RETRY: Duration = Duration::from_millis(500);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Silence after which a watch counts as dead. Kubernetes sends a bookmark every minute.
-const IDLE: Duration = Duration::from_secs(75);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Status code for a revision that a server no longer has.
 const GONE: u16 = 410;
@@ -59,7 +59,7 @@ impl Follower {
             {
                 after = revision;
             }
-            rt::time::sleep(RETRY).await;
+            rt::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -98,9 +98,9 @@ impl Follower {
 
     async fn open(&self, path: &str) -> Result<Lines, Failure> {
         let _turn = self.turn.lock().await;
-        let opened = self.client.lines(path, IDLE).await.map_err(|error| error.code());
+        let opened = self.client.lines(path, IDLE_TIMEOUT).await.map_err(|error| error.code());
         if opened.as_ref().is_err_and(|code| *code != GONE) {
-            rt::time::sleep(RETRY).await;
+            rt::time::sleep(RETRY_INTERVAL).await;
         }
         opened
     }
@@ -108,7 +108,7 @@ impl Follower {
     /// Finds the changes that no server's watch has shown, and returns the revision from which to watch.
     ///
     /// A restarted kube-apiserver refuses to watch from before its start, but still lists at earlier revisions. So a
-    /// bisection finds each change, except those of an object that both came and went meanwhile.
+    /// bisection finds each change, except those of an object that was both created and deleted meanwhile.
     async fn catch_up(&self) -> Result<i64, Failure> {
         let current = self.read().await?;
         while self.reached() < current.revision && !self.knows(&current) {
@@ -217,17 +217,20 @@ mod tests {
     use std::io::{BufRead, BufReader, Write};
     use std::net::{TcpListener, TcpStream};
 
-    /// Returns the nodes at a revision: `a` changes at 12 and 15, and `b` goes at 13.
+    /// Returns the nodes at a revision: `a` changes at 12 and 15, and `b` is deleted at 13.
     fn nodes(revision: i64) -> Versions {
         let a = [15, 12, 2].into_iter().find(|it| *it <= revision).map(|it| ("a".to_owned(), it));
         a.into_iter().chain((revision < 13).then(|| ("b".to_owned(), 3))).collect()
     }
 
-    /// Answers lists of these nodes. The current revision is 20.
+    /// Serves lists of these nodes. The current revision is 20.
     fn serve(mut stream: &TcpStream) {
         for line in BufReader::new(stream).lines().map_while(Result::ok).filter(|line| line.starts_with("GET")) {
             let revision = line.split(['=', '&']).nth(1).map_or(20, |text| text.parse().unwrap());
-            let object = |(name, revision): (String, i64)| json!({"metadata": {"name": name, "resourceVersion": revision.to_string()}});
+            let object = |(name, revision): (String, i64)| {
+                let version = revision.to_string();
+                json!({"metadata": {"name": name, "resourceVersion": version}})
+            };
             let mut list = object((String::new(), revision));
             list["items"] = nodes(revision).into_iter().map(object).collect();
             let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{list}", list.to_string().len());

@@ -2,7 +2,7 @@
 //!
 //! Both systems use the revision of their one store as `resourceVersion`, so it orders the changes of all resources.
 
-use crate::sampler::MOST_SLACK_NS;
+use crate::sampler::MAX_SLACK_NS;
 use crate::trial::SLACK_NS;
 use faults::Ns;
 use record::{KeyValue, Observation, WatchEvent};
@@ -30,8 +30,8 @@ struct Revision {
 pub(super) struct History(BTreeMap<i64, Revision>);
 
 impl History {
-    /// Adds a change unless it is known. If servers disagree about a revision, both versions stay, so that their watches
-    /// violate C74.
+    /// Adds a change unless it is known. If servers disagree about a revision, both versions stay, so that their
+    /// watches violate C74.
     pub(super) fn add(&mut self, at_ns: Ns, member: u32, revision: i64, change: Change) {
         let changes = &mut self.0.entry(revision).or_insert(Revision { at_ns, member, changes: Vec::new() }).changes;
         if !changes.contains(&change) {
@@ -54,8 +54,9 @@ impl History {
         versions
     }
 
-    /// Returns the changes in order, and the tolerance for their times. A revision counts as seen as soon as a later one
-    /// was. `acknowledged` has revisions with the times at which clients learned of them, which shows how late watches were.
+    /// Returns the changes in order, and the tolerance for their times. A revision counts as seen as soon as a later
+    /// one was. `acknowledged` has revisions with the times at which clients learned of them, which shows how late
+    /// watches were.
     pub(super) fn observations(mut self, acknowledged: impl Iterator<Item = (i64, Ns)>) -> (Vec<Observation>, Ns) {
         let mut earliest_ns = Ns::MAX;
         for revision in self.0.values_mut().rev() {
@@ -63,7 +64,7 @@ impl History {
             revision.at_ns = earliest_ns;
         }
         let delays = acknowledged.filter_map(|(revision, at_ns)| self.0.get(&revision)?.at_ns.checked_sub(at_ns));
-        let slack_ns = (SLACK_NS + delays.max().unwrap_or(0)).min(MOST_SLACK_NS);
+        let slack_ns = (SLACK_NS + delays.max().unwrap_or(0)).min(MAX_SLACK_NS);
         let applied = |(revision, Revision { at_ns, member, changes })| {
             let events = changes.into_iter().map(|change| change.event(revision)).collect();
             Observation::Applied { at_ns, member, revision, events }

@@ -5,9 +5,9 @@
 //!                                           └─ each watch and list, as it came ──────────▶ exchanges
 //! ```
 //!
-//! Checkers compare the exchanges and the users' writes with the merged history. So a server is found that loses, repeats
-//! or reorders a change which another server, a client or a final list has seen. [`record::Vantage`] names what stays
-//! unjudged.
+//! Checkers compare the exchanges and the users' writes with the merged history. This detects a server that loses,
+//! repeats or reorders a change which another server, a client or a final list has seen. [`record::Vantage`] lists the
+//! guarantees that are not judged.
 
 mod follower;
 mod history;
@@ -18,7 +18,7 @@ use crate::sampler::report_silent;
 use api::resource::Kinds;
 use client::{Client, ClientConfig};
 use faults::Ns;
-use follower::{Follower, RETRY};
+use follower::{Follower, RETRY_INTERVAL};
 use history::History;
 use record::{Answer, ApiWatch, ClusterEvent, Config, Exchange, Exchanged, Habit, Observation, Record};
 use rt::task::AbortOnDrop;
@@ -27,7 +27,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use workloads::habits::Habits;
 
-/// Time limit of a list, and for watches to catch up at the end. Generous, because the machine may be busy.
+/// Timeout of a list, and for watches to catch up at the end. Generous, because the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The API groups that the users of real trials affect. Each resource costs a connection to each server.
@@ -64,7 +64,7 @@ pub(crate) struct Observer {
 /// The observations of an [`Observer`].
 #[derive(Default)]
 pub(crate) struct Seen {
-    /// The servers that did not answer at the end.
+    /// The servers that did not respond at the end.
     silent: Vec<u32>,
     history: History,
     /// The revision after which the history has the changes of all resources.
@@ -123,7 +123,7 @@ impl Observer {
     }
 
     /// Returns whether a server showed a change within the last `ns` nanoseconds.
-    pub(crate) fn at_work(&self, member: u32, ns: Ns) -> bool {
+    pub(crate) fn is_active(&self, member: u32, ns: Ns) -> bool {
         rt::lock(&self.seen).heard_ns.get(&member).is_some_and(|at_ns| at_ns + ns >= self.clock.now_ns())
     }
 
@@ -140,7 +140,7 @@ impl Observer {
         }
         let begun = rt::time::Instant::now();
         while !listings.is_empty() && begun.elapsed() < TIMEOUT {
-            rt::time::sleep(RETRY).await;
+            rt::time::sleep(RETRY_INTERVAL).await;
             listings.retain(|(follower, listing)| !follower.knows(listing));
         }
         drop(self.tasks);
