@@ -1,4 +1,4 @@
-# What users do while the operator is tried. Each kind of change comes more than once: made, scaled, gone, made again.
+# The users' steps during a trial. They create, scale and delete several objects.
 - at: 1s
   create: {apiVersion: v1, kind: ConfigMap, metadata: {name: a, labels: {app: replicated}}, data: {replicas: "2"}}
 - at: 2s

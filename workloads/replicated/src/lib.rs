@@ -23,21 +23,21 @@ use std::time::Duration;
 pub enum Bug {
     /// Creates the second of two objects only right after the first. After a crash in between, the second is missing
     /// forever.
-    HalfMade,
+    PartialCreation,
     /// Looks up the Deployment in a cache that may be stale, and creates new ones with generated names.
-    OldView,
+    StaleCache,
     /// Deletes dependent objects only when it receives the event that the ConfigMap was deleted.
-    HearsayOnly,
+    EdgeTriggered,
 }
 
 const APPLIED: &str = "example.com/applied";
 const APP: &str = "app";
 /// The delay after an error, as in kube-rs' examples.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 struct Shared {
     client: Client,
-    known: reflector::Store<Deployment>,
+    cache: reflector::Store<Deployment>,
     bug: Option<Bug>,
 }
 
@@ -46,28 +46,30 @@ pub async fn run(client: Client, bug: Option<Bug>) {
     let maps: Api<ConfigMap> = Api::default_namespaced(client.clone());
     let deployments: Api<Deployment> = Api::default_namespaced(client.clone());
     let replicated = watcher::Config::default().labels("app=replicated");
-    let (known, writer) = reflector::store();
-    let mut hearing: Pin<Box<dyn Stream<Item = ()> + Send>> = if bug == Some(Bug::HearsayOnly) {
-        let (deployments, maps) = (deployments.clone(), maps.clone());
+    let (cache, writer) = reflector::store();
+    let mut deletions: Pin<Box<dyn Stream<Item = ()> + Send>> = if bug == Some(Bug::EdgeTriggered) {
+        let deployments = deployments.clone();
         Box::pin(
-            watcher(maps, replicated.clone()).default_backoff().then(move |heard| clean(deployments.clone(), heard)),
+            watcher(maps.clone(), replicated.clone())
+                .default_backoff()
+                .then(move |event| delete_dependents(deployments.clone(), event)),
         )
     } else {
         Box::pin(futures::stream::pending())
     };
-    let mut knowing =
+    let mut caching =
         Box::pin(reflector(writer, watcher(deployments.clone(), watcher::Config::default()).default_backoff()));
-    let shared = Arc::new(Shared { client, known, bug });
+    let shared = Arc::new(Shared { client, cache, bug });
     let mut work = Box::pin(Controller::new(maps, replicated).owns(deployments, watcher::Config::default()).run(
         reconcile,
-        |_, _, _| Action::requeue(RETRY),
+        |_, _, _| Action::requeue(RETRY_DELAY),
         shared,
     ));
     loop {
         tokio::select! {
             biased;
-            Some(_) = knowing.next() => {}
-            Some(()) = hearing.next() => {}
+            Some(_) = caching.next() => {}
+            Some(()) = deletions.next() => {}
             Some(_) = work.next() => {}
             else => return,
         }
@@ -80,12 +82,12 @@ async fn reconcile(map: Arc<ConfigMap>, shared: Arc<Shared>) -> Result<Action, k
     }
     let name = map.name_any();
     let replicas: i32 = map.data.as_ref().and_then(|data| data.get("replicas")?.parse().ok()).unwrap_or(1);
-    let made = deployment(&shared, &map, replicas).await?;
-    if made || shared.bug != Some(Bug::HalfMade) {
+    let is_new = deployment(&shared, &map, replicas).await?;
+    if is_new || shared.bug != Some(Bug::PartialCreation) {
         service(&shared, &map).await?;
     }
     let applied = replicas.to_string();
-    if shared.bug != Some(Bug::OldView) && map.annotations().get(APPLIED) != Some(&applied) {
+    if shared.bug != Some(Bug::StaleCache) && map.annotations().get(APPLIED) != Some(&applied) {
         let maps: Api<ConfigMap> = Api::default_namespaced(shared.client.clone());
         let patch = Patch::Merge(json!({"metadata": {"annotations": {APPLIED: applied}}}));
         maps.patch(&name, &PatchParams::default(), &patch).await?;
@@ -98,20 +100,20 @@ async fn deployment(shared: &Shared, map: &ConfigMap, replicas: i32) -> Result<b
     let deployments: Api<Deployment> = Api::default_namespaced(shared.client.clone());
     let name = map.name_any();
     let found = match shared.bug {
-        Some(Bug::OldView) => {
-            let is_its = |known: &Arc<Deployment>| known.labels().get(APP) == Some(&name);
-            shared.known.state().into_iter().find(is_its).map(|known| (*known).clone())
+        Some(Bug::StaleCache) => {
+            let belongs = |cached: &Arc<Deployment>| cached.labels().get(APP) == Some(&name);
+            shared.cache.state().into_iter().find(belongs).map(|cached| (*cached).clone())
         }
         _ => deployments.get_opt(&name).await?,
     };
     let Some(found) = found else {
-        let mut metadata = owned(shared, map);
+        let mut metadata = dependent_metadata(shared, map);
         match shared.bug {
-            Some(Bug::OldView) => metadata["generateName"] = json!(format!("{name}-")),
+            Some(Bug::StaleCache) => metadata["generateName"] = json!(format!("{name}-")),
             _ => metadata["name"] = json!(name),
         }
         let labels = json!({APP: name});
-        let wanted = parsed(json!({
+        let wanted = from_json(json!({
             "metadata": metadata,
             "spec": {
                 "replicas": replicas,
@@ -133,18 +135,20 @@ async fn service(shared: &Shared, map: &ConfigMap) -> Result<(), kube::Error> {
     let services: Api<Service> = Api::default_namespaced(shared.client.clone());
     let name = map.name_any();
     if services.get_opt(&name).await?.is_none() {
-        let mut metadata = owned(shared, map);
+        let mut metadata = dependent_metadata(shared, map);
         metadata["name"] = json!(name);
         let spec = json!({"selector": {APP: name}, "ports": [{"port": 80}]});
-        created(services.create(&PostParams::default(), &parsed(json!({"metadata": metadata, "spec": spec}))?).await)?;
+        created(
+            services.create(&PostParams::default(), &from_json(json!({"metadata": metadata, "spec": spec}))?).await,
+        )?;
     }
     Ok(())
 }
 
 /// Returns the metadata of an object that belongs to a ConfigMap.
-fn owned(shared: &Shared, map: &ConfigMap) -> Value {
+fn dependent_metadata(shared: &Shared, map: &ConfigMap) -> Value {
     let mut metadata = json!({"labels": {APP: map.name_any()}});
-    if shared.bug != Some(Bug::HearsayOnly) {
+    if shared.bug != Some(Bug::EdgeTriggered) {
         metadata["ownerReferences"] = json!([map.controller_owner_ref(&())]);
     }
     metadata
@@ -159,13 +163,13 @@ fn created<T>(result: Result<T, kube::Error>) -> Result<(), kube::Error> {
     }
 }
 
-fn parsed<T: serde::de::DeserializeOwned>(value: Value) -> Result<T, kube::Error> {
+fn from_json<T: serde::de::DeserializeOwned>(value: Value) -> Result<T, kube::Error> {
     serde_json::from_value(value).map_err(kube::Error::SerdeError)
 }
 
 /// Deletes the Deployment of a ConfigMap after the event that the ConfigMap was deleted.
-async fn clean(deployments: Api<Deployment>, heard: Result<watcher::Event<ConfigMap>, watcher::Error>) {
-    if let Ok(watcher::Event::Delete(map)) = heard {
+async fn delete_dependents(deployments: Api<Deployment>, event: Result<watcher::Event<ConfigMap>, watcher::Error>) {
+    if let Ok(watcher::Event::Delete(map)) = event {
         // Part of the bug: ignores errors.
         drop(deployments.delete(&map.name_any(), &DeleteParams::default()).await);
     }

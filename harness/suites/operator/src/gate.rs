@@ -3,7 +3,7 @@
 //! The operator's tasks are plain tokio tasks that belong to no simulated host. So its client only puts requests into a
 //! channel, and a task of the host's process sends them over the network.
 //!
-//! Strikes are aimed by these counts and not by time, so that a plan of strikes is plain data and repeats.
+//! Strikes name their targets by these counts and not by time, so that a plan of strikes is plain data and repeats.
 
 use crate::strikes::Strike;
 use crate::wire;
@@ -23,10 +23,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// Limit on requests in flight: a client has a handful.
-const REQUESTS: usize = 64;
+/// Limit on requests in flight: a client has only a few.
+const MAX_REQUESTS: usize = 64;
 /// Limit on lines of a watch that wait for the operator to read them.
-const LINES: usize = 64;
+const MAX_LINES: usize = 64;
 
 /// The moment of a write at which the operator crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,14 +42,14 @@ pub enum Moment {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Withheld {
     /// Holds events back for this long, then delivers them all.
-    Late(Duration),
+    Delayed(Duration),
     /// Holds events back for this long, then drops them and ends the watch with 410 Gone.
-    Never(Duration),
+    Dropped(Duration),
 }
 
-/// Counts of what passed the gate since the trial began, over all processes of the operator.
+/// Counts of the requests and events since the trial began, over all processes of the operator.
 #[derive(Debug, Default)]
-pub struct Passed {
+pub struct Counts {
     strikes: Vec<Strike>,
     pub writes: u64,
     /// Events that watches delivered or held back.
@@ -58,9 +58,11 @@ pub struct Passed {
     pub hit: Vec<Strike>,
     /// Time at which the last write was sent, in nanoseconds.
     pub last_write_ns: u64,
+    /// Index of the first line of the log that describes a strike.
+    pub first_strike_line: Option<usize>,
 }
 
-impl Passed {
+impl Counts {
     /// Starts counting from zero, with these strikes to inject.
     pub fn new(strikes: &[Strike]) -> Self {
         Self { strikes: strikes.to_vec(), ..Self::default() }
@@ -84,12 +86,15 @@ impl Passed {
     fn change(&mut self, withholds: bool) -> Option<Withheld> {
         self.changes += 1;
         let this = self.changes;
-        let aimed = |strike: &&Strike| matches!(strike, Strike::Stale { change, .. } | Strike::Missed { change, .. } if *change == this);
-        let strike = *self.strikes.iter().find(aimed).filter(|_| !withholds)?;
+        let is_target = |strike: &&Strike| match strike {
+            Strike::Stale { change, .. } | Strike::Missed { change, .. } => *change == this,
+            Strike::Crash { .. } => false,
+        };
+        let strike = *self.strikes.iter().find(is_target).filter(|_| !withholds)?;
         self.hit.push(strike);
         match strike {
-            Strike::Stale { seconds, .. } => Some(Withheld::Late(Duration::from_secs(seconds))),
-            Strike::Missed { seconds, .. } => Some(Withheld::Never(Duration::from_secs(seconds))),
+            Strike::Stale { seconds, .. } => Some(Withheld::Delayed(Duration::from_secs(seconds))),
+            Strike::Missed { seconds, .. } => Some(Withheld::Dropped(Duration::from_secs(seconds))),
             Strike::Crash { .. } => None,
         }
     }
@@ -100,79 +105,91 @@ impl Passed {
 pub struct Gate {
     world: World,
     operator: HostId,
-    passed: Arc<Mutex<Passed>>,
-    /// A line per thing that happened, each beginning with its time in milliseconds.
+    counts: Arc<Mutex<Counts>>,
+    /// A line for each event, beginning with its time in milliseconds.
     log: Arc<Mutex<Vec<String>>>,
 }
 
 /// A request on its way to the API server, and the channel for its response.
-struct Asked {
+struct Queued {
     request: Request<Bytes>,
-    answer: oneshot::Sender<Result<Response<Body>, String>>,
+    reply: oneshot::Sender<Result<Response<Body>, String>>,
 }
 
 impl Gate {
-    /// Creates a gate that has passed nothing yet.
+    /// Creates a gate with these strikes to inject.
     pub fn new(world: World, operator: HostId, strikes: &[Strike]) -> Self {
-        let passed = Arc::new(Mutex::new(Passed::new(strikes)));
-        Self { world, operator, passed, log: Arc::default() }
+        let counts = Arc::new(Mutex::new(Counts::new(strikes)));
+        Self { world, operator, counts, log: Arc::default() }
     }
 
     /// Locks the counts and returns them.
-    pub fn passed(&self) -> MutexGuard<'_, Passed> {
-        lock(&self.passed)
+    pub fn counts(&self) -> MutexGuard<'_, Counts> {
+        lock(&self.counts)
+    }
+
+    /// Returns the time since the operator's last write.
+    pub fn time_since_write(&self) -> Duration {
+        Duration::from_nanos(self.world.now_ns() - self.counts().last_write_ns)
     }
 
     /// Adds a line to the log.
-    pub fn note(&self, what: &str) {
+    pub fn log_line(&self, summary: &str) {
         let ms = self.world.now_ns() / 1_000_000;
-        lock(&self.log).push(format!("{ms:>7} {what}"));
+        lock(&self.log).push(format!("{ms:>7} {summary}"));
     }
 
-    /// Takes the log's lines out.
+    fn log_strike(&self, summary: &str) {
+        let index = lock(&self.log).len();
+        self.counts().first_strike_line.get_or_insert(index);
+        self.log_line(summary);
+    }
+
+    /// Returns the log, and empties it.
     pub fn log(&self) -> Vec<String> {
         std::mem::take(&mut *lock(&self.log))
     }
 
     /// Creates a client for a process of the operator. That process has to call this itself, on its own host.
     pub fn client(&self) -> kube::Client {
-        let (asks, mut asked) = mpsc::channel::<Asked>(REQUESTS);
+        let (sender, mut queue) = mpsc::channel::<Queued>(MAX_REQUESTS);
         let gate = self.clone();
         rt::task::spawn("gate", async move {
-            while let Some(Asked { request, answer }) = asked.recv().await {
+            while let Some(Queued { request, reply }) = queue.recv().await {
                 let gate = gate.clone();
                 rt::task::spawn("request", async move {
-                    let answered = gate.pass(request).await;
+                    let response = gate.pass(request).await;
                     // The caller may have given up.
-                    drop(answer.send(answered));
+                    drop(reply.send(response));
                 });
             }
         });
-        kube::Client::new(Service(asks), "default")
+        kube::Client::new(Service(sender), "default")
     }
 
     async fn pass(&self, request: Request<Bytes>) -> Result<Response<Body>, String> {
         let query = request.uri().query().unwrap_or_default();
         let watches = query.split('&').any(|part| part == "watch=true" || part == "watch=1");
         let writes = *request.method() != Method::GET;
-        let what = format!("{} {}", request.method(), request.uri());
-        let struck = if writes { self.passed().write(self.world.now_ns()) } else { None };
-        if struck == Some(Moment::Before) {
-            self.note(&format!("crash before {what}"));
+        let summary = format!("{} {}", request.method(), request.uri());
+        let effect = if writes { self.counts().write(self.world.now_ns()) } else { None };
+        if effect == Some(Moment::Before) {
+            self.log_strike(&format!("crash before {summary}"));
             return self.crash().await;
         }
         let (response, connection) = wire::send(request).await?;
-        self.note(&format!("{what} {}", response.status().as_u16()));
-        if struck == Some(Moment::After) {
-            self.note("crash before the operator gets the response");
+        self.log_line(&format!("{summary} {}", response.status().as_u16()));
+        if effect == Some(Moment::After) {
+            self.log_strike("crash before the operator gets the response");
             return self.crash().await;
         }
         let (head, incoming) = response.into_parts();
-        let (lines, body) = mpsc::channel(LINES);
+        let (lines, body) = mpsc::channel(MAX_LINES);
         let gate = self.clone();
-        rt::task::spawn("answer", async move {
-            let told = if watches { gate.tell(incoming, &lines).await } else { forward(incoming, &lines).await };
-            if let Err(error) = told {
+        rt::task::spawn("response", async move {
+            let forwarded =
+                if watches { gate.forward_watch(incoming, &lines).await } else { forward(incoming, &lines).await };
+            if let Err(error) = forwarded {
                 // The watcher may be gone.
                 drop(lines.send(Err(error)).await);
             }
@@ -187,9 +204,9 @@ impl Gate {
         pending().await
     }
 
-    /// Forwards a watch line by line, holding lines back while a strike says so.
-    async fn tell(&self, mut incoming: Incoming, lines: &Lines) -> Result<(), String> {
-        let mut begun = Vec::new();
+    /// Forwards a watch line by line, holding lines back during a strike.
+    async fn forward_watch(&self, mut incoming: Incoming, lines: &Lines) -> Result<(), String> {
+        let mut partial = Vec::new();
         let mut withheld: Vec<Bytes> = Vec::new();
         let mut until: Option<(u64, Withheld)> = None;
         loop {
@@ -200,16 +217,16 @@ impl Gate {
                     () = self.world.sleep_until_ns(at) => {
                         until = None;
                         match how {
-                            Withheld::Late(_) => {
-                                self.note(&format!("delivered late: {} watch events", withheld.len()));
+                            Withheld::Delayed(_) => {
+                                self.log_line(&format!("delivered late: {} watch events", withheld.len()));
                                 for line in withheld.drain(..) {
                                     lines.send(Ok(line)).await.map_err(|_| "the watch was closed".to_owned())?;
                                 }
                                 continue;
                             }
-                            Withheld::Never(_) => {
-                                self.note(&format!("dropped: {} watch events", withheld.len()));
-                                let _ = lines.send(Ok(gone())).await;
+                            Withheld::Dropped(_) => {
+                                self.log_line(&format!("dropped: {} watch events", withheld.len()));
+                                let _ = lines.send(Ok(expired())).await;
                                 return Ok(());
                             }
                         }
@@ -219,15 +236,15 @@ impl Gate {
             };
             let Some(frame) = frame else { return Ok(()) };
             let Ok(data) = frame.map_err(|error| error.to_string())?.into_data() else { continue };
-            begun.extend_from_slice(&data);
-            while let Some(end) = begun.iter().position(|byte| *byte == b'\n') {
-                let line: Bytes = begun.drain(..=end).collect::<Vec<u8>>().into();
+            partial.extend_from_slice(&data);
+            while let Some(end) = partial.iter().position(|byte| *byte == b'\n') {
+                let line: Bytes = partial.drain(..=end).collect::<Vec<u8>>().into();
                 if let Some(change) = change(&line) {
-                    let struck = self.passed().change(until.is_some());
-                    self.note(&format!("watch event {change}"));
-                    if let Some(how) = struck {
-                        let (Withheld::Late(time) | Withheld::Never(time)) = how;
-                        self.note(&format!("holding back watch events for {} s", time.as_secs()));
+                    let effect = self.counts().change(until.is_some());
+                    self.log_line(&format!("watch event {change}"));
+                    if let Some(how) = effect {
+                        let (Withheld::Delayed(time) | Withheld::Dropped(time)) = how;
+                        self.log_strike(&format!("holding back watch events for {} s", time.as_secs()));
                         let ns = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
                         until = Some((self.world.now_ns().saturating_add(ns), how));
                     }
@@ -256,13 +273,14 @@ async fn forward(mut incoming: Incoming, lines: &Lines) -> Result<(), String> {
 fn change(line: &[u8]) -> Option<String> {
     let event: Value = serde_json::from_slice(line).ok()?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let (kind, object) = (text(&event["type"]), &event["object"]);
+    let kind = text(&event["type"]);
+    let object = &event["object"];
     let changes = ["ADDED", "MODIFIED", "DELETED"].contains(&kind.as_str());
     changes.then(|| format!("{kind} {} {}", text(&object["kind"]), text(&object["metadata"]["name"])))
 }
 
 /// Returns the line with which a watch reports that the following revisions are compacted.
-fn gone() -> Bytes {
+fn expired() -> Bytes {
     let status = json!({
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
         "message": "too old resource version", "reason": "Expired", "code": 410,
@@ -271,7 +289,7 @@ fn gone() -> Bytes {
 }
 
 /// The transport of the operator's client: a channel to the task that sends its requests.
-struct Service(mpsc::Sender<Asked>);
+struct Service(mpsc::Sender<Queued>);
 
 impl tower_service::Service<Request<kube::client::Body>> for Service {
     type Response = Response<Body>;
@@ -283,19 +301,19 @@ impl tower_service::Service<Request<kube::client::Body>> for Service {
     }
 
     fn call(&mut self, request: Request<kube::client::Body>) -> Self::Future {
-        let asks = self.0.clone();
+        let sender = self.0.clone();
         Box::pin(async move {
             let (head, body) = request.into_parts();
             let body = body.collect().await.map_err(std::io::Error::other)?.to_bytes();
-            let (answer, answered) = oneshot::channel();
-            let gone = || std::io::Error::other("this process is ending");
-            asks.send(Asked { request: Request::from_parts(head, body), answer }).await.map_err(|_| gone())?;
-            answered.await.map_err(|_| gone())?.map_err(std::io::Error::other)
+            let (reply, response) = oneshot::channel();
+            let stopped = || std::io::Error::other("this process is ending");
+            sender.send(Queued { request: Request::from_parts(head, body), reply }).await.map_err(|_| stopped())?;
+            response.await.map_err(|_| stopped())?.map_err(std::io::Error::other)
         })
     }
 }
 
-/// The body of a response, as far as the gate lets it pass.
+/// The body of a response, without the lines that the gate holds back.
 pub struct Body(mpsc::Receiver<Result<Bytes, String>>);
 
 impl hyper::body::Body for Body {
@@ -315,15 +333,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_strike_hits_what_it_is_aimed_at_and_once() {
+    fn a_strike_hits_its_target_once() {
         let crash = Strike::Crash { write: 2, moment: Moment::After };
         let missed = Strike::Missed { change: 3, seconds: 4 };
-        let mut passed = Passed::new(&[missed, crash]);
-        assert_eq!([passed.write(1), passed.write(2), passed.write(3)], [None, Some(Moment::After), None]);
-        let never = Withheld::Never(Duration::from_secs(4));
-        assert_eq!([(); 4].map(|()| passed.change(false)), [None, None, Some(never), None]);
-        assert_eq!(Passed::new(&[Strike::Stale { change: 1, seconds: 1 }]).change(true), None);
-        assert_eq!((passed.hit, passed.last_write_ns), (vec![crash, missed], 3));
+        let mut counts = Counts::new(&[missed, crash]);
+        assert_eq!([counts.write(1), counts.write(2), counts.write(3)], [None, Some(Moment::After), None]);
+        let never = Withheld::Dropped(Duration::from_secs(4));
+        assert_eq!([(); 4].map(|()| counts.change(false)), [None, None, Some(never), None]);
+        assert_eq!(Counts::new(&[Strike::Stale { change: 1, seconds: 1 }]).change(true), None);
+        assert_eq!((counts.hit, counts.last_write_ns), (vec![crash, missed], 3));
     }
 
     #[test]
@@ -331,6 +349,6 @@ mod tests {
         let line = br#"{"type":"MODIFIED","object":{"kind":"ConfigMap","metadata":{"name":"a"}}}"#;
         assert_eq!(change(line).as_deref(), Some("MODIFIED ConfigMap a"));
         assert_eq!(change(br#"{"type":"BOOKMARK","object":{"kind":"ConfigMap","metadata":{}}}"#), None);
-        assert_eq!(change(&gone()), None);
+        assert_eq!(change(&expired()), None);
     }
 }

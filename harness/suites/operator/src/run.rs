@@ -1,162 +1,214 @@
-//! A single run: a cluster with one server, users who follow their script, and the operator behind its gate.
+//! A single run: a cluster, users who take their steps, and the operator behind its gate.
 
-use crate::Subject;
-use crate::compare::State;
-use crate::gate::{Gate, Passed};
-use crate::strikes::{Aims, Strike};
-use crate::users::{Step, kinds_with};
-use crate::wire;
+use crate::gate::Gate;
+use crate::strikes::{Strike, Targets};
+use crate::{Subject, Work, wire};
 use api::resource::Kinds;
-use roles::{ControlConfig, Server, ServerConfig};
+use operator_checks::State;
+use operator_checks::names::metadata;
+use operator_checks::steps::{self, Request, Step};
+use rt::time::{Instant, sleep, sleep_until};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use simulator::{Backend, Config, HostId, World};
-use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
-use store::server::{MemberAddress, MemberConfig};
-use tokio::sync::Notify;
 
-/// Time after the users' last step by which the last strike is over.
-const STRUCK: Duration = Duration::from_secs(30);
-/// Time that an operator then has to come to rest.
-const SETTLING: Duration = Duration::from_secs(60);
-/// Time without a write after which an operator counts as at rest.
+/// Time after the last step by which the last strike is over.
+const STRIKE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time in which an operator must come to rest.
+const REST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time without a write after which an operator is at rest.
 const REST: Duration = Duration::from_secs(20);
-/// Time that a killed process stays down, as a container does before its restart.
-const RESTART: Duration = Duration::from_secs(1);
+/// Time for which a killed process stays down, as a container does before its restart.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Age at which history is compacted, so that watches that were away for long get an error.
 const HISTORY: Duration = Duration::from_secs(60);
 
-/// The result of a run.
+/// Namespaces whose objects are not compared.
+const SYSTEM_NAMESPACES: [&str; 3] = ["kube-system", "kube-public", "kube-node-lease"];
+
+/// A trial as it is saved in a file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Plan {
+    /// Seed of everything but the strikes.
+    pub seed: u64,
+    #[serde(default)]
+    pub strikes: Vec<Strike>,
+}
+
+/// The operator, and its users' steps with their requests.
+#[derive(Clone)]
+pub struct Script {
+    subject: Subject,
+    steps: Arc<[(Step, Request)]>,
+}
+
+/// The observations of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Ran {
+pub struct Record {
     /// The cluster's final state.
     pub state: State,
     /// Numbers of writes and watch events that passed the gate.
-    pub passed: Aims,
+    pub targets: Targets,
     /// The strikes that hit, in order.
     pub hit: Vec<Strike>,
     /// True if the operator has stopped writing by the end.
-    pub rests: bool,
+    pub is_at_rest: bool,
     /// Messages of the panics in the run.
     pub panics: Vec<String>,
-    /// The gate's log, a line per thing that happened, each beginning with its time in milliseconds.
+    /// The gate's log. Each line begins with its time in milliseconds.
     pub log: Vec<String>,
+    /// Index of the first line of the log that describes a strike.
+    pub first_strike_line: Option<usize>,
 }
 
-/// Runs the simulation to its end, on a thread of its own.
-///
-/// # Errors
-/// The simulation itself panicked.
-pub fn run(subject: Subject, steps: Arc<[Step]>, strikes: &[Strike], seed: u64) -> Result<Ran, String> {
-    let config = Config { seed, executor_seed: seed, backend: Backend::Turmoil, ..Config::default() };
-    let strikes = strikes.to_vec();
-    simulator::run(config, move |world| play(world, subject, steps, strikes)).map_err(|panicked| panicked.message)
-}
+impl Script {
+    /// Parses the subject's steps.
+    ///
+    /// # Errors
+    /// Names the invalid step and the reason.
+    pub fn parse(subject: Subject) -> Result<Self, String> {
+        let steps = steps::parse(subject.users.as_bytes())?;
+        let kinds = steps::kinds_of(&steps);
+        let with_request = |(number, step): (usize, Step)| match step.request(&kinds, "default") {
+            Some((request, _)) => Ok((step, request)),
+            None => {
+                Err(format!("step {number}: {} is not built in, and no step creates its definition", step.type_name()))
+            }
+        };
+        Ok(Self { subject, steps: (1..).zip(steps).map(with_request).collect::<Result<_, _>>()? })
+    }
 
-struct Hosts {
-    server: HostId,
-    operator: HostId,
-    users: HostId,
-}
+    /// Runs the simulation to its end, on a thread of its own.
+    ///
+    /// # Errors
+    /// The simulation itself panicked.
+    pub fn run(&self, plan: &Plan) -> Result<Record, String> {
+        let config =
+            Config { seed: plan.seed, executor_seed: plan.seed, backend: Backend::Turmoil, ..Config::default() };
+        let script = self.clone();
+        let strikes = plan.strikes.clone();
+        simulator::run(config, move |world| script.play(world, strikes)).map_err(|panicked| panicked.message)
+    }
 
-async fn play(world: World, subject: Subject, steps: Arc<[Step]>, strikes: Vec<Strike>) -> Ran {
-    let host = |name: &str, last: u8| world.add_host(name, IpAddr::V4(Ipv4Addr::new(10, 0, 0, last)));
-    let hosts = Hosts { server: host("s1", 1), operator: host("operator", 2), users: host("users", 3) };
-    let gate = Gate::new(world.clone(), hosts.operator, &strikes);
-    world.start(hosts.server, || Box::pin(serve()));
-    let serves = Arc::new(Notify::new());
-    world.spawn("supervisor", supervise(world.clone(), hosts.operator, subject, gate.clone(), serves.clone()));
-    let found: Arc<Mutex<State>> = Arc::default();
-    let users = {
-        let (gate, found) = (gate.clone(), found.clone());
-        move || -> crate::Work { Box::pin(use_it(gate.clone(), steps.clone(), serves.clone(), found.clone())) }
-    };
-    world.start(hosts.users, users);
-    world.wait_exit(hosts.users).await;
-    let ended_ns = world.now_ns();
-    let passed = std::mem::take(&mut *gate.passed());
-    let Passed { writes, changes, hit, last_write_ns, .. } = passed;
-    let rest_ns = u64::try_from(REST.as_nanos()).unwrap_or(u64::MAX);
-    let panicked = |panicked: &simulator::Panicked| format!("{} ({})", panicked.message, panicked.location);
-    let state = std::mem::take(&mut *rt::lock(&found));
-    Ran {
-        state,
-        passed: Aims { writes, changes },
-        hit,
-        rests: last_write_ns + rest_ns <= ended_ns,
-        panics: world.panics().iter().map(panicked).collect(),
-        log: gate.log(),
+    async fn play(self, world: World, strikes: Vec<Strike>) -> Record {
+        let cluster = simcluster::Builder { api: |it| it.history = Some(HISTORY), ..Default::default() }.start(&world);
+        let operator = world.add_host("operator", [10, 1, 0, 1].into());
+        let users = world.add_host("users", [10, 1, 0, 2].into());
+        let gate = Gate::new(world.clone(), operator, &strikes);
+        cluster.ready().await;
+        gate.log_line("the cluster is ready");
+        world.spawn("supervisor", supervise(world.clone(), operator, self.subject, gate.clone()));
+        let state: rt::Live<State> = rt::Live::default();
+        world.start(users, {
+            let gate = gate.clone();
+            let state = state.clone();
+            move || -> Work { Box::pin(take_steps(gate.clone(), Arc::clone(&self.steps), state.clone())) }
+        });
+        world.wait_exit(users).await;
+        let is_at_rest = gate.time_since_write() >= REST;
+        let counts = std::mem::take(&mut *gate.counts());
+        Record {
+            state: state.get(),
+            targets: Targets { writes: counts.writes, changes: counts.changes },
+            hit: counts.hit,
+            is_at_rest,
+            panics: world.panics().iter().map(|it| format!("{} ({})", it.message, it.location)).collect(),
+            log: gate.log(),
+            first_strike_line: counts.first_strike_line,
+        }
     }
 }
 
-/// Runs the server's process.
-async fn serve() {
-    let address = MemberAddress { name: "s1".to_owned(), peer: "s1:2380".to_owned(), client: "s1:2379".to_owned() };
-    let store = MemberConfig::new(1, BTreeMap::from([(1, address)]), "/data");
-    let mut control = ControlConfig::new("s1", "0.0.0.0:6443", vec![wire::SERVER.to_owned()]);
-    control.api.history = Some(HISTORY);
-    control.sole = true;
-    let server = Server::start(ServerConfig { store, control: Some(control) }).await;
-    let server = server.expect("a server starts on a disk that is new");
-    server.stopped().await;
-}
-
-/// Starts the operator when the cluster is ready, and again each time that it ends.
-async fn supervise(world: World, host: HostId, subject: Subject, gate: Gate, serves: Arc<Notify>) {
-    serves.notified().await;
-    let process = {
+/// Starts the operator, and again each time that it ends.
+async fn supervise(world: World, host: HostId, subject: Subject, gate: Gate) {
+    world.start(host, move || -> Work {
         let gate = gate.clone();
-        move || -> crate::Work {
-            let gate = gate.clone();
-            Box::pin(async move {
-                gate.note("the operator starts");
-                (subject.run)(gate.client()).await;
-                gate.note("the operator exited");
-            })
-        }
-    };
-    world.start(host, process);
+        Box::pin(async move {
+            gate.log_line("the operator starts");
+            (subject.run)(gate.client()).await;
+            gate.log_line("the operator exited");
+        })
+    });
     loop {
         world.wait_exit(host).await;
-        world.sleep(RESTART).await;
+        world.sleep(RESTART_DELAY).await;
         world.restart(host);
     }
 }
 
-/// Runs the users' process: performs each step at its time, and lists all objects at the end.
-async fn use_it(gate: Gate, steps: Arc<[Step]>, serves: Arc<Notify>, found: Arc<Mutex<State>>) {
-    while wire::ask("GET", "/readyz", "application/json", None).await.0 != 200 {
-        rt::time::sleep(Duration::from_millis(100)).await;
+/// Runs the users' process: takes each step when it is due, and reads all objects at the end.
+async fn take_steps(gate: Gate, steps: Arc<[(Step, Request)]>, state: rt::Live<State>) {
+    let begun = Instant::now();
+    for (step, request) in &*steps {
+        match step.at {
+            Some(at) => sleep_until(begun + at).await,
+            None => wait_for_rest(&gate).await,
+        }
+        let (code, response) = wire::send_until_served(request).await;
+        let message = response["message"].as_str().filter(|_| code >= 400).unwrap_or_default();
+        gate.log_line(format!("users: {step}: {code} {message}").trim_end());
     }
-    gate.note("the cluster is ready");
-    serves.notify_one();
-    let begun = rt::time::Instant::now();
-    for step in &*steps {
-        rt::time::sleep_until(begun + step.at).await;
-        let answered = step.perform().await;
-        gate.note(&format!("users: {}: {answered}", step.what));
+    sleep(STRIKE_TIMEOUT + REST_TIMEOUT).await;
+    state.set(final_state().await);
+}
+
+async fn wait_for_rest(gate: &Gate) {
+    let begun = Instant::now();
+    sleep(REST).await;
+    while gate.time_since_write() < REST && begun.elapsed() < REST_TIMEOUT {
+        sleep(Duration::from_secs(1)).await;
     }
-    let last = steps.last().map_or(Duration::ZERO, |step| step.at);
-    rt::time::sleep_until(begun + last + STRUCK + SETTLING).await;
-    *rt::lock(&found) = final_state().await;
 }
 
 /// Reads the objects of all namespaced kinds and all custom kinds.
 async fn final_state() -> State {
-    let kinds = kinds_with(list("/apis/apiextensions.k8s.io/v1/customresourcedefinitions").await);
+    let kinds = steps::kinds_with(&list("/apis/apiextensions.k8s.io/v1/customresourcedefinitions".to_owned()).await);
     let mut objects = Vec::new();
     for resource in kinds.stored() {
         if resource.namespaced || Kinds::built_in().find(&resource.group, &resource.kind).is_none() {
-            let items = list(&resource.path("", "")).await;
-            objects.extend(items.into_iter().map(|item| (&*resource.kind, item)));
+            for mut object in list(resource.path("", "")).await {
+                object["kind"] = Value::from(&*resource.kind);
+                objects.push(object);
+            }
         }
     }
-    State::of(objects)
+    let is_compared = |object: &&Value| !SYSTEM_NAMESPACES.contains(&metadata(object, "namespace"));
+    State::new(&objects.iter().filter(is_compared).collect::<Vec<_>>(), &[], BTreeSet::new(), &State::default())
 }
 
-async fn list(path: &str) -> Vec<serde_json::Value> {
-    let (_, mut list) = wire::ask("GET", path, "application/json", None).await;
+async fn list(path: String) -> Vec<Value> {
+    let (_, mut list) = wire::send_until_served(&Request::new("GET", path)).await;
     list["items"].as_array_mut().map(std::mem::take).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn script(users: &'static str) -> Result<Script, String> {
+        Script::parse(Subject { name: "idle", run: |_| Box::pin(std::future::pending()), users })
+    }
+
+    #[test]
+    fn a_step_without_a_time_waits_for_rest() {
+        let users = "- {at: 5s, create: {apiVersion: v1, kind: ConfigMap, metadata: {name: a}}}\n\
+                     - delete: {apiVersion: v1, kind: ConfigMap, metadata: {name: a}}";
+        let log = script(users).unwrap().run(&Plan { seed: 1, strikes: Vec::new() }).unwrap().log;
+        let seconds = |text: &str| {
+            let line = log.iter().find(|line| line.ends_with(text)).unwrap();
+            line.split_whitespace().next().unwrap().parse::<u64>().unwrap() / 1000
+        };
+        let waited = seconds("delete ConfigMap a: 200") - seconds("create ConfigMap a: 201");
+        assert!((20..=21).contains(&waited), "{log:?}");
+    }
+
+    #[test]
+    fn a_step_needs_a_known_kind() {
+        let error = script("- create: {apiVersion: v1, kind: Gadget, metadata: {name: a}}").err();
+        assert_eq!(error.unwrap(), "step 1: v1 Gadget is not built in, and no step creates its definition");
+    }
 }

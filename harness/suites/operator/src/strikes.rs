@@ -1,14 +1,14 @@
 //! Strikes: the faults that a trial injects into an operator.
 
 use crate::gate::Moment;
-use record::StrikeKind;
+use operator_checks::StrikeKind;
 use rt::random::Random;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// Time for which a watch holds events back, in seconds: from hardly any to several of the operator's reconcile rounds.
-const WITHHELD_S: RangeInclusive<u64> = 1..=20;
+/// Time for which a watch holds events back, in seconds: up to several reconciliations.
+const DELAY_SECONDS: RangeInclusive<u64> = 1..=20;
 
 /// Number of strikes in a trial.
 const STRIKES: RangeInclusive<u64> = 1..=4;
@@ -50,13 +50,13 @@ impl Strike {
         }
     }
 
-    /// Returns the same strike aimed at a later or earlier write or event.
-    fn moved(self, (writes, changes): (i64, i64)) -> Self {
-        let moved = |aim: u64, by: i64| aim.saturating_add_signed(by).max(1);
+    /// Returns the same strike at a later or earlier write or event.
+    fn shifted(self, (writes, changes): (i64, i64)) -> Self {
+        let shifted = |target: u64, by: i64| target.saturating_add_signed(by).max(1);
         match self {
-            Self::Crash { write, moment } => Self::Crash { write: moved(write, writes), moment },
-            Self::Stale { change, seconds } => Self::Stale { change: moved(change, changes), seconds },
-            Self::Missed { change, seconds } => Self::Missed { change: moved(change, changes), seconds },
+            Self::Crash { write, moment } => Self::Crash { write: shifted(write, writes), moment },
+            Self::Stale { change, seconds } => Self::Stale { change: shifted(change, changes), seconds },
+            Self::Missed { change, seconds } => Self::Missed { change: shifted(change, changes), seconds },
         }
     }
 
@@ -84,32 +84,32 @@ impl fmt::Display for Strike {
     }
 }
 
-/// Numbers of possible targets for strikes, as counted in undisturbed runs.
+/// Numbers of possible targets for strikes, as counted in calm runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Aims {
+pub struct Targets {
     /// Writes of the operator.
     pub writes: u64,
     /// Events that its watches delivered.
     pub changes: u64,
 }
 
-/// Draws the strikes of a trial from the given kinds. Returns none if there is nothing to aim at.
-pub fn draw(seed: u64, kinds: &[StrikeKind], aims: Aims) -> Vec<Strike> {
+/// Draws the strikes of a trial from the given kinds. Returns none if there are no targets.
+pub fn draw(seed: u64, kinds: &[StrikeKind], targets: Targets) -> Vec<Strike> {
     let mut random = Random::from_seed(seed);
     let count = within(&mut random, &STRIKES);
     let one = |_| {
         // Every kind draws the same random numbers, so that later strikes do not depend on this one's kind.
         let kind = *kinds.get(usize::try_from(random.below(kinds.len().max(1) as u64)).ok()?)?;
-        let seconds = within(&mut random, &WITHHELD_S);
+        let seconds = within(&mut random, &DELAY_SECONDS);
         let moment = if random.chance(500) { Moment::Before } else { Moment::After };
-        let aims = if kind == StrikeKind::Crash { aims.writes } else { aims.changes };
-        let aim = random.below(aims.max(1)) + 1;
+        let targets = if kind == StrikeKind::Crash { targets.writes } else { targets.changes };
+        let target = random.below(targets.max(1)) + 1;
         let strike = match kind {
-            StrikeKind::Crash => Strike::Crash { write: aim, moment },
-            StrikeKind::Stale => Strike::Stale { change: aim, seconds },
-            StrikeKind::Missed => Strike::Missed { change: aim, seconds },
+            StrikeKind::Crash => Strike::Crash { write: target, moment },
+            StrikeKind::Stale => Strike::Stale { change: target, seconds },
+            StrikeKind::Missed => Strike::Missed { change: target, seconds },
         };
-        (aims > 0).then_some(strike)
+        (targets > 0).then_some(strike)
     };
     (0..count).filter_map(one).collect()
 }
@@ -119,64 +119,64 @@ fn within(random: &mut Random, range: &RangeInclusive<u64>) -> u64 {
 }
 
 /// Shifts to try for the targets of the other strikes, by (writes, events), when one strike is removed. That strike may
-/// have caused writes to be repeated or events to be dropped: what was the eighth write is then the seventh.
-const MOVES: [(i64, i64); 9] = [(0, 0), (-1, 0), (1, 0), (0, -1), (0, 1), (-2, 0), (2, 0), (0, -2), (0, 2)];
+/// have caused writes to be repeated or events to be dropped: the eighth write then becomes the seventh.
+const SHIFTS: [(i64, i64); 9] = [(0, 0), (-1, 0), (1, 0), (0, -1), (0, 1), (-2, 0), (2, 0), (0, -2), (0, 2)];
 
 /// Reduces strikes that make a trial fail: removes and shortens them as long as the rest still `fails`. The result
 /// fails if the input did.
 pub fn shrink(strikes: Vec<Strike>, mut fails: impl FnMut(&[Strike]) -> bool) -> Vec<Strike> {
-    let mut small = strikes;
+    let mut reduced = strikes;
     // There are few strikes, so removing one at a time is as quick as halving.
     let mut at = 0;
-    while at < small.len() {
-        let mut without = small.clone();
+    while at < reduced.len() {
+        let mut without = reduced.clone();
         without.remove(at);
-        let aimed = if without.is_empty() { &MOVES[..1] } else { &MOVES };
-        let moved = |by: &(i64, i64)| without.iter().map(|strike| strike.moved(*by)).collect::<Vec<_>>();
-        match aimed.iter().map(moved).find(|candidate| fails(candidate)) {
-            Some(candidate) => small = candidate,
+        let shifts = if without.is_empty() { &SHIFTS[..1] } else { &SHIFTS };
+        let shifted = |by: &(i64, i64)| without.iter().map(|strike| strike.shifted(*by)).collect::<Vec<_>>();
+        match shifts.iter().map(shifted).find(|candidate| fails(candidate)) {
+            Some(candidate) => reduced = candidate,
             None => at += 1,
         }
     }
-    for at in 0..small.len() {
-        while let Some(shorter) = small[at].shorter() {
-            let mut candidate = small.clone();
+    for at in 0..reduced.len() {
+        while let Some(shorter) = reduced[at].shorter() {
+            let mut candidate = reduced.clone();
             candidate[at] = shorter;
             if !fails(&candidate) {
                 break;
             }
-            small = candidate;
+            reduced = candidate;
         }
     }
-    small
+    reduced
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const AIMS: Aims = Aims { writes: 5, changes: 9 };
+    const TARGETS: Targets = Targets { writes: 5, changes: 9 };
 
     #[test]
-    fn strikes_follow_from_the_seed_and_hit_what_there_is() {
-        let drawn: Vec<Strike> = (0..200).flat_map(|seed| draw(seed, &StrikeKind::ALL, AIMS)).collect();
-        assert_eq!(draw(7, &StrikeKind::ALL, AIMS), draw(7, &StrikeKind::ALL, AIMS));
+    fn strikes_follow_from_the_seed_and_have_existing_targets() {
+        let drawn: Vec<Strike> = (0..200).flat_map(|seed| draw(seed, &StrikeKind::ALL, TARGETS)).collect();
+        assert_eq!(draw(7, &StrikeKind::ALL, TARGETS), draw(7, &StrikeKind::ALL, TARGETS));
         for kind in StrikeKind::ALL {
             assert!(drawn.iter().filter(|strike| strike.kind() == kind).count() > 50, "{kind}");
         }
         let hits = |strike: &Strike| match *strike {
             Strike::Crash { write, .. } => (1..=5).contains(&write),
             Strike::Stale { change, seconds } | Strike::Missed { change, seconds } => {
-                (1..=9).contains(&change) && WITHHELD_S.contains(&seconds)
+                (1..=9).contains(&change) && DELAY_SECONDS.contains(&seconds)
             }
         };
         assert!(drawn.iter().all(hits));
-        assert!(draw(1, &[StrikeKind::Stale], AIMS).iter().all(|strike| strike.kind() == StrikeKind::Stale));
-        assert_eq!(draw(1, &[StrikeKind::Crash], Aims::default()), []);
+        assert!(draw(1, &[StrikeKind::Stale], TARGETS).iter().all(|strike| strike.kind() == StrikeKind::Stale));
+        assert_eq!(draw(1, &[StrikeKind::Crash], Targets::default()), []);
     }
 
     #[test]
-    fn what_matters_is_left() {
+    fn shrinking_keeps_the_strikes_that_cause_the_failure() {
         let crash = |write| Strike::Crash { write, moment: Moment::After };
         let stale = |seconds| Strike::Stale { change: 1, seconds };
         let given = vec![crash(1), stale(20), crash(3), crash(4)];
@@ -189,12 +189,12 @@ mod tests {
     }
 
     #[test]
-    fn what_was_the_third_write_after_a_crash_is_the_second_without() {
+    fn shrinking_shifts_targets_when_it_removes_a_crash() {
         let crash = |write| Strike::Crash { write, moment: Moment::Before };
         // A crash causes a write to be repeated, so each earlier crash moves the target of a later one by one.
         let fails = |strikes: &[Strike]| {
-            let struck = |aim: u64| strikes.contains(&crash(aim));
-            (struck(3) && struck(2)) || (struck(2) && strikes.len() == 1)
+            let has_crash = |target: u64| strikes.contains(&crash(target));
+            (has_crash(3) && has_crash(2)) || (has_crash(2) && strikes.len() == 1)
         };
         assert_eq!(shrink(vec![crash(2), crash(3)], fails), [crash(2)]);
     }

@@ -2,6 +2,6 @@
 
 fn main() -> std::process::ExitCode {
     operator::main(replicated::subject("planted-crash", |client| {
-        Box::pin(replicated::run(client, Some(replicated::Bug::HalfMade)))
+        Box::pin(replicated::run(client, Some(replicated::Bug::PartialCreation)))
     }))
 }

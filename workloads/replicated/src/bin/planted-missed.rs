@@ -2,6 +2,6 @@
 
 fn main() -> std::process::ExitCode {
     operator::main(replicated::subject("planted-missed", |client| {
-        Box::pin(replicated::run(client, Some(replicated::Bug::HearsayOnly)))
+        Box::pin(replicated::run(client, Some(replicated::Bug::EdgeTriggered)))
     }))
 }

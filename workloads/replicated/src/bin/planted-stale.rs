@@ -2,6 +2,6 @@
 
 fn main() -> std::process::ExitCode {
     operator::main(replicated::subject("planted-stale", |client| {
-        Box::pin(replicated::run(client, Some(replicated::Bug::OldView)))
+        Box::pin(replicated::run(client, Some(replicated::Bug::StaleCache)))
     }))
 }

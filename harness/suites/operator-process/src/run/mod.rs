@@ -1,0 +1,312 @@
+//! One run: a fresh cluster, the operator, the steps, and at most one fault.
+
+mod rest;
+mod start;
+
+use crate::cluster::{self, Cluster};
+use crate::process::{Directory, Home, Process};
+use crate::proxy::{Held, Proxy};
+use crate::setup::Setup;
+use crate::timeline::{Source, Timeline};
+use operator_checks::fault::{Change, Fault, Kind, Targets, object_name};
+use operator_checks::steps::{Action, Step};
+use operator_checks::{Difference, Failure, Model, State, Verdict};
+use rt::task::AbortOnDrop;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Time in which the operator must make its first request, and a step must be accepted.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A run, as a job for a worker.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Job {
+    pub setup: Arc<Setup>,
+    /// The fault, and the model with which the run is compared. A calm run has neither.
+    pub trial: Option<(Fault, Arc<Model>)>,
+}
+
+/// The result of a run.
+#[derive(Serialize, Deserialize)]
+pub enum Outcome {
+    /// A calm run that came to its end.
+    Calm(Box<Record>),
+    /// The operator or the input cannot be tested, for this reason.
+    Unusable(String),
+    Judged(Verdict),
+}
+
+/// The observations of a calm run.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Record {
+    /// The state after each step that is followed by rest.
+    pub states: BTreeMap<usize, State>,
+    pub targets: Targets,
+    /// The derived steps that the API server refused, with its reasons.
+    pub refusals: Vec<String>,
+    pub fixed_ports: BTreeSet<u16>,
+    /// The objects at the last rest with pods.
+    pub application: Vec<Value>,
+    /// The end of the operator's output.
+    pub log: Vec<String>,
+}
+
+/// The reason why a run ends early.
+enum Stop {
+    /// The class and the description of a problem of the operator or the input. After a fault, it is a finding.
+    Broken(&'static str, String),
+    Differs(Vec<Difference>),
+    NotReached(String),
+    /// The testbed itself has failed.
+    Testbed(anyhow::Error),
+}
+
+impl campaign::Job for Job {
+    type Output = Outcome;
+
+    const GRACE_PERIOD: Duration = Duration::from_secs(5);
+
+    fn prepare(&self) -> anyhow::Result<()> {
+        if self.setup.is_isolated { Ok(crate::isolation::enter()?) } else { Ok(()) }
+    }
+
+    fn run(&self) -> anyhow::Result<Outcome> {
+        // The directory outlives the runtime, whose threads write to it.
+        let directory = Directory::create()?;
+        let complete = async {
+            let mut run = Run::new(self, &directory).await?;
+            let result = run.perform_steps().await;
+            run.conclude(result)
+        };
+        rt::task::block_on(async {
+            tokio::select! {
+                biased;
+                () = rt::task::shutdown_signal() => anyhow::bail!("interrupted"),
+                outcome = complete => outcome,
+            }
+        })
+    }
+
+    fn timeout(&self) -> Duration {
+        let Setup { steps, timeout, rest, .. } = &*self.setup;
+        let scheduled = steps.iter().filter_map(|step| step.at).max().unwrap_or_default();
+        // Each wait has a timeout of its own, so this one only ends a testbed that hangs.
+        scheduled + (*timeout + *rest * 20 + START_TIMEOUT) * (u32::try_from(steps.len()).unwrap_or(u32::MAX - 3) + 3)
+    }
+}
+
+/// A run in progress. The operator is dropped first.
+struct Run {
+    process: Option<Process>,
+    _tasks: [AbortOnDrop<()>; 2],
+    cluster: Cluster,
+    proxy: Arc<Proxy>,
+    home: Home,
+    installation: Vec<Step>,
+    setup: Arc<Setup>,
+    trial: Option<(Fault, Arc<Model>)>,
+    timeline: Timeline,
+    activity: rest::Activity,
+    /// Number of the operator's exits that no fault has forced.
+    exits: u32,
+    record: Record,
+}
+
+impl Run {
+    async fn perform_steps(&mut self) -> Result<(), Stop> {
+        self.install().await?;
+        self.proxy.mirror().begin_step(0);
+        self.start_operator().await?;
+        let started = Instant::now();
+        let setup = Arc::clone(&self.setup);
+        if setup.rests_after(0) {
+            self.checkpoint(0).await?;
+        }
+        for (number, step) in (1..).zip(&setup.steps) {
+            while step.at.is_some_and(|at| started.elapsed() < at) {
+                self.tick().await?;
+            }
+            if self.has_fault(Kind::Missed, number) || self.has_fault(Kind::Coalesced, number) {
+                self.proxy.hold(Held::All);
+                self.proxy.inject();
+            }
+            let change = self.perform(number, step).await?;
+            if self.has_fault(Kind::Coalesced, number) {
+                self.wait_for_cluster().await?;
+                continue;
+            }
+            if self.has_fault(Kind::Coalesced, number - 1) {
+                return self.judge_coalesced(number, change.is_some()).await;
+            }
+            if self.has_fault(Kind::Missed, number) {
+                self.wait_for_cluster().await?;
+                self.restart_operator().await?;
+            }
+            if self.has_fault(Kind::Stale, number) {
+                self.restart_onto_old_list(number, change.as_ref()).await?;
+            }
+            if setup.rests_after(number) {
+                self.checkpoint(number).await?;
+                self.record_change(number, change);
+            }
+        }
+        Ok(())
+    }
+
+    fn has_fault(&self, kind: Kind, step: usize) -> bool {
+        self.trial.as_ref().is_some_and(|(fault, _)| fault.kind == kind && fault.step == step)
+    }
+
+    /// Performs a step, and returns its change if it made one. Retries while its kind or a webhook is not ready.
+    async fn perform(&mut self, number: usize, step: &Step) -> Result<Option<Change>, Stop> {
+        self.proxy.mirror().begin_step(number);
+        self.timeline.add(Source::Testbed, &format!("step {number}: {step}"));
+        let begun = Instant::now();
+        let problem = loop {
+            let request = step.request(self.proxy.mirror().kinds(), &self.setup.namespace);
+            let Some((request, title)) = request else {
+                if begun.elapsed() > self.setup.rest * 2 {
+                    break format!("{} is not built in; pass its definition with -f", step.type_name());
+                }
+                self.tick().await?;
+                continue;
+            };
+            let before = self.proxy.mirror().find(&title).cloned();
+            match cluster::send(&self.cluster.admin, &request).await {
+                Ok(_) if self.proxy.mirror().find(&title) == before.as_ref() => return Ok(None),
+                Ok(_) => {
+                    self.activity.reset();
+                    let had_finalizers = before.is_some_and(|it| it["metadata"]["finalizers"].get(0).is_some());
+                    return Ok(Some(Change { action: step.action, title, had_finalizers, old_versions: 0 }));
+                }
+                Err(error) if error.is_refusal() || begun.elapsed() > START_TIMEOUT => break error.to_string(),
+                Err(_) => self.tick().await?,
+            }
+        };
+        let refusal = format!("{} was refused: {problem}", self.setup.describe(number));
+        self.timeline.add(Source::Testbed, &refusal);
+        // In a trial, the comparison shows whether calm runs had the same refusal.
+        if self.trial.is_none() && !step.optional {
+            return Err(Stop::Broken("step", refusal));
+        }
+        self.record.refusals.push(refusal);
+        Ok(None)
+    }
+
+    fn record_change(&mut self, number: usize, change: Option<Change>) {
+        let Some(mut change) = change.filter(|_| self.setup.rests_after(number - 1)) else { return };
+        let kind = change.title.split(' ').next().unwrap_or_default();
+        if self.proxy.traffic().cached_kinds.contains(kind) {
+            change.old_versions = self.proxy.mirror().recent_versions(&change.title).len();
+        }
+        self.record.targets.changes.insert(number, change);
+    }
+
+    /// Waits for rest after a step. A calm run records the state, and a trial compares it.
+    async fn checkpoint(&mut self, step: usize) -> Result<(), Stop> {
+        if self.trial.is_some() {
+            self.wait_for_model(step).await?;
+            self.proxy.mirror().checkpoint();
+            return self.check_reached(step);
+        }
+        self.wait_for_rest(self.setup.rest).await?;
+        let mut mirror = self.proxy.mirror();
+        self.record.states.insert(step, mirror.checkpoint());
+        let application = mirror.application();
+        if !application.is_empty() {
+            self.record.application = application;
+        }
+        Ok(())
+    }
+
+    /// Ends a trial whose fault has not occurred by the end of a step, although it was due.
+    fn check_reached(&self, step: usize) -> Result<(), Stop> {
+        let is_overdue = |fault: &Fault| fault.step <= step || step == self.setup.steps.len();
+        match &self.trial {
+            Some((fault, _)) if is_overdue(fault) && !self.proxy.traffic().is_injected => {
+                Err(Stop::NotReached("the operator made no such request".to_owned()))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    async fn restart_onto_old_list(&mut self, step: usize, change: Option<&Change>) -> Result<(), Stop> {
+        self.wait_for_model(step).await?;
+        let old_list = self.trial.as_ref().zip(change).and_then(|((fault, _), change)| {
+            let versions = self.proxy.mirror().recent_versions(&change.title);
+            let revision = versions.get(fault.occurrence - 1).filter(|_| object_name(&change.title) == fault.object)?;
+            Some((change.title.split(' ').next()?.to_owned(), *revision))
+        });
+        self.proxy.traffic().old_list =
+            Some(old_list.ok_or(Stop::NotReached("the object had no such version".to_owned()))?);
+        self.restart_operator().await
+    }
+
+    /// Judges the state after the second of two steps that the operator did not see. Later steps are not comparable,
+    /// because the histories differ.
+    async fn judge_coalesced(&mut self, step: usize, is_accepted: bool) -> Result<(), Stop> {
+        if !is_accepted {
+            return Err(Stop::NotReached(format!("step {step} needs the operator to have seen the step before")));
+        }
+        self.wait_for_cluster().await?;
+        self.restart_operator().await?;
+        self.wait_for_rest(self.setup.rest).await?;
+        // That an object was absent in between does not excuse its absence at the end.
+        let was_deleted = self.setup.steps[step - 2].action == Action::Delete;
+        let alternatives = if was_deleted { vec![step - 2] } else { vec![step - 2, step - 1] };
+        let differences = self.differences(|model, state| model.coalesced_differences(step, &alternatives, state));
+        if differences.is_empty() { Ok(()) } else { Err(Stop::Differs(differences)) }
+    }
+
+    /// Compares the present state with the model, and leaves out what the user ignores.
+    fn differences(&self, compare: impl Fn(&Model, &State) -> Vec<Difference>) -> Vec<Difference> {
+        let Some((_, model)) = &self.trial else { return Vec::new() };
+        let mut differences = compare(model, &self.proxy.mirror().state());
+        differences.retain(|it| !self.setup.ignores(&it.object, &it.field));
+        differences
+    }
+
+    fn conclude(mut self, result: Result<(), Stop>) -> anyhow::Result<Outcome> {
+        self.record.fixed_ports = self.process.as_mut().map(Process::fixed_ports).unwrap_or_default();
+        self.stop_operator();
+        self.record.log = self.timeline.excerpt(&[Source::Output]);
+        self.record.targets.writes = std::mem::take(&mut self.proxy.traffic().writes);
+        let differences = match result {
+            Ok(()) if self.trial.is_none() => return Ok(Outcome::Calm(Box::new(self.record))),
+            Ok(()) => return Ok(Outcome::Judged(Verdict::Passed)),
+            Err(Stop::Testbed(error)) => return Err(error),
+            Err(Stop::NotReached(why)) => return Ok(Outcome::Judged(Verdict::NotReached(why))),
+            Err(Stop::Broken(_, why)) if self.trial.is_none() => {
+                return Ok(Outcome::Unusable(with_log(&why, &self.record.log)));
+            }
+            Err(Stop::Broken(class, why)) => vec![Difference::behavior(class, why)],
+            Err(Stop::Differs(differences)) => differences,
+        };
+        let failure = Failure {
+            fault: self.trial.as_ref().map_or("No fault was injected.".to_owned(), |(fault, _)| fault.describe()),
+            moment: format!("after {}", self.setup.describe(self.proxy.mirror().step())),
+            differences,
+            requests: self.timeline.excerpt(&[Source::Write, Source::Testbed]),
+            log: self.record.log,
+            timeline: self.timeline.all(),
+            ..Failure::default()
+        };
+        Ok(Outcome::Judged(if self.trial.is_some() && !self.proxy.traffic().is_injected {
+            Verdict::NotReached(format!("the run differed before the fault, {}: {}", failure.moment, failure.summary()))
+        } else {
+            Verdict::Failed(Box::new(failure))
+        }))
+    }
+}
+
+/// Appends the end of the operator's log to a message.
+pub fn with_log(message: &str, log: &[String]) -> String {
+    if log.is_empty() {
+        message.to_owned()
+    } else {
+        format!("{message}\nThe end of the operator's log:\n{}", log.join("\n"))
+    }
+}
