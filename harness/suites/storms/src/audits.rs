@@ -37,7 +37,7 @@ impl Stage {
 }
 
 /// Converts overlooked work for the record.
-pub(crate) fn recorded(it: client::audit::Overlooked) -> Overlooked {
+pub fn recorded(it: client::audit::Overlooked) -> Overlooked {
     Overlooked {
         component: it.component.to_owned(),
         key: it.key,

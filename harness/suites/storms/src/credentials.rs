@@ -13,7 +13,7 @@ use workloads::cluster;
 
 /// The credentials of all hosts. Clones share their state.
 #[derive(Clone, Debug)]
-pub(crate) struct Credentials {
+pub struct Credentials {
     users: Arc<PeerAuthenticator>,
     /// Per address with credentials that expire or expired: the time of expiry, and the number of requests refused
     /// because of it.
@@ -28,7 +28,7 @@ struct Expiry {
 
 impl Credentials {
     /// Returns credentials that identify users by address. Requests from other addresses come from the tenant `nobody`.
-    pub(crate) fn of(users: impl Iterator<Item = (IpAddr, User)>) -> Self {
+    pub fn of(users: impl Iterator<Item = (IpAddr, User)>) -> Self {
         let users = PeerAuthenticator::new(users.collect(), Some(known("nobody", &[cluster::TENANTS])));
         Self { users: Arc::new(users), expiries: Arc::default() }
     }
@@ -49,15 +49,15 @@ impl Credentials {
 }
 
 /// User agent of a CSI driver's sidecars, which have an administrator's rights.
-pub(crate) const SIDECARS: &str = "csi-sidecars";
+pub const SIDECARS: &str = "csi-sidecars";
 
 /// Returns the user of a node's agent.
-pub(crate) fn node_agent(node: &str) -> User {
+pub fn node_agent(node: &str) -> User {
     known(&format!("system:node:{node}"), &["system:nodes"])
 }
 
 /// Returns the user of a member's controllers.
-pub(crate) fn control_plane() -> User {
+pub fn control_plane() -> User {
     known("system:kube-controller-manager", &[])
 }
 

@@ -41,7 +41,7 @@ const BUSY_PERMILLE: u32 = 100;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The storage system of a trial.
-pub(crate) struct Disks {
+pub struct Disks {
     world: World,
     /// Time until which the driver loses calls and responses.
     faults_ns: Ns,
@@ -73,7 +73,7 @@ struct Mounts {
 }
 
 /// The driver and the containers of one node.
-pub(crate) struct NodeSide {
+pub struct NodeSide {
     disks: Arc<Disks>,
     node: u32,
     lost_permille: u32,
@@ -82,22 +82,24 @@ pub(crate) struct NodeSide {
 }
 
 impl Disks {
-    pub(crate) fn new(world: &World, faults_ns: Ns) -> Arc<Self> {
+    /// Creates a storage system without disks, whose driver has faults until `faults_ns`.
+    pub fn new(world: &World, faults_ns: Ns) -> Arc<Self> {
         Arc::new(Self { world: world.clone(), faults_ns, state: Mutex::default() })
     }
 
-    pub(crate) fn events(&self) -> Vec<VolumeEvent> {
+    /// Returns the events of all volumes so far.
+    pub fn events(&self) -> Vec<VolumeEvent> {
         lock(&self.state).events.clone()
     }
 
     /// Returns the volumes that are staged on a node, and the paths at which they are published.
-    pub(crate) fn mounted(&self, node: u32) -> Vec<String> {
+    pub fn mounted(&self, node: u32) -> Vec<String> {
         let state = lock(&self.state);
         state.nodes.get(&node).into_iter().flat_map(|it| it.staged.keys().chain(&it.targets)).cloned().collect()
     }
 
     /// Returns the drivers and programs for an agent that starts in this task.
-    pub(crate) fn on_node(self: &Arc<Self>, node: u32) -> (Drivers, Arc<NodeSide>) {
+    pub fn on_node(self: &Arc<Self>, node: u32) -> (Drivers, Arc<NodeSide>) {
         let boot_id = rt::boot_id();
         let mut state = lock(&self.state);
         if state.nodes.get(&node).is_none_or(|mounts| mounts.boot_id != boot_id) {
@@ -118,7 +120,7 @@ impl Disks {
     }
 
     /// Runs the provisioner and the attacher, forever.
-    pub(crate) async fn serve(self: Arc<Self>, client: Client) {
+    pub async fn serve(self: Arc<Self>, client: Client) {
         let mut informers = Informers::new(client.clone());
         informers.follow::<PersistentVolumeClaim>();
         informers.follow::<VolumeAttachment>();
@@ -182,7 +184,7 @@ impl Disks {
     /// Like CSI's attacher, it does not trust the status alone: a restore may bring back the status of a disk that has
     /// been detached.
     fn needs_reconcile(&self, attachment: &VolumeAttachment) -> bool {
-        let (state, node) = (lock(&self.state), crate::nodes::node_number(&attachment.spec.node_name));
+        let (state, node) = (lock(&self.state), simcluster::node_number(&attachment.spec.node_name));
         let disk = attachment.spec.source.persistent_volume_name.as_ref().and_then(|name| state.disks.get(name));
         let is_attached = attachment.status.as_ref().is_some_and(|status| status.attached)
             && node.is_none_or(|node| disk.is_some_and(|disk| disk.nodes.contains(&node)));
@@ -191,7 +193,7 @@ impl Disks {
 
     fn connect(&self, attachment: &VolumeAttachment, attaches: bool) {
         let volume = attachment.spec.source.persistent_volume_name.clone().unwrap_or_default();
-        let Some(node) = crate::nodes::node_number(&attachment.spec.node_name) else { return };
+        let Some(node) = simcluster::node_number(&attachment.spec.node_name) else { return };
         let mut state = lock(&self.state);
         let nodes = &mut state.disks.entry(volume.clone()).or_default().nodes;
         if if attaches { nodes.insert(node) } else { nodes.remove(&node) } {

@@ -16,13 +16,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The directory with a subdirectory for each pod.
-pub(crate) const PODS: &str = "/var/lib/kubelet/pods";
+pub const PODS: &str = "/var/lib/kubelet/pods";
 
 /// Time for which a node stays under pressure. The default of five minutes would outlast a trial.
 const PRESSURE_TRANSITION: Duration = Duration::from_secs(5);
 
 /// The files of all nodes.
-pub(crate) struct Files {
+pub struct Files {
     world: World,
     nodes: Vec<(HostId, Kernel)>,
     state: Mutex<State>,
@@ -43,7 +43,8 @@ struct Observed {
 }
 
 impl Files {
-    pub(crate) fn new(world: &World, hosts: &[HostId]) -> Arc<Self> {
+    /// Creates a kernel for each of these hosts.
+    pub fn new(world: &World, hosts: &[HostId]) -> Arc<Self> {
         // The size of a hollow node.
         let facts = Facts {
             architecture: "amd64".to_owned(),
@@ -58,7 +59,7 @@ impl Files {
     }
 
     /// Changes the configuration of an agent that starts on `node`.
-    pub(crate) fn equip(self: &Arc<Self>, node: usize, config: &mut AgentConfig) {
+    pub fn equip(self: &Arc<Self>, node: usize, config: &mut AgentConfig) {
         config.kernel = Some(self.nodes[node].1.agent());
         config.programs = Arc::new(Observed { files: self.clone(), node, programs: config.programs.clone() });
         // Only the memory of pods counts: a full disk would evict any pod, which no guarantee allows for.
@@ -106,13 +107,14 @@ impl Files {
     }
 
     /// Returns the UIDs of the pods that have a directory or a mount on a node.
-    pub(crate) fn pods_on(&self, node: usize) -> BTreeSet<String> {
+    pub fn pods_on(&self, node: usize) -> BTreeSet<String> {
         let (host, kernel) = &self.nodes[node];
         let uid = |target: String| Some(target.strip_prefix(PODS)?.split('/').nth(1)?.to_owned());
         kernel.mounted().into_iter().filter_map(uid).chain(self.world.file_names(*host, PODS)).collect()
     }
 
-    pub(crate) fn mounted(&self, node: usize) -> Vec<String> {
+    /// Returns the mount points of a node.
+    pub fn mounted(&self, node: usize) -> Vec<String> {
         self.nodes[node].1.mounted()
     }
 

@@ -26,7 +26,6 @@ mod component;
 mod credentials;
 mod crowd;
 mod disks;
-pub mod disturb;
 mod effects;
 mod encryption;
 mod external;
@@ -42,7 +41,6 @@ mod processes;
 mod routes;
 mod sampler;
 mod settings;
-pub mod small;
 mod stage;
 mod storm;
 mod suite;
@@ -56,6 +54,18 @@ use std::collections::BTreeMap;
 use workloads::themes::Theme;
 
 pub use simulator::{DiskLies, TaskCost};
+
+/// The parts of a storm from which other suites build a record for the same checkers.
+pub mod parts {
+    pub use crate::audits::recorded;
+    pub use crate::credentials::{Credentials, SIDECARS, control_plane, node_agent};
+    pub use crate::disks::{Disks, NodeSide};
+    pub use crate::files::{Files, PODS};
+    pub use crate::listener::Listener;
+    pub use crate::observer::{Observed, Observer};
+    pub use crate::stage::panic_record;
+    pub use crate::suite::AUTHORITY;
+}
 
 /// The description of a trial.
 #[derive(Clone, Debug)]
@@ -385,13 +395,14 @@ fn deployments(store: Config) -> Config {
 /// runs for a change include some, seldom enough that most still check the recovery of all members.
 const FREEZE_PERMILLE: u32 = 150;
 
-const SECOND: Ns = 1_000_000_000;
+/// Nanoseconds in a second.
+pub const SECOND: Ns = 1_000_000_000;
 
 /// Separates the choice of the topology from the other random choices that follow from a trial's seed.
 const TOPOLOGY: u64 = 0x746f_706f_6c6f_6779;
 
 /// Returns the record of a trial before it runs.
-fn empty_record(trial: &Trial) -> Record {
+pub fn empty_record(trial: &Trial) -> Record {
     Record {
         format: record::FORMAT,
         build: String::new(),

@@ -13,13 +13,11 @@ use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 use tracing::field::{Field, Visit};
-use tracing::level_filters::LevelFilter;
-use tracing::span;
-use tracing::subscriber::{DefaultGuard, Interest};
-use tracing::{Event, Level, Metadata, Subscriber};
+use tracing::subscriber::DefaultGuard;
+use tracing::{Event, Level, Metadata};
 
 /// Receives the events of all processes of a trial.
-pub(crate) struct Listener {
+pub struct Listener {
     pub(crate) world: World,
     /// The members' hosts, by index.
     pub(crate) members: Vec<HostId>,
@@ -37,7 +35,22 @@ pub(crate) struct Listener {
 pub(crate) type NotifyStorm = dyn Fn(Ns, Host, Sign<'_>) + Send + Sync;
 
 impl Listener {
-    pub(crate) fn handle(&self, event: &Event<'_>) {
+    /// Creates a listener that only observes.
+    pub fn without_storm(
+        world: World,
+        members: Vec<HostId>,
+        nodes: Vec<HostId>,
+        observer: Arc<Mutex<Observer>>,
+    ) -> Self {
+        Self { world, members, nodes, observer, compaction: Arc::default(), notify_storm: Box::new(|_, _, _| {}) }
+    }
+
+    /// Receives the events of this thread, until the guard is dropped.
+    pub fn listen(self) -> DefaultGuard {
+        listen(move |event| self.handle(event))
+    }
+
+    fn handle(&self, event: &Event<'_>) {
         let at_ns = self.world.now_ns();
         let host = World::current_host();
         let number = |hosts: &[HostId]| {
@@ -126,7 +139,7 @@ fn wanted(metadata: &Metadata<'_>) -> bool {
 
 /// Passes the events of this thread to `handle`, until the guard is dropped.
 pub(crate) fn listen(handle: impl Fn(&Event<'_>) + Send + Sync + 'static) -> DefaultGuard {
-    tracing::subscriber::set_default(Subscription(Box::new(handle)))
+    simcluster::listen(wanted, handle)
 }
 
 /// An event that concerns every kind of trial.
@@ -143,40 +156,6 @@ impl CommonEvent {
             _ => Some(Self::Warning(Warning::of(event))),
         }
     }
-}
-
-struct Subscription(Box<dyn Fn(&Event<'_>) + Send + Sync>);
-
-impl Subscriber for Subscription {
-    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        if wanted(metadata) { Interest::always() } else { Interest::never() }
-    }
-
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        wanted(metadata)
-    }
-
-    fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(LevelFilter::INFO)
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        (self.0)(event);
-    }
-
-    // Trials do not use spans.
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-
-    fn enter(&self, _: &span::Id) {}
-
-    fn exit(&self, _: &span::Id) {}
 }
 
 /// The text of a mark.
@@ -409,7 +388,7 @@ mod tests {
                     }
                 }),
             };
-            let _listening = listen(move |event| listener.handle(event));
+            let _listening = listener.listen();
             let process = || async {
                 for index in 0..4 {
                     mark::effect("controller", "key", index, true);

@@ -22,6 +22,7 @@ use proxy::{ProxyConfig, ProxyView};
 use record::{Cached, ClusterEvent, Config, EndState, Habit};
 use roles::{Access, Agent, AgentConfig, ControlConfig};
 use rt::lock;
+use simcluster::{API_PORT, DATA_DIR, node_address};
 use simulator::{Exit, HostId, World};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -31,9 +32,6 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use workloads::cluster;
 use workloads::habits::Habits;
-
-/// Port of the API servers.
-pub(crate) const API_PORT: u16 = 6443;
 
 /// Address range of the pods: enough for as many nodes as a trial may have.
 const POD_CIDR: &str = "10.128.0.0/9";
@@ -150,17 +148,6 @@ fn node_name(node: u32) -> String {
     format!("n{}", node + 1)
 }
 
-/// Returns the number of the node with this name.
-pub(crate) fn node_number(name: &str) -> Option<u32> {
-    name.rsplit_once('n')?.1.parse::<u32>().ok()?.checked_sub(1)
-}
-
-/// Returns a node's address.
-pub(crate) fn node_address(node: u32) -> IpAddr {
-    let [high, low] = u16::try_from(node + 1).expect("a trial has fewer nodes than 16 bits hold").to_be_bytes();
-    IpAddr::V4(Ipv4Addr::new(10, 2, high, low))
-}
-
 /// Returns the address of a member's API server.
 pub(crate) fn api_server(member: u32) -> String {
     format!("s{}:{API_PORT}", member + 1)
@@ -238,7 +225,7 @@ impl Stage {
         let zones = self.config.cluster.as_ref().map_or(1, |cluster| cluster.zones.max(1));
         let mut api_servers = self.api_servers();
         api_servers.rotate_left(node as usize % self.config.members.max(1) as usize);
-        let mut config = AgentConfig::new(&node_name(node), node_address(node), "/data", api_servers);
+        let mut config = AgentConfig::new(&node_name(node), node_address(node), DATA_DIR, api_servers);
         config.zone = format!("z{}", node % zones + 1);
         config.programs = Arc::new(StandardPrograms);
         if let Some(disks) = &self.nodes.disks {

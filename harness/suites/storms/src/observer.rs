@@ -19,8 +19,9 @@ use record::{Callee, ClusterEvent, Container, Observation, Operation, Outcome, R
 use std::collections::BTreeMap;
 use workloads::RecorderEvent;
 
+/// The event log and the observations of one trial.
 #[derive(Debug)]
-pub(crate) struct Observer {
+pub struct Observer {
     log: Log,
     /// Observations of the store, and events of containers, nodes and controllers' leaders.
     archives: Archives,
@@ -39,14 +40,14 @@ pub(crate) struct Observer {
     /// True once the trial is over. Events while its processes are dropped do not count.
     closed: bool,
     /// True during an audit, whose decisions are never carried out. Their marks do not count.
-    pub(crate) auditing: bool,
+    pub auditing: bool,
 }
 
 /// The data of an observer when the trial is over.
-pub(crate) struct Observed {
+pub struct Observed {
     pub(crate) log_hash: u64,
     pub(crate) checkpoints: Vec<u64>,
-    pub(crate) log: Option<String>,
+    pub log: Option<String>,
     pub(crate) archives: Archives,
     pub(crate) marks: BTreeMap<String, u64>,
 }
@@ -63,7 +64,8 @@ pub(crate) enum Lead {
 const BUSY_NS: Ns = 1_000_000_000;
 
 impl Observer {
-    pub(crate) fn new(topology: Topology, keep_log: bool) -> Self {
+    /// Creates an observer, which keeps the text of the log if `keep_log` is true.
+    pub fn new(topology: Topology, keep_log: bool) -> Self {
         let Topology { members, client_hosts, nodes } = topology;
         Self {
             log: Log::new(keep_log),
@@ -173,7 +175,7 @@ impl Observer {
     }
 
     /// Records an event of a container, a node or a controllers' leader.
-    pub(crate) fn record_event(&mut self, sight: ClusterEvent) {
+    pub fn record_event(&mut self, sight: ClusterEvent) {
         if self.closed || self.is_known(&sight) {
             return;
         }
@@ -237,14 +239,14 @@ impl Observer {
     }
 
     /// Logs a write to a store that has no members.
-    pub(crate) fn stored(&mut self, at_ns: Ns, key: &str, value: &str) {
+    pub fn stored(&mut self, at_ns: Ns, key: &str, value: &str) {
         self.log.line(at_ns, |line| {
             line.word("stored").word(key).word(value);
         });
     }
 
     /// Returns the events of containers, nodes and leaders so far.
-    pub(crate) fn sights(&self) -> Vec<ClusterEvent> {
+    pub fn sights(&self) -> Vec<ClusterEvent> {
         self.archives.sights.clone().all()
     }
 
@@ -286,7 +288,7 @@ impl Observer {
     }
 
     /// Returns whether this container is known to run on the node.
-    pub(crate) fn runs(&self, node: u32, id: &str) -> bool {
+    pub fn runs(&self, node: u32, id: &str) -> bool {
         self.containers.get(node as usize).is_some_and(|containers| containers.contains_key(id))
     }
 
@@ -296,7 +298,7 @@ impl Observer {
     }
 
     /// Ends the trial and returns its data. Later events are ignored.
-    pub(crate) fn close(&mut self) -> Observed {
+    pub fn close(&mut self) -> Observed {
         self.closed = true;
         let (log_hash, checkpoints, log) = std::mem::take(&mut self.log).finish();
         let archives = std::mem::take(&mut self.archives);

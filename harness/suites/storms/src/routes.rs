@@ -27,8 +27,7 @@ impl RouteSamples {
         let mut knows_owners = false;
         for (node, (id, proxy)) in (0..).zip(nodes.iter().zip(proxies)).filter(|_| nodes.len() <= MAX_PROBING_NODES) {
             let redirects = world.redirects(*id);
-            let avoided: Vec<u32> =
-                proxy.avoided().get().iter().filter_map(|it| crate::nodes::node_number(it)).collect();
+            let avoided: Vec<u32> = proxy.avoided().get().iter().filter_map(|it| simcluster::node_number(it)).collect();
             let last = self.last.get(&node).map(|(redirects, index)| (redirects, &self.changes[*index]));
             if last.is_some_and(|(before, routes)| before.0.ptr_eq(&redirects.0) && routes.avoided == avoided) {
                 continue;

@@ -7,7 +7,7 @@ use crate::crowd::{Callers, flood};
 use crate::effects::{Action, DiskTrouble, Host, LinkTrouble, Topology};
 use crate::encryption::StoredSecrets;
 use crate::listener::Listener;
-use crate::nodes::{API_PORT, Nodes, api_server, node_address, run_client_host};
+use crate::nodes::{Nodes, api_server, run_client_host};
 use crate::observer::Observer;
 use crate::processes::first_program;
 use crate::sampler::Sampler;
@@ -15,7 +15,7 @@ use crate::settings::Settings;
 use crate::storm::{HostStates, Storm};
 use crate::suite;
 use crate::view::ViewFault;
-use crate::{Cost, Outcome, Swerve, Trial, empty_record};
+use crate::{Cost, Outcome, SECOND, Swerve, Trial, empty_record};
 use faults::storm::{Sign, Turn};
 use faults::{FaultAction, Ns, Schedule};
 use hollow::Fault;
@@ -24,6 +24,7 @@ use roles::Server;
 use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
+use simcluster::{API_PORT, node_address};
 use simulator::{DiskFaults, HostId, LinkConfig, Panicked, Withheld, World};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -38,8 +39,6 @@ use workloads::store::{Setting, member_number};
 use workloads::{RecordedHistory, Recorder, RecorderEvent};
 
 const CLIENT_PORT: u16 = 2379;
-
-pub(crate) const SECOND: Ns = 1_000_000_000;
 
 /// Runs a trial in `world`. Returns the archived observations separately from the record.
 pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Outcome, Archives) {
@@ -58,7 +57,7 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
             Box::new(move |now_ns, host, sign| stage.notify_storm(now_ns, host, sign))
         },
     };
-    let _listening = crate::listener::listen(move |event| listener.handle(event));
+    let _listening = listener.listen();
     stage.start_members();
     stage.start_nodes();
     stage.start_clients(&trial);
@@ -503,7 +502,7 @@ fn name_host(membership: &Membership, outcome: &mut record::Outcome) {
 }
 
 /// Converts a panic for the record.
-pub(crate) fn panic_record(panicked: &Panicked) -> record::Panic {
+pub fn panic_record(panicked: &Panicked) -> record::Panic {
     let message = format!("{} ({}, task {})", panicked.message, panicked.location, panicked.task);
     record::Panic { at_ns: panicked.at_ns, host: panicked.host.clone(), message }
 }

@@ -30,7 +30,7 @@ const PARALLEL: usize = 16;
 const TESTS: u64 = 0x0074_6573_7473;
 
 /// Stands for the certificate of the cluster's authority, which no simulated connection needs.
-pub(crate) const AUTHORITY: &str = "simulated connections need no certificate";
+pub const AUTHORITY: &str = "simulated connections need no certificate";
 
 /// Returns a server's address among the endpoints of the Service `kubernetes`.
 pub(crate) fn advertised(ip: IpAddr) -> Option<Ipv4Addr> {

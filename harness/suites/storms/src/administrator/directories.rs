@@ -1,10 +1,11 @@
 //! The contents of damaged and foreign data directories.
 
 use super::{Administrator, Place};
+use crate::SECOND;
 use crate::Trial;
 use crate::effects::Host;
 use crate::settings::Settings;
-use crate::stage::{Process, SECOND, ip};
+use crate::stage::{Process, ip};
 use faults::{FaultAction, MembershipFault};
 use simulator::Panicked;
 use std::collections::BTreeMap;

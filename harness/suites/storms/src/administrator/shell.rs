@@ -2,11 +2,12 @@
 
 use super::directories::rot;
 use super::{Administrator, Backup, Place, Preparation, Sample, Source};
+use crate::SECOND;
 use crate::effects::Host;
 use crate::encryption::decrypted;
 use crate::nodes::api_server;
 use crate::sampler::Sampler;
-use crate::stage::{SECOND, Stage, client_address};
+use crate::stage::{Stage, client_address};
 use faults::storm::Turn;
 use faults::{Fault, FaultAction, Kind, Ns};
 use mark::sometimes;

@@ -9,9 +9,9 @@
 mod devices;
 mod history;
 
+use crate::SECOND;
 use crate::effects::{Action, Host};
-use crate::nodes::node_number;
-use crate::stage::{SECOND, Stage};
+use crate::stage::Stage;
 use cloud::{Group, Instance, InstanceState, InstanceType, tags};
 use cloudcontrol::{Problems, Timing};
 use devices::Devices;
@@ -23,6 +23,7 @@ use rt::lock;
 use rt::time::Timestamp;
 use rt::watch;
 use simcloud::{Event, Fault, Model, Settings};
+use simcluster::node_number;
 use simulator::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

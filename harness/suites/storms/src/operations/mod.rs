@@ -25,9 +25,10 @@ mod users;
 
 pub(crate) use plan::draw;
 
+use crate::SECOND;
 use crate::listener::{self, CommonEvent};
 use crate::log::Log;
-use crate::stage::{SECOND, panic_record, thread_cpu_ns};
+use crate::stage::{panic_record, thread_cpu_ns};
 use crate::{Cost, Outcome, Trial, empty_record};
 use administrator::Administrator;
 use record::{Config, Record, Step};

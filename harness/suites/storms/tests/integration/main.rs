@@ -3,6 +3,5 @@
 mod aims;
 mod membership;
 mod operations;
-mod small;
 mod trial;
 mod turmoil;

@@ -8,19 +8,18 @@
 //! Both runs have the same seed, so they are identical up to the restarts. During the pause each object must first
 //! change at the same time in both, or in neither. The checkers judge both runs.
 
-use super::{
-    Cluster, Component, EVENTS, Failure, LEASES, Setup, Undisturbed, deletion, key_of, object_of, simulate, text,
-};
-use crate::stage::SECOND;
+use crate::{Cluster, Component, EVENTS, Failure, LEASES, Setup, deletion, key_of, object_of, simulate, text};
 use apiserver::Store;
 use faults::Ns;
 use record::{Guarantee, Record, Verdict};
 use scripts::{Nodes, Player, QUIET, Script, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use simcluster::NoHooks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::mvcc::Span;
+use storms::SECOND;
 
 /// Allowed shift of a change: more than the period of a probe, and less than the rest before a restart.
 const TOLERANCE_S: u64 = 11;
@@ -147,7 +146,7 @@ pub fn check(seed: u64, play: &mut dyn FnMut(&Run) -> Option<Outcome>) -> Vec<Fa
 pub fn play(script: &Script, run: &Run, judge: fn(&Record) -> Vec<Verdict>) -> Outcome {
     let (script, run) = (script.clone(), run.clone());
     let seed = run.seed ^ run.variation.rotate_right(8);
-    let setup = Setup { seed, nodes: script.nodes, keep_log: run.keep_log, seams: Arc::new(Undisturbed) };
+    let setup = Setup { seed, nodes: script.nodes, keep_log: run.keep_log, hooks: Arc::new(NoHooks) };
     let played = simulate(setup, |cluster| async move {
         let (mut pause, mut records) = (Pause::of(&script, run.seed), Vec::new());
         let failures = Vec::from_iter(perform(&cluster, &script, &run, &mut pause, &mut records).await.err());
@@ -201,7 +200,7 @@ async fn perform(
 }
 
 /// Performs a step. A script may keep the cluster busy forever, as with a StatefulSet whose pods all exit.
-pub(super) async fn comes_to_rest(
+pub(crate) async fn comes_to_rest(
     cluster: &Cluster,
     player: &Player,
     number: usize,

@@ -1,4 +1,4 @@
-//! The small world in which scripts run: the real components on a store in memory, without background load.
+//! The suite of scripts: each runs on a small simulated cluster without background load.
 //!
 //! ```text
 //! Player ──requests──▶ API server ◀── controllers, scheduler, agents or the player's stand-in
@@ -8,33 +8,32 @@
 //!
 //! The player follows the store itself, so observing costs no requests and cannot be disturbed.
 
-mod agents;
 pub mod changes;
-mod control;
 mod deletion;
+pub mod disturb;
 mod evidence;
 mod laws;
 mod machine;
+mod nodes;
 
-pub use control::{API_SERVER, ControlPlane, Seams, Undisturbed};
-pub(crate) use laws::NEVER_PULLS;
 pub use laws::{Outcome, Run, check, play};
+pub use simcluster::Component;
 
-use crate::credentials::{Credentials, control_plane, node_agent};
-use crate::nodes::node_address;
-use agents::Agents;
 use apiserver::{MemoryStore, Store};
 use evidence::Evidence;
 use hollow::HollowFaults;
+use nodes::Agents;
 use record::Record;
 use scripts::{Difference, Feed, ID, Nodes, Player, Recording, StandIn};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use simcluster::{Builder, Hooks, NoHooks, node_address};
 use simulator::{Panicked, World};
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 use store::types::KeyValue;
+use storms::parts::{AUTHORITY, Credentials, control_plane, node_agent, panic_record};
 use workloads::cluster::ADMINISTRATOR;
 
 const EVENTS: &str = "/registry/core/events/";
@@ -50,30 +49,20 @@ pub struct Failure {
     pub subject: Option<String>,
 }
 
-/// A process that can be restarted alone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Component {
-    ApiServer,
-    Controllers,
-    Scheduler,
-    /// The agent of a node, numbered from 0.
-    Agent(u32),
-}
-
 /// The settings of one simulation.
 pub(crate) struct Setup {
     pub(crate) seed: u64,
     /// Number of agents. Without any, the player stands in for them.
     pub(crate) nodes: usize,
     pub(crate) keep_log: bool,
-    pub(crate) seams: Arc<dyn Seams>,
+    pub(crate) hooks: Arc<dyn Hooks>,
 }
 
 /// A running cluster.
 pub(crate) struct Cluster {
     pub(crate) world: World,
     pub(crate) store: Arc<MemoryStore>,
-    control: Arc<ControlPlane>,
+    control: Arc<simcluster::Cluster>,
     agents: Arc<Agents>,
     evidence: Arc<Evidence>,
 }
@@ -83,8 +72,7 @@ pub(crate) struct Cluster {
 /// # Errors
 /// A component panicked, or the script could not be played to its end.
 pub fn replay(seed: u64, recording: &Recording) -> Result<Vec<Difference>, Failure> {
-    let (setup, recording) =
-        (Setup { seed, nodes: 0, keep_log: false, seams: Arc::new(Undisturbed) }, recording.clone());
+    let (setup, recording) = (Setup { seed, nodes: 0, keep_log: false, hooks: Arc::new(NoHooks) }, recording.clone());
     Ok(simulate(setup, |cluster| async move { recording.replay(&cluster.player()).await })??)
 }
 
@@ -97,8 +85,7 @@ where
     let config = simulator::Config { seed: setup.seed, executor_seed: setup.seed, ..simulator::Config::default() };
     simulator::run(config, |world| async move {
         let cluster = Arc::new(Cluster::new(&world, setup));
-        let listener = cluster.evidence.listener(&cluster.control, cluster.agents.hosts());
-        let _listening = crate::listener::listen(move |event| listener.handle(event));
+        let _listening = cluster.evidence.listener(&cluster.control, cluster.agents.hosts()).listen();
         let user = world.add_host("user", record::client_address(0));
         world.start(user, || Box::pin(std::future::pending()));
         cluster.control.ready().await;
@@ -114,17 +101,27 @@ where
 impl Cluster {
     fn new(world: &World, setup: Setup) -> Self {
         let count = u32::try_from(setup.nodes).expect("a script has a few nodes");
-        let nodes = (0..count).map(|node| (node_address(node), node_agent(&agents::node_name(node))));
+        let nodes = (0..count).map(|node| (node_address(node), node_agent(&nodes::node_name(node))));
         let credentials = Credentials::of(nodes.chain([(IpAddr::from([10, 0, 0, 2]), control_plane())]));
-        let control = ControlPlane::start(world, Arc::new(credentials), setup.seams);
+        let builder = Builder {
+            controllers: Arc::new(|| {
+                let config = controllers::Config::default();
+                config.root_ca.set(AUTHORITY.to_owned());
+                controllers::all(&config)
+            }),
+            authenticator: Some(Arc::new(credentials)),
+            hooks: setup.hooks,
+            ..Builder::default()
+        };
+        let control = builder.start(world);
         let evidence = Evidence::start(world, &control.store, count, setup.keep_log);
-        let agents = Agents::new(world, count, &evidence);
+        let agents = Agents::new(world, &control, count, &evidence);
         Self { world: world.clone(), store: control.store.clone(), control, agents, evidence }
     }
 
     /// Returns the player of this cluster. Call it once, on the user's host.
     pub(crate) fn player(&self) -> Player {
-        let client = control::client_of(ADMINISTRATOR);
+        let client = self.control.client(ADMINISTRATOR);
         let stands_in = self.agents.hosts().is_empty();
         let nodes: Arc<dyn Nodes> = if stands_in { StandIn::start(client.clone()) } else { self.agents.clone() };
         let player = Player::new(client, ID, nodes);
@@ -135,9 +132,7 @@ impl Cluster {
     /// Kills a component. The containers of an agent keep running.
     pub(crate) fn stop(&self, component: Component) {
         match component {
-            Component::ApiServer => self.world.kill(self.control.hosts[0]),
-            Component::Controllers => self.world.kill(self.control.hosts[1]),
-            Component::Scheduler => self.world.kill(self.control.hosts[2]),
+            Component::ApiServer | Component::Controllers | Component::Scheduler => self.control.stop(component),
             Component::Agent(node) => self.agents.stop(node),
         }
     }
@@ -145,9 +140,7 @@ impl Cluster {
     /// Starts a component that was stopped, except the agent of a node that the script has turned `lost`.
     pub(crate) fn start(&self, component: Component) {
         match component {
-            Component::ApiServer => self.world.restart(self.control.hosts[0]),
-            Component::Controllers => self.world.restart(self.control.hosts[1]),
-            Component::Scheduler => self.world.restart(self.control.hosts[2]),
+            Component::ApiServer | Component::Controllers | Component::Scheduler => self.control.restart(component),
             Component::Agent(node) => self.agents.start(node),
         }
     }
@@ -215,31 +208,6 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-impl Component {
-    /// Returns the component that has this address.
-    pub(crate) fn at(address: IpAddr) -> Option<Self> {
-        let IpAddr::V4(address) = address else { return None };
-        match address.octets() {
-            [10, 0, 0, 1] => Some(Self::ApiServer),
-            [10, 0, 0, 2] => Some(Self::Controllers),
-            [10, 0, 0, 3] => Some(Self::Scheduler),
-            [10, 2, 0, last @ 1..=255] => Some(Self::Agent(u32::from(last) - 1)),
-            _ => None,
-        }
-    }
-}
-
-impl fmt::Display for Component {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ApiServer => f.write_str("the API server"),
-            Self::Controllers => f.write_str("the controllers"),
-            Self::Scheduler => f.write_str("the scheduler"),
-            Self::Agent(node) => write!(f, "the agent of n{}", node + 1),
-        }
-    }
-}
-
 impl Failure {
     fn new(cause: impl fmt::Display, detail: impl fmt::Display) -> Self {
         Self { cause: cause.to_string(), detail: detail.to_string(), subject: None }
@@ -254,13 +222,13 @@ impl Failure {
     /// Returns the first violation of a verdict.
     pub(crate) fn of_verdict(verdict: record::Verdict) -> Option<Self> {
         let first = verdict.violations.first()?;
-        Some(Self::new(verdict.guarantee, format!("at {} s: {}", first.at_ns / crate::stage::SECOND, first.text)))
+        Some(Self::new(verdict.guarantee, format!("at {} s: {}", first.at_ns / storms::SECOND, first.text)))
     }
 }
 
 impl From<Panicked> for Failure {
     fn from(panicked: Panicked) -> Self {
-        Self::new("panic", format!("{}: {}", panicked.host, crate::stage::panic_record(&panicked).message))
+        Self::new("panic", format!("{}: {}", panicked.host, panic_record(&panicked).message))
     }
 }
 

@@ -2,8 +2,6 @@
 
 use super::disturbance::{Call, EVENTS};
 use super::interceptor::{Interceptor, Obstacle, Treatment, component};
-use crate::nodes::API_PORT;
-use crate::small::{Component, Seams};
 use apiserver::{BoxFuture, Core, Store};
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
@@ -15,6 +13,7 @@ use hyper::body::{Frame, Incoming};
 use rt::http::{Answer, Connections};
 use rt::lock;
 use rt::net::TcpListener;
+use simcluster::{API_PORT, Component, Hooks};
 use std::future::{pending, poll_fn};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -38,7 +37,7 @@ pub(super) struct Front {
     polled: Arc<Mutex<Treatment>>,
 }
 
-impl Seams for Front {
+impl Hooks for Front {
     fn store(&self, store: Arc<dyn Store>) -> Arc<dyn Store> {
         Arc::new(View { store, front: self.clone() })
     }

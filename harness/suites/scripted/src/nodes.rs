@@ -8,34 +8,30 @@
 //! | `missing` | as an image, it cannot be pulled |
 //! | `lost` | the node's agent stops, and its containers keep running |
 
-use super::control::{API_SERVER, client_of};
-use super::evidence::Evidence;
-use super::{machine, text};
-use crate::credentials::SIDECARS;
-use crate::disks::Disks;
-use crate::files::Files;
-use crate::nodes::{node_address, node_number};
+use crate::evidence::Evidence;
+use crate::{machine, text};
 use faults::Kind;
 use hollow::{ContainerSpec, End, Fault, HollowFaults, Program, Programs, Target};
 use record::{ClusterEvent, ClusterHistory};
-use roles::{Agent, AgentConfig};
+use roles::AgentConfig;
 use rt::lock;
 use scripts::{Action, ID, Nodes};
 use serde_json::Value;
+use simcluster::{Cluster, Component, node_number};
 use simulator::{HostId, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-
-pub(super) const DATA_DIR: &str = "/data";
+use storms::parts::{Disks, Files, SIDECARS};
 
 /// Time that a container takes to exit. Controllers finish reacting to one change before the next.
 const EXIT_DELAY: Duration = Duration::from_millis(1500);
 /// Containers with such a grace period ignore SIGTERM, so their pods terminate over several steps.
 const LINGERING_S: i64 = 600;
 
-pub(super) struct Agents {
+pub(crate) struct Agents {
     world: World,
+    cluster: Arc<Cluster>,
     hosts: Vec<HostId>,
     runtimes: Vec<HollowFaults>,
     files: Arc<Files>,
@@ -55,15 +51,17 @@ struct Scripted {
     writers: Arc<dyn Programs>,
 }
 
-pub(super) fn node_name(node: u32) -> String {
+pub(crate) fn node_name(node: u32) -> String {
     format!("{ID}-n{}", node + 1)
 }
 
 impl Agents {
-    pub(super) fn new(world: &World, count: u32, evidence: &Arc<Evidence>) -> Arc<Self> {
-        let hosts: Vec<_> = (0..count).map(|node| world.add_host(&node_name(node), node_address(node))).collect();
+    pub(crate) fn new(world: &World, cluster: &Arc<Cluster>, count: u32, evidence: &Arc<Evidence>) -> Arc<Self> {
+        let hosts: Vec<_> =
+            (0..count).map(|node| cluster.host(Component::Agent(cluster.add_node(&node_name(node))))).collect();
         Arc::new(Self {
             world: world.clone(),
+            cluster: cluster.clone(),
             runtimes: hosts.iter().map(|_| HollowFaults::new()).collect(),
             files: Files::new(world, &hosts),
             disks: Disks::new(world, 0),
@@ -75,59 +73,58 @@ impl Agents {
         })
     }
 
-    pub(super) fn hosts(&self) -> &[HostId] {
+    pub(crate) fn hosts(&self) -> &[HostId] {
         &self.hosts
     }
 
-    pub(super) fn containers(&self, node: u32) -> &HollowFaults {
+    pub(crate) fn containers(&self, node: u32) -> &HollowFaults {
         &self.runtimes[node as usize]
     }
 
     /// Starts the agents, and the sidecars of their CSI driver on the host `sidecars`.
-    pub(super) fn launch(self: &Arc<Self>, sidecars: HostId) {
-        for (node, host) in (0..).zip(&self.hosts) {
+    pub(crate) fn launch(self: &Arc<Self>, sidecars: HostId) {
+        for node in (0..).take(self.hosts.len()) {
             let agents = Arc::clone(self);
-            self.world.start(*host, move || Box::pin(Arc::clone(&agents).run(node)));
+            self.cluster.start_agent(node, move |config| agents.configure(node, config));
         }
         if !self.hosts.is_empty() {
             let disks = self.disks.clone();
-            self.world.spawn_on(sidecars, "disks", async move { disks.serve(client_of(SIDECARS)).await });
+            let cluster = self.cluster.clone();
+            self.world.spawn_on(sidecars, "disks", async move { disks.serve(cluster.client(SIDECARS)).await });
         }
     }
 
-    async fn run(self: Arc<Self>, node: u32) {
+    /// Records the start of an agent, and completes its configuration.
+    fn configure(self: &Arc<Self>, node: u32, config: &mut AgentConfig) {
         self.evidence.record_event(ClusterEvent::Agent { at_ns: self.world.now_ns(), node, up: true });
-        let mut config = AgentConfig::new(&node_name(node), node_address(node), DATA_DIR, vec![API_SERVER.to_owned()]);
         config.zone = format!("z{}", node + 1);
         config.registration.labels =
             ["story", "topology.kubernetes.io/region"].map(|key| (key.into(), ID.into())).into();
         let (drivers, writers) = self.disks.on_node(node);
         config.drivers = Some(drivers);
-        config.programs = Arc::new(Scripted { agents: Arc::clone(&self), writers });
+        config.programs = Arc::new(Scripted { agents: Arc::clone(self), writers });
         config.faults = self.containers(node).clone();
-        self.files.equip(node as usize, &mut config);
-        let _agent = Agent::start(config).await.expect("an agent starts on a healthy disk");
-        std::future::pending().await
+        self.files.equip(node as usize, config);
     }
 
-    pub(super) fn stop(&self, node: u32) {
+    pub(crate) fn stop(&self, node: u32) {
         if self.world.is_running(self.hosts[node as usize]) {
             self.world.kill(self.hosts[node as usize]);
             self.evidence.record_event(ClusterEvent::Agent { at_ns: self.world.now_ns(), node, up: false });
         }
     }
 
-    pub(super) fn start(&self, node: u32) {
+    pub(crate) fn start(&self, node: u32) {
         if !self.is_lost(node) && !self.world.is_running(self.hosts[node as usize]) {
             self.world.restart(self.hosts[node as usize]);
         }
     }
 
-    pub(super) fn is_lost(&self, node: u32) -> bool {
+    pub(crate) fn is_lost(&self, node: u32) -> bool {
         lock(&self.lost).contains(&node)
     }
 
-    pub(super) fn set_lost(&self, node: u32, is_lost: bool) {
+    pub(crate) fn set_lost(&self, node: u32, is_lost: bool) {
         if is_lost && lock(&self.lost).insert(node) {
             self.evidence.strike(&node_name(node), Kind::NodeLink, Some(node));
             self.stop(node);
@@ -158,7 +155,7 @@ impl Agents {
     }
 
     /// Adds the evidence of volumes, files and kernels.
-    pub(super) fn add_to(&self, history: &mut ClusterHistory) {
+    pub(crate) fn add_to(&self, history: &mut ClusterHistory) {
         history.volumes = self.disks.events();
         for (node, host) in (0..).zip(&self.hosts).filter(|(_, host)| self.world.is_running(**host)) {
             let rules = self.world.redirects(*host).0.into_iter();

@@ -1,7 +1,7 @@
-//! The laws of rest in the small world. A script of one step has its pause after that step.
+//! The laws of rest. A script of one step has its pause after that step.
 
+use scripted::Run;
 use scripts::Script;
-use storms::small::{self, Run};
 
 fn script(actions: &str) -> Script {
     Script::parse(&format!("test: {{steps: [[{actions}]]}}")).expect("a script").remove(0)
@@ -9,7 +9,7 @@ fn script(actions: &str) -> Script {
 
 fn failures(actions: &str) -> Vec<String> {
     let script = script(actions);
-    let failures = small::check(1, &mut |run| Some(small::play(&script, run, checkers::judge_script)));
+    let failures = scripted::check(1, &mut |run| Some(scripted::play(&script, run, checkers::judge_script)));
     failures.into_iter().map(|it| format!("{}: {}", it.cause, it.detail)).collect()
 }
 
@@ -36,17 +36,17 @@ fn an_object_that_outlasts_the_deletion_is_reported() {
 fn a_deadline_that_moves_with_a_restart_is_reported() {
     let [calm, moved] = [30, 60].map(|it| {
         let script = script(&format!("{{create Pod/web: {{pod: {{activeDeadlineSeconds: {it}}}}}}}"));
-        small::play(&script, &Run { seed: 1, ..Run::default() }, checkers::judge_script)
+        scripted::play(&script, &Run { seed: 1, ..Run::default() }, checkers::judge_script)
     });
-    let restarts_agent = |run: &Run| run.restarts.contains(&small::Component::Agent(0));
-    let found = small::check(1, &mut |run| Some(if restarts_agent(run) { &moved } else { &calm }.clone()));
+    let restarts_agent = |run: &Run| run.restarts.contains(&scripted::Component::Agent(0));
+    let found = scripted::check(1, &mut |run| Some(if restarts_agent(run) { &moved } else { &calm }.clone()));
     assert!(found[0].cause == "C84" && found[0].detail.contains("the agent of n1"), "{found:?}");
 }
 
 #[test]
 fn a_new_leader_may_wait_again_for_a_deleted_node() {
     let script = Script::parse("a: {steps: [[create Pod/web: {}, sleep: 5, delete Node/n1: {}]]}").expect("a script");
-    assert_eq!(small::check(1, &mut |run| Some(small::play(&script[0], run, checkers::judge_script))), []);
+    assert_eq!(scripted::check(1, &mut |run| Some(scripted::play(&script[0], run, checkers::judge_script))), []);
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn the_endpoints_of_a_deleted_service_do_not_come_back() {
     let script = script("{create Service/web: {}}, {sleep: 5}, {delete Service/web: {}}");
     for seed in 1..=4 {
         let log =
-            small::play(&script, &Run { seed, keep_log: true, ..Run::default() }, |_| Vec::new()).log.expect("kept");
+            scripted::play(&script, &Run { seed, keep_log: true, ..Run::default() }, |_| Vec::new()).log.expect("kept");
         assert_eq!(log.matches("stored /registry/core/endpoints/s0/web null").count(), 1, "seed {seed}");
     }
 }

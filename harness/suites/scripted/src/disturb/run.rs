@@ -3,7 +3,7 @@
 use super::disturbance::{Call, Disturbance, Effect, USER};
 use super::front::Front;
 use super::interceptor::Interceptor;
-use crate::small::{self, Cluster, Failure, Setup};
+use crate::{Cluster, Failure, Setup};
 use apiserver::Store;
 use record::{Record, Side, Verdict};
 use rt::time::{sleep, timeout};
@@ -71,9 +71,9 @@ impl Run {
 /// Runs one simulation, and has `judge` check its record.
 pub fn play(script: &Script, run: &Run, judge: fn(&Record) -> Vec<Verdict>) -> Outcome {
     let (script, run, interceptor) = (script.clone(), run.clone(), Arc::new(Interceptor::new(run.clone())));
-    let seams = Arc::new(Front::new(Arc::clone(&interceptor)));
-    let setup = Setup { seed: run.seed, nodes: script.nodes, keep_log: false, seams };
-    let played = small::simulate(setup, |cluster| async move {
+    let hooks = Arc::new(Front::new(Arc::clone(&interceptor)));
+    let setup = Setup { seed: run.seed, nodes: script.nodes, keep_log: false, hooks };
+    let played = crate::simulate(setup, |cluster| async move {
         for node in (0..).take(script.nodes) {
             let interceptor = Arc::clone(&interceptor);
             cluster.containers(node).set_hook(Arc::new(move |name| interceptor.runtime_call(node, name)));

@@ -1,21 +1,21 @@
 //! Collects the evidence of a script's run in the form of a trial's record, so that the same checkers can judge it.
 
-use super::{ControlPlane, EVENTS, key_of, object_of, text};
-use crate::effects::Topology;
-use crate::listener::Listener;
-use crate::observer::Observer;
+use crate::{EVENTS, key_of, object_of, text};
 use apiserver::{MemoryStore, Store};
+use faults::aim::Topology;
 use faults::{Kind, Ns};
 use record::{Answer, Audit, ClusterEvent, Config, FORCE_DELETE, Observation, Record, Strike, UserWrite, WatchEvent};
 use rt::lock;
 use scripts::{Action, ID, Verb};
 use serde_json::Value;
+use simcluster::Cluster;
 use simulator::{HostId, World};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use store::mvcc::Change;
+use storms::parts::{Listener, Observer, recorded};
 
-pub(super) struct Evidence {
+pub(crate) struct Evidence {
     world: World,
     store: Arc<MemoryStore>,
     nodes: u32,
@@ -34,7 +34,7 @@ struct State {
 }
 
 impl Evidence {
-    pub(super) fn start(world: &World, store: &Arc<MemoryStore>, nodes: u32, keep_log: bool) -> Arc<Self> {
+    pub(crate) fn start(world: &World, store: &Arc<MemoryStore>, nodes: u32, keep_log: bool) -> Arc<Self> {
         let observer = Arc::new(Mutex::new(Observer::new(Topology { members: 3, client_hosts: 0, nodes }, keep_log)));
         let evidence =
             Arc::new(Self { world: world.clone(), store: store.clone(), nodes, observer, state: Mutex::default() });
@@ -58,35 +58,33 @@ impl Evidence {
         }
     }
 
-    pub(super) fn listener(&self, control: &ControlPlane, nodes: &[HostId]) -> Listener {
-        Listener {
-            world: self.world.clone(),
-            members: control.hosts.to_vec(),
-            nodes: nodes.to_vec(),
-            observer: self.observer.clone(),
-            compaction: Arc::default(),
-            notify_storm: Box::new(|_, _, _| {}),
-        }
+    pub(crate) fn listener(&self, control: &Cluster, nodes: &[HostId]) -> Listener {
+        Listener::without_storm(
+            self.world.clone(),
+            control.control_plane.to_vec(),
+            nodes.to_vec(),
+            self.observer.clone(),
+        )
     }
 
     /// Returns the time of a revision.
-    pub(super) fn time_of(&self, revision: i64) -> Ns {
+    pub(crate) fn time_of(&self, revision: i64) -> Ns {
         let revisions = &lock(&self.state).revisions;
         revisions
             .get(revisions.partition_point(|(it, _)| *it < revision))
             .map_or(self.world.now_ns(), |(_, at_ns)| *at_ns)
     }
 
-    pub(super) fn record_event(&self, event: ClusterEvent) {
+    pub(crate) fn record_event(&self, event: ClusterEvent) {
         lock(&self.observer).record_event(event);
     }
 
-    pub(super) fn starts(&self) -> usize {
+    pub(crate) fn starts(&self) -> usize {
         lock(&self.observer).sights().iter().filter(|it| matches!(it, ClusterEvent::Started(_))).count()
     }
 
     /// Returns true if a container on the node has received a signal and still runs.
-    pub(super) fn is_stopping(&self, node: u32) -> bool {
+    pub(crate) fn is_stopping(&self, node: u32) -> bool {
         let observer = lock(&self.observer);
         observer.sights().iter().any(|event| match event {
             ClusterEvent::Signalled { container, .. } => observer.runs(node, &container.id),
@@ -95,7 +93,7 @@ impl Evidence {
     }
 
     /// Records a fault of a node, or else of the control plane, that lasts until `subject` is healed.
-    pub(super) fn strike(&self, subject: &str, kind: Kind, node: Option<u32>) {
+    pub(crate) fn strike(&self, subject: &str, kind: Kind, node: Option<u32>) {
         let (from_ns, until_ns) = (self.world.now_ns(), Ns::MAX);
         let (members, nodes) = (Vec::from_iter(node.is_none().then_some(0)), Vec::from_iter(node));
         let (clients, disabled, severed) = Default::default();
@@ -104,23 +102,23 @@ impl Evidence {
         lock(&self.state).strikes.push((subject.to_owned(), strike));
     }
 
-    pub(super) fn heal(&self, subject: &str) {
+    pub(crate) fn heal(&self, subject: &str) {
         for (_, strike) in lock(&self.state).strikes.iter_mut().filter(|(it, _)| it == subject) {
             strike.until_ns = strike.until_ns.min(self.world.now_ns());
         }
     }
 
     /// Asks the controllers and the scheduler for work that they have overlooked (C66).
-    pub(super) fn audit(&self, control: &ControlPlane) {
+    pub(crate) fn audit(&self, control: &Cluster) {
         lock(&self.observer).auditing = true;
-        let overlooked = control.audit(&self.world).into_iter().map(crate::audits::recorded).collect();
+        let overlooked = control.audit().into_iter().map(recorded).collect();
         lock(&self.observer).auditing = false;
         let audit = Audit { at_ns: self.world.now_ns(), member: 0, overlooked, oldest_caches: <_>::default() };
         lock(&self.state).audits.push(audit);
     }
 
     /// Records a request of the script, once in full and once under each name by which checkers know its effects.
-    pub(super) fn answered(&self, action: &Action, name: &str, took: Duration, code: u16, body: &[u8]) {
+    pub(crate) fn answered(&self, action: &Action, name: &str, took: Duration, code: u16, body: &[u8]) {
         let Ok(kind) = scripts::kinds::get(&action.kind) else { return };
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         let whole = format!("{}{}", action.title(), leaves("", &action.body));
@@ -157,12 +155,12 @@ impl Evidence {
         }
     }
 
-    pub(super) fn record(&self) -> Record {
+    pub(crate) fn record(&self) -> Record {
         let ended_ns = self.world.now_ns();
-        let squall = crate::scenario("squall").expect("it is built in");
+        let squall = storms::scenario("squall").expect("it is built in");
         let cluster = squall.cluster.clone().map(|it| record::Cluster { nodes: self.nodes, zones: self.nodes, ..it });
         let config = Config { faults: false, faults_ns: 0, calm_ns: ended_ns, themed: false, cluster, ..squall };
-        let mut record = Record { ended_ns, ..crate::empty_record(&crate::trial(config, self.world.seed())) };
+        let mut record = Record { ended_ns, ..storms::empty_record(&storms::trial(config, self.world.seed())) };
         for (revision, changes) in self.store.latest().changes(2) {
             let events = changes.iter().filter_map(event).collect();
             record.observations.push(Observation::Applied {
@@ -182,7 +180,7 @@ impl Evidence {
     }
 
     /// Returns a hash of the whole run, and the log if it was kept.
-    pub(super) fn close(&self) -> (u64, Option<String>) {
+    pub(crate) fn close(&self) -> (u64, Option<String>) {
         (self.world.net_digest() ^ self.store.latest().hash(), lock(&self.observer).close().log)
     }
 }

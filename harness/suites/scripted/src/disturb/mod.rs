@@ -18,13 +18,14 @@ mod tests;
 pub use disturbance::Disturbance;
 pub use run::{Outcome, Run, play};
 
-use crate::nodes::node_number;
-use crate::small::{Failure, NEVER_PULLS};
+use crate::Failure;
+use crate::laws::NEVER_PULLS;
 use disturbance::{Effect, USER};
 use record::Guarantee;
 use run::{RESPONSE, Variant};
 use scripts::{Action, Difference, Model, Script, Summary, Verb};
 use serde::{Deserialize, Serialize};
+use simcluster::node_number;
 
 /// Disturbances per script. More of them find fewer bugs than the first ones of another script.
 pub const DEFAULT_LIMIT: usize = 16;

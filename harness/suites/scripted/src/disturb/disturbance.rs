@@ -81,7 +81,7 @@ impl Effect {
 impl Call {
     /// Returns the number, from 0, of the node whose process makes the call.
     pub(super) fn node(&self) -> Option<u32> {
-        crate::nodes::node_number(self.component.split_once('@')?.1)
+        simcluster::node_number(self.component.split_once('@')?.1)
     }
 
     pub(crate) fn is_event(&self) -> bool {

@@ -8,9 +8,10 @@
 //! Any edit of the sources changes the order of events, so a field counts only if the baseline gives it one value under
 //! all seeds, and this build never gives it that value.
 
-use super::laws::comes_to_rest;
-use super::{Failure, Setup, Undisturbed, simulate};
+use crate::laws::comes_to_rest;
+use crate::{Failure, Setup, simulate};
 use scripts::{Difference, Model, QUIET, Script, Summary};
+use simcluster::NoHooks;
 use std::sync::Arc;
 
 /// The cause of a difference between two builds.
@@ -34,7 +35,7 @@ pub enum Build {
 /// Runs one simulation of a script with real agents. A failure gives an empty trace: the laws of rest report it.
 pub fn trace(script: &Script, seed: u64) -> Trace {
     let (setup, script) =
-        (Setup { seed, nodes: script.nodes, keep_log: false, seams: Arc::new(Undisturbed) }, script.clone());
+        (Setup { seed, nodes: script.nodes, keep_log: false, hooks: Arc::new(NoHooks) }, script.clone());
     let played = simulate(setup, |cluster| async move {
         let (player, mut trace) = (cluster.player(), Vec::new());
         player.set_up(&script).await?;

@@ -1,15 +1,15 @@
 //! The state of a node for summaries, read from its disk and its kernel without asking the agent.
 
-use super::agents::DATA_DIR;
-use super::text;
-use crate::files::PODS;
+use crate::text;
 use serde_json::Value;
+use simcluster::DATA_DIR;
 use simulator::{HostId, World};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use storms::parts::PODS;
 
 /// Returns fields and values. Pods are identified by name, since UIDs and addresses differ from run to run.
-pub(super) fn facts(
+pub(crate) fn facts(
     world: &World,
     host: HostId,
     mounts: &[String],
@@ -71,7 +71,7 @@ fn runtime_facts(world: &World, host: HostId) -> Vec<(String, String)> {
 }
 
 /// Lists the remains of pods that summaries leave out, because periodic collections remove them.
-pub(super) fn garbage(world: &World, host: HostId) -> Vec<String> {
+pub(crate) fn garbage(world: &World, host: HostId) -> Vec<String> {
     let state = runtime_state(world, host);
     let sandboxes = state["sandboxes"].as_object().into_iter().flat_map(|it| it.values());
     let sandboxes = sandboxes.map(|it| format!("a sandbox of {}", text(&it["config"]["name"])));

@@ -1,6 +1,6 @@
 //! C85: after everything is deleted, the store's keys and the nodes are as at the start.
 
-use super::{Cluster, Component, EVENTS, Failure, key_of, machine, text};
+use crate::{Cluster, Component, EVENTS, Failure, key_of, machine, text};
 use apiserver::Store;
 use record::Guarantee;
 use rt::time::sleep;
@@ -16,7 +16,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(4);
 const MAX_ROUNDS: u32 = 50;
 
 /// Lists the keys of the store and the state of the nodes.
-pub(super) fn inventory(cluster: &Cluster, player: &Player) -> BTreeSet<String> {
+pub(crate) fn inventory(cluster: &Cluster, player: &Player) -> BTreeSet<String> {
     let (tree, all) = (cluster.store.latest(), Span::new("/".into(), "0".into()));
     // Events expire by themselves, and each leader has one key for its rounds.
     let keys = tree
@@ -42,7 +42,7 @@ pub(super) fn inventory(cluster: &Cluster, player: &Player) -> BTreeSet<String> 
 /// Deletes everything, and compares the cluster with its [`inventory`] before the first step. With `by_namespace`, the
 /// namespace controller has to delete the namespaced objects. Otherwise the garbage collector has to delete those with
 /// owners.
-pub(super) async fn check(
+pub(crate) async fn check(
     cluster: &Cluster,
     player: &Player,
     script: &Script,
@@ -57,7 +57,7 @@ pub(super) async fn check(
     for _ in 0..MAX_ROUNDS {
         for node in (0..).take(script.nodes) {
             // An agent registers its Node only when it starts.
-            if player.find("Node", &super::agents::node_name(node)).is_empty() {
+            if player.find("Node", &crate::nodes::node_name(node)).is_empty() {
                 cluster.stop(Component::Agent(node));
             }
             cluster.agents.set_lost(node, false);

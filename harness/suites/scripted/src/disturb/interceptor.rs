@@ -2,7 +2,7 @@
 
 use super::disturbance::{Call, Effect, RUNTIME, USER};
 use super::run::{Run, Variant};
-use crate::small::Component;
+use crate::Component;
 use hollow::CallPhase;
 use kubelet::runtime::RuntimeError;
 use rt::lock;
