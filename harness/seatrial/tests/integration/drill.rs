@@ -6,7 +6,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Creates a folder with a rendered chart, whose database has a single replica, and the same from a cluster.
+const SOUND: &str = include_str!("../../../suites/drill/tests/integration/sound.yaml");
+
+/// Creates a directory with a rendered chart, whose database has a single replica, and the same from a cluster.
 fn folder(name: &str) -> Folder {
     let (folder, inputs) = (Folder::new(name), Path::new("../suites/drill/tests/integration/inputs"));
     fs::create_dir_all(folder.0.join("Ann's shop/base")).unwrap();
@@ -38,7 +40,7 @@ fn check_repeats(folder: &Folder, command: &str) {
 #[test]
 fn findings_of_directories_and_pipes_repeat() {
     let folder = folder("drill-repeat");
-    check_repeats(&folder, r#"seatrial drill -f "Ann's shop" -n shop --nodes 2 --out "Ann's shop/report""#);
+    check_repeats(&folder, r#"seatrial drill -f "Ann's shop" -n store --nodes 2 --out "Ann's shop/report""#);
     check_repeats(&folder, "cat */base/all.yaml | seatrial drill -f - --nodes 2");
     let written = shell(
         &folder,
@@ -52,7 +54,10 @@ fn findings_of_a_cluster_repeat_without_it() {
     let folder = folder("drill-cluster");
     let kubectl = r#"#!/bin/sh
         echo "$@" >>calls
-        case $2 in deployments*) cat cluster.json && rm cluster.json ;; *) echo 'Error from server (Forbidden)' >&2; exit 1 ;; esac"#;
+        case $2 in
+            deployments*) cat cluster.json && rm cluster.json ;;
+            *) echo 'Error from server (Forbidden)' >&2; exit 1 ;;
+        esac"#;
     fs::write(folder.0.join("script"), kubectl).unwrap();
     check_repeats(&folder, "install script kubectl && seatrial drill --context test -n shop");
     for call in fs::read_to_string(folder.0.join("calls")).unwrap().lines() {
@@ -66,9 +71,16 @@ fn exit_codes_tell_passes_from_failures_and_bad_input() {
     let folder = folder("drill-codes");
     let chart = fs::read_to_string(folder.0.join("Ann's shop/base/all.yaml")).unwrap();
     fs::write(folder.0.join("large"), chart.replace("cpu: 0.5", "cpu: 64")).unwrap();
+    fs::write(folder.0.join("small.toml"), "[[nodes]]").unwrap();
+    fs::write(folder.0.join("abrupt"), SOUND.replace("lifecycle", "# lifecycle")).unwrap();
     for (script, code, text) in [
         ("seatrial drill -f A* --only control-plane-loss --seed 1", 0, "All expectations hold"),
-        ("cat large | seatrial drill -f - --no-remedies", 11, "Insufficient cpu"),
+        ("cat large | seatrial drill -f - --settings small.toml --no-remedies", 11, "Insufficient cpu"),
+        ("seatrial drill -f abrupt --only rollout --seed 1 --no-remedies", 0, "1. WARNING Pods stop while"),
+        ("seatrial drill -f abrupt --only rollout --seed 1 --no-remedies --strict", 11, "1. FAILURE Pods stop while"),
+        ("seatrial drill -f abrupt --only upgrade", 2, "upgrade needs --upgrade-from"),
+        ("seatrial drill -f abrupt --upgrade-from /dev/null", 2, "--upgrade-from: found no workload"),
+        ("seatrial drill -f - --upgrade-from - <abrupt", 2, "standard input can be read only once"),
         ("seatrial drill -n shop", 2, "--filename"),
         ("seatrial drill -f absent", 2, "cannot read absent"),
         ("seatrial drill -f - </dev/null", 2, "nothing to drill"),
@@ -82,4 +94,79 @@ fn exit_codes_tell_passes_from_failures_and_bad_input() {
             "{script}: {ended:?}"
         );
     }
+}
+
+#[test]
+fn an_upgrade_from_a_pipe_repeats_without_either_rendering() {
+    let folder = Folder::new("drill-upgrade");
+    let versioned = |version: &str| {
+        let labels = format!("{{app: web, version: {version}}}");
+        SOUND
+            .replace("{labels: {app: web}}", &format!("{{labels: {labels}}}"))
+            .replace("{selector: {app: web}", &format!("{{selector: {labels}"))
+    };
+    fs::write(folder.0.join("old"), versioned("v1")).unwrap();
+    fs::write(folder.0.join("new"), versioned("v2")).unwrap();
+    let finding = |command: &str| {
+        let ended = shell(&folder, &format!("{command} --no-remedies --json"));
+        assert_eq!(ended.code, Some(11), "{command}: {ended:?}");
+        serde_json::from_str::<Value>(&ended.out).unwrap()["findings"][0].take()
+    };
+    let first = finding("cat new | seatrial drill -f - --upgrade-from old --only upgrade --seed 1");
+    assert_eq!(first["weakness"], "selector-change", "{first}");
+    let again = finding(&format!("rm old new; {}", first["repeat"].as_str().unwrap()));
+    assert_eq!(first["timeline"], again["timeline"]);
+}
+
+#[test]
+fn two_shards_merge_into_one_drill() {
+    let folder = Folder::new("drill-shards");
+    fs::write(folder.0.join("app"), SOUND.replace("replicas: 3", "replicas: 1")).unwrap();
+    let drill = "cat app | seatrial drill -f - --nodes 3 --only drain,rollout --seeds 3";
+    let report = |directory: &str, name: &str| fs::read_to_string(folder.0.join(directory).join(name)).unwrap();
+    let json = |directory: &str| serde_json::from_str::<Value>(&report(directory, "report.json")).unwrap();
+    let whole = shell(&folder, &format!("{drill} --jobs 1 --out report"));
+    fs::rename(folder.0.join("report"), folder.0.join("whole")).unwrap();
+    for index in 0..2 {
+        let shard = shell(&folder, &format!("{drill} --jobs 2 --shard {index}/2 --out {index}"));
+        assert!(json(&index.to_string())["runs"].as_u64() > Some(0), "{shard:?}");
+    }
+    let merged = shell(&folder, "seatrial merge 1 0 --out report");
+    assert_eq!((whole.code, merged.code, &merged.out), (Some(11), Some(11), &whole.out), "{merged:?}");
+    assert!(whole.out.contains("Remedy"), "{whole:?}");
+    assert_eq!(shell(&folder, "ls report/input-*.json").code, Some(0));
+    for name in ["index.html", "summary.md"] {
+        assert_eq!(report("report", name), report("whole", name));
+    }
+    let [merged, whole] = ["report", "whole"].map(|directory| {
+        let mut data = json(directory);
+        data["campaign"]["begun_unix_s"].take();
+        data["campaign"]["took_s"].take();
+        data
+    });
+    assert_eq!(merged, whole);
+
+    // Only the first of the failing trials runs.
+    let retry = "--retry whole/report.json --until-failure --jobs 1 --no-remedies --out again";
+    assert_eq!(shell(&folder, &format!("{drill} {retry}")).code, Some(11));
+    assert_eq!(
+        json("again")["campaign"]["failing"].as_array().unwrap()[..],
+        whole["campaign"]["failing"].as_array().unwrap()[..1]
+    );
+}
+
+#[test]
+fn the_guide_shows_the_real_output() {
+    let folder = Folder::new("drill-guide");
+    fs::create_dir_all(folder.0.join("workloads/examples")).unwrap();
+    fs::copy("../../workloads/examples/drill.yaml", folder.0.join("workloads/examples/drill.yaml")).unwrap();
+    let guide = include_str!("../../../../docs/guides/drill-an-application.md").replace("cargo trial", "seatrial");
+    let block = |language: &str| guide.split("```").find_map(|it| it.strip_prefix(language)).unwrap().trim();
+    let ended = shell(&folder, block("sh"));
+    assert_eq!(ended.code, Some(11), "{ended:?}");
+    for line in block("text").lines().filter(|line| *line != "...") {
+        assert!(ended.out.lines().any(|it| it == line), "{line}\nis not in\n{}", ended.out);
+    }
+    let patch = block("yaml");
+    assert!(fs::read_to_string(folder.0.join("target/drills/summary.md")).unwrap().contains(patch), "{patch}");
 }

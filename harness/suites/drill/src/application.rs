@@ -12,27 +12,52 @@ use std::sync::Arc;
 /// The label with a node's zone.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
+/// The label with a node's host name.
+pub const HOST_LABEL: &str = "kubernetes.io/hostname";
+
 /// The CSI driver of all PersistentVolumes, and the provisioner of the stand-ins for StorageClasses.
 pub const VOLUME_DRIVER: &str = "drill.seaworthy.io";
+
+/// The annotation with the kind that the user wrote, on a built-in object that stands for a custom resource.
+pub const DECLARED_KIND: &str = "drill.seaworthy.io/kind";
 
 /// The subject of the drills.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Application {
     /// Valid objects of built-in kinds, with stand-ins for all that they refer to, in the order of creation.
     pub objects: Vec<Manifest>,
+    /// The objects before an upgrade, in the same form. Empty unless the user gave an old rendering.
+    pub previous: Vec<Manifest>,
     /// At least one node.
     pub nodes: Vec<Machine>,
+    /// The settings that describe the nodes, as TOML, if the nodes were derived from the objects.
+    pub derived_nodes: Option<String>,
     /// The places of the pods in a live cluster. Empty unless the input has nodes and pods.
     pub placement: Vec<Placed>,
     /// Sentences about everything that was assumed or left out.
     pub assumptions: Vec<String>,
+    /// The objects of the input whose pods do not run in a drill.
+    pub unjudged: Vec<Unjudged>,
 }
 
 impl Application {
     /// Returns the object that a finding or an error is about.
-    pub fn manifest(&self, Subject { namespace, name, kind }: &Subject) -> Option<&Manifest> {
-        self.objects.iter().find(|it| it.kind() == kind && it.namespace() == namespace && it.name() == name)
+    pub fn manifest(&self, subject: &Subject) -> Option<&Manifest> {
+        self.objects.iter().chain(&self.previous).find(|it| it.is(subject))
     }
+
+    /// Returns the number of replicas that a workload of [`Self::objects`] has without load.
+    pub fn replicas(&self, workload: &Manifest) -> u32 {
+        workload.replicas_among(&self.objects)
+    }
+}
+
+/// A part of the application about which the drills say nothing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Unjudged {
+    pub subject: Subject,
+    /// A clause without a full stop.
+    pub reason: String,
 }
 
 /// An object that is ready to be created.
@@ -45,7 +70,22 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// Returns the object's kind.
+    /// Returns the object's identity, with the kind that the user wrote.
+    pub fn subject(&self) -> Subject {
+        Subject { namespace: self.namespace().into(), name: self.name().into(), kind: self.declared_kind().into() }
+    }
+
+    /// Returns whether this is the object that a subject names.
+    pub fn is(&self, subject: &Subject) -> bool {
+        self.name() == subject.name && self.namespace() == subject.namespace && self.declared_kind() == subject.kind
+    }
+
+    /// Returns the kind that the user wrote, such as `Rollout` for the Deployment that stands for one.
+    pub fn declared_kind(&self) -> &str {
+        self.object["metadata"]["annotations"][DECLARED_KIND].as_str().unwrap_or(self.kind())
+    }
+
+    /// Returns the object's built-in kind.
     pub fn kind(&self) -> &str {
         self.object["kind"].as_str().unwrap_or_default()
     }
@@ -66,6 +106,39 @@ impl Manifest {
         let group = version.split_once('/').map_or("", |(group, _)| group);
         api::resource::find(group, self.kind()).expect("an application has only built-in kinds")
     }
+
+    /// Returns the JSON pointer to the object's pod template, which is empty for a pod.
+    pub fn template_pointer(&self) -> &'static str {
+        match self.kind() {
+            "Pod" => "",
+            "CronJob" => "/spec/jobTemplate/spec/template",
+            _ => "/spec/template",
+        }
+    }
+
+    /// Returns the object's pod template, the pod itself, or null.
+    pub fn template(&self) -> &Value {
+        self.object.pointer(self.template_pointer()).unwrap_or(&Value::Null)
+    }
+
+    /// Returns the HorizontalPodAutoscaler of this workload.
+    pub fn autoscaler_among<'a>(&self, objects: &'a [Self]) -> Option<&'a Self> {
+        objects.iter().filter(|it| it.kind() == "HorizontalPodAutoscaler").find(|it| {
+            let target = &it.object["spec"]["scaleTargetRef"];
+            it.namespace() == self.namespace() && target["kind"] == self.kind() && target["name"] == self.name()
+        })
+    }
+
+    /// Returns the replicas of this workload, moved into the range of its autoscaler.
+    pub fn replicas_among(&self, objects: &[Self]) -> u32 {
+        let count = |value: &Value| value.as_u64().map_or(1, |it| u32::try_from(it).unwrap_or(u32::MAX));
+        let replicas = count(&self.object["spec"]["replicas"]);
+        match self.autoscaler_among(objects).map(|it| &it.object["spec"]) {
+            // Zero replicas switch an autoscaler off.
+            Some(spec) if replicas > 0 => replicas.min(count(&spec["maxReplicas"])).max(count(&spec["minReplicas"])),
+            _ => replicas,
+        }
+    }
 }
 
 /// A line of the input.
@@ -75,6 +148,8 @@ pub struct Origin {
     pub file: String,
     /// Counted from 1.
     pub line: usize,
+    /// The Helm template that the document was rendered from, by its `# Source:` comment.
+    pub template: Option<String>,
 }
 
 impl Display for Origin {

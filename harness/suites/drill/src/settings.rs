@@ -2,14 +2,33 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Proxies and ingress controllers usually take a second or two to act on a change of an EndpointSlice.
+const DEFAULT_ROUTING_LAG_SECONDS: u32 = 2;
+
 /// The settings of the drills, with all names resolved.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// The timing of workloads that have none of their own.
     pub timing: Timing,
     pub timings: Vec<(Target, Timing)>,
     /// In the order of the file.
     pub expectations: Vec<Expectation>,
+    /// The time from a change of an EndpointSlice until requests follow it.
+    pub routing_lag_seconds: u32,
+    /// True if warnings fail the run.
+    pub strict: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            timing: Timing::default(),
+            timings: Vec::new(),
+            expectations: Vec::new(),
+            routing_lag_seconds: DEFAULT_ROUTING_LAG_SECONDS,
+            strict: false,
+        }
+    }
 }
 
 impl Settings {

@@ -1,4 +1,4 @@
-//! Finds and reads the files of a drill.
+//! Finds, reads and writes the files of a drill.
 
 use anyhow::Context;
 use drill::input::{self, InputError, MAX_BYTES, Source};
@@ -99,6 +99,11 @@ pub fn check_replaceable(path: &Path) -> Result<(), InputError> {
         return Ok(());
     }
     Err(InputError(format!("{} exists and is not a snapshot; choose another file for --save", path.display())))
+}
+
+/// Writes a file, which may be a pipe or a device.
+pub fn write(path: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
+    fs::write(path, content).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Creates the directory for a report. Marks it only if it is new, because an existing one may hold manifests.

@@ -1,7 +1,7 @@
 //! Lists the required and optional resources of a live cluster for a snapshot.
 
 use super::documents::Document;
-use super::{InputError, Options, Snapshot, listed, text};
+use super::{InputError, Options, Snapshot, items, listed, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -10,9 +10,12 @@ const REQUIRED: &str = "deployments.apps,statefulsets.apps,daemonsets.apps,repli
     poddisruptionbudgets.policy,persistentvolumeclaims";
 
 /// Resources that have stand-ins or defaults. Secrets, ConfigMaps and ControllerRevisions are never requested.
-const OPTIONAL: [&str; 10] = [
+const OPTIONAL: [&str; 14] = [
+    "cronjobs.batch",
     "horizontalpodautoscalers.autoscaling",
+    "jobs.batch",
     "limitranges",
+    "mutatingwebhookconfigurations.admissionregistration.k8s.io",
     "nodes",
     "persistentvolumes",
     "priorityclasses.scheduling.k8s.io",
@@ -21,6 +24,7 @@ const OPTIONAL: [&str; 10] = [
     "runtimeclasses.node.k8s.io",
     "serviceaccounts",
     "storageclasses.storage.k8s.io",
+    "validatingwebhookconfigurations.admissionregistration.k8s.io",
 ];
 
 impl Snapshot {
@@ -28,7 +32,7 @@ impl Snapshot {
     /// list or kubectl's message.
     ///
     /// # Errors
-    /// kubectl fails for another reason than missing rights to optional resources, or the namespace has no workload.
+    /// kubectl fails for another reason than missing rights to optional resources, or the namespace is empty.
     pub fn take(get: impl Fn(&[&str]) -> Result<Vec<Value>, String>) -> Result<Self, InputError> {
         let failed = |why: String| InputError(format!("cannot read the cluster: {why}"));
         let mut objects = get(&[REQUIRED]).map_err(failed)?;
@@ -43,7 +47,11 @@ impl Snapshot {
             }
             other => other.map_err(failed),
         };
-        for resource in OPTIONAL {
+        // Only a cluster with Argo Rollouts knows that resource. KEDA's ScaledObjects already have autoscalers.
+        let mut owners = objects.iter().flat_map(|it| items(&it["metadata"]["ownerReferences"]));
+        let has_rollouts =
+            owners.any(|it| it["kind"] == "Rollout" && text(&it["apiVersion"]).starts_with("argoproj.io/"));
+        for resource in OPTIONAL.into_iter().chain(has_rollouts.then_some("rollouts.argoproj.io")) {
             objects.extend(optional(resource.split('.').next().unwrap_or(resource), &[resource])?);
         }
         let others =

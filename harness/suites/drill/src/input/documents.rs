@@ -1,10 +1,11 @@
 //! Splits files into objects, and finds the lines of their fields.
 
-use super::{InputError, MAX_BYTES, SNAPSHOT_KIND, SNAPSHOT_VERSION, Snapshot, Source, text};
-use crate::application::{Manifest, Origin, Placed};
+use super::{InputError, MAX_BYTES, Options, SNAPSHOT_KIND, SNAPSHOT_VERSION, Snapshot, Source, text};
+use crate::application::{Manifest, Origin, Placed, Unjudged};
 use api::codec::Encode;
 use api::yaml::{self, DuplicateKey, YamlError};
 use saphyr_parser::{Event, Parser};
+use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -36,11 +37,17 @@ impl Document {
     }
 }
 
-/// Returns the objects of all files. Adds the placement and the assumptions of saved snapshots to `snapshot`.
+/// Returns the objects of all files. Adds the other fields of saved snapshots to `snapshot`.
 pub(super) fn read(sources: &[Source], snapshot: &mut Snapshot) -> Result<Vec<Document>, InputError> {
     let (mut documents, mut expanded_bytes) = (Vec::new(), 0);
     for Source { name, bytes } in sources {
-        for part in split(name, &decode(name, bytes)?) {
+        let text = decode(name, bytes)?;
+        let mut parts = split(name, &text).peekable();
+        let mut first = parts.next();
+        if let Some(preamble) = first.take_if(|it| it.is_preamble() && parts.peek().is_some()) {
+            snapshot.assumptions.push(format!("The text at {} is not a manifest, and is skipped.", preamble.origin(1)));
+        }
+        for part in first.into_iter().chain(parts) {
             let value = part.parse(&mut snapshot.assumptions)?;
             expanded_bytes += value.to_json().len();
             if expanded_bytes > MAX_BYTES {
@@ -65,6 +72,8 @@ struct Part {
     file: String,
     lines_before: usize,
     text: String,
+    /// The path in Helm's `# Source:` comment.
+    template: Option<String>,
 }
 
 /// Splits a file at YAML's document markers and between JSON values. Skips parts without content.
@@ -73,7 +82,9 @@ fn split<'a>(file: &'a str, mut rest: &'a str) -> impl Iterator<Item = Part> {
     let parts = std::iter::from_fn(move || {
         let (text, after) = rest.split_at(json_length(rest).unwrap_or_else(|| yaml_length(rest)));
         let content = if is_marker(text) { &text[3..] } else { text };
-        let part = Part { file: file.to_owned(), lines_before, text: content.to_owned() };
+        let mut comments = content.lines().take_while(|line| line.trim().is_empty() || line.starts_with('#'));
+        let template = comments.find_map(|line| line.strip_prefix("# Source: ")).map(|it| it.trim().to_owned());
+        let part = Part { file: file.to_owned(), lines_before, text: content.to_owned(), template };
         lines_before += text.matches('\n').count();
         rest = after;
         (!text.is_empty()).then_some(part)
@@ -97,7 +108,12 @@ fn is_marker(text: &str) -> bool {
 
 impl Part {
     fn origin(&self, line: usize) -> Origin {
-        Origin { file: self.file.clone(), line: self.lines_before + line }
+        Origin { file: self.file.clone(), line: self.lines_before + line, template: self.template.clone() }
+    }
+
+    /// Returns whether this is a tool's message, such as Helm's `Pulled:` line, and not a manifest with a mistake.
+    fn is_preamble(&self) -> bool {
+        !["apiVersion", "kind:", "kind\"", "metadata", "spec:"].iter().any(|field| self.text.contains(field))
     }
 
     fn error(&self, line: usize, why: &str) -> InputError {
@@ -167,6 +183,16 @@ impl Part {
     }
 }
 
+/// The fields of a saved snapshot besides its objects. Those of earlier releases have only the first two.
+#[derive(Deserialize)]
+struct Saved {
+    placement: Vec<Placed>,
+    assumptions: Vec<String>,
+    #[serde(default)]
+    unjudged: Vec<Unjudged>,
+    previous: Option<Value>,
+}
+
 /// Adds a part's object, or the objects of its lists.
 fn unpack(part: &Rc<Part>, value: Value, found: &mut Vec<Document>, snapshot: &mut Snapshot) -> Result<(), InputError> {
     let is_list_step = |step: &str| matches!(step, "items" | "objects") || step.bytes().all(|it| it.is_ascii_digit());
@@ -184,12 +210,16 @@ fn unpack(part: &Rc<Part>, value: Value, found: &mut Vec<Document>, snapshot: &m
                 if value["apiVersion"] != SNAPSHOT_VERSION {
                     return Err(part.error(line, "the snapshot is from another release; take it again"));
                 }
-                let saved = Value::from(vec![value["placement"].take(), value["assumptions"].take()]);
-                let (placement, assumptions): (Vec<Placed>, Vec<String>) = serde_json::from_value(saved)
-                    .map_err(|error| part.error(line, &format!("the snapshot is damaged ({error}); take it again")))?;
-                snapshot.placement.extend(placement);
-                snapshot.assumptions.extend(assumptions);
                 pending.push((format!("{path}objects."), value["objects"].take()));
+                let saved: Saved = serde_json::from_value(value)
+                    .map_err(|error| part.error(line, &format!("the snapshot is damaged ({error}); take it again")))?;
+                snapshot.placement.extend(saved.placement);
+                snapshot.assumptions.extend(saved.assumptions);
+                snapshot.unjudged.extend(saved.unjudged);
+                if let Some(previous) = saved.previous {
+                    let source = Source { name: part.file.clone(), bytes: previous.to_string().into_bytes() };
+                    snapshot.previous = Some(Box::new(Snapshot::read(&[source], &Options::default())?));
+                }
             }
             Value::Object(_) if text(&value["kind"]).ends_with("List") && value.get("items").is_some() => {
                 pending.push((format!("{path}items."), value["items"].take()));

@@ -1,9 +1,9 @@
 //! Turns manifests, or the objects of a live cluster, into an [`Application`] and its [`Settings`]. Does no I/O.
 //!
 //! ```text
-//! files ──documents──┐                                          settings file ──┐
-//!                    ├─▶ select, validate, redact ─▶ Snapshot ─▶ nodes, stand-ins ─▶ Application, Settings
-//! kubectl ──cluster──┘                                  └─▶ saved, and read again like any file
+//! files ──documents──┐                                           settings file ──┐
+//!                    ├─▶ custom, select, validate, redact ─▶ Snapshot ─▶ nodes, stand-ins ─▶ Application, Settings
+//! kubectl ──cluster──┘                                          └─▶ saved, and read again like any file
 //! ```
 //!
 //! **Invariant:** a saved snapshot gives the same application as its input, so that findings repeat from it
@@ -13,19 +13,24 @@
 //! (`a_snapshot_leaks_nothing`).
 
 mod cluster;
+mod custom;
+mod derive;
 mod documents;
 mod nodes;
+mod operator_pods;
 mod redact;
 mod select;
 mod settings_file;
 mod stand_ins;
 mod validate;
 
-use crate::application::{Application, Manifest, Placed};
+pub(crate) use custom::{DEPLOYMENT_HASH_LABEL, ROLLOUT_HASH_LABEL, rename_label_key};
+
+use crate::application::{Application, Manifest, Placed, Unjudged};
 use crate::settings::{Settings, Timing};
 use serde_json::{Value, json};
 use settings_file::SettingsFile;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Limit on the size of all input. Charts with large CustomResourceDefinitions have a fifth of it.
 pub const MAX_BYTES: usize = 32 << 20;
@@ -57,6 +62,15 @@ const SUPPORTING: [&str; 11] = [
 /// The kinds of workloads, in the order of creation: DaemonSets first, because they need room on every node.
 const WORKLOADS: [&str; 6] = ["DaemonSet", "Pod", "StatefulSet", "Deployment", "ReplicaSet", "ReplicationController"];
 
+/// The kinds that are created after the workloads.
+const FOLLOWING: [&str; 3] = ["Job", "CronJob", "HorizontalPodAutoscaler"];
+
+/// Webhooks are created last, since they could refuse the pods that serve them.
+const WEBHOOKS: [&str; 2] = ["MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"];
+
+/// The annotation of a pod template that differs from the old rendering's. Redaction may remove the difference itself.
+const TEMPLATE_CHANGED: &str = "drill.seaworthy.io/changed";
+
 /// The type of a saved snapshot. It is no `List`, so that kubectl cannot apply its redacted objects by mistake.
 pub const SNAPSHOT_KIND: &str = "DrillSnapshot";
 const SNAPSHOT_VERSION: &str = "seaworthy.io/v1";
@@ -79,6 +93,18 @@ pub struct Options {
     pub settings: Option<Source>,
     /// True if unknown fields are listed as left out instead of refused.
     pub ignore_unknown_fields: bool,
+    /// True if warnings fail the run, whatever the settings file says.
+    pub strict: bool,
+}
+
+impl Options {
+    fn default_namespace(&self) -> &str {
+        self.namespace.as_deref().unwrap_or("default")
+    }
+
+    fn namespace_of<'a>(&'a self, manifest: &'a Manifest) -> &'a str {
+        if manifest.namespace().is_empty() { self.default_namespace() } else { manifest.namespace() }
+    }
 }
 
 /// An error in the input. The message names its location and, where there is one, the remedy.
@@ -101,6 +127,14 @@ pub fn load(sources: &[Source], options: &Options) -> Result<(Application, Setti
     Snapshot::read(sources, options)?.complete(options)
 }
 
+/// Returns the objects of files as they are written, without checks and redaction.
+///
+/// # Errors
+/// A file is not valid YAML or JSON, or the input is too large.
+pub fn objects(sources: &[Source]) -> Result<Vec<Manifest>, InputError> {
+    Ok(documents::read(sources, &mut Snapshot::default())?.into_iter().map(|it| it.manifest).collect())
+}
+
 /// The part of the input that drills depend on, without confidential values.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
@@ -108,78 +142,145 @@ pub struct Snapshot {
     objects: Vec<Manifest>,
     placement: Vec<Placed>,
     assumptions: Vec<String>,
+    unjudged: Vec<Unjudged>,
+    /// The rendering before an upgrade.
+    previous: Option<Box<Self>>,
+    /// The hashes of pod templates before redaction. They are never saved, since they could reveal a short password.
+    template_hashes: BTreeMap<Key, u64>,
 }
 
 impl Snapshot {
     /// Reads manifests and saved snapshots.
     ///
     /// # Errors
-    /// The input is invalid or too large, or has no workload.
+    /// The input is invalid or too large.
     pub fn read(sources: &[Source], options: &Options) -> Result<Self, InputError> {
         let mut snapshot = Self::default();
         let documents = documents::read(sources, &mut snapshot)?;
         snapshot.select(documents, Vec::new(), options)
     }
 
+    /// Sets the rendering that an upgrade starts from.
+    ///
+    /// # Errors
+    /// That rendering has no workload.
+    pub fn upgrade_from(&mut self, mut previous: Self) -> Result<(), InputError> {
+        if !has_workload(&previous.objects) {
+            return Err(InputError("--upgrade-from: found no workload; pass the rendering of the old version".into()));
+        }
+        for manifest in self.objects.iter_mut().filter(|it| it.kind() != "Pod") {
+            let key = manifest.key();
+            if previous.template_hashes.get(&key).is_some_and(|old| Some(old) != self.template_hashes.get(&key)) {
+                manifest.object["spec"]["template"]["metadata"]["annotations"][TEMPLATE_CHANGED] = "true".into();
+            }
+        }
+        previous.objects.retain(|it| it.kind() != "Node");
+        self.previous = Some(Box::new(Self { objects: previous.objects, ..Self::default() }));
+        Ok(())
+    }
+
     /// Returns the content of a file for [`Snapshot::read`].
     pub fn to_json(&self) -> String {
+        format!("{:#}\n", self.to_value())
+    }
+
+    fn to_value(&self) -> Value {
         let objects: Vec<&Value> = self.objects.iter().map(|manifest| &manifest.object).collect();
-        let file = json!({
+        json!({
             "apiVersion": SNAPSHOT_VERSION,
             "kind": SNAPSHOT_KIND,
             "assumptions": self.assumptions,
             "objects": objects,
             "placement": self.placement,
-        });
-        format!("{file:#}\n")
+            "previous": self.previous.as_deref().map(Self::to_value),
+            "unjudged": self.unjudged,
+        })
     }
 
     /// Adds nodes and stand-ins, and reads the settings file.
     ///
     /// # Errors
-    /// The settings are invalid, or there are too many nodes or pods.
+    /// The settings are invalid, there is no workload, or there are too many nodes or pods.
     pub fn complete(&self, options: &Options) -> Result<(Application, Settings), InputError> {
         let file = SettingsFile::read(options.settings.as_ref())?;
         let (given, objects): (Vec<_>, Vec<_>) = self.objects.iter().cloned().partition(|it| it.kind() == "Node");
-        let settings = file.settings(&objects)?;
-        let Timing { start_seconds, shutdown_seconds } = settings.timing;
-        let exceptions = if settings.timings.is_empty() { "" } else { ", unless the settings name their workload" };
-        let mut assumptions = vec![
-            "The application's code does not run, and neither do operators and webhooks.".to_owned(),
-            format!("Containers start in {start_seconds} s and shut down in {shutdown_seconds} s{exceptions}."),
-        ];
-        if settings.expectations.is_empty() && !objects.iter().any(|it| it.kind() == "Service") {
-            assumptions.push("Without a Service, no outage fails a drill; set min_ready with --settings.".to_owned());
+        let mut application = Application {
+            objects,
+            previous: self.previous.as_ref().map(|it| it.objects.clone()).unwrap_or_default(),
+            placement: self.placement.clone(),
+            unjudged: self.unjudged.clone(),
+            ..Application::default()
+        };
+        let described = operator_pods::add(&mut application, &file, options)?;
+        if !has_workload(&application.objects) {
+            return Err(self.nothing_to_drill());
         }
-        let mut application =
-            Application { objects, nodes: Vec::new(), placement: self.placement.clone(), assumptions };
+        let mut settings = file.settings(&application.objects)?;
+        settings.strict |= options.strict;
+        application.assumptions = general_assumptions(&settings);
+        // Nodes are derived only for an input within the limits. DaemonSets count once the nodes are known.
+        check_size(&application)?;
         nodes::add(&mut application, &given, &file, options)?;
         check_size(&application)?;
-        application.assumptions.extend(self.assumptions.iter().cloned());
-        stand_ins::add(&mut application);
-        application.objects.sort_by_cached_key(|it| {
-            let rank = SUPPORTING.iter().chain(&WORKLOADS).position(|kind| *kind == it.kind());
-            (rank, it.namespace().to_owned(), it.name().to_owned())
-        });
+        let Application { objects, previous, nodes, assumptions, .. } = &mut application;
+        let shared = &stand_ins::shared_claims(objects) | &stand_ins::shared_claims(previous);
+        assumptions.extend(stand_ins::add(objects, nodes, &shared));
+        assumptions.extend(described);
+        assumptions.extend(self.assumptions.iter().cloned());
+        stand_ins::add(previous, nodes, &shared);
+        for rendering in [objects, previous] {
+            rendering.sort_by_cached_key(|it| (creation_rank(it.kind()), it.key()));
+        }
         Ok((application, settings))
+    }
+
+    fn nothing_to_drill(&self) -> InputError {
+        let why = "nothing to drill: found no Deployment, StatefulSet, DaemonSet, ReplicaSet, Rollout or Pod";
+        let mut lines = vec![why.to_owned()];
+        lines.extend(self.unjudged.iter().map(|it| format!("{}: {}.", it.subject, it.reason)));
+        lines.extend(self.assumptions.iter().cloned());
+        InputError(lines.join("\n"))
     }
 }
 
+fn has_workload(objects: &[Manifest]) -> bool {
+    objects.iter().any(|it| WORKLOADS.contains(&it.kind()))
+}
+
+/// Returns the position of a kind in the order of creation, or `None` if drills do not create it.
+fn creation_rank(kind: &str) -> Option<usize> {
+    SUPPORTING.iter().chain(&WORKLOADS).chain(&FOLLOWING).chain(&WEBHOOKS).position(|it| *it == kind)
+}
+
+fn general_assumptions(settings: &Settings) -> Vec<String> {
+    let Timing { start_seconds, shutdown_seconds } = settings.timing;
+    let exceptions = if settings.timings.is_empty() { "" } else { ", unless the settings name their workload" };
+    vec![
+        "The application's code does not run, and neither do operators.".to_owned(),
+        format!(
+            "Containers start in {start_seconds} s and shut down in {shutdown_seconds} s{exceptions}. Routing lags by \
+             {} s.",
+            settings.routing_lag_seconds
+        ),
+    ]
+}
+
 fn check_size(application: &Application) -> Result<(), InputError> {
-    if let Some(object) = application.objects.get(MAX_OBJECTS) {
-        return Err(
-            object.error(&format!("there are more than {MAX_OBJECTS} objects; drill one application at a time"))
-        );
-    }
-    let mut pods = 0;
-    for workload in application.objects.iter().filter(|it| WORKLOADS.contains(&it.kind())) {
-        pods += match workload.kind() {
-            "DaemonSet" => application.nodes.len() as u64,
-            _ => workload.object["spec"]["replicas"].as_u64().unwrap_or(1),
-        };
-        if pods > MAX_PODS {
-            let why = format!("with it there are {pods} pods, and the limit is {MAX_PODS}; drill fewer replicas");
-            return Err(workload.error(&why));
+    for objects in [&application.objects, &application.previous] {
+        if let Some(object) = objects.get(MAX_OBJECTS) {
+            let why = format!("there are more than {MAX_OBJECTS} objects; drill one application at a time");
+            return Err(object.error(&why));
+        }
+        let mut pods = 0;
+        for manifest in objects.iter().filter(|it| !it.pod_spec().is_null()) {
+            pods += match manifest.kind() {
+                "DaemonSet" => application.nodes.len() as u64,
+                _ => manifest.pods_among(objects),
+            };
+            if pods > MAX_PODS {
+                let why = format!("with it there are {pods} pods, and the limit is {MAX_PODS}; drill fewer replicas");
+                return Err(manifest.error(&why));
+            }
         }
     }
     Ok(())
@@ -193,7 +294,7 @@ impl Manifest {
     }
 
     fn title(&self) -> String {
-        format!("{} {}", self.kind(), self.name())
+        format!("{} {}", self.declared_kind(), self.name())
     }
 
     fn key(&self) -> Key {
@@ -202,7 +303,16 @@ impl Manifest {
 
     /// Returns the spec of a pod or of a workload's template, or null.
     fn pod_spec(&self) -> &Value {
-        if self.kind() == "Pod" { &self.object["spec"] } else { &self.object["spec"]["template"]["spec"] }
+        &self.template()["spec"]
+    }
+
+    /// Returns the number of pods that a workload or Job runs at a time. It has no meaning for a DaemonSet.
+    fn pods_among(&self, objects: &[Self]) -> u64 {
+        match self.kind() {
+            "Job" => self.object["spec"]["parallelism"].as_u64().unwrap_or(1),
+            "CronJob" => self.object["spec"]["jobTemplate"]["spec"]["parallelism"].as_u64().unwrap_or(1),
+            _ => self.replicas_among(objects).into(),
+        }
     }
 
     /// Returns whether the object was read from a cluster.

@@ -1,9 +1,9 @@
-//! The nodes of a drill: those of the input, or new ones as flags and settings describe them.
+//! The nodes of a drill: those of the input, those that flags and settings describe, or derived ones.
 
 use super::documents::Document;
 use super::settings_file::{Pool, SettingsFile};
-use super::{InputError, MAX_NODES, Options, text, validate};
-use crate::application::{Application, Machine, Manifest, ZONE_LABEL};
+use super::{InputError, MAX_NODES, Options, derive, text, validate};
+use crate::application::{Application, HOST_LABEL, Machine, Manifest, ZONE_LABEL};
 use api::amounts::{self, Amounts};
 use api::codec::Decode;
 use api::core::v1::{Node, PodSpec, Taint};
@@ -12,12 +12,20 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Two nodes in each of three zones: the smallest cluster in which the loss of a node and of a zone differ.
-const DEFAULT_NODES: u32 = 6;
-const DEFAULT_ZONES: u32 = 3;
+pub(super) const DEFAULT_NODES: u32 = 6;
+pub(super) const DEFAULT_ZONES: u32 = 3;
 
 /// The size of a common general-purpose machine.
-const DEFAULT_SIZE: [(&str, &str); 4] =
+pub(super) const DEFAULT_SIZE: [(&str, &str); 4] =
     [("cpu", "4"), ("memory", "16Gi"), ("pods", "110"), ("ephemeral-storage", "100Gi")];
+
+/// The labels that every kubelet sets, besides the host name.
+pub(super) const DEFAULT_LABELS: [(&str, &str); 2] = [("kubernetes.io/os", "linux"), ("kubernetes.io/arch", "amd64")];
+
+/// No node has less memory or disk than this, so a smaller amount in the settings lacks its unit.
+const MIN_BYTES: i64 = 32 << 20;
+/// No node has more CPUs than this, so a larger amount in the settings is meant in millicores.
+const MAX_CPUS: i64 = 1_024;
 
 /// Sets the application's nodes. Flags and settings replace those that the input has `given`.
 pub(super) fn add(
@@ -26,29 +34,34 @@ pub(super) fn add(
     file: &SettingsFile,
     options: &Options,
 ) -> Result<(), InputError> {
-    let Application { nodes, placement, assumptions, .. } = application;
     let pools = file.pools();
     if !given.is_empty() && pools.is_empty() && options.nodes.is_none() && options.zones.is_none() {
         check_count(given.len())?;
+        let Application { nodes, placement, .. } = application;
         *nodes = given.iter().map(machine).collect::<Result<_, _>>()?;
         placement.retain(|placed| nodes.iter().any(|node| node.name == placed.node));
         return Ok(());
     }
     if pools.is_empty() {
-        add_pool(nodes, &Pool::default(), options)?;
-        let [(_, cpu), (_, memory), ..] = DEFAULT_SIZE;
-        assumptions.push(format!("Each node has {cpu} CPUs and {memory} of memory for this application alone."));
+        let derived = derive::pools(application, options);
+        for pool in &derived {
+            add_pool(&mut application.nodes, pool, options)?;
+        }
+        application.derived_nodes = Some(derive::to_toml(&derived));
     } else if options.nodes.is_some() && pools.iter().all(|pool| pool.get_ref().count.is_some()) {
         return Err(file.error(pools[0].span(), "count and --nodes are both set; remove one"));
     } else if options.zones.is_some() && pools.iter().all(|pool| !pool.get_ref().zones.is_empty()) {
         return Err(file.error(pools[0].span(), "zones and --zones are both set; remove one"));
     }
     for pool in pools {
-        add_pool(nodes, pool.get_ref(), options).map_err(|error| file.error(pool.span(), &error.0))?;
+        let added =
+            check_units(pool.get_ref()).and_then(|()| add_pool(&mut application.nodes, pool.get_ref(), options));
+        added.map_err(|error| file.error(pool.span(), &error.0))?;
     }
-    if !given.is_empty() || !placement.is_empty() {
-        assumptions.push("The nodes are not those of the cluster, so its pods are placed anew.".to_owned());
-        placement.clear();
+    if !given.is_empty() || !application.placement.is_empty() {
+        let sentence = "The nodes are not those of the cluster, so its pods are scheduled again.";
+        application.assumptions.push(sentence.to_owned());
+        application.placement.clear();
     }
     Ok(())
 }
@@ -62,22 +75,51 @@ fn check_count(nodes: usize) -> Result<(), InputError> {
     Ok(())
 }
 
+/// Refuses amounts that are valid quantities, but cannot be meant.
+fn check_units(pool: &Pool) -> Result<(), InputError> {
+    for (name, value) in size(pool) {
+        let written = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let Ok(amount) = Quantity::parse(&written).map(|it| it.value()) else { continue };
+        let number = written.trim_end_matches(char::is_alphabetic);
+        let why = match name.as_str() {
+            "memory" | "ephemeral-storage" if amount < MIN_BYTES => {
+                format!("{name} = {value} means {amount} bytes; write \"{number}Gi\" or \"{number}Mi\"")
+            }
+            "cpu" if amount > MAX_CPUS => {
+                format!("cpu = {value} means {amount} CPUs; write \"{number}m\" for millicores")
+            }
+            _ => continue,
+        };
+        return Err(InputError(why));
+    }
+    Ok(())
+}
+
+fn size(pool: &Pool) -> BTreeMap<String, Value> {
+    let mut size = pool.resources.clone();
+    let named = [("cpu", &pool.cpu), ("memory", &pool.memory), ("pods", &pool.pods)];
+    size.extend(named.into_iter().filter_map(|(name, amount)| Some((name.to_owned(), amount.clone()?))));
+    size
+}
+
 fn add_pool(nodes: &mut Vec<Machine>, pool: &Pool, options: &Options) -> Result<(), InputError> {
     let count = pool.count.map(u32::from).or(options.nodes).unwrap_or(DEFAULT_NODES) as usize;
     check_count(nodes.len() + count)?;
     let letters = ('a'..='z').take(options.zones.unwrap_or(DEFAULT_ZONES) as usize).map(String::from);
     let zones: Vec<String> = if pool.zones.is_empty() { letters.collect() } else { pool.zones.clone() };
-    let mut size = pool.resources.clone();
-    let named = [("cpu", &pool.cpu), ("memory", &pool.memory), ("pods", &pool.pods)];
-    size.extend(named.into_iter().filter_map(|(name, amount)| Some((name.to_owned(), amount.clone()?))));
+    let size = size(pool);
     let taints: Vec<Value> = pool.taints.iter().map(|it| taint(it)).collect();
-    for zone in zones.iter().cycle().take(count) {
-        let mut labels = pool.labels.clone();
-        labels.entry(ZONE_LABEL.to_owned()).or_insert_with(|| zone.clone());
+    for (index, zone) in zones.iter().cycle().take(count).enumerate() {
+        let name = pool.names.get(index).cloned().unwrap_or_else(|| format!("node-{}", nodes.len() + 1));
+        if nodes.iter().any(|node| node.name == name) {
+            return Err(InputError(format!("two nodes are named {name}; change names")));
+        }
+        let labels = pool.labels.iter().filter_map(|(key, values)| Some((key.as_str(), values.at(index)?)));
+        let labels: BTreeMap<_, _> = [(ZONE_LABEL, zone)].into_iter().chain(labels).collect();
         let mut document = Document::of(json!({
             "apiVersion": "v1",
             "kind": "Node",
-            "metadata": {"name": format!("node-{}", nodes.len() + 1), "labels": labels},
+            "metadata": {"name": name, "labels": labels},
             "spec": {"taints": taints},
             "status": {"allocatable": size},
         }));
@@ -99,8 +141,8 @@ fn machine(manifest: &Manifest) -> Result<Machine, InputError> {
     let node = Node::from_value(&manifest.object).map_err(|error| manifest.error(&error.to_string()))?;
     let name = manifest.name();
     let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
-    let usual = [("kubernetes.io/hostname", name), ("kubernetes.io/os", "linux"), ("kubernetes.io/arch", "amd64")];
-    let labels = usual.map(owned).into_iter().chain(node.labels().clone()).collect();
+    let labels =
+        DEFAULT_LABELS.into_iter().chain([(HOST_LABEL, name)]).map(owned).chain(node.labels().clone()).collect();
     let (spec, status) = (node.spec.unwrap_or_default(), node.status.unwrap_or_default());
     let size = status.allocatable.or(status.capacity).into_iter().flatten().map(|(name, amount)| (name, amount.0));
     let mut taints = spec.taints.unwrap_or_default();

@@ -1,13 +1,19 @@
 //! Reduces a decoded object to the fields that drills depend on.
 //!
-//! Credentials can appear in annotations, arguments, probes and the options of volumes. So the parts of an object that can
-//! hold free text have a list of fields to keep, and all others are dropped.
+//! Credentials can appear in annotations, arguments, probes and the options of volumes. So the parts of an object that
+//! can hold free text have a list of fields to keep, and all others are dropped.
 
-use super::{items, items_mut, remove, text};
-use crate::application::{Manifest, VOLUME_DRIVER};
+use super::{TEMPLATE_CHANGED, WEBHOOKS, items, items_mut, remove, text};
+use crate::application::{DECLARED_KIND, Manifest, VOLUME_DRIVER};
 use serde_json::{Value, json};
 
-const ANNOTATIONS: &str = "storageclass.kubernetes.io/is-default-class volume.beta.kubernetes.io/storage-class";
+const ANNOTATIONS: [&str; 5] = [
+    "storageclass.kubernetes.io/is-default-class",
+    "volume.beta.kubernetes.io/storage-class",
+    "helm.sh/resource-policy",
+    DECLARED_KIND,
+    TEMPLATE_CHANGED,
+];
 const POD: &str = "activeDeadlineSeconds affinity containers hostNetwork initContainers nodeName nodeSelector os \
     priorityClassName resources restartPolicy runtimeClassName securityContext serviceAccount serviceAccountName \
     terminationGracePeriodSeconds tolerations topologySpreadConstraints volumes";
@@ -15,11 +21,18 @@ const CONTAINER: &str = "image lifecycle livenessProbe name ports readinessProbe
     securityContext startupProbe volumeDevices volumeMounts";
 const CLAIM: &str = "accessModes resources selector storageClassName volumeMode volumeName";
 const VOLUME: &str = "accessModes capacity claimRef nodeAffinity storageClassName volumeMode";
-const SERVICE: &str = "clusterIP ports publishNotReadyAddresses selector type";
+const SERVICE: &str = "clusterIP externalTrafficPolicy internalTrafficPolicy ports publishNotReadyAddresses selector \
+    trafficDistribution type";
+const WEBHOOK: &str = "admissionReviewVersions clientConfig failurePolicy matchConditions matchPolicy name \
+    namespaceSelector objectSelector rules sideEffects timeoutSeconds";
+/// The labels that the API server gives to the pods of a Job, and refuses in a new one.
+const JOB_LABELS: [&str; 2] = ["controller-uid", "batch.kubernetes.io/controller-uid"];
 
 /// Redacts an object. Idempotent.
 pub(super) fn redact(manifest: &mut Manifest) {
-    let (kind, is_live) = (manifest.kind().to_owned(), manifest.is_live());
+    let kind = manifest.kind().to_owned();
+    let is_live = manifest.is_live();
+    let template = manifest.template_pointer();
     let object = &mut manifest.object;
     metadata(object);
     match kind.as_str() {
@@ -38,17 +51,16 @@ pub(super) fn redact(manifest: &mut Manifest) {
         }
         "PersistentVolumeClaim" => claim(object),
         "Service" => service(&mut object["spec"]),
-        "Pod" => {
-            pod(object);
-            if is_live {
-                // The placement has the scheduler's choice.
-                remove(&mut object["spec"], &["nodeName"]);
-            }
-        }
+        // The placement has the scheduler's choice.
+        "Pod" if is_live => remove(&mut object["spec"], &["nodeName"]),
+        "Job" => job(object),
+        "CronJob" => object.pointer_mut("/spec/jobTemplate").into_iter().for_each(metadata),
+        "HorizontalPodAutoscaler" => keep(object, "/spec", "behavior maxReplicas minReplicas scaleTargetRef"),
+        kind if WEBHOOKS.contains(&kind) => items_mut(object, "webhooks").for_each(webhook),
         "StatefulSet" => items_mut(&mut object["spec"], "volumeClaimTemplates").for_each(claim),
         _ => {}
     }
-    object.pointer_mut("/spec/template").into_iter().for_each(pod);
+    object.pointer_mut(template).into_iter().for_each(pod);
     remove(object, &["status"]);
 }
 
@@ -61,7 +73,7 @@ fn keep(value: &mut Value, pointer: &str, fields: &str) {
 
 fn metadata(object: &mut Value) {
     keep(object, "/metadata", "annotations labels name namespace");
-    keep(object, "/metadata/annotations", ANNOTATIONS);
+    keep(object, "/metadata/annotations", &ANNOTATIONS.join(" "));
     if object["metadata"]["annotations"] == json!({}) {
         remove(&mut object["metadata"], &["annotations"]);
     }
@@ -82,6 +94,22 @@ fn service(spec: &mut Value) {
     items_mut(spec, "ports").for_each(|port| remove(port, &["nodePort"]));
 }
 
+fn job(job: &mut Value) {
+    remove(&mut job["spec"], &["managedBy"]);
+    if job["spec"]["manualSelector"] != true {
+        remove(&mut job["spec"], &["selector"]);
+        for pointer in ["/metadata/labels", "/spec/template/metadata/labels"] {
+            job.pointer_mut(pointer).into_iter().for_each(|labels| remove(labels, &JOB_LABELS));
+        }
+    }
+}
+
+fn webhook(webhook: &mut Value) {
+    keep(webhook, "", WEBHOOK);
+    keep(webhook, "/clientConfig", "service");
+    keep(webhook, "/clientConfig/service", "name namespace port");
+}
+
 fn pod(pod: &mut Value) {
     metadata(pod);
     let spec = &mut pod["spec"];
@@ -90,13 +118,23 @@ fn pod(pod: &mut Value) {
     items_mut(spec, "initContainers").for_each(container);
     items_mut(spec, "containers").for_each(container);
     for volume in items_mut(spec, "volumes") {
+        let is_on_node = holds_data_on_node(volume);
         keep(volume, "", "ephemeral name persistentVolumeClaim");
         if let Some(template) = volume.pointer_mut("/ephemeral/volumeClaimTemplate") {
             claim(template);
+        } else if is_on_node {
+            volume["hostPath"] = json!({"path": "/data"});
         } else if volume["persistentVolumeClaim"].is_null() {
             volume["emptyDir"] = json!({});
         }
     }
+}
+
+/// Returns whether a volume is a directory of the node, other than those through which agents inspect the node.
+fn holds_data_on_node(volume: &Value) -> bool {
+    let system = ["/proc", "/sys", "/dev", "/etc", "/run", "/var/run", "/var/log", "/usr", "/lib"];
+    let path = volume["hostPath"]["path"].as_str().map(std::path::Path::new);
+    path.is_some_and(|path| path.parent().is_some() && !system.iter().any(|it| path.starts_with(it)))
 }
 
 /// Drops the credentials of Windows, and a field that is valid only in user namespaces.
@@ -127,7 +165,7 @@ fn container(container: &mut Value) {
 }
 
 /// Returns the argument of the first `sleep` in a command or in its script.
-fn sleep_seconds(command: &Value) -> Option<u16> {
+pub(super) fn sleep_seconds(command: &Value) -> Option<u16> {
     let words = items(command).iter().flat_map(|argument| text(argument).split([' ', '\n', ';', '/']));
     words.skip_while(|word| *word != "sleep").nth(1)?.trim_end_matches('s').parse().ok()
 }

@@ -1,25 +1,36 @@
 //! Chooses the objects that a drill creates, and lists those that it leaves out.
 
 use super::documents::Document;
-use super::redact::redact;
+use super::redact::{redact, sleep_seconds};
 use super::{
-    InputError, Key, Options, Snapshot, WORKLOADS, items, key, listed, nodes, remove, stand_ins, text, validate,
+    InputError, Key, Options, Snapshot, WEBHOOKS, WORKLOADS, custom, items, key, listed, nodes, remove, stand_ins,
+    text, validate,
 };
-use crate::application::{Manifest, Placed};
+use crate::Subject;
+use crate::application::{Manifest, Placed, Unjudged};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NO_EFFECT: &str = "Kinds without an effect on drills are left out";
-const JOBS: &str = "Jobs and Helm's hooks and tests are left out";
-const FOREIGN_PODS: &str = "Pods of controllers that do not run are left out";
+const HOOKS: &str = "Helm's hooks and tests are left out";
+const OPERATOR: &str = "an operator creates its pods; describe them with [[pods]] in --settings";
 
-/// Names, by the introduction of the sentence that lists them.
+/// The parts of the input that a drill leaves out or changes.
 #[derive(Default)]
-struct Notes(BTreeMap<&'static str, BTreeSet<String>>);
+struct Notes {
+    /// Names, by the introduction of the sentence that lists them.
+    lists: BTreeMap<&'static str, BTreeSet<String>>,
+    unjudged: BTreeSet<Unjudged>,
+}
 
 impl Notes {
     fn add(&mut self, introduction: &'static str, name: impl Into<String>) {
-        self.0.entry(introduction).or_default().insert(name.into());
+        self.lists.entry(introduction).or_default().insert(name.into());
+    }
+
+    fn add_operated(&mut self, kind: &str, namespace: &str, name: &str) {
+        let subject = Subject { namespace: namespace.into(), name: name.into(), kind: kind.into() };
+        self.unjudged.insert(Unjudged { subject, reason: OPERATOR.to_owned() });
     }
 }
 
@@ -30,6 +41,8 @@ enum Role {
     Implied,
     /// Listed under this introduction and name.
     LeftOut(&'static str, String),
+    /// A pod that an operator created for an object of this kind and name.
+    Operated(String, String),
 }
 
 type Documents = BTreeMap<Key, Document>;
@@ -43,8 +56,8 @@ impl Snapshot {
         options: &Options,
     ) -> Result<Self, InputError> {
         let mut notes = Notes::default();
-        let mut all = decode(documents, options, &mut notes)?;
-        hold_autoscalers(&mut all, &mut notes);
+        let mut all = decode(custom::translate(documents, options)?, options, &mut notes)?;
+        drop_external_webhooks(&mut all, &mut notes);
         let mut created = Vec::new();
         for Document { manifest, .. } in all.values() {
             match role(manifest, &all) {
@@ -54,36 +67,38 @@ impl Snapshot {
                 }
                 Role::Implied => {}
                 Role::LeftOut(introduction, name) => notes.add(introduction, name),
+                Role::Operated(kind, name) => notes.add_operated(&kind, manifest.namespace(), &name),
             }
             let node = text(&manifest.object["spec"]["nodeName"]).to_owned();
             if manifest.kind() == "Pod" && !node.is_empty() && !has_ended(manifest) {
-                match workload_of(manifest, &all).map(Manifest::key) {
-                    Some([kind, namespace, workload]) => {
-                        self.placement.push(Placed {
-                            namespace,
-                            kind,
-                            workload,
-                            pod: manifest.name().to_owned(),
-                            node,
-                        });
+                match workload_of(manifest, &all).map(Manifest::subject) {
+                    Some(Subject { namespace, name: workload, kind }) => {
+                        let pod = manifest.name().to_owned();
+                        self.placement.push(Placed { namespace, kind, workload, pod, node });
                     }
                     None => neighbours.push(manifest.object.clone()),
                 }
             }
         }
         for mut document in created.iter().filter_map(|key| all.remove(key)) {
+            if WORKLOADS.contains(&document.manifest.kind()) {
+                let hash = rt::hash::fnv64(document.manifest.template().to_string());
+                self.template_hashes.insert(document.manifest.key(), hash);
+            }
             redact(&mut document.manifest);
             validate::check(&document, document.manifest.resource())?;
             self.objects.push(document.manifest);
         }
-        self.placement.retain(|it| created.binary_search(&key(&it.kind, &it.namespace, &it.workload)).is_ok());
+        let subjects = self.objects.iter().map(|it| key(it.declared_kind(), it.namespace(), it.name()));
+        let subjects: BTreeSet<Key> = subjects.collect();
+        self.placement.retain(|it| subjects.contains(&key(&it.kind, &it.namespace, &it.workload)));
         self.assumptions.extend(nodes::reserve(&mut self.objects, &neighbours));
-        self.assumptions.extend(notes.0.into_iter().filter_map(|(introduction, names)| listed(introduction, names)));
-        if !self.objects.iter().any(|it| WORKLOADS.contains(&it.kind())) {
-            let why = "nothing to drill: found no Deployment, StatefulSet, DaemonSet, ReplicaSet or Pod";
-            self.assumptions.insert(0, why.to_owned());
-            return Err(InputError(self.assumptions.join("\n")));
+        for (introduction, names) in notes.lists {
+            // A saved snapshot already has the sentences about the objects that it keeps.
+            let sentence = listed(introduction, names).filter(|it| !self.assumptions.contains(it));
+            self.assumptions.extend(sentence);
         }
+        self.unjudged.extend(notes.unjudged);
         Ok(self)
     }
 }
@@ -94,7 +109,12 @@ fn decode(documents: Vec<Document>, options: &Options, notes: &mut Notes) -> Res
     for mut document in documents {
         let (kind, is_live) = (document.manifest.kind().to_owned(), document.manifest.is_live());
         let Some(resource) = validate::resource(&document)? else {
-            notes.add("Custom resources and other unknown kinds are left out, with any pods that they stand for", kind);
+            let manifest = &document.manifest;
+            if custom::describes_pods(manifest) {
+                notes.add_operated(&kind, options.namespace_of(manifest), manifest.name());
+            } else {
+                notes.add("Custom resources and other unknown kinds are left out", kind);
+            }
             continue;
         };
         if kind == "CustomResourceDefinition" {
@@ -112,7 +132,7 @@ fn decode(documents: Vec<Document>, options: &Options, notes: &mut Notes) -> Res
         if !resource.namespaced {
             remove(metadata, &["namespace"]);
         } else if metadata["namespace"].is_null() {
-            metadata["namespace"] = options.namespace.as_deref().unwrap_or("default").into();
+            metadata["namespace"] = options.default_namespace().into();
         }
         if let (None, Some(prefix)) = (metadata.get("name"), metadata["generateName"].as_str()) {
             let number = generated.entry(format!("{prefix:.58}")).and_modify(|it| *it += 1).or_insert(1_u32);
@@ -131,21 +151,28 @@ fn decode(documents: Vec<Document>, options: &Options, notes: &mut Notes) -> Res
     Ok(all)
 }
 
-/// Moves the replicas of workloads into the range of their autoscalers. Without load, nothing else would change them.
-fn hold_autoscalers(all: &mut Documents, notes: &mut Notes) {
-    let autoscalers: Vec<_> = all.extract_if(.., |[kind, ..], _| kind == "HorizontalPodAutoscaler").collect();
-    for (_, Document { manifest, .. }) in autoscalers {
-        let spec = &manifest.object["spec"];
-        let (kind, name) = (text(&spec["scaleTargetRef"]["kind"]), text(&spec["scaleTargetRef"]["name"]));
-        let scales = matches!(kind, "Deployment" | "StatefulSet" | "ReplicaSet" | "ReplicationController");
-        let Some(target) = all.get_mut(&key(kind, manifest.namespace(), name)).filter(|_| scales) else { continue };
-        let (replicas, count) =
-            (&mut target.manifest.object["spec"]["replicas"], |it: &Value| it.as_u64().unwrap_or(1));
-        // Zero replicas switch an autoscaler off.
-        if count(replicas) > 0 {
-            *replicas = count(replicas).min(count(&spec["maxReplicas"])).max(count(&spec["minReplicas"])).into();
-        }
-        notes.add("Autoscaled workloads keep their size (raise minReplicas for more)", format!("{name} at {replicas}"));
+/// Removes the webhooks that no Service of the input serves, since no drill can take them down.
+fn drop_external_webhooks(all: &mut Documents, notes: &mut Notes) {
+    let services: BTreeSet<Key> = all.keys().filter(|[kind, ..]| kind == "Service").cloned().collect();
+    for Document { manifest, .. } in all.values_mut().filter(|it| WEBHOOKS.contains(&it.manifest.kind())) {
+        let subject = manifest.subject();
+        let is_live = manifest.is_live();
+        let Some(Value::Array(webhooks)) = manifest.object.get_mut("webhooks") else { continue };
+        webhooks.retain(|webhook| {
+            let service = &webhook["clientConfig"]["service"];
+            let namespace = text(&service["namespace"]);
+            let name = text(&service["name"]);
+            if services.contains(&key("Service", namespace, name)) {
+                return true;
+            }
+            if !is_live && services.iter().any(|[.., other]| other == name) {
+                let reason = format!("its Service {name} is not in the namespace {namespace}; check --namespace");
+                notes.unjudged.insert(Unjudged { subject: subject.clone(), reason });
+            } else {
+                notes.add("Webhooks without a Service in the input admit every request", subject.name.as_str());
+            }
+            false
+        });
     }
 }
 
@@ -158,13 +185,18 @@ fn role(manifest: &Manifest, all: &Documents) -> Role {
     match (kind, owner) {
         _ if has_ended(manifest) => Role::Implied,
         ("ConfigMap" | "Secret" | "ControllerRevision" | "Endpoints" | "EndpointSlice" | "Event", _) => Role::Implied,
-        ("Job", Some(_)) | ("PersistentVolumeClaim", Some(("Pod", _))) => Role::Implied,
-        ("Job" | "CronJob", _) => Role::LeftOut(JOBS, manifest.title()),
+        ("Job", Some(_)) | ("Pod", Some(("Job", _))) | ("PersistentVolumeClaim", Some(("Pod", _))) => Role::Implied,
         _ if !validate::matters(kind) => Role::LeftOut(NO_EFFECT, kind.to_owned()),
         // The objects of install hooks stay in the cluster, but their pods end.
-        _ if !hook.is_empty() && (kind == "Pod" || !hook.contains("install")) => Role::LeftOut(JOBS, manifest.title()),
+        _ if !hook.is_empty() && (matches!(kind, "Pod" | "Job") || !hook.contains("install")) => {
+            Role::LeftOut(HOOKS, manifest.title())
+        }
+        _ if WEBHOOKS.contains(&kind) && items(&object["webhooks"]).is_empty() => Role::Implied,
+        ("HorizontalPodAutoscaler", _) if !has_target(manifest, all) => {
+            Role::LeftOut("Autoscalers of missing workloads are left out", manifest.name().to_owned())
+        }
         ("Pod", Some(_)) if workload_of(manifest, all).is_some() => Role::Implied,
-        ("Pod", Some((kind, name))) => Role::LeftOut(FOREIGN_PODS, format!("{kind} {name}")),
+        ("Pod", Some((kind, name))) => Role::Operated(kind.to_owned(), name.to_owned()),
         ("ReplicaSet" | "ReplicationController", Some(_)) if spec["replicas"] == 0 => Role::Implied,
         ("ReplicaSet", _) if parent(manifest, all).is_some() => Role::Implied,
         ("PriorityClass", _) if manifest.name().starts_with("system-") => Role::Implied,
@@ -181,8 +213,17 @@ fn role(manifest: &Manifest, all: &Documents) -> Role {
     }
 }
 
+fn has_target(autoscaler: &Manifest, all: &Documents) -> bool {
+    let target = &autoscaler.object["spec"]["scaleTargetRef"];
+    let kind = text(&target["kind"]);
+    matches!(kind, "Deployment" | "StatefulSet" | "ReplicaSet" | "ReplicationController")
+        && all.contains_key(&key(kind, autoscaler.namespace(), text(&target["name"])))
+}
+
 fn has_ended(Manifest { object, .. }: &Manifest) -> bool {
+    let is_final = |it: &Value| matches!(text(&it["type"]), "Complete" | "Failed") && it["status"] == "True";
     !object["metadata"]["deletionTimestamp"].is_null()
+        || (object["kind"] == "Job" && items(&object["status"]["conditions"]).iter().any(is_final))
         || api::pod::is_terminal_phase(object["status"]["phase"].as_str())
 }
 
@@ -194,8 +235,11 @@ fn controller(manifest: &Manifest) -> Option<(&str, &str)> {
 
 /// Returns an object's controller, if that is a workload of the input.
 fn parent<'a>(manifest: &Manifest, all: &'a Documents) -> Option<&'a Manifest> {
-    let (kind, name) = controller(manifest).filter(|(kind, _)| WORKLOADS.contains(kind))?;
+    let (kind, name) = controller(manifest)?;
     let find = |kind: &str, name: &str| all.get(&key(kind, manifest.namespace(), name)).map(|it| &it.manifest);
+    if !WORKLOADS.contains(&kind) {
+        return find("Deployment", name).filter(|it| it.declared_kind() == kind);
+    }
     // `kubectl get deployments,pods` lacks the ReplicaSets, which are named after their Deployments.
     find(kind, name).or_else(|| find("Deployment", name.rsplit_once('-').filter(|_| kind == "ReplicaSet")?.0))
 }
@@ -214,11 +258,23 @@ fn note_changes(manifest: &Manifest, all: &Documents, notes: &mut Notes) {
     if manifest.object["spec"]["unschedulable"] == true {
         notes.add("Cordoned nodes stay closed to new pods, by a taint", manifest.name());
     }
+    if manifest.declared_kind() == "Rollout" {
+        notes.add("Rollouts run as Deployments, without steps, analysis and traffic routing", manifest.name());
+    }
+    if manifest.kind() == "HorizontalPodAutoscaler" {
+        let target = text(&manifest.object["spec"]["scaleTargetRef"]["name"]);
+        notes.add("There is no load, so autoscalers only keep workloads in their range", target);
+    }
     let spec = manifest.pod_spec();
     for field in ["readinessGates", "resourceClaims", "schedulerName", "schedulingGates"] {
         if !spec[field].is_null() && spec[field] != "default-scheduler" {
             notes.add("Fields that need other controllers are left out", format!("{field} of {}", manifest.title()));
         }
+    }
+    let mut hooks = items(&spec["containers"]).iter().map(|it| &it["lifecycle"]["preStop"]);
+    if hooks.any(|hook| !hook.is_null() && hook["sleep"].is_null() && sleep_seconds(&hook["exec"]["command"]).is_none())
+    {
+        notes.add("preStop hooks without a sleep take no time", manifest.title());
     }
     if !manifest.is_live() {
         let find = |kind: &str, name: &str| all.get(&key(kind, manifest.namespace(), name)).map(|it| &it.manifest);

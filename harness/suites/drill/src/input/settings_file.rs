@@ -1,9 +1,10 @@
 //! The settings file, which docs/testbed/drills.md describes.
 
+use super::operator_pods::OperatorPods;
 use super::{InputError, Source, WORKLOADS, documents};
-use crate::Drill;
 use crate::application::Manifest;
 use crate::settings::{Expectation, Limits, Settings, Target, Timing};
+use crate::{Drill, Subject};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use std::num::NonZeroU32;
 use std::ops::Range;
 use toml::Spanned;
 
-/// Limit on the start and shutdown times, since every drill waits for them many times.
+/// Limit on the times of the settings, since every drill waits for them many times.
 const MAX_TIMING_SECONDS: u32 = 3_600;
 
 /// A parsed file, with its text for the lines of errors.
@@ -27,7 +28,10 @@ pub(super) struct SettingsFile {
 struct Content {
     start_seconds: Option<Seconds>,
     shutdown_seconds: Option<Seconds>,
+    routing_lag_seconds: Option<Seconds>,
+    strict: bool,
     nodes: Vec<Spanned<Pool>>,
+    pods: Vec<Spanned<OperatorPods>>,
     timing: Vec<Spanned<WorkloadTiming>>,
     expect: Vec<Spanned<Expect>>,
 }
@@ -37,13 +41,33 @@ struct Content {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Pool {
     pub count: Option<NonZeroU32>,
+    /// The names of the first nodes.
+    pub names: Vec<String>,
     pub zones: Vec<String>,
     pub cpu: Option<Value>,
     pub memory: Option<Value>,
     pub pods: Option<Value>,
     pub resources: BTreeMap<String, Value>,
-    pub labels: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, LabelValues>,
     pub taints: Vec<String>,
+}
+
+/// The value of a label on all nodes of a pool, or the values that they take in turn.
+#[derive(Clone, Deserialize)]
+#[serde(untagged, expecting = "a label needs a string or a list of strings")]
+pub(super) enum LabelValues {
+    One(String),
+    InTurn(Vec<String>),
+}
+
+impl LabelValues {
+    /// Returns the value on the node with this index in its pool.
+    pub fn at(&self, index: usize) -> Option<&String> {
+        match self {
+            Self::One(value) => Some(value),
+            Self::InTurn(values) => values.get(index.checked_rem(values.len())?),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -103,6 +127,11 @@ impl SettingsFile {
         &self.content.nodes
     }
 
+    /// Returns the entries of `[[pods]]`.
+    pub fn operator_pods(&self) -> &[Spanned<OperatorPods>] {
+        &self.content.pods
+    }
+
     /// Resolves the file's names. One that matches nothing is an error, or a misspelt expectation would always hold.
     pub fn settings(&self, objects: &[Manifest]) -> Result<Settings, InputError> {
         let timing = |start: Option<Seconds>, shutdown: Option<Seconds>, usual: Timing| Timing {
@@ -110,7 +139,10 @@ impl SettingsFile {
             shutdown_seconds: shutdown.map_or(usual.shutdown_seconds, |it| it.0),
         };
         let usual = timing(self.content.start_seconds, self.content.shutdown_seconds, Timing::default());
-        let mut settings = Settings { timing: usual, ..Settings::default() };
+        let mut settings = Settings { timing: usual, strict: self.content.strict, ..Settings::default() };
+        if let Some(Seconds(lag)) = self.content.routing_lag_seconds {
+            settings.routing_lag_seconds = lag;
+        }
         for entry in &self.content.timing {
             let WorkloadTiming { workload, namespace, start_seconds, shutdown_seconds } = entry.get_ref();
             let target = find(objects, &WORKLOADS, namespace.as_deref(), workload);
@@ -143,9 +175,6 @@ impl Expect {
             (Some(_), None) if min_ready.or(max_heal_seconds).is_some() => {
                 return Err("min_ready and max_heal_seconds apply to a workload, not to a service".into());
             }
-            (None, Some(_)) if max_outage_seconds.is_some() => {
-                return Err("max_outage_seconds applies to a service, not to a workload".into());
-            }
             (None, None) if namespace.is_some() => return Err("namespace needs a service or a workload".into()),
             (Some(name), None) => Some(find(objects, &["Service"], namespace, name)?),
             (None, Some(name)) => Some(find(objects, &WORKLOADS, namespace, name)?),
@@ -157,13 +186,13 @@ impl Expect {
 
 /// Finds the one object that `NAME` or `KIND/NAME` stands for.
 fn find(objects: &[Manifest], kinds: &[&str], namespace: Option<&str>, name: &str) -> Result<Target, String> {
-    let qualified = |it: &Manifest| format!("{}/{}", it.kind(), it.name());
+    let qualified = |it: &Manifest| format!("{}/{}", it.declared_kind(), it.name());
     let candidates = || objects.iter().filter(|it| kinds.contains(&it.kind()));
     let mut found = candidates()
         .filter(|it| namespace.is_none_or(|namespace| namespace == it.namespace()))
         .filter(|it| it.name() == name || qualified(it).eq_ignore_ascii_case(name));
-    match (found.next().map(Manifest::key), found.next()) {
-        (Some([kind, namespace, name]), None) => Ok(Target { kind, namespace, name }),
+    match (found.next().map(Manifest::subject), found.next()) {
+        (Some(Subject { kind, namespace, name }), None) => Ok(Target { kind, namespace, name }),
         (Some(_), Some(_)) => Err(format!("{name:?} is ambiguous; write KIND/NAME, or set namespace")),
         (None, _) => {
             let all: Vec<String> = candidates().map(|it| format!("{} in {}", qualified(it), it.namespace())).collect();

@@ -1,7 +1,7 @@
 //! Supplies the objects that an application refers to, but expects to find in its cluster.
 
-use super::{Key, items, items_mut, key, listed, remove, text};
-use crate::application::{Application, Manifest, VOLUME_DRIVER};
+use super::{Key, WORKLOADS, items, items_mut, key, listed, remove, text};
+use crate::application::{Machine, Manifest, VOLUME_DRIVER};
 use api::codec::Decode;
 use api::core::v1::PersistentVolume;
 use serde_json::{Value, json};
@@ -11,10 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 const DEFAULT_CLASS: &str = "drill-default";
 const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 
-/// Adds the stand-ins, and a sentence that lists them.
-pub(super) fn add(application: &mut Application) {
-    let mut names = replace_volumes(application);
-    let objects = &mut application.objects;
+/// Adds the stand-ins to a rendering, and returns the sentences that list them. `shared` are the claims that several
+/// pods mount.
+pub(super) fn add(objects: &mut Vec<Manifest>, nodes: &[Machine], shared: &BTreeSet<Key>) -> Vec<String> {
+    let mut names = replace_volumes(objects, nodes);
+    let mut shared_names = BTreeSet::new();
     let has_default = objects.iter().any(|it| it.object["metadata"]["annotations"][IS_DEFAULT_CLASS] == "true");
     let mut known: BTreeSet<Key> = objects.iter().map(Manifest::key).collect();
     // A stand-in can need another, so the list grows while it is read.
@@ -23,17 +24,48 @@ pub(super) fn add(application: &mut Application) {
         next += 1;
         for reference in references(manifest, has_default) {
             if known.insert(reference.clone()) {
-                let manifest = Manifest { object: stand_in(&reference), origin: None };
-                names.insert(manifest.title());
+                let mut manifest = Manifest { object: stand_in(&reference), origin: None };
+                if shared.contains(&reference) {
+                    manifest.object["spec"]["accessModes"] = json!(["ReadWriteMany"]);
+                    shared_names.insert(manifest.name().to_owned());
+                } else {
+                    names.insert(manifest.title());
+                }
                 objects.push(manifest);
             }
         }
     }
-    application.assumptions.extend(listed("Missing objects have stand-ins", names));
+    let shared = listed("Missing claims that several pods mount are assumed to be ReadWriteMany", shared_names);
+    shared.into_iter().chain(listed("Missing objects have stand-ins", names)).collect()
+}
+
+/// Returns the claims that more than one pod of a rendering's workloads can mount.
+pub(super) fn shared_claims(objects: &[Manifest]) -> BTreeSet<Key> {
+    let mut pods = BTreeMap::<Key, u64>::new();
+    for workload in objects.iter().filter(|it| WORKLOADS.contains(&it.kind())) {
+        let autoscaled = workload.autoscaler_among(objects).and_then(|it| it.object["spec"]["maxReplicas"].as_u64());
+        let count = match workload.kind() {
+            "DaemonSet" => 2,
+            _ => autoscaled.unwrap_or_else(|| workload.replicas_among(objects).into()),
+        };
+        for claim in mounted_claims(workload) {
+            *pods.entry(claim).or_default() += count;
+        }
+    }
+    pods.into_iter().filter(|(_, count)| *count > 1).map(|(claim, _)| claim).collect()
+}
+
+fn mounted_claims(manifest: &Manifest) -> BTreeSet<Key> {
+    let templates = items(&manifest.object["spec"]["volumeClaimTemplates"]);
+    // The claim template of a StatefulSet replaces a volume of the same name.
+    let is_used = |volume: &&Value| !templates.iter().any(|template| template["metadata"]["name"] == volume["name"]);
+    let volumes = items(&manifest.pod_spec()["volumes"]).iter().filter(is_used);
+    let names = volumes.filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
+    names.map(|name| key("PersistentVolumeClaim", manifest.namespace(), name)).collect()
 }
 
 /// Switches claims to dynamic provisioning if their volumes are missing or unreachable. Returns their descriptions.
-fn replace_volumes(Application { objects, nodes, .. }: &mut Application) -> BTreeSet<String> {
+fn replace_volumes(objects: &mut Vec<Manifest>, nodes: &[Machine]) -> BTreeSet<String> {
     objects.retain(|it| {
         let is_reachable = |volume: PersistentVolume| {
             let allowed = api::volume::nodes_of(&volume);
@@ -71,12 +103,11 @@ fn replace_volumes(Application { objects, nodes, .. }: &mut Application) -> BTre
 
 /// Visits an object if it is a claim, and its templates of claims.
 fn each_claim(manifest: &mut Manifest, mut visit: impl FnMut(&mut Value)) {
-    let pod_spec = match manifest.kind() {
-        "PersistentVolumeClaim" => return visit(&mut manifest.object),
-        "Pod" => "/spec",
-        _ => "/spec/template/spec",
-    };
-    let Some(spec) = manifest.object.pointer_mut(pod_spec) else { return };
+    if manifest.kind() == "PersistentVolumeClaim" {
+        return visit(&mut manifest.object);
+    }
+    let pod_spec = format!("{}/spec", manifest.template_pointer());
+    let Some(spec) = manifest.object.pointer_mut(&pod_spec) else { return };
     items_mut(spec, "volumes").filter_map(|it| it.pointer_mut("/ephemeral/volumeClaimTemplate")).for_each(&mut visit);
     items_mut(&mut manifest.object["spec"], "volumeClaimTemplates").for_each(visit);
 }
@@ -91,13 +122,7 @@ fn references(manifest: &mut Manifest, has_default_class: bool) -> Vec<Key> {
         key("PriorityClass", "", text(&spec["priorityClassName"])),
         key("RuntimeClass", "", text(&spec["runtimeClassName"])),
     ];
-    let templates = items(&manifest.object["spec"]["volumeClaimTemplates"]);
-    for volume in items(&spec["volumes"]) {
-        // The claim template of a StatefulSet replaces a volume of the same name.
-        if !templates.iter().any(|template| template["metadata"]["name"] == volume["name"]) {
-            needed.push(key("PersistentVolumeClaim", namespace, text(&volume["persistentVolumeClaim"]["claimName"])));
-        }
-    }
+    needed.extend(mounted_claims(manifest));
     each_claim(manifest, |claim| {
         let annotated = claim["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"].as_str();
         let class = annotated.or(claim["spec"]["storageClassName"].as_str());

@@ -1,7 +1,7 @@
 //! Checks objects with the API server's own rules, before any simulation starts.
 
 use super::documents::Document;
-use super::{InputError, SUPPORTING, WORKLOADS, text};
+use super::{InputError, creation_rank, text};
 use api::quantity::QuantityError;
 use api::resource::{Kinds, Source};
 use api::schema::Mistake;
@@ -28,7 +28,12 @@ pub(super) fn resource(document: &Document) -> Result<Option<&'static Resource>,
         None => Err(document.error("kind", &format!("{version} has no such kind"))),
         Some(known) if known.kind != kind => Err(document.error("kind", &format!("write it as {}", known.kind))),
         Some(known) if matters(kind) => {
-            Err(document.error("apiVersion", &format!("{version} is not served; use {}", known.api_version())))
+            let served = known.api_version();
+            // Without a cluster, charts that probe for the newer version fall back to the older one.
+            let is_rendered = document.manifest.origin.as_ref().is_some_and(|it| it.template.is_some());
+            let hint = format!(", or pass --api-versions {served}/{kind} to helm template");
+            let why = format!("{version} is not served; use {served}{}", if is_rendered { &hint } else { "" });
+            Err(document.error("apiVersion", &why))
         }
         Some(_) => Ok(None),
     }
@@ -36,7 +41,7 @@ pub(super) fn resource(document: &Document) -> Result<Option<&'static Resource>,
 
 /// Returns whether objects of a built-in kind have an effect on drills.
 pub(super) fn matters(kind: &str) -> bool {
-    WORKLOADS.contains(&kind) || SUPPORTING.contains(&kind) || matches!(kind, "Node" | "HorizontalPodAutoscaler")
+    creation_rank(kind).is_some() || kind == "Node"
 }
 
 /// Checks the types of an object's fields and normalizes their values. Removes unknown fields and returns their paths.

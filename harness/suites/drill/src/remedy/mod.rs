@@ -1,69 +1,122 @@
 //! Finds remedies, and tries them on the same seeds.
 //!
 //! ```text
-//! failures ─▶ fixes ─▶ a few failing cases ─ no further fix ─▶ all cases ─ nothing is worse ─▶ remedies
+//! failures ─▶ fixes ─▶ a few failing trials ─ no further fix ─▶ all trials ─ nothing is worse ─▶ remedies
 //!               ▲────────────┴── one weakness hid another ────────┘
 //! ```
 //!
 //! The fixes of all workloads are tried together, so the cost does not grow with the number of findings.
+//!
+//! **Invariant:** no remedy adds replicas to a workload that owns data (`pods_with_data_never_get_more_replicas`).
 
+mod data;
 mod fixes;
+mod patches;
 
-use crate::causes::Weakness;
 use crate::course::Run;
 use crate::judge::{self, Failure};
-use crate::runner::Runner;
+use crate::suite::simulate_all;
+use crate::trials::Trial;
 use crate::workload::Model;
-use crate::{Case, Drill, Remedy, RunError, Violation};
+use crate::{Change, Drill, Outcome, Remedy, RunError, Violation, Weakness};
+use campaign::Workers;
 use fixes::Fixes;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-/// Limit of attempts on a few cases before each attempt on all.
-const MAX_PROBES: usize = 3;
-/// Limit of attempts on all cases, each of which costs as much as the drills.
+/// Limit of attempts on a few trials before each attempt on all.
+const MAX_PROBES: usize = 4;
+/// Limit of attempts on all trials, each of which costs as much as the drills.
 const MAX_ATTEMPTS: usize = 3;
 
-/// Returns the remedy, if one is found, for each group of failures in `runs`.
-pub(crate) fn search(
-    runner: &Runner<'_>,
+/// Fixes, the application with them, and its runs.
+struct Attempt {
+    fixes: Fixes,
+    model: Model,
+    runs: Vec<Run>,
+}
+
+/// Adds remedies to the findings of an outcome, which was made from these runs.
+pub(crate) fn add(
+    workers: Workers,
     model: &Model,
+    trials: &[Trial],
     runs: &[Run],
-    groups: &[Vec<Failure<'_>>],
-) -> Result<Vec<Option<Remedy>>, RunError> {
+    outcome: &mut Outcome,
+) -> anyhow::Result<()> {
+    let found = search(workers, model, trials, runs)?;
+    let (patched, tried) = found.as_ref().map_or((model, runs), |it| (&it.model, &it.runs));
+    // Expectations change no run, so judging the same runs again proves them.
+    let accepted = data::accept(patched, tried);
+    let mut settings = patched.settings.clone();
+    settings.expectations.extend(accepted.values().flatten().cloned());
+    let accepting = Model::new(patched.application.clone(), settings);
+    let left: BTreeSet<_> = judge::failures(&accepting, tried).iter().map(key).collect();
+    for (finding, group) in outcome.findings.iter_mut().zip(judge::group(judge::failures(model, runs))) {
+        let workload = group[0].cause.workload;
+        let mut steps = Vec::new();
+        let mut changes = Vec::new();
+        if let Some(expectations) = accepted.get(&workload) {
+            steps.push("accept the outages with [[expect]] (a second pod would split its data)".to_owned());
+            changes.push(Change::Expect { settings: data::to_toml(expectations) });
+        }
+        if let Some(Attempt { fixes, .. }) = &found {
+            let (more_steps, more_changes) = fixes.remedy(model, workload);
+            steps.extend(more_steps);
+            changes.extend(more_changes);
+        }
+        if !steps.is_empty() && group.iter().all(|failure| !left.contains(&key(failure))) {
+            let summary = format!("For {}, {}.", model.subject(workload), enumeration(steps));
+            finding.remedy = Some(Remedy { summary, changes, runs: tried.len() });
+        }
+    }
+    let summaries = outcome.findings.iter().filter_map(|it| Some(&it.remedy.as_ref()?.summary));
+    if summaries.collect::<BTreeSet<_>>().len() > 1 {
+        outcome.assumptions.push("The remedies were tried together.".to_owned());
+    }
+    Ok(())
+}
+
+fn enumeration(mut steps: Vec<String>) -> String {
+    let last = steps.pop().unwrap_or_default();
+    if steps.is_empty() { last } else { format!("{} and {last}", steps.join(", ")) }
+}
+
+/// Returns the last attempt on all trials that made nothing worse.
+fn search(workers: Workers, model: &Model, trials: &[Trial], runs: &[Run]) -> anyhow::Result<Option<Attempt>> {
     let known: BTreeSet<_> = flaws(model, runs).iter().map(key).collect();
-    let (mut fixes, mut remedies) = (Fixes::default(), vec![None; groups.len()]);
-    let mut probes = fixes.extend(model, groups.iter().flatten());
+    let mut fixes = Fixes::default();
+    let mut best = None;
+    let mut probes = fixes.extend(model, &judge::failures(model, runs));
     for _ in 0..MAX_ATTEMPTS {
         for _ in 0..MAX_PROBES {
-            let Some((patched, tried)) = attempt(runner, model, &fixes, &probes)? else { break };
-            probes = fixes.extend(model, judge::failures(&patched, &tried).iter());
+            let Some(tried) = attempt(workers, model, &fixes, &probes)? else { break };
+            probes = fixes.extend(model, &judge::failures(&tried.model, &tried.runs));
         }
-        let cases: Vec<Case> = runs.iter().map(|run| run.case.clone()).collect();
-        let Some((patched, tried)) = attempt(runner, model, &fixes, &cases)? else { break };
-        let (left, mut worse) = (judge::failures(&patched, &tried), flaws(&patched, &tried));
-        worse.retain(|flaw| !known.contains(&key(flaw)) && may_follow_from(&fixes, flaw));
-        if worse.is_empty() {
-            let remedy = |group: &Vec<_>| fixes.remedy(model, fixed_workload(group, &left)?, cases.len());
-            remedies = groups.iter().map(remedy).collect();
+        let Some(tried) = attempt(workers, model, &fixes, trials)? else { break };
+        let mut worse = flaws(&tried.model, &tried.runs);
+        worse.retain(|flaw| !known.contains(&key(flaw)) && may_follow_from(model, &fixes, flaw));
+        let harmed: Vec<usize> = worse.iter().map(|flaw| flaw.cause.workload).collect();
+        worse.extend(judge::failures(&tried.model, &tried.runs));
+        probes = fixes.extend(model, &worse);
+        if harmed.is_empty() {
+            best = Some(tried);
         }
-        probes = fixes.extend(model, left.iter().chain(&worse));
-        if probes.is_empty() && !fixes.withdraw(worse.iter().map(|flaw| flaw.cause.workload)) {
+        if probes.is_empty() && !fixes.withdraw(harmed) {
             break;
         }
     }
-    Ok(remedies)
+    Ok(best)
 }
 
-type Attempt = (Arc<Model>, Vec<Run>);
-
-/// Runs cases with the fixes. Returns `None` if there is nothing to try, or if the API server refuses a fix.
-fn attempt(runner: &Runner<'_>, model: &Model, fixes: &Fixes, cases: &[Case]) -> Result<Option<Attempt>, RunError> {
-    let Some(patched) = fixes.apply(model).filter(|_| !cases.is_empty()).map(Arc::new) else { return Ok(None) };
-    match runner.run_all("remedies", &patched, cases) {
-        Ok(runs) => Ok(Some((patched, runs))),
+/// Runs trials with the fixes. Returns `None` if there is nothing to try, or if the API server refuses a fix.
+fn attempt(workers: Workers, model: &Model, fixes: &Fixes, trials: &[Trial]) -> anyhow::Result<Option<Attempt>> {
+    // Subjects must keep their numbers, but a Job counts as a workload only while a budget selects it.
+    let is_comparable = |patched: &Model| patched.subjects().eq(model.subjects());
+    let Some(model) = fixes.apply(model).filter(|it| !trials.is_empty() && is_comparable(it)) else { return Ok(None) };
+    match simulate_all(workers, "trials of remedies", &model, trials)? {
+        Ok((_, runs)) => Ok(Some(Attempt { fixes: fixes.clone(), model, runs })),
         Err(RunError::Refused { .. } | RunError::Input(_)) => Ok(None),
-        Err(error @ RunError::Simulation(_)) => Err(error),
+        Err(error @ RunError::Simulation(_)) => Err(error.into()),
     }
 }
 
@@ -71,12 +124,8 @@ fn attempt(runner: &Runner<'_>, model: &Model, fixes: &Fixes, cases: &[Case]) ->
 fn flaws<'a>(model: &Model, runs: &'a [Run]) -> Vec<Failure<'a>> {
     let mut flaws = judge::failures(model, runs);
     for run in runs {
-        let causes = (0..model.workloads.len()).filter_map(|workload| run.obstacle(workload).cloned());
-        flaws.extend(causes.map(|cause| Failure {
-            run,
-            subject: cause.workload,
-            violation: Violation::SlowHealing,
-            cause,
+        flaws.extend((0..model.workloads.len()).filter_map(|subject| {
+            Some(Failure { run, subject, violation: Violation::SlowHealing, cause: run.obstacle(subject)?.clone() })
         }));
     }
     flaws
@@ -89,18 +138,13 @@ fn key(flaw: &Failure<'_>) -> (usize, Violation, Option<Drill>) {
 }
 
 /// Returns whether fixes can have caused a new flaw. Any change also shuffles the placement of unchanged workloads,
-/// which may then show a weakness of their own.
-fn may_follow_from(fixes: &Fixes, flaw: &Failure<'_>) -> bool {
-    fixes.changes_workload(flaw.cause.workload)
+/// which may then show a weakness of their own. The outages of a lone pod with data are accepted later.
+fn may_follow_from(model: &Model, fixes: &Fixes, flaw: &Failure<'_>) -> bool {
+    let is_related = fixes.changes_workload(flaw.cause.workload)
         || matches!(flaw.violation, Violation::NotUp | Violation::DrainStuck)
         || matches!(
             flaw.cause.weakness,
             Weakness::Capacity | Weakness::Exclusion | Weakness::Admission | Weakness::LooseBudget
-        )
-}
-
-/// Returns the workload of a group of failures, if none of them is left.
-fn fixed_workload(group: &[Failure<'_>], left: &[Failure<'_>]) -> Option<usize> {
-    let keys: BTreeSet<_> = group.iter().map(key).collect();
-    left.iter().all(|failure| !keys.contains(&key(failure))).then_some(group[0].cause.workload)
+        );
+    is_related && !data::is_unavoidable(model, flaw)
 }

@@ -1,20 +1,28 @@
-//! The outcome of drills as text, JSON, JUnit XML and an HTML page. Does no I/O.
+//! The outcome of drills as text, JSON, JUnit XML, Markdown and an HTML page. Does no I/O.
 //!
 //! **Invariant:** no text of the input becomes markup, script or a terminal's control sequence (`names_stay_text`).
 
+mod causes;
+mod grid;
+mod markdown;
 mod page;
 mod text;
 
-use crate::application::{Application, Origin};
-use crate::{Answer, Change, Drill, Finding, Outcome, Subject};
+use crate::application::{Application, Origin, Unjudged};
+use crate::{Answer, Change, Drill, Finding, Outcome, Remedy, Severity, Subject};
+use campaign::Campaign;
+use causes::Cause;
+use reports::html::Tone;
 use reports::junit::{Case, Suite, Verdict};
 use reports::quoted;
 use serde_json::json;
-
-pub use text::printable;
+use std::collections::BTreeMap;
 
 /// The version of `report.json`. Adding a field does not change it.
 const FORMAT: u32 = 1;
+
+/// The introduction of [`Application::derived_nodes`].
+const DERIVED_NODES: &str = "The nodes are derived from the input. To use your own, start a file for --settings with:";
 
 /// The data of all reports.
 #[derive(Clone, Copy, Debug)]
@@ -23,19 +31,45 @@ pub struct Report<'a> {
     pub outcome: &'a Outcome,
     /// The shell command that drills the same input, without a choice of drills and seeds.
     pub command: &'a str,
-    pub started_unix_s: u64,
-    /// Wall time.
-    pub took_s: f64,
+    pub campaign: &'a Campaign,
 }
 
-impl Report<'_> {
+impl<'a> Report<'a> {
+    /// Returns the result in one line, with the number of objects that were not judged.
+    pub fn headline(&self) -> String {
+        let causes = self.causes();
+        let failures = causes.iter().filter(|it| it.severity == Severity::Failure).count();
+        let warnings = causes.len() - failures;
+        let unjudged = self.unjudged().count();
+        let mut parts = Vec::new();
+        parts.extend((failures > 0).then(|| counted(failures, "failure")));
+        parts.extend((warnings > 0).then(|| counted(warnings, "warning")));
+        parts.extend((unjudged > 0).then(|| format!("{} not judged", counted(unjudged, "object"))));
+        let verdict = match self.campaign.shard {
+            _ if failures > 0 => "The application fails".to_owned(),
+            _ if self.campaign.interrupted => "Interrupted before any failure".to_owned(),
+            Some(shard) => format!("No failure in shard {shard}"),
+            None => "All expectations hold".to_owned(),
+        };
+        match (parts.join(", "), failures) {
+            (parts, _) if parts.is_empty() => format!("{verdict}."),
+            (parts, 0) => format!("{verdict}, with {parts}."),
+            (parts, _) => format!("{verdict}: {parts}."),
+        }
+    }
+
     /// Returns the content of `report.json`.
     pub fn json(&self) -> String {
+        let worst = self.outcome.findings.first().filter(|_| !self.outcome.passed());
         let mut report = json!(self.outcome);
         report["format"] = FORMAT.into();
-        report["passed"] = self.outcome.findings.is_empty().into();
-        report["summary"] = self.headline().into();
+        report["passed"] = (self.outcome.passed() && !self.campaign.interrupted).into();
+        report["headline"] = self.headline().into();
+        report["summary"] = worst.map_or_else(|| self.headline(), |it| it.summary.clone()).into();
+        report["causes"] = json!(self.causes());
         report["assumptions"] = self.assumptions().cloned().collect();
+        report["unjudged"] = json!(self.unjudged().collect::<Vec<_>>());
+        report["derived_nodes"] = json!(self.application.derived_nodes);
         for (index, finding) in self.outcome.findings.iter().enumerate() {
             report["findings"][index]["repeat"] = self.repeat(finding).into();
             report["findings"][index]["origin"] = json!(self.origin(&finding.subject));
@@ -43,64 +77,132 @@ impl Report<'_> {
         format!("{report:#}\n")
     }
 
-    /// Returns the content of `junit.xml`, with a test case for each subject in each drill.
+    /// Returns the content of `junit.xml`, with a test case for each subject in each drill. Warnings pass.
     pub fn junit(&self) -> String {
-        let mut tested: std::collections::BTreeMap<(Option<Drill>, &Subject), Vec<&Finding>> =
-            self.outcome.answers.iter().map(|it| ((Some(it.drill), &it.subject), Vec::new())).collect();
-        for finding in &self.outcome.findings {
-            let others = finding.drills.iter().copied().map(Some).filter(|drill| *drill != finding.case.drill);
-            for drill in others.chain([finding.case.drill]) {
-                tested.entry((drill, &finding.subject)).or_default().push(finding);
+        let failures = || self.outcome.findings.iter().filter(|it| it.severity == Severity::Failure);
+        let mut tested = BTreeMap::<(Option<Drill>, &Subject), Vec<&Finding>>::new();
+        for Answer { subject, drill, severity, .. } in &self.outcome.answers {
+            let own = failures().filter(|it| it.drills.contains(drill) && it.subjects.contains(subject));
+            tested.insert((Some(*drill), subject), own.filter(|_| *severity == Some(Severity::Failure)).collect());
+        }
+        // A subject that never had pods has no answer.
+        for finding in failures() {
+            let found = tested.entry((finding.case.drill, &finding.subject)).or_default();
+            if !found.contains(&finding) {
+                found.push(finding);
             }
         }
         let cases = tested.into_iter().map(|((drill, subject), findings)| {
             let verdict = findings.first().map_or(Verdict::Passed, |first| {
-                let whole: Vec<String> = findings.iter().map(|finding| self.finding_text(finding, true)).collect();
+                let whole: Vec<String> = findings.iter().flat_map(|finding| self.finding_lines(finding)).collect();
                 Verdict::Failure(format!("{:?}", first.violation), first.summary.clone(), whole.join("\n"))
             });
             Case { class: drill.map_or("start", Drill::name), name: subject.to_string(), verdict }
         });
+        let skipped = self.unjudged().map(|it| Case {
+            class: "not-judged",
+            name: it.subject.to_string(),
+            verdict: Verdict::Skipped(it.reason.clone()),
+        });
         let suite = Suite {
             name: "drill",
-            started_unix_s: self.started_unix_s,
-            took_s: self.took_s,
-            properties: vec![("runs", self.outcome.runs.to_string())],
-            cases: cases.collect(),
+            started_unix_s: self.campaign.begun_unix_s,
+            took_s: self.campaign.took_s,
+            properties: vec![
+                ("runs", self.outcome.runs.to_string()),
+                ("interrupted", self.campaign.interrupted.to_string()),
+            ],
+            cases: cases.chain(skipped).collect(),
             output: self.text(true),
         };
         suite.to_xml()
     }
 
-    /// Returns the worst weakness, or says that there is none.
-    fn headline(&self) -> String {
-        self.outcome.findings.first().map_or("All expectations hold.".to_owned(), |it| it.summary.clone())
+    fn causes(&self) -> Vec<Cause<'a>> {
+        causes::group(&self.outcome.findings)
     }
 
-    /// Returns a sentence about the extent of the drills.
-    fn extent(&self) -> String {
-        let Outcome { nodes, zones, pods, runs, drills, findings, .. } = self.outcome;
-        let cluster = format!("{} in {}", counted(*nodes, "node"), counted(*zones, "zone"));
-        if drills.is_empty() {
-            return format!("No drill ran on the {cluster}.");
+    fn tone(&self) -> Tone {
+        let is_complete = self.unjudged().next().is_none() && !self.campaign.interrupted;
+        match self.outcome.findings.first() {
+            Some(worst) => tone_of(worst.severity),
+            None if is_complete => Tone::Good,
+            None => Tone::Warn,
         }
-        let (findings, runs, pods) = (counted(findings.len(), "finding"), counted(*runs, "run"), counted(*pods, "pod"));
-        format!("{findings} in {runs}, with {pods} on {cluster}.")
     }
 
-    fn assumptions(&self) -> impl Iterator<Item = &String> {
+    /// Returns sentences about the extent of the drills.
+    fn extent(&self) -> String {
+        let Outcome { nodes, zones, pods, runs, drills, .. } = self.outcome;
+        let cluster = format!("{} in {}", counted(*nodes, "node"), counted(*zones, "zone"));
+        let ran = match drills.is_empty() {
+            true => format!("No drill ran on the {cluster}."),
+            false => format!("{} with {} on {cluster}.", counted(*runs, "run"), counted(*pods, "pod")),
+        };
+        match self.campaign.shard {
+            _ if self.campaign.interrupted => format!("{ran} The rest was interrupted."),
+            Some(shard) => format!("{ran} This is shard {shard}; merge all for the verdict and the remedies."),
+            None => ran,
+        }
+    }
+
+    /// Returns a sentence about the worst workload that does not heal. By default that is no finding.
+    fn note(&self) -> Option<String> {
+        let is_unhealed = |it: &&Answer| it.heal_ms.is_none() && it.subject.kind != "Service" && it.fewest_ready > 0;
+        let unhealed = self.outcome.answers.iter().filter(is_unhealed).filter(|it| it.severity.is_none());
+        let Answer { subject, drill, causes, .. } = unhealed.min_by_key(|it| it.fewest_ready)?;
+        Some(format!("Note: {subject} does not heal after {drill}: {}.", causes.last()?))
+    }
+
+    fn assumptions(&self) -> impl Iterator<Item = &'a String> + use<'a> {
         self.application.assumptions.iter().chain(&self.outcome.assumptions)
     }
 
-    fn failed_in(&self, drill: Drill) -> impl Iterator<Item = &Finding> {
-        self.outcome.findings.iter().filter(move |finding| finding.drills.contains(&drill))
+    fn unjudged(&self) -> impl Iterator<Item = &'a Unjudged> + use<'a> {
+        self.application.unjudged.iter().chain(&self.outcome.unjudged)
     }
 
-    fn has_failed(&self, answer: &Answer) -> bool {
-        self.failed_in(answer.drill).any(|finding| finding.subject == answer.subject)
+    fn unjudged_by_reason(&self) -> Vec<(&'a str, Vec<&'a Subject>)> {
+        let mut by_reason: Vec<(&str, Vec<&Subject>)> = Vec::new();
+        for Unjudged { subject, reason } in self.unjudged() {
+            match by_reason.iter_mut().find(|(other, _)| other == reason) {
+                Some((_, subjects)) => subjects.push(subject),
+                None => by_reason.push((reason, vec![subject])),
+            }
+        }
+        by_reason
     }
 
-    fn origin(&self, subject: &Subject) -> Option<&Origin> {
+    fn unjudged_sentences(&self) -> Vec<String> {
+        self.unjudged_by_reason().iter().map(|(reason, subjects)| unjudged_sentence(reason, subjects)).collect()
+    }
+
+    /// Returns the name of a workload, with its kind and namespace only if another has the same name.
+    fn short_name(&self, subject: &Subject) -> String {
+        let mut others = self.outcome.answers.iter().map(|it| &it.subject).filter(|it| it.kind != "Service");
+        let is_ambiguous = others.any(|it| it.name == subject.name && it != subject);
+        if is_ambiguous { subject.to_string() } else { subject.name.clone() }
+    }
+
+    /// Returns the title of a cause with its workloads.
+    fn cause_title(&self, cause: &Cause<'_>) -> String {
+        let names: Vec<String> = cause.workloads.iter().map(|it| self.short_name(it)).collect();
+        format!("{}: {}", cause.title, names.join(", "))
+    }
+
+    fn origin(&self, subject: &Subject) -> Option<&'a Origin> {
         self.application.manifest(subject)?.origin.as_ref()
+    }
+
+    /// Returns a subject with the place where the user can edit it.
+    fn located(&self, subject: &Subject) -> String {
+        match self.origin(subject) {
+            Some(origin @ Origin { template: Some(template), .. }) => {
+                format!("{subject} ({template}, rendered at {origin})")
+            }
+            Some(origin) => format!("{subject} ({origin})"),
+            None => subject.to_string(),
+        }
     }
 
     /// Returns the shell command that repeats a finding.
@@ -110,12 +212,13 @@ impl Report<'_> {
         format!("{}{drill}{target} --seed {}", self.command, case.seed)
     }
 
-    /// Returns a change as YAML, under a comment that says where it belongs.
-    fn change_yaml(&self, change: &Change) -> String {
+    /// Returns a change as YAML or TOML, under a comment that says where it belongs.
+    fn change_text(&self, change: &Change) -> String {
+        // A line break in a file's name would end the comment.
+        let located = |subject| self.located(subject).replace('\n', " ");
         match change {
             Change::Patch { subject, patch } => {
-                let place = self.origin(subject).map(|origin| format!(" ({origin})")).unwrap_or_default();
-                format!("# Merge into {subject}{place}:\n{}", api::yaml::write(patch))
+                format!("# Merge into {}:\n{}", located(subject), api::yaml::write(patch))
             }
             Change::Create { object } => {
                 // Manifests that name no namespace are drilled in `default`, but may be installed in any.
@@ -125,19 +228,44 @@ impl Report<'_> {
                 }
                 format!("# Add:\n{}", api::yaml::write(&object))
             }
+            Change::Delete { subject } => format!("# Remove {}.\n", located(subject)),
             Change::AddNodes { like } => format!("# Add a node like each of: {}\n", like.join(", ")),
+            Change::Expect { settings } => format!("# Add to the file of --settings:\n{settings}"),
         }
     }
 }
 
-/// The headings of [`figures`].
-const FIGURES: [&str; 3] = ["fewest ready", "time with none", "time to heal"];
+fn remedy_sentence(remedy: &Remedy) -> String {
+    format!("Remedy, tried in {}: {}", counted(remedy.runs, "run"), remedy.summary)
+}
 
-fn figures(answer: &Answer) -> [String; 3] {
+fn unjudged_sentence(reason: &str, names: &[impl ToString]) -> String {
+    format!("Not judged: {} ({reason}).", Vec::from_iter(names.iter().map(ToString::to_string)).join(", "))
+}
+
+fn tone_of(severity: Severity) -> Tone {
+    match severity {
+        Severity::Failure => Tone::Bad,
+        Severity::Warning => Tone::Warn,
+    }
+}
+
+fn label_of(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Failure => "FAILURE",
+        Severity::Warning => "WARNING",
+    }
+}
+
+/// The headings of [`figures`].
+const FIGURES: [&str; 4] = ["fewest ready", "time with none", "time with errors", "time to heal"];
+
+fn figures(answer: &Answer) -> [String; 4] {
     let span = |ms: u64| if ms == 0 { "-".to_owned() } else { seconds(ms) };
     [
         format!("{} of {}", answer.fewest_ready, answer.replicas),
         if answer.outage_lasts { "indefinite".to_owned() } else { span(answer.outage_ms) },
+        span(answer.lost_requests_ms),
         answer.heal_ms.map_or("never".to_owned(), span),
     ]
 }
@@ -148,5 +276,5 @@ fn seconds(ms: u64) -> String {
 }
 
 fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    reports::counted(count as u64, noun)
 }

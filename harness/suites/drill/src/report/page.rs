@@ -1,9 +1,14 @@
 //! The report as a self-contained HTML page, in the style of the trials' page.
 
-use super::{FIGURES, Report, counted, figures, seconds};
-use crate::{Answer, Finding, Outcome, Timeline};
+use super::causes::Cause;
+use super::grid::{Cell, LEGEND, Row, heading};
+use super::{DERIVED_NODES, FIGURES, Report, figures, label_of, remedy_sentence, seconds, tone_of};
+use crate::{Finding, Timeline};
 use maud::{Markup, html};
 use reports::html::{Page, Tone, pill};
+
+/// The rows of the grid that fit the screen of a laptop below the header. Further ones are folded.
+const MAX_ROWS: usize = 16;
 
 // The vertical positions, in pixels, of the most ready replicas and of none. Horizontal ones are percentages, so that
 // the chart fits any screen without scaling its text.
@@ -13,72 +18,115 @@ const BOTTOM: f64 = 100.0;
 impl Report<'_> {
     /// Returns the content of `index.html`.
     pub fn page(&self) -> String {
-        let Outcome { drills, findings, answers, .. } = self.outcome;
         let headline = &self.headline();
-        let tone = if findings.is_empty() { Tone::Good } else { Tone::Bad };
         let summary = html! {
-            p { (self.extent()) }
-            @for drill in drills {
-                @match self.failed_in(*drill).next() {
-                    Some(_) => (pill(Tone::Bad, &format!("{drill} failed"))),
-                    None => (pill(Tone::Good, &format!("{drill} passed"))),
-                }
-                " "
+            @if let Some(worst) = self.outcome.findings.first() { p { b { (worst.summary) } } }
+            @if let Some(note) = self.note() { p { (note) } }
+            p {
+                (self.extent())
+                @if self.unjudged().next().is_some() { " " a href="#assumed" { "See what was not judged." } }
             }
         };
         let body = html! {
-            @if !findings.is_empty() {
+            (self.grid_html())
+            @if !self.outcome.findings.is_empty() {
                 section #failures {
                     h2 { "Findings" }
-                    @for (index, finding) in findings.iter().enumerate() { (self.finding_html(finding, index + 1)) }
+                    @for (cause, number) in self.causes().iter().zip(1..) { (self.cause_html(cause, number)) }
                 }
             }
-            section {
+            section #assumed {
                 h2 { "Assumed or left out" }
+                @for sentence in self.unjudged_sentences() { p { b { (sentence) } } }
                 ul { @for assumption in self.assumptions() { li { (assumption) } } }
+                @if let Some(settings) = &self.application.derived_nodes { p { (DERIVED_NODES) } pre { (settings) } }
             }
-            @if !answers.is_empty() { (self.answers_html()) }
+            @if !self.outcome.answers.is_empty() { (self.measurements_html()) }
         };
-        Page { title: &format!("Drills: {headline}"), headline, tone, summary, body }.to_html()
+        Page { title: &format!("Drills: {headline}"), headline, tone: self.tone(), summary, body }.to_html()
     }
 
-    fn finding_html(&self, finding: &Finding, number: usize) -> Markup {
+    fn grid_html(&self) -> Markup {
+        let rows = self.grid();
+        let (shown, folded) = rows.split_at(rows.len().min(MAX_ROWS));
         html! {
-            details.trial id={ "finding-" (number) } open[number == 1] {
-                summary { b { (finding.summary) } }
-                @for detail in &finding.details { p { (detail) } }
-                p.note {
-                    "Ready pods of " (finding.subject)
-                    @if let Some(origin) = self.origin(&finding.subject) { " (" (origin) ")" }
-                    " with seed " (finding.case.seed) ":"
-                }
-                (chart(finding))
-                div.eve { ol {
-                    @for event in &finding.timeline.events {
-                        li.bad[event.is_fault] { time { (seconds(event.at_ms)) } (event.text) }
+            @if !shown.is_empty() {
+                section #grid {
+                    (self.rows_html(shown))
+                    @if !folded.is_empty() {
+                        details { summary { "More workloads: " (folded.len()) } (self.rows_html(folded)) }
                     }
-                } }
-                @if let Some(remedy) = &finding.remedy {
-                    div.shrunk {
-                        p { b { "Remedy" } ", tried in " (counted(remedy.runs, "run")) ": " (remedy.summary) }
-                        @for change in &remedy.changes { pre { (self.change_yaml(change)) } }
-                    }
+                    p.note { (LEGEND) }
                 }
-                p.note { "To repeat it:" }
-                pre { (self.repeat(finding)) }
             }
         }
     }
 
-    fn answers_html(&self) -> Markup {
-        let verdict = |answer: &Answer| match self.has_failed(answer) {
-            true => pill(Tone::Bad, &format!("{} failed", answer.drill)),
-            false => pill(Tone::Mute, answer.drill.name()),
-        };
+    fn rows_html(&self, rows: &[Row<'_>]) -> Markup {
         html! {
-            section {
-                h2 { "Workloads and Services" }
-                p.note { "The worst of all runs. The time with none adds up the outages of a run." }
+            div.wide { table.matrix.drills {
+                thead { tr { th { "workload" } @for drill in &self.outcome.drills { th.cell { (heading(*drill)) } } } }
+                tbody { @for row in rows {
+                    tr {
+                        th title=(row.workload) { (self.short_name(row.workload)) }
+                        @for cell in &row.cells { (cell_html(cell)) }
+                    }
+                } }
+            } }
+        }
+    }
+
+    fn cause_html(&self, cause: &Cause<'_>, number: usize) -> Markup {
+        html! {
+            details.trial id={ "finding-" (number) } open[number == 1] {
+                summary {
+                    (pill(tone_of(cause.severity), label_of(cause.severity))) " " b { (self.cause_title(cause)) }
+                }
+                @for (finding, index) in cause.findings.iter().zip(&cause.indices) {
+                    details.part open[*index == cause.indices[0]] {
+                        summary { (finding.summary) }
+                        // A browser opens the details around the target of a link.
+                        div id={ "run-" (index) } { (self.finding_html(finding)) }
+                    }
+                }
+            }
+        }
+    }
+
+    fn finding_html(&self, finding: &Finding) -> Markup {
+        let Timeline { replicas, ready, events, .. } = &finding.timeline;
+        // A stuck drain or rollout may keep all its pods, and a chart would then show nothing.
+        let has_chart = ready.iter().any(|(_, count)| count < replicas);
+        html! {
+            @for detail in &finding.details { p { (detail) } }
+            @if has_chart {
+                p.note { "Ready pods of " (self.located(&finding.subject)) ":" }
+                (chart(finding))
+            }
+            @if !events.is_empty() {
+                details.eve open[!has_chart] {
+                    summary { "Events with seed " (finding.case.seed) }
+                    ol { @for event in events {
+                        li.bad[event.is_fault] { time { (seconds(event.at_ms)) } (event.text) }
+                    } }
+                }
+            }
+            @if let Some(remedy) = &finding.remedy {
+                div.shrunk {
+                    p { b { (remedy_sentence(remedy)) } }
+                    @for change in &remedy.changes { pre { (self.change_text(change)) } }
+                }
+            }
+            p.note { "To repeat it:" }
+            pre { (self.repeat(finding)) }
+        }
+    }
+
+    fn measurements_html(&self) -> Markup {
+        html! {
+            section { details {
+                summary { b { "All measurements" } }
+                p.note { "The worst of all runs. The times with none and with errors add up those of one run." }
                 div.wide { table {
                     thead { tr {
                         th { "name" } th { "drill" } @for heading in FIGURES { th.n { (heading) } } th { "why" }
@@ -87,13 +135,26 @@ impl Report<'_> {
                         @for (index, answer) in answers.iter().enumerate() {
                             tr {
                                 @if index == 0 { th rowspan=(answers.len()) { (answer.subject) } }
-                                th { (verdict(answer)) }
+                                th { (pill(answer.severity.map_or(Tone::Mute, tone_of), answer.drill.name())) }
                                 @for figure in figures(answer) { td.n { (figure) } }
                                 td.seen.why { (answer.causes.join("\n")) }
                             }
                         }
                     }
                 } }
+            } }
+        }
+    }
+}
+
+fn cell_html(cell: &Cell) -> Markup {
+    let causes = Vec::from_iter(cell.causes.iter().map(String::as_str)).join("\n");
+    html! {
+        td.cell title=[(!causes.is_empty()).then_some(&causes)] {
+            @if let Some((severity, index)) = cell.severity.zip(cell.finding) {
+                a href={ "#run-" (index) } { (pill(tone_of(severity), &cell.marked())) }
+            } @else {
+                (cell.text)
             }
         }
     }

@@ -1,106 +1,233 @@
 //! The report for a terminal.
 
-use super::{FIGURES, Report, counted, figures};
-use crate::{Answer, Drill, Finding};
-use reports::shortened;
-use std::cmp::Reverse;
+use super::causes::Cause;
+use super::grid::{Cell, LEGEND, heading};
+use super::{DERIVED_NODES, FIGURES, Report, counted, figures, label_of, remedy_sentence, unjudged_sentence};
+use crate::{Finding, Subject};
+use reports::{printable, shortened};
+use std::collections::BTreeMap;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-// With these limits the short report fits a screen of 50 lines.
-const MAX_FINDINGS: usize = 3;
-const MAX_DETAILS: usize = 2;
-const MAX_ROWS: usize = 6;
-const MAX_ASSUMPTIONS: usize = 8;
-const MAX_ASSUMPTION_CHARS: usize = 150;
+/// The screen that the short report fits, without the line that the runner adds.
+const SCREEN_LINES: usize = 39;
+const SCREEN_COLUMNS: usize = 120;
+
+// The shares of the screen. The findings get all remaining lines.
+const MAX_ROWS: usize = 7;
+const MAX_UNJUDGED: usize = 2;
+const MAX_ASSUMPTIONS: usize = 3;
+const MAX_NODE_LINES: usize = 7;
+/// Limit on the lines of one sentence.
+const MAX_SENTENCE_LINES: usize = 3;
+/// The width of the grid's columns for all drills leaves this much for names.
+const MAX_NAME_CHARS: usize = 32;
+
+const INDENT: &str = "   ";
 
 impl Report<'_> {
-    /// Returns one screen of text that begins with the worst weakness. With `verbose`, nothing is left out.
+    /// Returns one screen of text: the verdict, the findings and the grid. With `verbose`, nothing is left out.
     pub fn text(&self, verbose: bool) -> String {
-        let most = |limit: usize| if verbose { usize::MAX } else { limit };
-        let findings = self.outcome.findings.iter().map(|finding| self.finding_text(finding, verbose));
-        let mut paragraphs = first(findings.collect(), most(MAX_FINDINGS), "", "more finding");
-        if paragraphs.is_empty() {
-            paragraphs.push(self.headline());
-        }
-        paragraphs.push(self.verdicts());
-        if !self.outcome.answers.is_empty() {
-            paragraphs.push(first(self.table(verbose), most(MAX_ROWS + 1), " ", "more row").join("\n"));
-        }
-        let assumptions = self.assumptions().map(|it| format!("  {}", shortened(it, most(MAX_ASSUMPTION_CHARS))));
-        let assumptions = first(assumptions.collect(), most(MAX_ASSUMPTIONS), "  ", "more assumption");
-        paragraphs.push(format!("Assumed or left out:\n{}", assumptions.join("\n")));
+        let head = vec![self.headline()];
+        let grid = self.grid_lines(if verbose { usize::MAX } else { MAX_ROWS });
+        let paragraphs = if verbose {
+            let findings = self.causes().iter().zip(1..).map(|(it, number)| self.whole_cause(it, number)).collect();
+            [vec![head], findings, vec![grid, self.measurements(), self.whole_footer()]].concat()
+        } else {
+            let footer = self.short_footer();
+            // Three blank lines separate the paragraphs.
+            let room = SCREEN_LINES.saturating_sub(head.len() + grid.len() + height(&footer) + 3);
+            vec![head, self.short_causes(room), grid, footer]
+        };
+        let paragraphs: Vec<String> = paragraphs.iter().filter(|it| !it.is_empty()).map(|it| it.join("\n")).collect();
         printable(&paragraphs.join("\n\n"))
     }
 
-    pub(super) fn finding_text(&self, finding: &Finding, verbose: bool) -> String {
-        let mut lines = vec![finding.summary.clone()];
-        lines.extend(finding.details.iter().take(if verbose { usize::MAX } else { MAX_DETAILS }).cloned());
+    fn title_line(&self, cause: &Cause<'_>, number: usize) -> String {
+        format!("{number}. {} {}", label_of(cause.severity), self.cause_title(cause))
+    }
+
+    fn whole_cause(&self, cause: &Cause<'_>, number: usize) -> Vec<String> {
+        let lines = cause.findings.iter().flat_map(|finding| self.finding_lines(finding));
+        [self.title_line(cause, number)].into_iter().chain(lines.map(|line| format!("{INDENT}{line}"))).collect()
+    }
+
+    /// Returns all that is known about a finding.
+    pub(super) fn finding_lines(&self, finding: &Finding) -> Vec<String> {
+        let mut lines = finding.details.clone();
         if let Some(remedy) = &finding.remedy {
-            lines.push(format!("Remedy, tried in {}: {}", counted(remedy.runs, "run"), remedy.summary));
-            for change in remedy.changes.iter().filter(|_| verbose) {
-                lines.extend(self.change_yaml(change).lines().map(|line| format!("  {line}")));
+            lines.push(remedy_sentence(remedy));
+            for change in &remedy.changes {
+                lines.extend(self.change_text(change).lines().map(|line| format!("  {line}")));
             }
         }
         lines.push(format!("Repeat: {}", self.repeat(finding)));
-        lines.join("\n  ")
+        [finding.summary.clone()].into_iter().chain(lines.iter().map(|line| format!("  {line}"))).collect()
     }
 
-    fn verdicts(&self) -> String {
-        let (failed, passed): (Vec<Drill>, _) =
-            self.outcome.drills.iter().partition(|drill| self.failed_in(**drill).next().is_some());
-        let mut lines = vec![self.extent()];
-        for (verdict, drills) in [("Failed", failed), ("Passed", passed)] {
-            if !drills.is_empty() {
-                lines.push(format!("  {verdict}: {}", Vec::from_iter(drills.into_iter().map(Drill::name)).join(", ")));
+    /// Returns the titles of as many causes as fit, and the worst finding of the first ones.
+    fn short_causes(&self, room: usize) -> Vec<String> {
+        let causes = self.causes();
+        // The worst cause keeps its description, however many others there are.
+        let shown = causes.len().min(room.saturating_sub(2 * MAX_SENTENCE_LINES + 1).max(1));
+        let mut spare = room.saturating_sub(shown + usize::from(shown < causes.len()));
+        let mut lines = Vec::new();
+        let mut remedies = BTreeMap::new();
+        for (cause, number) in causes.iter().zip(1..).take(shown) {
+            lines.push(self.short_title(cause, number));
+            let mut description = wrapped(&cause.findings[0].summary, INDENT);
+            if let Some(remedy) = cause.findings.iter().find_map(|it| it.remedy.as_ref()) {
+                // One remedy has all fixes of a workload.
+                description.extend(match *remedies.entry(&remedy.summary).or_insert(number) {
+                    earlier if earlier < number => vec![format!("{INDENT}Remedy: that of finding {earlier}.")],
+                    _ => wrapped(&remedy_sentence(remedy), INDENT),
+                });
+            }
+            if description.len() <= spare {
+                spare -= description.len();
+                lines.extend(description);
+            } else {
+                spare = 0;
             }
         }
-        // By default this fails no drill, so no finding would explain the "never" in the table.
-        let unhealed = self.outcome.answers.iter().filter(|it| it.heal_ms.is_none() && it.subject.kind != "Service");
-        if let Some(Answer { subject, drill, causes, .. }) =
-            unhealed.filter(|it| it.fewest_ready > 0 && !self.has_failed(it)).min_by_key(|it| it.fewest_ready)
-            && let Some(cause) = causes.last()
-        {
-            lines.push(format!("  Note: {subject} does not heal after {drill}: {cause}."));
+        if shown < causes.len() {
+            lines.push(format!("... and {}", counted(causes.len() - shown, "more finding")));
         }
-        if self.outcome.findings.iter().any(|it| it.remedy.is_none() && it.case.drill.is_some()) {
-            lines.push("  To accept a finding, add an [[expect]] entry to the file of --settings.".to_owned());
-        }
-        lines.join("\n")
+        let repeat = self.outcome.findings.first().map(|worst| format!("Repeat the first: {}", self.repeat(worst)));
+        lines.extend(repeat.filter(|it| height(std::slice::from_ref(it)) <= spare));
+        lines
     }
 
-    /// Returns the lines of a table of all answers, or of each subject's worst.
-    fn table(&self, verbose: bool) -> Vec<String> {
-        let mut answers: Vec<&Answer> = self.outcome.answers.iter().collect();
-        if !verbose {
-            answers.sort_by_cached_key(|it| {
-                let lost = it.replicas.saturating_sub(it.fewest_ready);
-                Reverse((self.has_failed(it), it.outage_lasts, it.outage_ms, it.heal_ms.is_none(), lost, it.heal_ms))
-            });
-            let mut seen = std::collections::BTreeSet::new();
-            answers.retain(|it| seen.insert(&it.subject));
+    /// Returns a cause's title with as many of its workloads as fit one line.
+    fn short_title(&self, cause: &Cause<'_>, number: usize) -> String {
+        let mut line = format!("{number}. {} {}:", label_of(cause.severity), cause.title);
+        for (index, workload) in cause.workloads.iter().enumerate() {
+            let name = self.short_name(workload);
+            let rest = format!(" and {} more", cause.workloads.len() - index);
+            if index > 0 && line.chars().count() + name.chars().count() + rest.len() + 2 >= SCREEN_COLUMNS {
+                line += &rest;
+                break;
+            }
+            line += &format!("{} {name}", if index == 0 { "" } else { "," });
+        }
+        one_line(&line)
+    }
+
+    fn grid_lines(&self, max_rows: usize) -> Vec<String> {
+        let rows = self.grid();
+        if rows.is_empty() {
+            return Vec::new();
         }
         let mut table = Builder::default();
-        let headings = ["", if verbose { "drill" } else { "worst drill" }].into_iter().chain(FIGURES);
-        table.push_record(headings.chain(verbose.then_some("why")));
-        for answer in answers {
-            let cells = [answer.subject.to_string(), answer.drill.to_string()].into_iter().chain(figures(answer));
-            table.push_record(cells.chain(verbose.then(|| answer.causes.join("\n"))));
+        table.push_record([""].into_iter().chain(self.outcome.drills.iter().map(|drill| heading(*drill))));
+        // One more row takes no more space than the line that would count it.
+        let shown = if rows.len() - 1 <= max_rows { rows.len() } else { max_rows };
+        for row in &rows[..shown] {
+            let cells = row.cells.iter().map(Cell::marked);
+            table.push_record([name_ending(&self.short_name(row.workload))].into_iter().chain(cells));
         }
-        table.build().with(Style::blank()).to_string().lines().map(|line| line.trim_end().to_owned()).collect()
+        let mut lines = table_lines(table);
+        if shown < rows.len() {
+            lines.push(format!(" ... and {}", counted(rows.len() - shown, "more workload")));
+        }
+        lines.push(format!(" ({LEGEND})"));
+        lines
+    }
+
+    /// Returns the lines of a table of all answers.
+    fn measurements(&self) -> Vec<String> {
+        if self.outcome.answers.is_empty() {
+            return Vec::new();
+        }
+        let mut table = Builder::default();
+        table.push_record(["", "drill"].into_iter().chain(FIGURES).chain(["why"]));
+        for answer in &self.outcome.answers {
+            let cells = [answer.subject.to_string(), answer.drill.to_string()].into_iter().chain(figures(answer));
+            table.push_record(cells.chain([answer.causes.join("\n")]));
+        }
+        table_lines(table)
+    }
+
+    fn short_footer(&self) -> Vec<String> {
+        let mut lines: Vec<String> = self.note().iter().flat_map(|note| wrapped(note, "")).collect();
+        lines.extend(self.unjudged_by_reason().iter().take(MAX_UNJUDGED).map(|(why, all)| short_unjudged(why, all)));
+        let nodes = self.node_lines();
+        if height(&nodes) <= MAX_NODE_LINES {
+            lines.extend(nodes);
+        } else {
+            lines.push("The nodes are derived from the input; --verbose prints them as settings.".to_owned());
+        }
+        let assumptions: Vec<&String> = self.assumptions().collect();
+        lines.extend(assumptions.iter().take(MAX_ASSUMPTIONS).map(|it| one_line(&format!("Assumed: {it}"))));
+        let rest = counted(assumptions.len().saturating_sub(MAX_ASSUMPTIONS), "more assumption");
+        let has_patches = self.outcome.findings.iter().any(|it| it.remedy.is_some());
+        let hint = format!("--verbose prints {} and {rest}.", if has_patches { "the patches" } else { "all details" });
+        lines.extend(wrapped(&format!("{} {hint}", self.extent()), ""));
+        lines
+    }
+
+    fn whole_footer(&self) -> Vec<String> {
+        let mut lines = vec![self.extent()];
+        lines.extend(self.note());
+        lines.extend(self.unjudged_sentences());
+        lines.extend(self.node_lines());
+        lines.push("Assumed or left out:".to_owned());
+        lines.extend(self.assumptions().map(|it| format!("  {it}")));
+        lines
+    }
+
+    fn node_lines(&self) -> Vec<String> {
+        let Some(settings) = &self.application.derived_nodes else { return Vec::new() };
+        [DERIVED_NODES.to_owned()].into_iter().chain(settings.lines().map(|line| format!("  {line}"))).collect()
     }
 }
 
-/// Returns the first entries, and one that counts the rest.
-fn first(mut entries: Vec<String>, most: usize, indent: &str, noun: &str) -> Vec<String> {
-    if entries.len() > most {
-        let rest = entries.split_off(most).len();
-        entries.push(format!("{indent}... and {}", counted(rest, noun)));
+/// Returns a line that names the objects that were not judged, or counts them by kind if the names do not fit.
+fn short_unjudged(reason: &str, subjects: &[&Subject]) -> String {
+    let sentence = unjudged_sentence(reason, subjects);
+    if sentence.chars().count() < SCREEN_COLUMNS {
+        return sentence;
     }
-    entries
+    let mut kinds = BTreeMap::<&str, usize>::new();
+    subjects.iter().for_each(|subject| *kinds.entry(&subject.kind).or_default() += 1);
+    let counts: Vec<String> = kinds.into_iter().map(|(kind, count)| counted(count, kind)).collect();
+    one_line(&unjudged_sentence(reason, &counts))
 }
 
-/// Replaces the control characters of a text, except line ends, so that a terminal does not act on them.
-pub fn printable(text: &str) -> String {
-    text.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}")
+/// Returns the lines of the screen that a text takes. Commands and settings stay in one piece, so the terminal wraps
+/// them.
+fn height(lines: &[String]) -> usize {
+    lines.iter().map(|line| line.chars().count().div_ceil(SCREEN_COLUMNS).max(1)).sum()
+}
+
+fn table_lines(table: Builder) -> Vec<String> {
+    table.build().with(Style::empty()).to_string().lines().map(|line| line.trim_end().to_owned()).collect()
+}
+
+/// Returns the end of a long name. The names of a chart's objects all start with that of the release.
+fn name_ending(name: &str) -> String {
+    match name.chars().count().checked_sub(MAX_NAME_CHARS).filter(|excess| *excess > 0) {
+        Some(excess) => ['…'].into_iter().chain(name.chars().skip(excess + 1)).collect(),
+        None => name.to_owned(),
+    }
+}
+
+fn one_line(text: &str) -> String {
+    shortened(&text.replace('\n', " "), SCREEN_COLUMNS - 1)
+}
+
+/// Breaks a sentence into lines of the screen's width, and shortens it if it needs too many.
+fn wrapped(sentence: &str, indent: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in sentence.split_whitespace() {
+        let is_last = lines.len() == MAX_SENTENCE_LINES;
+        match lines.last_mut() {
+            Some(line) if is_last || line.chars().count() + word.chars().count() + 1 < SCREEN_COLUMNS => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            _ => lines.push(format!("{indent}{word}")),
+        }
+    }
+    lines.iter().map(|line| one_line(line)).collect()
 }

@@ -60,7 +60,7 @@ fn take(is_admin: bool) -> Result<Snapshot, InputError> {
     })
 }
 
-fn describe(Application { objects, nodes, placement, assumptions }: &Application) -> String {
+fn describe(Application { objects, nodes, placement, assumptions, .. }: &Application) -> String {
     let objects = objects.iter().map(|it| format!("{} {}\n", it.kind(), it.name()));
     let nodes =
         nodes.iter().map(|it| format!("{} in {}: {} CPUs\n", it.name, it.zone().unwrap(), it.allocatable["cpu"]));
@@ -80,19 +80,20 @@ fn a_chart_gets_stand_ins_and_loses_what_cannot_run() {
         PodDisruptionBudget web
         StatefulSet db
         Deployment web
+        HorizontalPodAutoscaler web
         node-1 in a: 4 CPUs
         node-2 in b: 4 CPUs
         node-3 in c: 4 CPUs
-        The application's code does not run, and neither do operators and webhooks.
-        Containers start in 5 s and shut down in 1 s.
-        Each node has 4 CPUs and 16Gi of memory for this application alone.
-        Autoscaled workloads keep their size (raise minReplicas for more): web at 2.
-        Custom resources and other unknown kinds are left out, with any pods that they stand for: Backup.
-        Jobs and Helm's hooks and tests are left out: Job migrate-00001, Pod test-connection.
-        Kinds without an effect on drills are left out: APIService, CustomResourceDefinition, ValidatingWebhookConfiguration.
-        Missing configuration is assumed to exist: ConfigMap flags, Secret tls, key colour of ConfigMap web.
+        The application's code does not run, and neither do operators.
+        Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
         Missing objects have stand-ins: PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast.
-    "#]].assert_eq(&describe(&application(read(HELM))));
+        Custom resources and other unknown kinds are left out: Backup.
+        Helm's hooks and tests are left out: Job migrate-00001, Pod test-connection.
+        Kinds without an effect on drills are left out: APIService, CustomResourceDefinition.
+        Missing configuration is assumed to exist: ConfigMap flags, Secret tls, key colour of ConfigMap web.
+        There is no load, so autoscalers only keep workloads in their range: web.
+    "#]]
+    .assert_eq(&describe(&application(read(HELM))));
 }
 
 #[test]
@@ -110,17 +111,18 @@ fn a_snapshot_has_the_placement_and_the_load_of_other_namespaces() {
         PodDisruptionBudget web
         StatefulSet db
         Deployment web
+        HorizontalPodAutoscaler web
         worker-a.example.com in eu-a: 1250m CPUs
         worker-b.example.com in eu-b: 2 CPUs
         worker-c.example.com in eu-c: 2 CPUs
         StatefulSet db on worker-b.example.com
         Deployment web on worker-a.example.com
         Deployment web on worker-c.example.com
-        The application's code does not run, and neither do operators and webhooks.
-        Containers start in 5 s and shut down in 1 s.
-        Other pods (1) take room on their nodes, but are neither moved nor preempted.
-        Autoscaled workloads keep their size (raise minReplicas for more): web at 2.
+        The application's code does not run, and neither do operators.
+        Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
         Missing objects have stand-ins: Namespace shop, ServiceAccount web.
+        Other pods (1) take room on their nodes, but are neither moved nor preempted.
+        There is no load, so autoscalers only keep workloads in their range: web.
     "#]]
     .assert_eq(&describe(&application(take(true))));
 }
@@ -139,16 +141,16 @@ fn a_snapshot_needs_rights_only_in_its_namespace() {
         PodDisruptionBudget web
         StatefulSet db
         Deployment web
+        HorizontalPodAutoscaler web
         node-1 in a: 4 CPUs
         node-2 in b: 4 CPUs
         node-3 in c: 4 CPUs
-        The application's code does not run, and neither do operators and webhooks.
-        Containers start in 5 s and shut down in 1 s.
-        Each node has 4 CPUs and 16Gi of memory for this application alone.
-        The nodes are not those of the cluster, so its pods are placed anew.
-        The snapshot lacks what its user may not list: nodes, persistentvolumes, pods of other namespaces, priorityclasses, runtimeclasses, storageclasses.
-        Autoscaled workloads keep their size (raise minReplicas for more): web at 2.
+        The application's code does not run, and neither do operators.
+        Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
+        The nodes are not those of the cluster, so its pods are scheduled again.
         Missing objects have stand-ins: Namespace shop, PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast, the volumes of PersistentVolumeClaim data-db-0.
+        The snapshot lacks what its user may not list: nodes, persistentvolumes, pods of other namespaces, priorityclasses, runtimeclasses, storageclasses.
+        There is no load, so autoscalers only keep workloads in their range: web.
     "#]].assert_eq(&describe(&application(take(false))));
 }
 
@@ -210,8 +212,33 @@ fn the_last_definition_counts() {
 }
 
 #[test]
-fn a_pass_without_services_comes_with_a_warning() {
-    assert!(application(read(WEB)).assumptions.concat().contains("no outage fails a drill"));
+fn messages_of_helm_before_the_manifests_are_skipped() {
+    for preamble in ["Pulled: example.com/web:1\nDigest: sha256:0a\n", "WARNING: the file is readable. Location: /x\n"]
+    {
+        let application = application(read(format!("{preamble}---\n{WEB}")));
+        assert!(application.objects.len() == 1 && application.assumptions.concat().contains("app.yaml:1 is not a"));
+    }
+    let without_kind = format!("{}---\n{WEB}", WEB.replace("kind: Deployment\n", ""));
+    assert!(read(without_kind).unwrap_err().0.contains("kind: Required value"));
+}
+
+#[test]
+fn an_object_knows_its_template() {
+    let (application, _) = read(HELM).unwrap().complete(&Options::default()).unwrap();
+    let template = |kind| application.objects.iter().find(|it| it.kind() == kind)?.origin.clone()?.template;
+    assert_eq!(template("StatefulSet").unwrap(), "shop/templates/db.yaml");
+    assert_eq!(template("Deployment").unwrap(), "shop/templates/web.yaml");
+}
+
+#[test]
+fn a_webhook_takes_part_if_its_service_is_in_the_input() {
+    let load = |namespace: &str| {
+        let options = Options { namespace: Some(namespace.into()), ..Options::default() };
+        let (application, _) = input::load(&[Source { name: "helm".into(), bytes: HELM.into() }], &options).unwrap();
+        (application.objects.last().unwrap().kind().to_owned(), application.unjudged.len())
+    };
+    assert_eq!(load("shop"), ("ValidatingWebhookConfiguration".to_owned(), 0));
+    assert_eq!(load("other"), ("HorizontalPodAutoscaler".to_owned(), 1));
 }
 
 #[test]
@@ -226,6 +253,7 @@ fn errors_name_file_line_and_field() {
         WEB.replace("cpu: 1", "cpu: much"),
         WEB.replace("cpu: 1", "cpu: -1"),
         WEB.replace("apps/v1", "extensions/v1beta1"),
+        format!("# Source: shop/web.yaml\n{}", WEB.replace("apps/v1", "apps/v1beta2")),
         WEB.replace("Deployment", "Deploymnt"),
         WEB.replace("  name: web\n", ""),
         format!("{WEB}---\n{nameless}"),
@@ -246,6 +274,7 @@ fn errors_name_file_line_and_field() {
         app.yaml:16: Deployment web: spec.template.spec.containers[1].resources.requests.cpu: expected a quantity such as 2, 500m or 16Gi
         app.yaml:16: Deployment web: spec.template.spec.containers[1].resources.requests[cpu]: Invalid value: "-1": must be greater than or equal to 0
         app.yaml:1: Deployment web: apiVersion: extensions/v1beta1 is not served; use apps/v1
+        app.yaml:2: Deployment web: apiVersion: apps/v1beta2 is not served; use apps/v1, or pass --api-versions apps/v1/Deployment to helm template
         app.yaml:2: Deploymnt web: kind: apps/v1 has no such kind
         app.yaml:3: Deployment: metadata.name: Required value: name or generateName is required
         app.yaml:31: Deployment web: spec.template.spec.containers[1].image: Required value
@@ -254,7 +283,7 @@ fn errors_name_file_line_and_field() {
         app.yaml:1: the document has more than 33554432 bytes, with aliases expanded
         app.yaml:1: kind: Required value; pass only Kubernetes manifests
         app.yaml:3: expected a Kubernetes object with apiVersion, kind and metadata
-        nothing to drill: found no Deployment, StatefulSet, DaemonSet, ReplicaSet or Pod
+        nothing to drill: found no Deployment, StatefulSet, DaemonSet, ReplicaSet, Rollout or Pod
         app.yaml: not a text in UTF-8; unpack it, or save it as UTF-8
     "#]].assert_eq(&errors.concat());
 }
@@ -272,6 +301,8 @@ fn the_documented_settings_take_effect() {
     );
     assert_eq!(settings.timing_of("StatefulSet", "default", "db").start_seconds, 60);
     assert_eq!(settings.timing_of("Deployment", "default", "web").start_seconds, 10);
+    assert_eq!((settings.routing_lag_seconds, settings.strict), (5, true));
+    assert_eq!(application.objects.iter().filter(|it| it.declared_kind() == "Cluster").count(), 1);
     assert_eq!(settings.limits("drain", "StatefulSet", "default", "db").min_ready, Some(2));
     assert_eq!(settings.limits("zone-loss", "Service", "default", "web").max_outage_seconds, Some(400));
     assert_eq!(settings.limits("drain", "Service", "default", "web").max_outage_seconds, None);
@@ -285,23 +316,33 @@ fn errors_in_settings_name_the_line() {
         "[[nodes]]\ncount = 0",
         "[[nodes]]\n[[nodes]]\ncount = 4000000000",
         "[[nodes]]\nmemory = '16GB'",
+        "[[nodes]]\nmemory = 16",
+        "[[nodes]]\ncpu = 4000",
+        "[[nodes]]\nnames = ['node-2']",
+        "[[nodes]]\nlabels = {rack = 1}",
         "[[nodes]]\ntaints = ['gpu']",
+        "[[pods]]\nowner = 'db'\nreplicas = 3",
+        "[[pods]]\nowner = 'Cluster/db'\nreplicas = 3\nrequests = {cpu = 'much'}",
         "\n[[expect]]\nworkload = 'wbe'\nmin_ready = 1",
         "[[expect]]\nworkload = 'web'",
-        "[[expect]]\nworkload = 'web'\nmax_outage_seconds = 1",
         "[[expect]]\nignore = true\ndrills = ['fire']",
     ]
     .map(|text| read(WEB).unwrap().complete(&with_settings(text)).unwrap_err().0 + "\n");
     expect![[r#"
-        drill.toml:1: invalid TOML settings: unknown field `start`, expected one of `start_seconds`, `shutdown_seconds`, `nodes`, `timing`, `expect`
+        drill.toml:1: invalid TOML settings: unknown field `start`, expected one of `start_seconds`, `shutdown_seconds`, `routing_lag_seconds`, `strict`, `nodes`, `pods`, `timing`, `expect`
         drill.toml:2: invalid TOML settings: must be at most 3600 seconds
         drill.toml:2: invalid TOML settings: invalid value: integer `0`, expected a nonzero u32
         drill.toml:2: 4000000006 nodes exceed the limit of 500; choose fewer with count or --nodes
         drill.toml:1: Node node-1: status.allocatable.memory: expected a quantity such as 2, 500m or 16Gi
+        drill.toml:1: memory = 16 means 16 bytes; write "16Gi" or "16Mi"
+        drill.toml:1: cpu = 4000 means 4000 CPUs; write "4000m" for millicores
+        drill.toml:1: two nodes are named node-2; change names
+        drill.toml:2: invalid TOML settings: a label needs a string or a list of strings
         drill.toml:1: Node node-1: metadata.taints[0].effect: Required value
+        drill.toml:1: write owner as KIND/NAME, such as Cluster/db
+        drill.toml:1: Cluster db: spec.template.spec.containers[0].resources.requests.cpu: expected a quantity such as 2, 500m or 16Gi
         drill.toml:2: nothing matches "wbe"; the input has Deployment/web in default
         drill.toml:1: nothing is expected; set max_outage_seconds, min_ready, max_heal_seconds or ignore
-        drill.toml:1: max_outage_seconds applies to a service, not to a workload
-        drill.toml:1: no drill is named "fire"; drills are: node-loss, zone-loss, drain, rollout, bad-rollout, control-plane-loss, storm
+        drill.toml:1: no drill is named "fire"; drills are: node-loss, zone-loss, drain, rollout, bad-rollout, control-plane-loss, storm, upgrade
     "#]].assert_eq(&errors.concat());
 }

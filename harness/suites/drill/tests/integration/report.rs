@@ -1,87 +1,177 @@
-//! Tests the reports of an outcome whose every text is markup.
+//! Tests the reports, mostly of an outcome in which every text is markup.
 
 #[path = "../../../../../reports/src/page/webdriver.rs"]
 mod webdriver;
 
-use drill::application::Application;
+use campaign::Campaign;
+use drill::application::{Application, Manifest, Origin, Unjudged};
 use drill::report::Report;
-use drill::{Answer, Case, Change, Drill, Event, Finding, Outcome, Remedy, Subject, Timeline, Violation};
+use drill::{
+    Answer, Case, Change, Drill, Event, Finding, Outcome, Remedy, Severity, Subject, Timeline, Violation, Weakness,
+};
 use serde_json::{Value, json};
 use webdriver::{Browser, Folder};
 
 const MARKUP: &str = "</title></svg><script>window.ran = 1</script>\"'&\u{1b}[2J";
 
-/// Renders the report of twenty Services that fail one drill and pass another.
-fn render(form: impl Fn(&Report<'_>) -> String) -> String {
-    let text = || MARKUP.to_owned();
-    let mut outcome = Outcome { drills: vec![Drill::ZoneLoss, Drill::Drain], ..Outcome::default() };
-    for number in 0..20 {
-        let subject = Subject { namespace: text(), name: format!("web-{number}"), kind: "Service".into() };
-        outcome.answers.extend(outcome.drills.iter().map(|drill| Answer {
-            subject: subject.clone(),
-            drill: *drill,
-            replicas: 2,
-            fewest_ready: 0,
-            outage_ms: 30_000,
-            outage_lasts: false,
-            heal_ms: None,
-            causes: vec![text()],
-        }));
-        let changes = vec![Change::Patch { subject: subject.clone(), patch: json!({"label": MARKUP}) }];
-        let events = vec![Event { at_ms: 10_000, is_fault: true, text: text() }];
-        outcome.findings.push(Finding {
-            subject,
-            violation: Violation::Outage,
-            summary: format!("web-{number} {MARKUP}"),
-            details: vec![text(); 5],
-            drills: vec![Drill::ZoneLoss],
-            case: Case { drill: Some(Drill::ZoneLoss), seed: 7, target: Some("it's <script>window".into()) },
-            timeline: Timeline {
-                duration_ms: 60_000,
-                replicas: 2,
-                ready: vec![(0, 2), (10_000, 0), (40_000, 1)],
-                events,
-            },
-            remedy: Some(Remedy { summary: text(), changes, runs: 3 }),
-        });
+fn subject(kind: &str, number: usize) -> Subject {
+    Subject { namespace: MARKUP.into(), name: format!("web-{number}"), kind: kind.into() }
+}
+
+fn answer(subject: Subject, drill: Drill) -> Answer {
+    let fails = subject.kind == "Service" && drill == Drill::ZoneLoss;
+    let workload = Subject { kind: "Deployment".into(), ..subject.clone() };
+    Answer {
+        drill,
+        replicas: 2,
+        fewest_ready: u32::from(drill != Drill::ZoneLoss),
+        outage_ms: if drill == Drill::ZoneLoss { 30_000 } else { 0 },
+        outage_lasts: false,
+        heal_ms: Some(40_000),
+        lost_requests_ms: 0,
+        severity: fails.then_some(Severity::Failure),
+        workloads: Vec::from_iter((subject.kind == "Service").then_some(workload)),
+        causes: vec![MARKUP.into()],
+        subject,
     }
-    let application = &Application { assumptions: vec![text(); 20], ..Application::default() };
-    form(&Report { application, outcome: &outcome, command: "seatrial drill", started_unix_s: 0, took_s: 1.0 })
+}
+
+fn finding(number: usize, weakness: Weakness) -> Finding {
+    let workload = subject("Deployment", number);
+    let changes = vec![Change::Patch { subject: workload.clone(), patch: json!({"label": MARKUP}) }];
+    let events = vec![Event { at_ms: 10_000, is_fault: true, text: MARKUP.into() }];
+    Finding {
+        subject: subject("Service", number),
+        subjects: vec![subject("Service", number)],
+        violation: Violation::Outage,
+        severity: Severity::Failure,
+        weakness,
+        workload,
+        summary: format!("web-{number} {}", MARKUP.repeat(9)),
+        details: vec![MARKUP.into(); 5],
+        drills: vec![Drill::ZoneLoss],
+        case: Case { drill: Some(Drill::ZoneLoss), seed: 7, target: Some("it's <script>window".into()), after: None },
+        timeline: Timeline { duration_ms: 60_000, replicas: 2, ready: vec![(0, 2), (10_000, 0), (40_000, 1)], events },
+        remedy: Some(Remedy { summary: MARKUP.into(), changes, runs: 3 }),
+    }
+}
+
+/// Returns the outcome of forty workloads whose Services fail one drill. Half of them have the same cause.
+fn failing() -> Outcome {
+    let mut outcome = Outcome { drills: Drill::ALL.to_vec(), ..Outcome::default() };
+    for number in 0..40 {
+        for kind in ["Deployment", "Service"] {
+            outcome.answers.extend(Drill::ALL.map(|drill| answer(subject(kind, number), drill)));
+        }
+        outcome.findings.push(finding(number, if number < 20 { Weakness::Colocation } else { Weakness::Other }));
+    }
+    outcome
+}
+
+fn render(outcome: &Outcome, form: impl Fn(&Report<'_>) -> String) -> String {
+    let object = json!({"kind": "Deployment", "metadata": {"namespace": MARKUP, "name": "web-0"}});
+    let origin =
+        Some(Origin { file: "<stdin>".into(), line: 32_012, template: Some("shop/templates/web.yaml".into()) });
+    let application = &Application {
+        objects: vec![Manifest { object, origin }],
+        assumptions: vec![MARKUP.repeat(9); 20],
+        derived_nodes: Some(MARKUP.into()),
+        ..Application::default()
+    };
+    form(&Report { application, outcome, command: "seatrial drill", campaign: &Campaign::default() })
 }
 
 #[test]
-fn the_text_fits_a_screen_and_begins_with_the_worst() {
-    let text = render(|it| it.text(false));
-    assert!(text.starts_with("web-0 ") && text.contains("17 more findings") && text.lines().count() <= 45, "{text}");
-    assert_eq!(render(|it| it.text(true)).matches("Repeat: ").count(), 20);
+fn the_text_fits_a_screen_and_has_one_finding_for_each_cause() {
+    let text = render(&failing(), |it| it.text(false));
+    assert!(text.lines().count() < 40 && text.lines().all(|line| line.chars().count() <= 120), "{text}");
+    assert!(text.starts_with("The application fails: 21 failures.\n\n1. FAILURE Too many replicas"), "{text}");
+    assert!(
+        text.contains(": web-0, web-1, ") && text.contains(" more\n") && text.matches("Too many replicas").count() == 1,
+        "{text}"
+    );
+    assert_eq!(render(&failing(), |it| it.text(true)).matches("Repeat: ").count(), 40);
 }
 
 #[test]
-fn the_text_explains_a_workload_that_passes_but_does_not_heal() {
-    let text = render(|report| {
-        let subject = Subject { namespace: "default".into(), name: "db".into(), kind: "StatefulSet".into() };
-        let causes = vec!["db-0 cannot leave zone a".to_owned()];
-        let answers = vec![Answer { subject, fewest_ready: 1, causes, ..report.outcome.answers[0].clone() }];
-        Report { outcome: &Outcome { answers, ..Outcome::default() }, ..*report }.text(false)
-    });
-    assert!(text.contains("StatefulSet db does not heal after zone-loss: db-0 cannot leave zone a."), "{text}");
+fn the_grid_has_a_row_for_each_workload_with_the_outages_of_its_services() {
+    let text = render(&failing(), |it| it.text(false));
+    let row: Vec<&str> = text.lines().find(|it| it.starts_with(" web-0 ")).unwrap().split_whitespace().collect();
+    assert_eq!(row.join(" "), "web-0 1/2 30 s ! 1/2 1/2 1/2 1/2 1/2 1/2");
+    let page = render(&failing(), |it| it.page());
+    let (grid, _) = page.split_once("<h2>Findings").unwrap();
+    assert_eq!((grid.matches("<tr><th title=").count(), grid.matches("href=\"#run-").count()), (40, 40));
+}
+
+#[test]
+fn a_patch_names_its_template() {
+    let text = render(&failing(), |it| it.text(true));
+    assert!(text.contains("web-0 (shop/templates/web.yaml, rendered at <stdin>:32012):"), "{text}");
+}
+
+#[test]
+fn the_headline_counts_warnings_and_what_was_not_judged() {
+    let findings = vec![Finding { severity: Severity::Warning, ..finding(0, Weakness::NoPreStop) }];
+    let unjudged = vec![Unjudged { subject: subject("Service", 1), reason: "it selects no pod".into() }];
+    let outcome = Outcome { findings, unjudged, ..Outcome::default() };
+    let headline = "All expectations hold, with 1 warning, 1 object not judged.";
+    assert!(render(&outcome, |it| it.text(false)).starts_with(headline));
+    assert!(render(&outcome, |it| it.page()).contains(&format!("<header class=\"warn\"><h1>{headline}")));
+    assert!(render(&outcome, |it| it.junit()).contains(r#"failures="0" errors="0" skipped="1""#));
+    assert!(render(&outcome, |it| it.json()).contains(r#""passed": true"#));
+}
+
+#[test]
+fn an_interrupted_drill_does_not_pass() {
+    let campaign = &Campaign { interrupted: true, ..Campaign::default() };
+    let report = render(&Outcome::default(), |it| Report { campaign, ..*it }.json());
+    assert!(report.contains(r#""passed": false"#) && !report.contains("expectations hold"), "{report}");
+}
+
+#[test]
+fn the_verdict_explains_a_workload_that_passes_but_does_not_heal() {
+    let subject = Subject { namespace: "default".into(), name: "db".into(), kind: "StatefulSet".into() };
+    let causes = vec!["db-0 cannot leave its node".to_owned()];
+    let answers = vec![Answer { heal_ms: None, causes, ..answer(subject, Drill::NodeLoss) }];
+    let outcome = Outcome { answers, ..Outcome::default() };
+    let note = "StatefulSet db does not heal after node-loss: db-0 cannot leave its node.";
+    assert!(render(&outcome, |it| it.text(false)).contains(note));
+    assert!(render(&outcome, |it| it.page()).split_once("</header>").unwrap().0.contains(note));
 }
 
 #[test]
 fn programs_get_every_verdict() {
-    assert!(render(|it| it.junit()).contains(r#"tests="40" failures="20""#));
-    let report: Value = serde_json::from_str(&render(|it| it.json())).unwrap();
+    assert!(render(&failing(), |it| it.junit()).contains(r#"tests="640" failures="40""#));
+    let report: Value = serde_json::from_str(&render(&failing(), |it| it.json())).unwrap();
     assert_eq!(report["passed"], false);
     let repeat = r"seatrial drill --only zone-loss --target 'it'\''s <script>window' --seed 7";
-    assert_eq!(report["findings"][19]["repeat"], repeat);
+    assert_eq!(report["findings"][39]["repeat"], repeat);
+    assert_eq!(report["causes"][0]["findings"], json!(Vec::from_iter(0..20)));
+}
+
+#[test]
+fn the_json_keeps_its_released_fields() {
+    let report: Value = serde_json::from_str(&render(&failing(), |it| it.json())).unwrap();
+    for (pointer, fields) in [
+        ("", "answers assumptions drills findings format nodes passed pods runs summary zones"),
+        ("/answers/0", "causes drill fewest_ready heal_ms outage_lasts outage_ms replicas subject"),
+        ("/findings/0", "case details drills origin remedy repeat subject summary timeline violation"),
+        ("/findings/0/remedy", "changes runs summary"),
+    ] {
+        fields.split(' ').for_each(|field| assert!(report.pointer(&format!("{pointer}/{field}")).is_some(), "{field}"));
+    }
+    assert_eq!(report["summary"], report["findings"][0]["summary"]);
 }
 
 #[test]
 fn names_stay_text() {
-    for document in [render(|it| it.page()), render(|it| it.junit())] {
+    let outcome = failing();
+    for document in [render(&outcome, |it| it.page()), render(&outcome, |it| it.junit())] {
         assert!(!document.contains("<script>window") && !document.contains('\u{1b}'));
     }
-    assert!(!render(|it| it.text(true)).contains('\u{1b}'));
+    let markdown = render(&outcome, |it| it.markdown());
+    assert!(markdown.split("```").step_by(2).all(|prose| !prose.contains("<script>")) && !markdown.contains('\u{1b}'));
+    assert!([true, false].iter().all(|verbose| !render(&outcome, |it| it.text(*verbose)).contains('\u{1b}')));
 }
 
 #[test]
@@ -90,16 +180,16 @@ fn a_reader_opens_a_timeline_in_a_browser() {
     let browser = Browser::start();
     let folder = Folder(std::env::temp_dir().join(format!("seaworthy-drill-page-{}", std::process::id())));
     std::fs::create_dir_all(&folder.0).unwrap();
-    std::fs::write(folder.0.join("index.html"), render(|it| it.page())).unwrap();
+    std::fs::write(folder.0.join("index.html"), render(&failing(), |it| it.page())).unwrap();
     for (width, scheme) in [(390, "dark"), (1280, "light")] {
         browser.look(width, scheme);
         browser.post("/url", &json!({"url": format!("file://{}/index.html", folder.0.display())}));
-        browser.click("#finding-2 summary");
+        browser.click("#grid a[href='#run-1']");
         assert!(browser.eval("document.documentElement.scrollWidth").as_u64() <= Some(width.into()));
     }
-    browser.eval("document.querySelector('#finding-2 svg').scrollIntoView({block: 'center'})");
+    browser.eval("document.querySelector('#run-1 svg').scrollIntoView({block: 'center'})");
     browser.settle();
-    browser.hover("#finding-2 .none");
+    browser.hover("#run-1 .none");
     assert!(browser.comes_true("document.getElementById('tip').textContent == '0 of 2 ready from 10 s to 40 s'"));
     assert_eq!(browser.eval("typeof window.ran"), "undefined");
     assert_eq!(browser.post("/se/log", &json!({"type": "browser"})), json!([]));
