@@ -12,6 +12,7 @@ mod documentation;
 pub mod manifests;
 mod modules;
 pub mod sources;
+mod width;
 
 use crate::root;
 

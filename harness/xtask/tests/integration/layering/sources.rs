@@ -293,6 +293,23 @@ fn tokens(text: &str) -> Vec<Token> {
     found
 }
 
+/// Returns the positions of the string literals in Rust source.
+pub fn strings(chars: &[char]) -> Vec<std::ops::Range<usize>> {
+    let mut found = Vec::new();
+    let mut at = 0;
+    while at < chars.len() {
+        let end_of_string = if chars[at] == '"' { Some(after_text(chars, at)) } else { after_prefixed_text(chars, at) };
+        found.extend(end_of_string.map(|end| at..end));
+        at = end_of_string.unwrap_or_else(|| match chars[at..] {
+            ['/', '/', ..] => until(chars, at, |it| it[0] == '\n'),
+            ['/', '*', ..] => after_block_comment(chars, at),
+            ['\'', ..] => after_quote(chars, at),
+            _ => at + 1,
+        });
+    }
+    found
+}
+
 fn until(chars: &[char], mut at: usize, stop: impl Fn(&[char]) -> bool) -> usize {
     while at < chars.len() && !stop(&chars[at..]) {
         at += 1;
