@@ -5,12 +5,13 @@ mod commands;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Returns the anchors of a page's headings, as GitHub generates them.
 fn anchors(text: &str) -> BTreeSet<String> {
-    let headings = text.lines().filter_map(|line| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' '));
+    let prose = text.split("```").step_by(2).flat_map(str::lines);
+    let headings = prose.filter_map(|line| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' '));
     let anchor = |heading: &str| {
         let kept = heading.to_lowercase().replace(' ', "-");
         kept.chars().filter(|it| it.is_alphanumeric() || *it == '-' || *it == '_').collect()
@@ -18,29 +19,88 @@ fn anchors(text: &str) -> BTreeSet<String> {
     headings.map(anchor).collect()
 }
 
-/// Returns the broken links of a page.
-fn dead_links(page: &Path) -> Vec<String> {
-    let text = fs::read_to_string(page).expect("read the page");
-    let folder = page.parent().expect("a page lies in a folder");
-    let links = text.split("](").skip(1).filter_map(|rest| rest.split_once(')').map(|(link, _)| link));
-    let is_dead = |link: &&str| {
-        if link.starts_with("http") {
-            return false;
+/// Returns the targets of a page's links, except those on the web.
+fn links(text: &str) -> impl Iterator<Item = &str> {
+    let targets = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+    targets.filter(|target| !target.starts_with("http"))
+}
+
+/// Returns the paths of the form `docs/PAGE.md#ANCHOR` in any text. The anchor is optional.
+fn references(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|it: char| !it.is_alphanumeric() && !"/.#_-".contains(it));
+    let paths = words.map(|word| word.trim_start_matches("../").trim_end_matches('.'));
+    paths.filter(|path| path.starts_with("docs/") && path.contains(".md"))
+}
+
+/// Returns whether a link in `page` leads to a file, and to a heading if it names one.
+fn resolves(page: &Path, link: &str) -> bool {
+    let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let target = if file.is_empty() { page.to_owned() } else { page.with_file_name(file) };
+    if anchor.is_empty() {
+        return target.exists();
+    }
+    fs::read_to_string(target).is_ok_and(|text| anchors(&text).contains(anchor))
+}
+
+/// Returns the repository's text files with their contents.
+fn text_files() -> Vec<(PathBuf, String)> {
+    let root = crate::root();
+    let others = ["docs", ".cargo", ".ci", ".github", "Cargo.toml"];
+    let mut pending: Vec<_> = SOURCE_DIRECTORIES.iter().chain(&others).map(|name| root.join(name)).collect();
+    pending.extend(["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| root.join(name)));
+    let mut files = Vec::new();
+    while let Some(path) = pending.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            // Hidden entries hold what tools have downloaded, such as OpenTofu's providers.
+            let visible = entries.flatten().filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+            pending.extend(visible.map(|entry| entry.path()));
+        } else if let Ok(text) = fs::read_to_string(&path) {
+            files.push((path, text));
         }
-        let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-        let target = if file.is_empty() { page.to_owned() } else { folder.join(file) };
-        match fs::read_to_string(&target) {
-            Ok(text) => !anchor.is_empty() && !anchors(&text).contains(anchor),
-            Err(_) => !target.exists(),
-        }
-    };
-    links.filter(is_dead).map(|link| format!("{}: {link}", page.display())).collect()
+    }
+    files
 }
 
 #[test]
 fn every_link_resolves() {
-    let dead: Vec<String> = commands::pages().iter().flat_map(|page| dead_links(page)).collect();
-    assert!(dead.is_empty(), "{}", dead.join("\n"));
+    let mut broken = Vec::new();
+    for (page, text) in text_files().iter().filter(|(path, _)| path.extension().is_some_and(|it| it == "md")) {
+        let unresolved = links(text).filter(|link| !resolves(page, link));
+        broken.extend(unresolved.map(|link| format!("{}: {link}", page.display())));
+    }
+    assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn every_page_that_a_message_comment_or_script_names_exists() {
+    let readme = crate::root().join("README.md");
+    let mut found = 0;
+    let mut broken = Vec::new();
+    for (path, text) in text_files().iter().filter(|(path, text)| text.contains("docs/") && !path.ends_with(file!())) {
+        found += references(text).count();
+        let unresolved = references(text).filter(|link| !resolves(&readme, link));
+        broken.extend(unresolved.map(|link| format!("{}: {link}", path.display())));
+    }
+    assert!(found > 50, "the sources were not read");
+    assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn references_are_found_in_messages_and_checked_with_their_anchors() {
+    let message = r#"fail("see docs/README.md#guides, `docs/README.md#none` or docs/none.md. https://a/docs/b.md")"#;
+    let readme = crate::root().join("README.md");
+    let found: Vec<_> = references(message).map(|link| (link, resolves(&readme, link))).collect();
+    assert_eq!(found, [("docs/README.md#guides", true), ("docs/README.md#none", false), ("docs/none.md", false)]);
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let docs = crate::root().join("docs").canonicalize().unwrap();
+    let index = fs::read_to_string(docs.join("README.md")).unwrap();
+    let listed: BTreeSet<_> = links(&index).chain(["README.md"]).map(|link| docs.join(link)).collect();
+    let pages = commands::pages().into_iter().map(|page| page.canonicalize().unwrap());
+    let missing: Vec<_> = pages.filter(|page| page.starts_with(&docs) && !listed.contains(page)).collect();
+    assert!(missing.is_empty(), "docs/README.md lacks {missing:?}");
 }
 
 /// The source directories.
@@ -55,7 +115,7 @@ fn every_file_that_is_named_exists() {
         let is_path = |text: &&str| {
             let begins = SOURCE_DIRECTORIES
                 .iter()
-                .any(|folder| text.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/')));
+                .any(|directory| text.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/')));
             begins && !text.contains(['*', '<', ' ', '{'])
         };
         for path in text.split('`').skip(1).step_by(2).filter(is_path).filter(|path| !root.join(path).exists()) {
