@@ -322,8 +322,8 @@ pub enum JoinError {
     },
     /// A server uses an authority that the agent knows to be retired.
     #[error(
-        "this agent refuses the server at {0}, whose certificate authority was retired; if the cluster was restored from an \
-         older snapshot, {remedy}", remedy = Remedy::RejoinAgent
+        "this agent refuses the server at {0}, whose certificate authority was retired; if the cluster was restored \
+         from an older snapshot, {remedy}", remedy = Remedy::RejoinAgent
     )]
     Retired(String),
     /// The only responding servers predate a restore that the agent has seen.

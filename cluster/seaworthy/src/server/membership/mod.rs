@@ -63,8 +63,8 @@ pub enum ClusterError {
     ForeignStore(String),
     /// The only server has lost its store.
     #[error(
-        "{0} has been part of a cluster, but {0}/store is missing or empty, and no other server is known. Check that its \
-         disk is mounted. If the data is lost, {remedy}", remedy = Remedy::RestoreSnapshot
+        "{0} has been part of a cluster, but {0}/store is missing or empty, and no other server is known. Check that \
+         its disk is mounted. If the data is lost, {remedy}", remedy = Remedy::RestoreSnapshot
     )]
     StoreMissing(String),
     /// One of several servers has lost its keys.
@@ -74,8 +74,8 @@ pub enum ClusterError {
     KeysMissing(String),
     /// The directory was restored or recovered and has not served yet, and the original cluster may be running.
     #[error(
-        "{dir} was restored or recovered, but {obstacle}. It lacks the later writes, and would serve as a second cluster \
-         with the same credentials. {}", obstacle.remedy()
+        "{dir} was restored or recovered, but {obstacle}. It lacks the later writes, and would serve as a second \
+         cluster with the same credentials. {}", obstacle.remedy()
     )]
     StillRuns { dir: String, obstacle: Obstacle },
     /// The cluster does not accept another server.
