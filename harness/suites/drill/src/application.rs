@@ -45,11 +45,6 @@ impl Application {
     pub fn manifest(&self, subject: &Subject) -> Option<&Manifest> {
         self.objects.iter().chain(&self.previous).find(|it| it.is(subject))
     }
-
-    /// Returns the number of replicas that a workload of [`Self::objects`] has without load.
-    pub fn replicas(&self, workload: &Manifest) -> u32 {
-        workload.replicas_among(&self.objects)
-    }
 }
 
 /// A part of the application about which the drills say nothing.

@@ -3,7 +3,7 @@
 //! The pools have the labels and zones that the pods select, and twice the capacity that they request. A finding about
 //! capacity would be a false alarm on nodes that the user never chose.
 
-use super::nodes::{DEFAULT_LABELS, DEFAULT_NODES, DEFAULT_SIZE, DEFAULT_ZONES};
+use super::nodes::{DEFAULT_LABELS, DEFAULT_NODES, DEFAULT_SIZE, DEFAULT_ZONES, numbered_name};
 use super::settings_file::{LabelValues, Pool};
 use super::{MAX_NODES, Options, items, text};
 use crate::application::{Application, HOST_LABEL, Manifest, ZONE_LABEL};
@@ -57,7 +57,17 @@ pub(super) fn pools(application: &Application, options: &Options) -> Vec<Pool> {
     let is_unchanged = |old: &Manifest| new.iter().any(|it| it.key() == old.key() && it.pod_spec() == old.pod_spec());
     demands.extend(old.iter().filter(|it| !is_unchanged(it)).filter_map(|it| Demand::of(it, old)));
     let zones = zones(application, &demands, options);
-    groups(&demands).iter().map(|group| pool(group, &zones, options)).collect()
+    let mut pools: Vec<Pool> = groups(&demands).iter().map(|group| pool(group, &zones, options)).collect();
+    let mut names = BTreeSet::new();
+    pools.iter_mut().for_each(|pool| pool.names.retain(|name| names.insert(name.clone())));
+    // A single pool needs no names if its numbered nodes already have them.
+    if let [pool] = pools.as_mut_slice() {
+        let count = pool.count.map_or(0, |it| it.get() as usize);
+        if names.is_subset(&(1..=count).map(numbered_name).collect()) {
+            pool.names.clear();
+        }
+    }
+    pools
 }
 
 impl Demand {

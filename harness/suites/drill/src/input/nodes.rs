@@ -9,7 +9,7 @@ use api::codec::Decode;
 use api::core::v1::{Node, PodSpec, Taint};
 use api::{ObjectExt, Quantity};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Two nodes in each of three zones: the smallest cluster in which the loss of a node and of a zone differ.
 pub(super) const DEFAULT_NODES: u32 = 6;
@@ -44,8 +44,9 @@ pub(super) fn add(
     }
     if pools.is_empty() {
         let derived = derive::pools(application, options);
+        let reserved = derived.iter().flat_map(|pool| &pool.names).collect();
         for pool in &derived {
-            add_pool(&mut application.nodes, pool, options)?;
+            add_pool(&mut application.nodes, pool, &reserved, options)?;
         }
         application.derived_nodes = Some(derive::to_toml(&derived));
     } else if options.nodes.is_some() && pools.iter().all(|pool| pool.get_ref().count.is_some()) {
@@ -53,9 +54,10 @@ pub(super) fn add(
     } else if options.zones.is_some() && pools.iter().all(|pool| !pool.get_ref().zones.is_empty()) {
         return Err(file.error(pools[0].span(), "zones and --zones are both set; remove one"));
     }
+    let reserved = pools.iter().flat_map(|pool| &pool.get_ref().names).collect();
     for pool in pools {
-        let added =
-            check_units(pool.get_ref()).and_then(|()| add_pool(&mut application.nodes, pool.get_ref(), options));
+        let added = check_units(pool.get_ref())
+            .and_then(|()| add_pool(&mut application.nodes, pool.get_ref(), &reserved, options));
         added.map_err(|error| file.error(pool.span(), &error.0))?;
     }
     if !given.is_empty() || !application.placement.is_empty() {
@@ -102,7 +104,13 @@ fn size(pool: &Pool) -> BTreeMap<String, Value> {
     size
 }
 
-fn add_pool(nodes: &mut Vec<Machine>, pool: &Pool, options: &Options) -> Result<(), InputError> {
+/// Adds the nodes of a pool. Those without a name get a number, but none of the `reserved` names of any pool.
+fn add_pool(
+    nodes: &mut Vec<Machine>,
+    pool: &Pool,
+    reserved: &BTreeSet<&String>,
+    options: &Options,
+) -> Result<(), InputError> {
     let count = pool.count.map(u32::from).or(options.nodes).unwrap_or(DEFAULT_NODES) as usize;
     check_count(nodes.len() + count)?;
     let letters = ('a'..='z').take(options.zones.unwrap_or(DEFAULT_ZONES) as usize).map(String::from);
@@ -110,8 +118,10 @@ fn add_pool(nodes: &mut Vec<Machine>, pool: &Pool, options: &Options) -> Result<
     let size = size(pool);
     let taints: Vec<Value> = pool.taints.iter().map(|it| taint(it)).collect();
     for (index, zone) in zones.iter().cycle().take(count).enumerate() {
-        let name = pool.names.get(index).cloned().unwrap_or_else(|| format!("node-{}", nodes.len() + 1));
-        if nodes.iter().any(|node| node.name == name) {
+        let is_taken = |name: &String| nodes.iter().any(|node| node.name == *name);
+        let mut numbered = (nodes.len() + 1..).map(numbered_name).filter(|it| !reserved.contains(it) && !is_taken(it));
+        let name = pool.names.get(index).cloned().or_else(|| numbered.next()).unwrap_or_default();
+        if is_taken(&name) {
             return Err(InputError(format!("two nodes are named {name}; change names")));
         }
         let labels = pool.labels.iter().filter_map(|(key, values)| Some((key.as_str(), values.at(index)?)));
@@ -128,6 +138,11 @@ fn add_pool(nodes: &mut Vec<Machine>, pool: &Pool, options: &Options) -> Result<
         nodes.push(machine(&document.manifest)?);
     }
     Ok(())
+}
+
+/// Returns the name of a node that the settings do not name. Numbers count from 1.
+pub(super) fn numbered_name(number: usize) -> String {
+    format!("node-{number}")
 }
 
 /// Converts a taint in kubectl's form, `KEY[=VALUE]:EFFECT`.

@@ -318,7 +318,7 @@ fn errors_in_settings_name_the_line() {
         "[[nodes]]\nmemory = '16GB'",
         "[[nodes]]\nmemory = 16",
         "[[nodes]]\ncpu = 4000",
-        "[[nodes]]\nnames = ['node-2']",
+        "[[nodes]]\nnames = ['big', 'big']",
         "[[nodes]]\nlabels = {rack = 1}",
         "[[nodes]]\ntaints = ['gpu']",
         "[[pods]]\nowner = 'db'\nreplicas = 3",
@@ -336,7 +336,7 @@ fn errors_in_settings_name_the_line() {
         drill.toml:1: Node node-1: status.allocatable.memory: expected a quantity such as 2, 500m or 16Gi
         drill.toml:1: memory = 16 means 16 bytes; write "16Gi" or "16Mi"
         drill.toml:1: cpu = 4000 means 4000 CPUs; write "4000m" for millicores
-        drill.toml:1: two nodes are named node-2; change names
+        drill.toml:1: two nodes are named big; change names
         drill.toml:2: invalid TOML settings: a label needs a string or a list of strings
         drill.toml:1: Node node-1: metadata.taints[0].effect: Required value
         drill.toml:1: write owner as KIND/NAME, such as Cluster/db

@@ -82,6 +82,17 @@ fn pods_that_need_their_own_node_get_one_and_one_to_spare() {
 }
 
 #[test]
+fn every_selected_host_exists_once() {
+    let names = |hosts: &[&str]| {
+        let pinned = |(index, host)| deployment(&format!("app-{index}"), 1, &format!("nodeName: {host}"), "");
+        let (application, _) = load(&hosts.iter().enumerate().map(pinned).collect::<String>(), "");
+        Vec::from_iter(application.nodes.into_iter().map(|it| it.name)).join(" ")
+    };
+    assert_eq!(names(&["node-3"]), "node-1 node-2 node-3 node-4 node-5 node-6");
+    assert_eq!(names(&["node-3", "big", "big"]), "big node-3 node-4 node-5 node-6 node-7");
+}
+
+#[test]
 fn a_missing_claim_is_shared_if_several_pods_mount_it() {
     let volumes = "volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]";
     let mounting =
@@ -128,7 +139,7 @@ fn a_rollout_takes_the_template_of_its_deployment_and_the_size_of_its_autoscaler
         scaleTargetRef: {apiVersion: argoproj.io/v1alpha1, kind: Rollout, name: web}}}";
     let (application, _) = load(&SOUND.replace("replicas: 3", "replicas: 0").replace("# object", rollout), "");
     let workloads = application.objects.iter().filter(|it| it.kind() == "Deployment");
-    let found: Vec<_> = workloads.map(|it| (it.declared_kind(), application.replicas(it))).collect();
+    let found: Vec<_> = workloads.map(|it| (it.declared_kind(), it.replicas_among(&application.objects))).collect();
     assert_eq!(found, [("Rollout", 4)]);
 }
 
