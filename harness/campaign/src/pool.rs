@@ -79,15 +79,18 @@ pub(crate) struct Pool<J: Job> {
 }
 
 impl<J: Job> Pool<J> {
+    /// Returns a pool in which no job is running.
     pub fn new(workers: Workers) -> Self {
         let (sender, receiver) = mpsc::channel();
         Self { workers, running: 0, is_cancelled: Arc::default(), sender, receiver, cpu: Duration::ZERO }
     }
 
+    /// Returns whether a worker is free.
     pub fn has_room(&self) -> bool {
         self.running < self.workers.count.max(1)
     }
 
+    /// Starts a job. [`Pool::wait`] returns its outcome with `number`.
     pub fn start(&mut self, number: usize, job: J) {
         self.running += 1;
         let in_process = self.workers.in_process;

@@ -257,6 +257,7 @@ pub const LAYERS: &[Layer] = &[
             "operator-checks",
             "operator-process",
             "scripts",
+            "scripted",
         ],
     },
     Layer { folder: "harness/suites/operator-checks", may_use: &["rt", "api", "campaign", "reports"] },
