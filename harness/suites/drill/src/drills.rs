@@ -1,165 +1,212 @@
-//! The drills. Each run starts its own cluster, so it can be repeated alone.
+//! The drills. Each loss has a simulation of its own, so it can be repeated alone.
 
-use crate::causes::{self, Cause, Disruption};
-use crate::cluster::containers::{Version, hollow_object};
-use crate::cluster::{Cluster, TICK};
-use crate::course::Run;
-use crate::workload::{Kind, Model};
-use crate::{Case, Drill, RunError, Violation};
+use crate::causes::{self, Disruption};
+use crate::cluster::containers::Version;
+use crate::cluster::{Cluster, TICK, release};
+use crate::course::{Defect, Run};
+use crate::observer::{MAX_WAIT, Observer};
+use crate::trials::Trial;
+use crate::workload::Model;
+use crate::{Case, Drill, RunError, Violation, drain, targets};
 use api::ObjectExt;
-use api::core::v1::Node;
+use api::core::v1::Pod;
+use rt::lock;
 use rt::random::Random;
 use rt::time::sleep;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Pause between attempts to evict a pod, as in `kubectl drain`.
-const EVICTION_RETRY: Duration = Duration::from_secs(5);
-/// Time for which a drained node stays cordoned. A fast upgrade is the harder test.
-pub(crate) const UPGRADE: Duration = Duration::from_secs(30);
 /// Longer than it takes to notice a lost node and evict its pods, so that a control plane that did so would show.
 const CONTROL_PLANE_OUTAGE: Duration = Duration::from_secs(400);
 /// Time for all clients to reconnect, and for a silent node to be noticed.
 const RECOVERY: Duration = Duration::from_secs(60);
+/// Maximum number of further rollouts before a loss. One rollout moves two replicas into one zone in about a quarter of
+/// the seeds, and the default seeds should find that.
+const MAX_RESTARTS: u32 = 4;
 const STORM_FAULTS: usize = 5;
 /// Durations of a storm's faults in seconds: unnoticed, noticed, and long enough for evictions.
 const STORM_SECONDS: [u64; 4] = [20, 40, 90, 380];
 
-/// Runs one case in a new simulation.
-pub(crate) fn simulate(model: &Arc<Model>, case: &Case) -> Result<Run, RunError> {
-    let config = simulator::Config { seed: case.seed, executor_seed: case.seed, ..simulator::Config::default() };
-    let (model, case) = (model.clone(), case.clone());
+/// Returns the runs of a trial. The same trial gives the same runs.
+pub(crate) fn simulate(model: &Arc<Model>, trial: &Trial) -> Result<Vec<Run>, RunError> {
+    let (mut runs, further_losses) = simulate_once(model, trial, None)?;
+    for loss in further_losses {
+        runs.extend(simulate_once(model, trial, Some(loss))?.0);
+    }
+    Ok(runs)
+}
+
+/// The runs of one simulation, and the losses that need another.
+type Played = (Vec<Run>, Vec<Case>);
+
+fn simulate_once(model: &Arc<Model>, trial: &Trial, loss: Option<Case>) -> Result<Played, RunError> {
+    let config = simulator::Config { seed: trial.seed, executor_seed: trial.seed, ..simulator::Config::default() };
+    let model = model.clone();
+    let trial = trial.clone();
     let result = simulator::run(config, move |world| async move {
-        let run = async { play(&Cluster::start(world.clone(), model).await?, case).await }.await;
-        world.panics().into_iter().next().map_or(Ok(run), Err)
+        let observer = Arc::new(Mutex::new(Observer::new(model, world.clone())));
+        let notified = observer.clone();
+        let _listening = simcluster::on_container_stop(move |stop| {
+            let uid = &stop.pod_uid;
+            lock(&notified).change_containers(uid, |it| it.container_stopped(uid, Some(&stop.container)));
+        });
+        let is_upgrade = trial.drill == Some(Drill::Upgrade);
+        let played =
+            async { play(&Cluster::start(world.clone(), observer, is_upgrade).await?, &trial, loss).await }.await;
+        world.panics().into_iter().next().map_or(Ok(played), Err)
     });
     result.flatten().map_err(|panic| RunError::Simulation(panic.to_string()))?
 }
 
-async fn play(cluster: &Cluster, mut case: Case) -> Result<Run, RunError> {
-    cluster.install().await?;
-    cluster.settle().await;
-    let mut stuck: Vec<_> = cluster.obstacles().await?.into_iter().map(|cause| (Violation::NotUp, cause)).collect();
-    if stuck.is_empty() {
-        // Rollouts treat pods as unavailable until `minReadySeconds` have passed.
-        let waits = cluster.model.workloads.iter().filter_map(|it| it.spec()["minReadySeconds"].as_u64());
-        sleep(TICK + Duration::from_secs(waits.max().unwrap_or(0)).min(crate::observer::MAX_PATIENCE)).await;
-        cluster.observer().begin();
-    } else {
-        (case.drill, case.target) = (None, None);
+/// Plays a trial up to its first loss. With `loss`, it replays the same events, and records only that loss.
+async fn play(cluster: &Cluster, trial: &Trial, loss: Option<Case>) -> Result<Played, RunError> {
+    let is_upgrade = trial.drill == Some(Drill::Upgrade);
+    cluster.install(if is_upgrade { Version::Previous } else { Version::First }).await?;
+    let case = Case { drill: None, seed: trial.seed, target: None, after: None };
+    if !cluster.observer().incomplete().is_empty() {
+        let run = finish(cluster, trial, case, Vec::new()).await?;
+        return match run.defects.first().filter(|_| is_upgrade) {
+            Some(Defect { subject, cause, .. }) => Err(RunError::Input(format!(
+                "{} of --upgrade-from does not come up, so its upgrade cannot be drilled: {}",
+                cluster.model.subject(*subject),
+                cause.text
+            ))),
+            None => Ok((vec![run], Vec::new())),
+        };
     }
-    let target = case.target.as_deref().unwrap_or_default();
-    match case.drill {
-        None => {}
-        Some(Drill::NodeLoss) => {
-            lose(cluster, Disruption::Node, format!("node {target}"), [target.to_owned()].into()).await
+    begin(cluster).await;
+    let mut defects = if is_upgrade { Vec::new() } else { causes::broken_services(&cluster.observer()) };
+    let mut runs = Vec::new();
+    if let Some(drill) = trial.drill {
+        defects.extend(perform(cluster, drill, trial.seed, "").await?);
+        let run = finish(cluster, trial, Case { drill: Some(drill), ..case }, std::mem::take(&mut defects)).await?;
+        runs.extend((trial.judges_drill && loss.is_none()).then_some(run));
+        if drill == Drill::Rollout && !trial.losses.is_empty() {
+            restart_until_drifted(cluster, trial.seed).await;
         }
-        Some(Drill::ZoneLoss) => {
-            let nodes = cluster.model.application.nodes.iter().filter(|node| node.zone() == Some(target));
-            lose(cluster, Disruption::Zone, format!("zone {target}"), nodes.map(|it| it.name.clone()).collect()).await;
+        if trial.losses.is_empty() || !cluster.observer().incomplete().is_empty() {
+            return Ok((runs, Vec::new()));
         }
-        Some(Drill::Drain) => stuck.extend(drain(cluster).await?.into_values().map(|it| (Violation::DrainStuck, it))),
-        Some(Drill::Rollout) => roll(cluster, Version::Next, "a new version is rolled out").await?,
-        Some(Drill::BadRollout) => {
-            roll(cluster, Version::Broken, "a version that never serves is rolled out").await?;
-            roll(cluster, Version::First, "the rollout is undone").await?;
-        }
-        Some(Drill::ControlPlaneLoss) => {
-            interrupt_control_plane(cluster, CONTROL_PLANE_OUTAGE).await;
-            sleep(RECOVERY).await;
-            cluster.settle().await;
-        }
-        Some(Drill::Storm) => storm(cluster).await?,
+        begin(cluster).await;
     }
-    let obstacles = cluster.obstacles().await?;
-    if case.drill == Some(Drill::Rollout) {
-        stuck.extend(obstacles.iter().map(|cause| (Violation::RolloutStuck, cause.clone())));
+    let mut losses = loss.map_or_else(|| targets::choose(&cluster.observer(), trial), |it| vec![it]).into_iter();
+    if let Some(case) = losses.next()
+        && let (Some(drill), Some(target)) = (case.drill, &case.target)
+    {
+        defects.extend(perform(cluster, drill, trial.seed, target).await?);
+        runs.push(finish(cluster, trial, case, defects).await?);
     }
-    let mut observer = cluster.observer();
-    let (courses, events) = (observer.courses.clone(), take(&mut observer.events));
-    Ok(Run { case, duration_ms: observer.now_ms(), courses, events, stuck, obstacles })
+    Ok((runs, losses.collect()))
 }
 
-fn announce(cluster: &Cluster, disruption: Disruption, text: String) {
+/// Restarts small Deployments, as `kubectl rollout restart` does, until their pods are in too few places.
+async fn restart_until_drifted(cluster: &Cluster, seed: u64) {
+    for round in 0..MAX_RESTARTS {
+        let drifting = targets::may_drift(&cluster.observer(), seed);
+        if drifting.is_empty() || !cluster.observer().incomplete().is_empty() {
+            return;
+        }
+        let annotations = json!({"drill.seaworthy.io/restart": round.to_string()});
+        let patch = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
+        for index in drifting {
+            let manifest = &cluster.model.workloads[index].manifest;
+            cluster.observer().expect_restart(index);
+            // After a refusal the workload stays incomplete, which ends the trial.
+            drop(cluster.patch(&manifest.resource().path(manifest.namespace(), manifest.name()), &patch).await);
+        }
+        cluster.settle().await;
+    }
+}
+
+async fn begin(cluster: &Cluster) {
+    // Rollouts treat pods as unavailable until `minReadySeconds` have passed.
+    let waits = cluster.model.workloads.iter().filter_map(|it| it.spec()["minReadySeconds"].as_u64());
+    sleep(TICK + Duration::from_secs(waits.max().unwrap_or(0)).min(MAX_WAIT)).await;
+    cluster.observer().begin();
+}
+
+/// Performs a drill until nothing changes any more, and returns the operations that did not succeed.
+async fn perform(cluster: &Cluster, drill: Drill, seed: u64, target: &str) -> Result<Vec<Defect>, RunError> {
+    let model = &cluster.model;
+    let first = || release::render(model, Version::First);
+    let mut defects = Vec::new();
+    match drill {
+        Drill::NodeLoss => lose(cluster, Disruption::Node, format!("node {target}"), [target.to_owned()].into()),
+        Drill::ZoneLoss => {
+            let nodes = model.application.nodes.iter().filter(|node| node.zone() == Some(target));
+            lose(cluster, Disruption::Zone, format!("zone {target}"), nodes.map(|it| it.name.clone()).collect());
+        }
+        Drill::Drain => defects = drain::drain_all(cluster, seed).await?,
+        Drill::Rollout => {
+            announce_rollout(cluster, Version::Next, "a new version is rolled out");
+            defects = cluster.upgrade(&first(), &release::render_next(model)).await;
+        }
+        Drill::BadRollout => {
+            let broken = release::render(model, Version::Broken);
+            announce_rollout(cluster, Version::Broken, "a version that never serves is rolled out");
+            defects = cluster.upgrade(&first(), &broken).await;
+            cluster.settle().await;
+            announce_rollout(cluster, Version::First, "the rollout is undone");
+            defects.extend(cluster.upgrade(&broken, &first()).await);
+        }
+        Drill::ControlPlaneLoss => {
+            interrupt_control_plane(cluster, CONTROL_PLANE_OUTAGE).await;
+            sleep(RECOVERY).await;
+        }
+        Drill::Storm => {
+            storm(cluster).await;
+            return Ok(defects);
+        }
+        Drill::Upgrade => {
+            announce(cluster, Disruption::Rollout, "the chart is upgraded".to_owned());
+            cluster.observer().expect_rendering(Version::First);
+            defects = cluster.upgrade(&release::render(model, Version::Previous), &first()).await;
+        }
+    }
+    cluster.settle().await;
+    Ok(defects)
+}
+
+/// Returns the record of the run that has just ended.
+async fn finish(cluster: &Cluster, trial: &Trial, case: Case, mut defects: Vec<Defect>) -> Result<Run, RunError> {
+    let obstacles = cluster.obstacles().await?;
+    let mut observer = cluster.observer();
+    let is_refused = defects.iter().any(|it| it.violation == Violation::UpgradeRefused);
+    let violation = match case.drill {
+        None => Some(Violation::NotUp),
+        Some(Drill::Rollout | Drill::Upgrade) if !is_refused => Some(Violation::RolloutStuck),
+        Some(_) => None,
+    };
+    let courses = observer.finish();
+    for (&subject, cause) in &obstacles {
+        observer.note(Some(subject), format!("nothing changes any more: {}", cause.text));
+        defects.extend(violation.map(|violation| Defect { subject, violation, cause: cause.clone() }));
+    }
+    if case.drill == Some(Drill::Upgrade) && defects.is_empty() {
+        defects = causes::broken_services(&observer);
+    }
+    let events = std::mem::take(&mut observer.events);
+    Ok(Run { trial: trial.clone(), case, duration_ms: observer.now_ms(), courses, events, defects, obstacles })
+}
+
+pub(crate) fn announce(cluster: &Cluster, disruption: Disruption, text: String) {
     let mut observer = cluster.observer();
     observer.disruption = Some(disruption);
     observer.act(text);
 }
 
-async fn lose(cluster: &Cluster, disruption: Disruption, place: String, nodes: BTreeSet<String>) {
+fn announce_rollout(cluster: &Cluster, version: Version, text: &str) {
+    announce(cluster, Disruption::Rollout, text.to_owned());
+    cluster.observer().expect_version(version);
+}
+
+fn lose(cluster: &Cluster, disruption: Disruption, place: String, nodes: BTreeSet<String>) {
     announce(cluster, disruption, format!("{place} loses power"));
     nodes.iter().for_each(|node| cluster.world.power_off(cluster.nodes[node]));
     cluster.observer().set_down(nodes);
     cluster.observer().write_off_nodes();
-    cluster.settle().await;
-}
-
-/// Drains all nodes in turn, and returns the workloads that blocked this. Their pods are left alone from then on, so
-/// that one does not hide the next.
-async fn drain(cluster: &Cluster) -> Result<BTreeMap<usize, Cause>, RunError> {
-    let mut blockers = BTreeMap::new();
-    for node in cluster.model.application.nodes.iter().map(|node| &node.name) {
-        let path = Node::resource().path("", node);
-        announce(cluster, Disruption::Drain, format!("node {node} is drained"));
-        cluster.patch(&path, &json!({"spec": {"unschedulable": true}})).await?;
-        sleep(TICK).await;
-        let refusals = evict_all(cluster, node, &blockers).await;
-        let obstacles = if refusals.is_empty() { Vec::new() } else { cluster.obstacles().await? };
-        for (workload, refusal) in refusals {
-            cluster.observer().note(Some(workload), format!("the drain of {node} is stuck"));
-            blockers.insert(workload, causes::of_refusal(&cluster.model, workload, refusal.as_ref(), &obstacles));
-        }
-        sleep(UPGRADE).await;
-        cluster.patch(&path, &json!({"spec": {"unschedulable": null}})).await?;
-    }
-    cluster.settle().await;
-    Ok(blockers)
-}
-
-/// Evicts the pods of a node. Returns the workloads whose pods stay, each with the last refusal if there is one.
-async fn evict_all(
-    cluster: &Cluster,
-    node: &str,
-    skipped: &BTreeMap<usize, Cause>,
-) -> BTreeMap<usize, Option<client::Error>> {
-    let mut pods = cluster.observer().pods_on(node);
-    pods.retain(|(it, _)| cluster.model.workloads[*it].kind != Kind::DaemonSet && !skipped.contains_key(it));
-    // Like kubectl, it ignores pods that arrive later because they tolerate the cordon.
-    let uids: BTreeSet<String> = pods.iter().map(|(_, pod)| pod.uid().to_owned()).collect();
-    loop {
-        let mut staying = BTreeMap::new();
-        for (workload, pod) in &pods {
-            let refusal: &mut Option<_> = staying.entry(*workload).or_default();
-            if !pod.is_terminating() {
-                *refusal = cluster.evict(pod).await.err();
-                if refusal.is_none() {
-                    cluster.observer().note_progress();
-                }
-            }
-        }
-        if staying.is_empty() || cluster.observer().is_stalled() {
-            return staying;
-        }
-        sleep(EVICTION_RETRY).await;
-        pods = cluster.observer().pods_on(node);
-        pods.retain(|(_, pod)| uids.contains(pod.uid()));
-    }
-}
-
-/// Changes the images of all workloads at once, as an upgrade of a chart does.
-async fn roll(cluster: &Cluster, version: Version, text: &str) -> Result<(), RunError> {
-    announce(cluster, Disruption::Rollout, text.to_owned());
-    cluster.observer().version = version;
-    for (index, workload) in cluster.model.workloads.iter().enumerate().filter(|(_, it)| it.rolls()) {
-        let containers = hollow_object(workload, index, version)["spec"]["template"]["spec"]["containers"].take();
-        let path = workload.manifest.resource().path(&workload.subject.namespace, &workload.subject.name);
-        cluster.patch(&path, &json!({"spec": {"template": {"spec": {"containers": containers}}}})).await?;
-    }
-    cluster.settle().await;
-    Ok(())
 }
 
 async fn interrupt_control_plane(cluster: &Cluster, duration: Duration) {
@@ -170,26 +217,37 @@ async fn interrupt_control_plane(cluster: &Cluster, duration: Duration) {
     cluster.restart_control_plane().await;
 }
 
-/// Strikes one node or pod at a time, since no number of replicas survives arbitrary faults at once.
-async fn storm(cluster: &Cluster) -> Result<(), RunError> {
+/// Disrupts one node or pod at a time, since no number of replicas survives arbitrary faults at once.
+async fn storm(cluster: &Cluster) {
     let mut random = rt::random::stream("storm");
     for _ in 0..STORM_FAULTS {
-        let pods: Vec<_> = cluster.observer().replicas().filter(|it| it.counts).map(|it| it.pod.clone()).collect();
+        let pods: Vec<_> = {
+            let observer = cluster.observer();
+            let replicas = observer.replicas().filter(|it| it.counts && cluster.model.is_judged(it.workload));
+            replicas.map(|it| it.pod.clone()).collect()
+        };
         let Some(pod) = pods.get(random.below(pods.len().max(1) as u64) as usize) else { break };
+        let node = controllers::pod::node(pod);
+        // No manifest can keep a Service that is local to a node working while its pod there is gone.
+        cluster.observer().set_without_clients(Some(node));
         if random.chance(250) {
             announce(cluster, Disruption::Deletion, format!("pod {} is deleted", pod.name()));
-            cluster.delete(pod).await?;
+            if let Err(error) = cluster.delete(&Pod::resource().path(pod.namespace(), pod.name())).await {
+                cluster.observer().note(None, format!("the deletion is refused: {error}"));
+            }
         } else {
-            interrupt_node(cluster, controllers::pod::node(pod), &mut random).await;
+            interrupt_node(cluster, node, &mut random).await;
         }
         cluster.settle().await;
+        cluster.observer().set_without_clients(None);
     }
-    Ok(())
 }
 
-/// Takes a node's power or network for a while, sometimes together with the control plane.
+/// Cuts a node's power or network for a while, sometimes together with the control plane.
 async fn interrupt_node(cluster: &Cluster, node: &str, random: &mut Random) {
-    let (world, host, reboots) = (&cluster.world, cluster.nodes[node], random.chance(500));
+    let world = &cluster.world;
+    let host = cluster.nodes[node];
+    let reboots = random.chance(500);
     let links = [(host, cluster.server), (cluster.server, host)];
     announce(cluster, Disruption::Node, format!("node {node} loses {}", if reboots { "power" } else { "its network" }));
     cluster.observer().set_down([node.to_owned()].into());

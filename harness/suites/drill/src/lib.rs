@@ -1,26 +1,33 @@
 //! Drills: an application's manifests run in a simulated cluster, which then loses nodes, is drained, and more.
 //!
 //! ```text
-//! input ─▶ Application ─▶ runner ─ each case ─▶ drills ─▶ cluster ─▶ observer, causes ─▶ course
-//!          Settings         ▲                                                              │
-//!                           └── remedy: patched, on the same seeds ◀── judge ◀─────────────┘
-//!                                                                        └─▶ Outcome
+//! input ─▶ Application ─▶ suite ─ each trial ─▶ drills ─▶ cluster ─▶ observer, traffic, causes ─▶ Run
+//!          Settings        ▲                                                                      │
+//!                          └── remedy: patched, on the same seeds ◀── judge ◀─────────────────────┘
+//!                                                                       └─▶ Outcome
 //! ```
 
 pub mod application;
 mod causes;
 mod cluster;
 mod course;
+mod drain;
 mod drills;
 pub mod input;
 mod judge;
 mod observer;
 mod outcome;
+mod ports;
 mod remedy;
 pub mod report;
-mod runner;
 pub mod settings;
+pub mod suite;
+mod targets;
+mod traffic;
+mod trials;
 mod workload;
 
-pub use outcome::{Answer, Case, Change, Drill, Event, Finding, Outcome, Remedy, Subject, Timeline, Violation};
-pub use runner::{DEFAULT_SEEDS, Options, Progress, RunError, run};
+pub use causes::Weakness;
+pub use outcome::{Answer, Case, Change, Drill, Event, Finding, Outcome, Remedy, Severity, Subject, Timeline, Violation};
+pub use suite::run;
+pub use trials::{DEFAULT_SEEDS, Options, RunError, Trial};

@@ -1,4 +1,4 @@
-//! Counts the ready replicas of each subject during a run.
+//! Counts the ready replicas of each workload, and the working endpoints of each Service, during a run.
 //!
 //! A pod counts while the API shows it as ready and not terminating, and it can really serve: its node is up, and its
 //! start time has passed. So an outage begins when a node dies, not when the control plane notices.
@@ -7,6 +7,7 @@ use crate::Event;
 use crate::causes::{self, Cause, Disruption};
 use crate::cluster::containers::{Version, parse_image, pre_stop_seconds};
 use crate::course::Course;
+use crate::traffic::{ANY_PORT, Traffic};
 use crate::workload::{Kind, Model, Workload};
 use api::apps::v1::DaemonSet;
 use api::core::v1::{Node, Pod};
@@ -18,40 +19,47 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time in which the control plane notices a lost node, and retries what it could not do.
+/// Time in which the control plane notices a lost node, and retries failed operations.
 const REACTION: Duration = Duration::from_secs(75);
-/// Time after which a volume is taken from a lost node.
+/// Time after which a volume is detached from a lost node.
 const FORCED_DETACH: Duration = Duration::from_secs(360);
-/// The longest wait for the next step of any pod. Anything slower counts as never.
-pub(crate) const MAX_PATIENCE: Duration = Duration::from_secs(2 * 3_600);
+/// Maximum backoff of a controller whose writes were refused.
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
+/// Maximum wait for the next step of any pod. Anything slower counts as never.
+pub(crate) const MAX_WAIT: Duration = Duration::from_secs(2 * 3_600);
 /// Number of failed pods that ends all waiting. A controller replaces the pods that a node rejects without pause.
 const MAX_FAILED_PODS: usize = 100;
 
 pub(crate) struct Observer {
     pub model: Arc<Model>,
+    pub traffic: Traffic,
     /// By subject.
     pub courses: Vec<Course>,
     /// Each with the workload that it concerns, unless it concerns all.
     pub events: Vec<(Option<usize>, Event)>,
     /// The latest action of the drill.
     pub disruption: Option<Disruption>,
-    /// The version that workloads should have.
-    pub version: Version,
-    /// Nodes without power or network.
-    pub down: BTreeSet<String>,
     /// Workloads of which the scheduler has preempted a pod.
     pub preempted: BTreeSet<usize>,
+    /// The Service and the name of the webhook that last blocked a request, until it works again.
+    pub failing_webhook: Option<(usize, String)>,
+    /// True once a webhook has blocked a request, so that controllers may be in backoff.
+    has_webhook_failed: bool,
+    /// The version that workloads should have.
+    version: Version,
     world: World,
     /// The longest time that one pod takes to stop and another to start.
     slowest: Duration,
     /// By UID.
     replicas: BTreeMap<String, Replica>,
-    /// By the pod's UID: the number of container starts, and true once the latest has taken its time.
-    starts: BTreeMap<String, (u32, bool)>,
     /// Number of pods that count, by subject.
     ready: Vec<u32>,
+    /// The Services that have to be measured again.
+    outdated: BTreeSet<usize>,
+    /// The Services that currently lose requests, each with the start and the cause.
+    losing: BTreeMap<usize, (u64, Cause)>,
     failed_pods: usize,
-    began_ns: Option<u64>,
+    began_ns: u64,
     progress_ns: u64,
 }
 
@@ -61,8 +69,8 @@ pub(crate) struct Replica {
     pub workload: usize,
     pub version: Version,
     pub counts: bool,
-    /// Its workload and the Services that select it.
-    subjects: Vec<usize>,
+    /// True if a restart of its workload has to replace it.
+    is_restarted: bool,
     stage: Stage,
 }
 
@@ -81,43 +89,102 @@ impl Observer {
     pub(crate) fn new(model: Arc<Model>, world: World) -> Self {
         let turnover = |it: &Workload| {
             let hook = api::pod::long_running_containers(&it.pod).filter_map(pre_stop_seconds).max().unwrap_or(0);
-            it.start_time().min(MAX_PATIENCE)
-                + Duration::from_secs(u64::from(hook) + u64::from(it.timing.shutdown_seconds))
+            it.start_time().min(MAX_WAIT) + Duration::from_secs(u64::from(hook) + u64::from(it.timing.shutdown_seconds))
         };
-        let wanted = model.workloads.iter().map(|it| it.replicas).chain(model.services.iter().map(|_| 0));
+        let all = model.workloads.iter().flat_map(|it| [it, it.at(Version::Previous)]);
+        let course = |subject| {
+            let workloads = Some(subject).filter(|it| *it < model.workloads.len()).into_iter().collect();
+            Course { workloads, ready: vec![(0, 0)], ..Course::default() }
+        };
         Self {
-            courses: wanted.map(|wanted| Course { wanted, ready: vec![(0, 0)], ..Course::default() }).collect(),
+            traffic: Traffic::new(model.clone()),
+            courses: (0..model.subjects().count()).map(course).collect(),
             events: Vec::new(),
             disruption: None,
-            version: Version::First,
-            down: BTreeSet::new(),
             preempted: BTreeSet::new(),
+            failing_webhook: None,
+            has_webhook_failed: false,
+            version: Version::First,
             world,
-            slowest: model.workloads.iter().map(turnover).max().unwrap_or_default(),
+            slowest: all.map(turnover).max().unwrap_or_default() + lag(&model),
             replicas: BTreeMap::new(),
-            starts: BTreeMap::new(),
             ready: model.subjects().map(|_| 0).collect(),
+            outdated: BTreeSet::new(),
+            losing: BTreeMap::new(),
             failed_pods: 0,
-            began_ns: None,
+            began_ns: 0,
             progress_ns: 0,
             model,
         }
     }
 
-    /// Forgets the start of the application, and measures from now on.
-    pub(crate) fn begin(&mut self) {
-        self.began_ns = Some(self.world.now_ns());
-        self.events.clear();
-        self.preempted.clear();
-        for (course, ready) in self.courses.iter_mut().zip(&self.ready) {
-            let workloads = std::mem::take(&mut course.workloads);
-            *course =
-                Course { workloads, replicas: *ready, wanted: *ready, ready: vec![(0, *ready)], ..Course::default() };
+    /// Sets the version and the replicas that workloads should have after an installation or an upgrade.
+    pub(crate) fn expect_rendering(&mut self, version: Version) {
+        let is_upgrade = self.version == Version::Previous;
+        self.version = version;
+        for (workload, course) in self.model.workloads.iter().zip(&mut self.courses) {
+            course.wanted = match version {
+                Version::Previous => workload.previous.as_ref().map_or(0, |it| it.replicas),
+                _ if workload.is_removed || (is_upgrade && workload.kind == Kind::Job) => 0,
+                // The status of a DaemonSet gives its size.
+                _ if workload.kind == Kind::DaemonSet && course.wanted > 0 => course.wanted,
+                _ => workload.replicas,
+            };
         }
     }
 
+    /// Sets the version that workloads should have after a rollout.
+    pub(crate) fn expect_version(&mut self, version: Version) {
+        self.version = version;
+    }
+
+    /// Expects all current pods of a workload to be replaced.
+    pub(crate) fn expect_restart(&mut self, workload: usize) {
+        self.replicas.values_mut().filter(|it| it.workload == workload).for_each(|it| it.is_restarted = true);
+    }
+
+    /// Discards everything that was measured so far, and measures from now on.
+    pub(crate) fn begin(&mut self) {
+        self.began_ns = self.world.now_ns();
+        self.disruption = None;
+        self.events.clear();
+        self.preempted.clear();
+        self.losing.clear();
+        self.traffic.watch_working_ports();
+        let services = self.model.workloads.len();
+        for subject in 0..self.courses.len() {
+            let mut workloads = BTreeSet::from([subject]);
+            if let Some(service) = subject.checked_sub(services) {
+                self.ready[subject] = self.traffic.working_endpoints(service).len() as u32;
+                let routing = &self.traffic.routings[service];
+                let routes = routing.current.iter().filter(|_| self.model.is_judged(subject));
+                let backends = routes.flat_map(|it| self.traffic.serving(it));
+                workloads = backends.filter_map(|it| Some(self.traffic.origin(&it.pod_uid)?.0)).collect();
+            }
+            let ready = if self.model.is_judged(subject) { self.ready[subject] } else { 0 };
+            self.courses[subject] =
+                Course { workloads, replicas: ready, wanted: ready, ready: vec![(0, ready)], ..Course::default() };
+        }
+    }
+
+    /// Ends the measurement, and returns the course of each subject.
+    pub(crate) fn finish(&mut self) -> Vec<Course> {
+        for service in 0..self.model.services.len() {
+            self.set_losing(service, None);
+        }
+        let incomplete = self.incomplete();
+        let mut courses = self.courses.clone();
+        // A Service has healed if its workloads have, even if they are now smaller.
+        for course in &mut courses[self.model.workloads.len()..] {
+            if course.last() > 0 && course.workloads.iter().all(|it| !incomplete.contains(it)) {
+                course.wanted = course.wanted.min(course.last());
+            }
+        }
+        courses
+    }
+
     pub(crate) fn now_ms(&self) -> u64 {
-        (self.world.now_ns() - self.began_ns.unwrap_or(0)) / 1_000_000
+        (self.world.now_ns() - self.began_ns) / 1_000_000
     }
 
     /// Records an action of the drill.
@@ -135,11 +202,13 @@ impl Observer {
         self.progress_ns = self.world.now_ns();
     }
 
-    pub(crate) fn apply(&mut self, changes: &[Change]) {
+    /// Follows the cluster's objects. Returns whether routes have changed, so that [`Self::propagate`] is due after the
+    /// routing lag.
+    pub(crate) fn apply(&mut self, changes: &[Change]) -> bool {
         for change in changes {
             let new = change.new::<Pod>();
             if let Some(old) = change.old::<Pod>().filter(|old| new.as_ref().is_none_or(|new| new.uid() != old.uid())) {
-                self.starts.remove(old.uid());
+                self.traffic.container_stopped(old.uid(), None);
                 self.recount(old.uid());
                 self.replicas.remove(old.uid());
                 self.note_progress();
@@ -150,31 +219,42 @@ impl Observer {
             if let (Some(old), Some(new)) = (change.old::<Node>(), change.new::<Node>()) {
                 self.node_changed(&old, &new);
             }
-            if let Some(set) = change.new::<DaemonSet>().filter(|_| self.began_ns.is_none()) {
+            if let Some(set) = change.new::<DaemonSet>().filter(|_| self.traffic.down.is_empty()) {
                 self.daemon_set_changed(&set);
             }
         }
+        let due_ns = self.world.now_ns() + u64::from(self.model.settings.routing_lag_seconds) * 1_000_000_000;
+        let rerouted = self.traffic.apply(changes, due_ns);
+        self.outdated.extend(&rerouted);
+        self.sample();
+        !rerouted.is_empty()
+    }
+
+    /// Makes requests take the routes whose lag has passed.
+    pub(crate) fn propagate(&mut self) {
+        self.outdated.extend(self.traffic.propagate(self.world.now_ns()));
         self.sample();
     }
 
     fn pod_changed(&mut self, pod: Arc<Pod>) {
         let image = pod.spec.as_ref().and_then(|spec| spec.containers.first()?.image.as_deref());
         let Some((workload, version)) = image.and_then(parse_image) else { return };
-        let replica = self.replicas.entry(pod.uid().to_owned()).or_insert_with(|| {
-            let services =
-                (self.model.workloads.len()..).zip(&self.model.services).filter(|(_, (service, selector))| {
-                    service.namespace == pod.namespace() && api::selector::matches_map(selector, pod.labels())
-                });
-            let subjects: Vec<_> = services.map(|(index, _)| index).chain([workload]).collect();
-            for subject in &subjects {
-                self.courses[*subject].workloads.insert(workload);
-            }
-            Replica { pod: pod.clone(), workload, version, counts: false, subjects, stage: Stage::Created }
-        });
+        let new = || Replica {
+            pod: pod.clone(),
+            workload,
+            version,
+            counts: false,
+            is_restarted: false,
+            stage: Stage::Created,
+        };
+        let replica = self.replicas.entry(pod.uid().to_owned()).or_insert_with(new);
         replica.pod = pod.clone();
         let (stage, text) = stage(&pod);
         if stage > replica.stage {
             replica.stage = stage;
+            if stage == Stage::Terminating && replica.counts {
+                self.check_grace_period(workload, version);
+            }
             self.failed_pods += usize::from(stage == Stage::Failed);
             self.note(Some(workload), format!("{} {text}", pod.name()));
             self.note_progress();
@@ -183,6 +263,18 @@ impl Observer {
             self.preempted.insert(workload);
         }
         self.recount(pod.uid());
+    }
+
+    /// Counts the requests that are cut off if a pod that begins to terminate lacks the time to finish them.
+    fn check_grace_period(&mut self, index: usize, version: Version) {
+        let workload = self.model.workloads[index].at(version);
+        for (service, course) in self.model.services.iter().zip(&mut self.courses[self.model.workloads.len()..]) {
+            if course.workloads.contains(&index)
+                && let Some((cause, lacking_ms)) = causes::of_short_grace_period(service, index, workload)
+            {
+                course.add_lost_requests(&cause, lacking_ms);
+            }
+        }
     }
 
     fn node_changed(&mut self, old: &Node, new: &Node) {
@@ -198,7 +290,10 @@ impl Observer {
 
     fn daemon_set_changed(&mut self, set: &DaemonSet) {
         let is_it = |it: &Workload| {
-            it.kind == Kind::DaemonSet && it.subject.name == set.name() && it.subject.namespace == set.namespace()
+            it.kind == Kind::DaemonSet
+                && !it.is_removed
+                && it.subject.name == set.name()
+                && it.subject.namespace == set.namespace()
         };
         let status = set.status.as_ref().filter(|status| status.observed_generation.is_some());
         if let (Some(index), Some(status)) = (self.model.workloads.iter().position(is_it), status) {
@@ -206,68 +301,93 @@ impl Observer {
         }
     }
 
-    /// Returns the number of this start, for [`Self::container_serves`].
-    pub(crate) fn container_started(&mut self, uid: &str) -> u32 {
-        let start = self.starts.get(uid).map_or(0, |(start, _)| start + 1);
-        self.starts.insert(uid.to_owned(), (start, false));
+    /// Records a change of the containers of a pod.
+    pub(crate) fn change_containers<T>(&mut self, uid: &str, change: impl FnOnce(&mut Traffic) -> T) -> T {
+        let result = change(&mut self.traffic);
         self.recount(uid);
         self.sample();
-        start
-    }
-
-    pub(crate) fn container_serves(&mut self, uid: &str, start: u32) {
-        if let Some((latest, serves)) = self.starts.get_mut(uid) {
-            *serves |= *latest == start;
-        }
-        self.recount(uid);
-        self.sample();
+        result
     }
 
     /// Sets the nodes that are down.
     pub(crate) fn set_down(&mut self, nodes: BTreeSet<String>) {
-        self.down = nodes;
+        self.traffic.down = nodes;
         for uid in self.replicas.keys().cloned().collect::<Vec<_>>() {
             self.recount(&uid);
         }
         self.sample();
     }
 
+    /// Sets the node on which no client runs.
+    pub(crate) fn set_without_clients(&mut self, node: Option<&str>) {
+        self.traffic.without_clients = node.map(str::to_owned).into_iter().collect();
+        self.outdated.extend(0..self.model.services.len());
+        self.sample();
+    }
+
     /// Records that the containers of a node that is down have died.
     pub(crate) fn containers_died(&mut self, node: &str) {
         for (_, pod) in self.pods_on(node) {
-            self.starts.remove(pod.uid());
+            self.traffic.container_stopped(pod.uid(), None);
         }
     }
 
     /// Stops expecting the pods of DaemonSets on the nodes that are down.
     pub(crate) fn write_off_nodes(&mut self) {
-        let lost = self.replicas.values().filter(|it| self.down.contains(pod::node(&it.pod)));
+        let lost = self.replicas.values().filter(|it| self.traffic.down.contains(pod::node(&it.pod)));
         for replica in lost.filter(|it| self.model.workloads[it.workload].kind == Kind::DaemonSet) {
-            for subject in &replica.subjects {
-                let wanted = &mut self.courses[*subject].wanted;
-                *wanted = wanted.saturating_sub(1).max(1);
-            }
+            let wanted = &mut self.courses[replica.workload].wanted;
+            *wanted = wanted.saturating_sub(1).max(1);
         }
+    }
+
+    /// Returns whether a port of a Service has a ready pod for a call of a webhook. `blocking` is the webhook's name if
+    /// a failed call blocks the request.
+    pub(crate) fn call_webhook(&mut self, service: usize, port: u16, blocking: Option<&str>) -> bool {
+        let routes = self.traffic.routings[service].lagged.iter().filter(|it| it.port == port || it.port == ANY_PORT);
+        let is_served = routes.flat_map(|it| self.traffic.serving(it)).any(|it| self.is_active(&it.pod_uid));
+        if is_served {
+            self.failing_webhook.take_if(|(failing, _)| *failing == service);
+        } else if let Some(name) = blocking {
+            if self.failing_webhook.replace((service, name.to_owned())).is_none() {
+                self.note(None, format!("webhook {name} is down, and blocks requests to the API server"));
+            }
+            self.has_webhook_failed = true;
+        }
+        is_served
     }
 
     fn recount(&mut self, uid: &str) {
         let Some(replica) = self.replicas.get_mut(uid) else { return };
         let counts = pod::is_ready(&replica.pod)
             && pod::is_active(&replica.pod)
-            && !self.down.contains(pod::node(&replica.pod))
-            && self.starts.get(uid).is_some_and(|(_, serves)| *serves);
-        for subject in &replica.subjects {
-            self.ready[*subject] = self.ready[*subject] + u32::from(counts) - u32::from(replica.counts);
-        }
+            && !self.traffic.down.contains(pod::node(&replica.pod))
+            && self.traffic.serves(uid);
+        let ready = &mut self.ready[replica.workload];
+        *ready = *ready + u32::from(counts) - u32::from(replica.counts);
         replica.counts = counts;
+        let services = self.traffic.routings.iter().enumerate();
+        self.outdated
+            .extend(services.filter(|(_, it)| it.workloads.contains(&replica.workload)).map(|(index, _)| index));
     }
 
     /// Extends the courses whose count has changed, and explains each new low while the evidence is there.
     fn sample(&mut self) {
         let now_ms = self.now_ms();
+        for service in std::mem::take(&mut self.outdated) {
+            let subject = self.model.workloads.len() + service;
+            let working = self.traffic.working_endpoints(service).len() as u32;
+            let ready = if self.traffic.has_local_outage(service) { 0 } else { working };
+            self.ready[subject] = ready;
+            self.courses[subject].forget_short_dip(now_ms, ready);
+            // During an outage all requests fail, which is reported as such.
+            let cause = if ready > 0 { causes::of_lost_requests(self, service) } else { None };
+            self.set_losing(service, cause);
+        }
         for subject in 0..self.courses.len() {
-            let (course, ready) = (&self.courses[subject], self.ready[subject]);
-            if course.ready.last().is_some_and(|(_, last)| *last == ready) {
+            let course = &self.courses[subject];
+            let ready = self.ready[subject];
+            if course.last() == ready {
                 continue;
             }
             if ready < course.fewest() {
@@ -278,8 +398,40 @@ impl Observer {
         }
     }
 
+    /// Sets the reason why a Service loses requests from now on, and records the period that ends.
+    fn set_losing(&mut self, service: usize, cause: Option<Cause>) {
+        if self.losing.get(&service).map(|(_, cause)| cause) == cause.as_ref() {
+            return;
+        }
+        let now_ms = self.now_ms();
+        let subject = self.model.workloads.len() + service;
+        if let Some((since_ms, ended)) = self.losing.remove(&service)
+            && self.courses[subject].add_lost_requests(&ended, now_ms - since_ms)
+        {
+            let seconds = (now_ms - since_ms) as f64 / 1_000.0;
+            let text = format!("some requests to {} have failed for {seconds:.1} s", self.model.subject(subject));
+            self.note(Some(ended.workload), text);
+        }
+        self.losing.extend(cause.map(|cause| (service, (now_ms, cause))));
+    }
+
     pub(crate) fn replicas(&self) -> impl Iterator<Item = &Replica> {
         self.replicas.values()
+    }
+
+    /// Returns whether a pod exists, and is neither terminating nor finished.
+    pub(crate) fn is_active(&self, uid: &str) -> bool {
+        self.replicas.get(uid).is_some_and(|it| pod::is_active(&it.pod))
+    }
+
+    /// Returns the node of each pod that counts for a subject.
+    pub(crate) fn nodes_of(&self, subject: usize) -> Vec<&str> {
+        match subject.checked_sub(self.model.workloads.len()) {
+            Some(service) => self.traffic.working_endpoints(service),
+            None => {
+                self.replicas().filter(|it| it.workload == subject && it.counts).map(|it| pod::node(&it.pod)).collect()
+            }
+        }
     }
 
     /// Returns the pods of a node with their workloads. The empty name gives those without a node.
@@ -290,7 +442,10 @@ impl Observer {
     /// Returns the workloads that lack ready replicas, or have pods that a rollout should replace.
     pub(crate) fn incomplete(&self) -> Vec<usize> {
         let mut outdated = vec![0; self.model.workloads.len()];
-        for replica in self.replicas().filter(|it| it.version != self.version && pod::is_active(&it.pod)) {
+        // Before an upgrade, the workloads that it does not change have their final version already.
+        let is_outdated =
+            |it: &Replica| it.is_restarted || (it.version != self.version && self.version != Version::Previous);
+        for replica in self.replicas().filter(|it| is_outdated(it) && pod::is_active(&it.pod)) {
             outdated[replica.workload] += 1;
         }
         let is_incomplete = |&index: &usize| {
@@ -301,26 +456,41 @@ impl Observer {
         (0..self.model.workloads.len()).filter(is_incomplete).collect()
     }
 
+    /// Returns whether all workloads are complete, old pods are gone, and requests take the current routes.
+    pub(crate) fn is_settled(&self) -> bool {
+        let is_leaving = |it: &Replica| {
+            let is_removed = self.model.workloads[it.workload].is_removed && self.version != Version::Previous;
+            (is_removed || it.pod.is_terminating()) && !self.traffic.down.contains(pod::node(&it.pod))
+        };
+        self.traffic.is_settled() && self.incomplete().is_empty() && !self.replicas().any(is_leaving)
+    }
+
     /// Returns whether no pod has made progress for longer than any timeout that could still expire.
     pub(crate) fn is_stalled(&self) -> bool {
-        let (quiet, usual) = (Duration::from_nanos(self.world.now_ns() - self.progress_ns), REACTION + self.slowest);
-        let patience = || usual + self.replicas().map(|it| self.timeout_of(it)).max().unwrap_or_default();
-        self.failed_pods > MAX_FAILED_PODS || quiet > MAX_PATIENCE || (quiet > usual && quiet > patience())
+        let quiet = Duration::from_nanos(self.world.now_ns() - self.progress_ns);
+        let usual = REACTION + self.slowest + if self.has_webhook_failed { MAX_BACKOFF } else { Duration::ZERO };
+        let timeout = || usual + self.replicas().map(|it| self.timeout_of(it)).max().unwrap_or_default();
+        self.failed_pods > MAX_FAILED_PODS || quiet > MAX_WAIT || (quiet > usual && quiet > timeout())
     }
 
     /// Returns the time for which a lost node may keep a pod, or the volume that it waits for.
     fn timeout_of(&self, replica: &Replica) -> Duration {
         let pod = &replica.pod;
-        if self.down.is_empty() || pod.is_terminating() {
+        if self.traffic.down.is_empty() || pod.is_terminating() {
             Duration::ZERO
-        } else if self.down.contains(pod::node(pod)) {
-            causes::toleration(pod).unwrap_or_default().min(MAX_PATIENCE)
+        } else if self.traffic.down.contains(pod::node(pod)) {
+            causes::toleration(pod).unwrap_or_default().min(MAX_WAIT)
         } else if replica.stage == Stage::Bound && api::volume::claims_of(pod).next().is_some() {
             FORCED_DETACH + REACTION
         } else {
             Duration::ZERO
         }
     }
+}
+
+/// Returns the time from a change of an EndpointSlice until requests follow it.
+pub(crate) fn lag(model: &Model) -> Duration {
+    Duration::from_secs(model.settings.routing_lag_seconds.into())
 }
 
 /// Returns a pod's stage, and its description for the timeline.

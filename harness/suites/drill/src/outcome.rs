@@ -1,12 +1,14 @@
 //! The result of drills, as plain data. Times are simulated milliseconds.
 
-use serde::Serialize;
+use crate::Weakness;
+use crate::application::Unjudged;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
 use std::str::FromStr;
 
 /// The result of all drills of an application.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     pub nodes: usize,
     pub zones: usize,
@@ -16,16 +18,18 @@ pub struct Outcome {
     pub runs: usize,
     /// The drills that ran. There are none if the application does not come up.
     pub drills: Vec<Drill>,
-    /// The expectations that do not hold, the most serious first. The application passes if there are none.
+    /// The expectations that do not hold, the worst first.
     pub findings: Vec<Finding>,
-    /// One answer for each subject and drill, in that order.
+    /// The measurements for each subject and drill, in that order.
     pub answers: Vec<Answer>,
     /// Sentences about what the simulated cluster assumed or left out.
     pub assumptions: Vec<String>,
+    /// The workloads and Services that had no pods.
+    pub unjudged: Vec<Unjudged>,
 }
 
 /// A kind of disruption.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Drill {
     /// A node loses power and does not return.
@@ -40,12 +44,14 @@ pub enum Drill {
     BadRollout,
     /// The control plane is down for a while.
     ControlPlaneLoss,
-    /// Reboots, partitions and deletions of pods strike one after the other.
+    /// Reboots, partitions and deletions of pods follow each other.
     Storm,
+    /// The old rendering of a chart is upgraded to the new one.
+    Upgrade,
 }
 
 /// A workload, a Service, or another object that a finding is about.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Subject {
     pub namespace: String,
     pub name: String,
@@ -53,23 +59,25 @@ pub struct Subject {
 }
 
 /// One run. The same input and case give the same run.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Case {
     /// `None` for the start of the application, before any fault.
     pub drill: Option<Drill>,
     pub seed: u64,
     /// The node or zone that is lost.
     pub target: Option<String>,
+    /// The rollout or drain that moved the pods before the loss.
+    pub after: Option<Drill>,
 }
 
-/// The worst that happened to a subject in the runs of one drill.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+/// The worst measurements of a subject in the runs of one drill.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Answer {
     pub subject: Subject,
     pub drill: Drill,
     /// Ready replicas, or endpoints of a Service, before the fault.
     pub replicas: u32,
-    /// The fewest that were ready and able to serve.
+    /// The minimum number that were ready and able to serve.
     pub fewest_ready: u32,
     /// The longest time of one run without any.
     pub outage_ms: u64,
@@ -77,45 +85,79 @@ pub struct Answer {
     pub outage_lasts: bool,
     /// The longest stretch in which replicas were missing; `None` for never.
     pub heal_ms: Option<u64>,
+    /// The longest time of one run in which some requests went to pods that had stopped or did not serve yet.
+    pub lost_requests_ms: u64,
+    /// The severity of the subject's worst finding in this drill.
+    pub severity: Option<Severity>,
+    /// For a Service, the workloads whose pods serve it.
+    pub workloads: Vec<Subject>,
     /// Sentences that explain an outage or a failure to heal.
     pub causes: Vec<String>,
 }
 
 /// An expectation that does not hold, for one cause.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Finding {
+    /// The subject that is affected worst.
     pub subject: Subject,
+    /// All subjects that are affected.
+    pub subjects: Vec<Subject>,
     pub violation: Violation,
+    pub severity: Severity,
+    pub weakness: Weakness,
+    /// The workload that has the weakness.
+    pub workload: Subject,
     /// One sentence with the subject, what happened and why.
     pub summary: String,
     /// Further sentences, such as the messages of the scheduler.
     pub details: Vec<String>,
     /// All drills in which it happened.
     pub drills: Vec<Drill>,
-    /// The run that the summary and the timeline describe.
+    /// The worst run, which the summary and the timeline describe.
     pub case: Case,
     pub timeline: Timeline,
     pub remedy: Option<Remedy>,
 }
 
-/// The ways in which an application fails, the most serious first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+/// The effect of a finding on the verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    Failure,
+    /// The application still passes. With the setting `strict` there are no warnings, only failures.
+    Warning,
+}
+
+/// The ways in which an application fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Violation {
     /// It does not come up even without faults.
     NotUp,
+    /// A port of a Service does not work even without faults.
+    Unreachable,
+    /// A Service sends some requests to pods that do not listen on its port.
+    Misrouted,
+    /// The API server refuses a change of an upgrade.
+    UpgradeRefused,
     DrainStuck,
     RolloutStuck,
-    /// A Service is without endpoints for longer than expected.
+    /// A Service has no working endpoint for longer than expected.
     Outage,
     /// Fewer replicas are ready than expected.
     TooFewReady,
     /// Healing takes longer than expected.
     SlowHealing,
+    /// A workload without a Service has no ready pod for a while. A warning.
+    Unavailable,
+    /// A Service survives a drain only because its pods start quickly. A warning.
+    UnprotectedDrain,
+    /// Some requests go to pods that have stopped or do not serve yet. A warning.
+    LostRequests,
 }
 
 /// The course of one run for one subject. Times count from the start of the drill.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Timeline {
     pub duration_ms: u64,
     /// Number of replicas that the subject should have.
@@ -126,7 +168,7 @@ pub struct Timeline {
 }
 
 /// An entry of a timeline.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
     pub at_ms: u64,
     /// True for an action of the drill, false for a reaction of the cluster.
@@ -135,7 +177,7 @@ pub struct Event {
 }
 
 /// A change that removed a finding on the same seeds, and made nothing else worse.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Remedy {
     /// An imperative sentence.
     pub summary: String,
@@ -145,19 +187,31 @@ pub struct Remedy {
 }
 
 /// A part of a remedy.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "action")]
 pub enum Change {
     /// A strategic merge patch, the default type of `kubectl patch`.
     Patch { subject: Subject, patch: Value },
     /// A new object, for `kubectl apply`.
     Create { object: Value },
+    /// An object that has to be removed.
+    Delete { subject: Subject },
     /// One more node like each of these.
     AddNodes { like: Vec<String> },
+    /// An `[[expect]]` entry for the settings file, as TOML.
+    Expect { settings: String },
+}
+
+impl Outcome {
+    /// Returns whether all findings are warnings.
+    pub fn passed(&self) -> bool {
+        self.findings.iter().all(|it| it.severity == Severity::Warning)
+    }
 }
 
 impl Drill {
-    pub const ALL: [Self; 7] = [
+    /// All drills, in the order in which they run.
+    pub const ALL: [Self; 8] = [
         Self::NodeLoss,
         Self::ZoneLoss,
         Self::Drain,
@@ -165,6 +219,7 @@ impl Drill {
         Self::BadRollout,
         Self::ControlPlaneLoss,
         Self::Storm,
+        Self::Upgrade,
     ];
 
     /// Returns the name on the command line.
@@ -177,6 +232,7 @@ impl Drill {
             Self::BadRollout => "bad-rollout",
             Self::ControlPlaneLoss => "control-plane-loss",
             Self::Storm => "storm",
+            Self::Upgrade => "upgrade",
         }
     }
 }

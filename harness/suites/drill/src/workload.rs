@@ -2,7 +2,10 @@
 
 use crate::Subject;
 use crate::application::{Application, Machine, Manifest};
+use crate::cluster::containers::{Version, pre_stop_seconds};
+use crate::ports;
 use crate::settings::{Settings, Timing};
+use api::IntOrString;
 use api::codec::Decode;
 use api::core::v1::{Container, PodSpec, Probe};
 use api::matching::{NodeRequirement, Selector, tolerates};
@@ -11,6 +14,10 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// The labels by which a StatefulSet identifies each of its pods.
+const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
+
 pub(crate) type Labels = BTreeMap<String, String>;
 
 /// An application with the facts that runs need. Subjects are numbered: first the workloads, then the Services.
@@ -18,7 +25,7 @@ pub(crate) struct Model {
     pub application: Application,
     pub settings: Settings,
     pub workloads: Vec<Workload>,
-    pub services: Vec<(Subject, Labels)>,
+    pub services: Vec<Service>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,38 +36,90 @@ pub(crate) enum Kind {
     /// A ReplicaSet or ReplicationController.
     ReplicaSet,
     Pod,
+    /// A Job or CronJob that a Service or a budget selects. One pod of it runs throughout a drill.
+    Job,
 }
 
+#[derive(Clone)]
 pub(crate) struct Workload {
     pub subject: Subject,
     pub kind: Kind,
     pub manifest: Manifest,
+    /// The labels of its pods.
+    pub labels: Labels,
     pub pod: PodSpec,
     /// Has no meaning for a DaemonSet.
     pub replicas: u32,
     pub timing: Timing,
     /// The PodDisruptionBudgets that select its pods.
     pub budgets: Vec<Subject>,
+    /// The name of the container with the application. Only that one takes time to start, and breaks in a bad rollout.
+    pub main: String,
+    /// The name of the container that listens on each port.
+    pub listeners: BTreeMap<u16, String>,
+    /// The same workload in the old rendering.
+    pub previous: Option<Box<Workload>>,
+    /// True if only the old rendering has it.
+    pub is_removed: bool,
+}
+
+/// A Service with a selector.
+pub(crate) struct Service {
+    pub subject: Subject,
+    pub selector: Labels,
+    pub manifest: Manifest,
+    /// The workloads of the same rendering that it selects.
+    pub workloads: Vec<usize>,
 }
 
 impl Model {
     pub(crate) fn new(application: Application, settings: Settings) -> Self {
-        let objects = || application.objects.iter();
-        let workloads = objects().filter_map(|it| Workload::new(it, &application, &settings)).collect();
-        let services = objects()
-            .filter(|it| it.kind() == "Service" && it.object["spec"]["type"] != "ExternalName")
-            .map(|it| (subject_of(it), parse::<Labels>(&it.object["spec"]["selector"])))
-            .filter(|(_, selector)| !selector.is_empty())
-            .collect();
+        let (mut workloads, services) = parse_rendering(&application.objects, &settings);
+        for old in parse_rendering(&application.previous, &settings).0.into_iter().filter(|it| it.kind != Kind::Job) {
+            match workloads.iter_mut().find(|it| it.subject == old.subject) {
+                Some(new) => new.previous = Some(Box::new(old)),
+                None => workloads.push(Workload { previous: Some(Box::new(old.clone())), is_removed: true, ..old }),
+            }
+        }
         Self { application, settings, workloads, services }
     }
 
     pub(crate) fn subjects(&self) -> impl Iterator<Item = &Subject> {
-        self.workloads.iter().map(|it| &it.subject).chain(self.services.iter().map(|(subject, _)| subject))
+        self.workloads.iter().map(|it| &it.subject).chain(self.services.iter().map(|it| &it.subject))
     }
 
     pub(crate) fn subject(&self, index: usize) -> &Subject {
-        self.workloads.get(index).map_or_else(|| &self.services[index - self.workloads.len()].0, |it| &it.subject)
+        self.workloads.get(index).map_or_else(|| &self.services[index - self.workloads.len()].subject, |it| &it.subject)
+    }
+
+    /// Returns whether a subject has expectations. Jobs and removed workloads only affect others. A Service for one
+    /// member of a StatefulSet is that member's address, and is expected to be down with it.
+    pub(crate) fn is_judged(&self, subject: usize) -> bool {
+        let Some(service) = subject.checked_sub(self.workloads.len()).map(|it| &self.services[it]) else {
+            return self.workloads[subject].kind != Kind::Job && !self.workloads[subject].is_removed;
+        };
+        let selects_one = service.selector.contains_key(POD_NAME) || service.selector.contains_key(POD_INDEX);
+        !selects_one || service.workloads.iter().all(|it| self.workloads[*it].replicas <= 1)
+    }
+
+    pub(crate) fn budget_spec(&self, budget: &Subject) -> &Value {
+        self.application.manifest(budget).map_or(&Value::Null, |it| &it.object["spec"])
+    }
+
+    /// Returns the number of a StatefulSet's `replicas` that its budget keeps available.
+    pub(crate) fn budget_floor(&self, index: usize, replicas: u32) -> Option<u32> {
+        let workload = self.workloads.get(index).filter(|it| it.kind == Kind::StatefulSet)?;
+        let budget = workload.budgets.first()?;
+        let scaled = |field: &str| {
+            let value = parse::<Option<IntOrString>>(&self.budget_spec(budget)[field])?;
+            u32::try_from(controllers::percent::scaled(&value, replicas.try_into().ok()?, true).ok()?).ok()
+        };
+        // A minimum for several workloads says nothing about one of them.
+        let is_shared = self.workloads.iter().filter(|it| !it.is_removed && it.budgets.contains(budget)).count() > 1;
+        let minimum = || scaled("minAvailable").filter(|_| !is_shared);
+        let floor = scaled("maxUnavailable").map(|it| replicas.saturating_sub(it)).or_else(minimum)?;
+        // A budget that allows no disruption is reported by the drain, and not again by every other drill.
+        Some(floor.min(replicas.saturating_sub(1))).filter(|floor| *floor > 0)
     }
 
     pub(crate) fn zones(&self) -> BTreeSet<&str> {
@@ -69,7 +128,8 @@ impl Model {
 
     /// Returns the nodes whose labels and taints admit a workload's pods.
     pub(crate) fn nodes_for(&self, workload: &Workload) -> Vec<&Machine> {
-        let (required, tolerations) = (NodeRequirement::of_pod(&workload.pod), &workload.pod.tolerations);
+        let required = NodeRequirement::of_pod(&workload.pod);
+        let tolerations = &workload.pod.tolerations;
         let admits = |node: &&Machine| {
             let mut taints = node.taints.iter().filter(|taint| taint.effect != "PreferNoSchedule");
             required.matches(&node.name, &node.labels)
@@ -80,18 +140,67 @@ impl Model {
     }
 }
 
+/// Parses the workloads and Services of one rendering.
+fn parse_rendering(objects: &[Manifest], settings: &Settings) -> (Vec<Workload>, Vec<Service>) {
+    let mut workloads: Vec<_> = objects.iter().filter_map(|it| Workload::new(it, objects, settings)).collect();
+    let mut services: Vec<_> = objects.iter().filter_map(Service::new).collect();
+    // Other Jobs affect no workload.
+    let has_server = |service: &&Service| workloads.iter().any(|it| it.kind != Kind::Job && service.selects(it));
+    let served: Vec<_> = services.iter().filter(has_server).collect();
+    workloads.retain(|it| it.kind != Kind::Job || !it.budgets.is_empty() || served.iter().any(|one| one.selects(it)));
+    for service in &mut services {
+        service.workloads = (0..workloads.len()).filter(|it| service.selects(&workloads[*it])).collect();
+    }
+    for index in 0..workloads.len() {
+        let (main, listeners) = ports::assign(index, &workloads, &services);
+        workloads[index].main = main;
+        workloads[index].listeners = listeners;
+    }
+    (workloads, services)
+}
+
+impl Service {
+    fn new(manifest: &Manifest) -> Option<Self> {
+        let spec =
+            Some(&manifest.object["spec"]).filter(|it| manifest.kind() == "Service" && it["type"] != "ExternalName")?;
+        let selector = Some(parse::<Labels>(&spec["selector"])).filter(|it| !it.is_empty())?;
+        Some(Self { subject: manifest.subject(), selector, manifest: manifest.clone(), workloads: Vec::new() })
+    }
+
+    pub(crate) fn spec(&self) -> &Value {
+        &self.manifest.object["spec"]
+    }
+
+    pub(crate) fn is_headless(&self) -> bool {
+        self.spec()["clusterIP"] == "None"
+    }
+
+    /// Returns whether the selector matches a workload's pods, including labels that a StatefulSet adds to each.
+    fn selects(&self, workload: &Workload) -> bool {
+        let matches = |(key, value): (&String, &String)| match key.as_str() {
+            POD_NAME if workload.kind == Kind::StatefulSet => {
+                value.rsplit_once('-').is_some_and(|(set, _)| set == workload.subject.name)
+            }
+            POD_INDEX if workload.kind == Kind::StatefulSet => true,
+            _ => workload.labels.get(key) == Some(value),
+        };
+        self.subject.namespace == workload.subject.namespace && self.selector.iter().all(matches)
+    }
+}
+
 impl Workload {
-    fn new(manifest: &Manifest, application: &Application, settings: &Settings) -> Option<Self> {
+    fn new(manifest: &Manifest, objects: &[Manifest], settings: &Settings) -> Option<Self> {
         let kind = match manifest.kind() {
             "Deployment" => Kind::Deployment,
             "StatefulSet" => Kind::StatefulSet,
             "DaemonSet" => Kind::DaemonSet,
             "ReplicaSet" | "ReplicationController" => Kind::ReplicaSet,
             "Pod" => Kind::Pod,
+            "Job" | "CronJob" if manifest.object["spec"]["suspend"] != true => Kind::Job,
             _ => return None,
         };
-        let object = &manifest.object;
-        let template = if kind == Kind::Pod { object } else { &object["spec"]["template"] };
+        let subject = manifest.subject();
+        let template = manifest.template();
         let labels: Labels = parse(&template["metadata"]["labels"]);
         let selects = |budget: &&Manifest| {
             (budget.kind(), budget.namespace()) == ("PodDisruptionBudget", manifest.namespace())
@@ -100,14 +209,24 @@ impl Workload {
         // The API server reports a template that does not parse.
         let pod = api::core::v1::Pod::from_value(&serde_json::json!({"spec": template["spec"]}));
         Some(Self {
-            subject: subject_of(manifest),
             kind,
             manifest: manifest.clone(),
             pod: pod.ok().and_then(|pod| pod.spec).unwrap_or_default(),
-            replicas: parse::<Option<u32>>(&object["spec"]["replicas"]).unwrap_or(1),
-            timing: settings.timing_of(manifest.kind(), manifest.namespace(), manifest.name()),
-            budgets: application.objects.iter().filter(selects).map(subject_of).collect(),
+            replicas: manifest.replicas_among(objects),
+            timing: settings.timing_of(&subject.kind, &subject.namespace, &subject.name),
+            budgets: objects.iter().filter(selects).map(Manifest::subject).collect(),
+            main: String::new(),
+            listeners: BTreeMap::new(),
+            previous: None,
+            is_removed: false,
+            subject,
+            labels,
         })
+    }
+
+    /// Returns the definition from which pods of this version were made.
+    pub(crate) fn at(&self, version: Version) -> &Self {
+        self.previous.as_deref().filter(|_| version == Version::Previous).unwrap_or(self)
     }
 
     pub(crate) fn spec(&self) -> &Value {
@@ -125,7 +244,8 @@ impl Workload {
 
     /// Returns whether a change of its template replaces its pods.
     pub(crate) fn rolls(&self) -> bool {
-        !matches!(self.kind, Kind::ReplicaSet | Kind::Pod)
+        !matches!(self.kind, Kind::ReplicaSet | Kind::Pod | Kind::Job)
+            && !self.is_removed
             && self.spec()["paused"] != true
             && self.strategy()["type"] != "OnDelete"
     }
@@ -135,9 +255,21 @@ impl Workload {
         parse(&self.strategy()["rollingUpdate"]["partition"])
     }
 
-    /// Returns whether a probe keeps its pods unready until they serve.
+    /// Returns whether a probe keeps its pods unready until the application serves.
     pub(crate) fn is_probed(&self) -> bool {
-        self.pod.containers.iter().any(|it| it.readiness_probe.is_some() || it.startup_probe.is_some())
+        let has_probe = |it: &Container| it.readiness_probe.is_some() || it.startup_probe.is_some();
+        api::pod::long_running_containers(&self.pod).any(|it| has_probe(it) && self.follows_main(it))
+    }
+
+    /// Returns whether a container is the main one, or probes a port of the main one.
+    pub(crate) fn follows_main(&self, container: &Container) -> bool {
+        container.name == self.main || ports::probed(container).any(|it| self.listeners.get(&it) == Some(&self.main))
+    }
+
+    /// Returns the time from a pod's deletion until the application gets SIGTERM.
+    pub(crate) fn pre_stop_seconds(&self) -> u32 {
+        let main = api::pod::long_running_containers(&self.pod).find(|it| it.name == self.main);
+        main.and_then(pre_stop_seconds).unwrap_or(0)
     }
 
     /// Returns an upper bound of the time from a pod's binding until it is available.
@@ -155,10 +287,6 @@ impl Workload {
         let seconds = api::pod::sidecars(&self.pod).map(start).fold(slowest, u64::saturating_add);
         Duration::from_secs(seconds.saturating_add(parse(&self.spec()["minReadySeconds"])))
     }
-}
-
-pub(crate) fn subject_of(manifest: &Manifest) -> Subject {
-    Subject { namespace: manifest.namespace().into(), name: manifest.name().into(), kind: manifest.kind().into() }
 }
 
 /// Reads an optional field of a valid object.

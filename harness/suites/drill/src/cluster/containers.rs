@@ -1,11 +1,12 @@
 //! Rewrites pod templates for hollow containers.
 //!
-//! Everything that decides placement and timing stays. Everything that only the application's code would read goes.
-//! The image names the workload and its version, so each pod says what it is.
+//! Fields that decide placement and timing are kept, and those that only the application's code would read are dropped.
+//! The image encodes the workload and its version, which identifies each pod.
 
-use crate::workload::{Kind, Workload};
+use crate::workload::Workload;
+use api::IntOrString;
 use api::codec::Encode;
-use api::core::v1::{Container, ExecAction, Lifecycle, LifecycleHandler, Pod, PodSpec, Volume};
+use api::core::v1::{Container, ExecAction, Lifecycle, LifecycleHandler, Pod, PodSpec, Probe, Volume};
 use serde_json::Value;
 
 /// The user of all images. It is not root, so that `runAsNonRoot` holds.
@@ -18,12 +19,15 @@ pub(crate) enum Version {
     Next,
     /// Runs, but never serves or passes a probe.
     Broken,
+    /// The template of the old rendering, if the new one differs.
+    Previous,
 }
 
 /// Returns the number of the workload and the version that an image names.
 pub(crate) fn parse_image(image: &str) -> Option<(usize, Version)> {
     let (workload, tag) = image.strip_prefix("drill/")?.split_once(':')?;
-    let version = [Version::First, Version::Next, Version::Broken].get(tag.parse::<usize>().ok()?).copied()?;
+    let versions = [Version::First, Version::Next, Version::Broken, Version::Previous];
+    let version = *versions.get(tag.parse::<usize>().ok()?)?;
     Some((workload.parse().ok()?, version))
 }
 
@@ -31,16 +35,16 @@ pub(crate) fn parse_image(image: &str) -> Option<(usize, Version)> {
 pub(crate) fn hollow_object(workload: &Workload, index: usize, version: Version) -> Value {
     let pod = Pod { spec: Some(hollow_pod(workload.pod.clone(), index, version)), ..Pod::default() };
     let mut object = workload.manifest.object.clone();
-    let template = if workload.kind == Kind::Pod { &mut object } else { &mut object["spec"]["template"] };
-    template["spec"] = pod.to_value()["spec"].take();
+    if let Some(template) = object.pointer_mut(workload.manifest.template_pointer()) {
+        template["spec"] = pod.to_value()["spec"].take();
+    }
     object
 }
 
 fn hollow_pod(mut pod: PodSpec, index: usize, version: Version) -> PodSpec {
     let is_claim = |it: &Volume| it.persistent_volume_claim.is_some() || it.ephemeral.is_some();
     let (claims, dropped): (Vec<_>, Vec<_>) = pod.volumes.take().into_iter().flatten().partition(is_claim);
-    let initial = pod.init_containers.iter_mut().flatten().map(|it| (it, Version::First));
-    for (container, version) in initial.chain(pod.containers.iter_mut().map(|it| (it, version))) {
+    for container in pod.init_containers.iter_mut().flatten().chain(&mut pod.containers) {
         hollow_container(container, &dropped);
         container.image = Some(format!("drill/{index}:{}", version as u8));
     }
@@ -59,13 +63,15 @@ fn hollow_pod(mut pod: PodSpec, index: usize, version: Version) -> PodSpec {
 }
 
 fn hollow_container(container: &mut Container, dropped: &[Volume]) {
-    (container.command, container.args, container.env, container.env_from) = (None, None, None, None);
+    container.command = None;
+    container.args = None;
+    container.env = None;
+    container.env_from = None;
     container.image_pull_policy = None;
-    let probes = [&mut container.startup_probe, &mut container.liveness_probe, &mut container.readiness_probe];
-    for probe in probes.into_iter().flatten() {
-        (probe.http_get, probe.tcp_socket, probe.grpc) = (None, None, None);
-        probe.exec = Some(ExecAction { command: Some(vec!["ready".to_owned()]) });
-    }
+    // A probe of an undeclared port name has no result. A container starts out alive, but neither started nor ready.
+    container.liveness_probe = hollow_probe(container, container.liveness_probe.as_ref(), "true");
+    container.startup_probe = hollow_probe(container, container.startup_probe.as_ref(), "false");
+    container.readiness_probe = hollow_probe(container, container.readiness_probe.as_ref(), "false");
     container.lifecycle = pre_stop_seconds(container).map(|seconds| {
         let exec = Some(ExecAction { command: Some(vec!["sleep".to_owned(), seconds.to_string()]) });
         Lifecycle { pre_stop: Some(LifecycleHandler { exec, ..LifecycleHandler::default() }), ..Lifecycle::default() }
@@ -78,6 +84,34 @@ fn hollow_container(container: &mut Container, dropped: &[Volume]) {
     for amounts in container.resources.iter_mut().flat_map(|it| [&mut it.requests, &mut it.limits]).flatten() {
         amounts.retain(|resource, _| !resource.starts_with("hugepages-"));
     }
+}
+
+/// Returns a probe with the same timing that checks a hollow container, or runs `fallback` if its port is undeclared.
+fn hollow_probe(container: &Container, probe: Option<&Probe>, fallback: &str) -> Option<Probe> {
+    let probe = probe?;
+    let command = if undeclared_port(container, probe).is_some() { fallback } else { "ready" };
+    let exec = Some(ExecAction { command: Some(vec![command.to_owned()]) });
+    Some(Probe { exec, http_get: None, tcp_socket: None, grpc: None, ..probe.clone() })
+}
+
+/// Returns the container and the port name of a startup or readiness probe that can never succeed.
+pub(crate) fn undeclared_probe_port(pod: &PodSpec) -> Option<(&str, String)> {
+    api::pod::long_running_containers(pod).find_map(|container| {
+        let mut probes = container.startup_probe.iter().chain(&container.readiness_probe);
+        Some((container.name.as_str(), probes.find_map(|probe| undeclared_port(container, probe))?))
+    })
+}
+
+/// Returns the name of a probe's port, if its container does not declare it. Ports of other containers do not count.
+fn undeclared_port(container: &Container, probe: &Probe) -> Option<String> {
+    let IntOrString::String(name) = probe_port(probe)? else { return None };
+    container.ports.iter().flatten().all(|port| port.name.as_ref() != Some(&name)).then_some(name)
+}
+
+/// Returns the port that a probe connects to.
+pub(crate) fn probe_port(probe: &Probe) -> Option<IntOrString> {
+    let port = probe.http_get.as_ref().map(|it| &it.port).or(probe.tcp_socket.as_ref().map(|it| &it.port));
+    port.cloned().or(probe.grpc.as_ref().map(|it| IntOrString::Int(it.port)))
 }
 
 /// Returns the time for which a preStop hook sleeps, by its action or by a `sleep N` in its command.

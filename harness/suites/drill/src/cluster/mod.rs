@@ -1,82 +1,89 @@
-//! The simulated cluster of one run: an API server on a store in memory, the controllers, the scheduler, and an agent
-//! with hollow containers on each node. Nodes, evictions and volumes have Kubernetes' default timeouts.
+//! The simulated cluster of one run, with a kubelet and hollow containers on each node. Nodes, evictions and volumes
+//! have Kubernetes' default timeouts.
 
+mod components;
 pub(crate) mod containers;
-mod processes;
+mod install;
+pub(crate) mod release;
 mod volumes;
+mod webhooks;
 
 use crate::RunError;
-use crate::application::Placed;
 use crate::causes::{Cause, Evidence};
-use crate::observer::Observer;
-use crate::workload::{Kind, Model, subject_of};
+use crate::observer::{self, Observer};
+use crate::workload::Model;
+use api::ObjectExt;
 use api::apps::v1::DaemonSet;
-use api::core::v1::{Event, Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use api::core::v1::{Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service};
+use api::discovery::v1::EndpointSlice;
 use api::storage::v1::{StorageClass, VolumeAttachment};
-use api::{ObjectExt, volume};
-use apiserver::MemoryStore;
 use client::{Client, Following, Informers, JSON, ListOptions, MERGE_PATCH, Method};
-use containers::{Version, hollow_object};
+use components::Images;
 use rt::lock;
 use rt::time::sleep;
 use serde_json::{Value, json};
+use simcluster::{Builder, Component};
 use simulator::{HostId, World};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Interval at which a drill checks what it waits for. Measurements do not depend on it.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
+/// Delay before a refused request is repeated, as in `kubectl drain`.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time for nodes to register and become ready, which takes two reports of their status.
 const BOOT: Duration = Duration::from_secs(25);
-const SCHEDULER: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 2);
-const FIRST_NODE: Ipv4Addr = Ipv4Addr::new(10, 2, 0, 1);
+/// Age at which the store's history is compacted: the default of a real server.
+const HISTORY: Duration = Duration::from_secs(300);
+const CONTROL_PLANE: [Component; 3] = [Component::ApiServer, Component::Controllers, Component::Scheduler];
 
 pub(crate) struct Cluster {
     pub model: Arc<Model>,
     pub world: World,
+    /// The host of the API server.
     pub server: HostId,
     pub nodes: BTreeMap<String, HostId>,
-    /// The scheduler has its own host, so that it can start after a snapshot's pods are placed.
-    scheduler: HostId,
+    processes: Arc<simcluster::Cluster>,
     client: Client,
     following: Following,
     observer: Arc<Mutex<Observer>>,
 }
 
 impl Cluster {
-    /// Starts an empty cluster without its scheduler.
-    pub(crate) async fn start(world: World, model: Arc<Model>) -> Result<Self, RunError> {
-        let observer = Arc::new(Mutex::new(Observer::new(model.clone(), world.clone())));
-        let server = world.add_host("server", processes::API_SERVER.ip());
-        let scheduler = world.add_host("scheduler", SCHEDULER.into());
-        let (store, served) = (Arc::new(MemoryStore::without_managed_fields()), model.clone());
-        world.start(server, move || Box::pin(processes::control_plane(store.clone(), served.clone())));
-        sleep(TICK).await;
-        let client = processes::client("drill");
-        for (path, object) in processes::built_in_objects() {
-            post(&client, &path, &object).await?;
-        }
+    /// Starts an empty cluster.
+    pub(crate) async fn start(
+        world: World,
+        observer: Arc<Mutex<Observer>>,
+        is_upgrade: bool,
+    ) -> Result<Self, RunError> {
+        let model = lock(&observer).model.clone();
+        let controlled = model.clone();
+        let builder = Builder {
+            api: |config| config.history = Some(HISTORY),
+            controllers: Arc::new(move || components::controllers(&controlled, is_upgrade)),
+            is_minimal: true,
+            ..Builder::default()
+        };
+        let processes = builder.start(&world);
+        webhooks::start(&world, observer.clone());
+        processes.ready().await;
+        let images = Arc::new(Images { model: model.clone(), observer: observer.clone() });
         let mut nodes = BTreeMap::new();
-        for (address, node) in (u32::from(FIRST_NODE)..).zip(model.application.nodes.clone()) {
-            let (ip, observer) = (IpAddr::V4(address.into()), observer.clone());
-            let host = world.add_host(&format!("n{}", nodes.len()), ip);
-            nodes.insert(node.name.clone(), host);
-            world.start(host, move || Box::pin(processes::agent(node.clone(), ip, observer.clone())));
+        for node in model.application.nodes.clone() {
+            let name = node.name.clone();
+            let number = processes.add_node(&format!("n{}", nodes.len()));
+            processes.start_kubelet(number, &name, images.clone(), move |it| components::configure_kubelet(&node, it));
+            nodes.insert(name, processes.host(Component::Agent(number)));
         }
         sleep(BOOT).await;
+        let client = processes.client("drill");
         let following = follow(&client);
         following.synced().await;
         drop(world.spawn("volumes", volumes::serve(model.clone(), client.clone(), following.clone())));
-        let (mut changes, watching) = (following.subscribe(), observer.clone());
-        drop(world.spawn("observer", async move {
-            loop {
-                let changes = changes.next().await;
-                lock(&watching).apply(&changes);
-            }
-        }));
-        let cluster = Self { model, world, server, nodes, scheduler, client, following, observer };
+        drop(world.spawn("observer", observe(world.clone(), following.subscribe(), observer.clone())));
+        let server = processes.host(Component::ApiServer);
+        let cluster = Self { model, world, server, nodes, processes, client, following, observer };
         cluster.advertise_extended_resources().await?;
         Ok(cluster)
     }
@@ -98,78 +105,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// Creates the application's objects, places a snapshot's pods, and starts the scheduler.
-    pub(crate) async fn install(&self) -> Result<(), RunError> {
-        let is_placed = !self.model.application.placement.is_empty();
-        if !is_placed {
-            self.start_scheduler().await;
-        }
-        let mut previous = "";
-        for manifest in &self.model.application.objects {
-            // Controllers get time to create service accounts and to count quotas.
-            if std::mem::replace(&mut previous, manifest.kind()) != manifest.kind() {
-                sleep(TICK).await;
-            }
-            let subject = subject_of(manifest);
-            let workload = self.model.workloads.iter().enumerate().find(|(_, it)| it.subject == subject);
-            let hollow = workload.map(|(index, it)| hollow_object(it, index, Version::First));
-            let path = manifest.resource().path(manifest.namespace(), "");
-            match post(&self.client, &path, hollow.as_ref().unwrap_or(&manifest.object)).await {
-                Err(error) if error.is_already_exists() => {}
-                Err(error) => return Err(RunError::Refused { subject, message: error.to_string() }),
-                Ok(()) => {}
-            }
-        }
-        if is_placed {
-            self.place().await?;
-            self.start_scheduler().await;
-        }
-        Ok(())
-    }
-
-    async fn start_scheduler(&self) {
-        self.world.start(self.scheduler, || Box::pin(processes::scheduler()));
-        sleep(TICK).await;
-    }
-
-    /// Binds pods, as they appear, to the nodes that they have in the snapshot.
-    async fn place(&self) -> Result<(), RunError> {
-        // The pods of a DaemonSet name their nodes themselves.
-        let mut open: Vec<_> = self.model.application.placement.iter().filter(|it| it.kind != "DaemonSet").collect();
-        self.observer().note_progress();
-        while !open.is_empty() && !self.observer().is_stalled() {
-            sleep(TICK).await;
-            let unbound = self.observer().pods_on("");
-            for (index, pod) in unbound {
-                let workload = &self.model.workloads[index];
-                let subject = &workload.subject;
-                let fits = |it: &&Placed| {
-                    (&it.kind, &it.namespace, &it.workload) == (&subject.kind, &subject.namespace, &subject.name)
-                        && (workload.kind != Kind::StatefulSet || it.pod == pod.name())
-                };
-                if let Some(found) = open.iter().position(fits) {
-                    self.bind(&pod, &open.remove(found).node).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    async fn bind(&self, pod: &Pod, node: &str) -> Result<(), client::Error> {
-        for (_, claim) in volume::claims_of(pod) {
-            let selected = json!({"metadata": {"annotations": {volume::SELECTED_NODE: node}}});
-            match self.patch(&PersistentVolumeClaim::resource().path(pod.namespace(), &claim), &selected).await {
-                // A pod without its claim does not come up, which is reported with the reason.
-                Err(error) if error.is_not_found() => {}
-                result => result?,
-            }
-        }
-        let binding = json!({
-            "apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name()}, "target": {"name": node},
-        });
-        post(&self.client, &(Pod::resource().path(pod.namespace(), pod.name()) + "/binding"), &binding).await
-    }
-
     pub(crate) fn observer(&self) -> MutexGuard<'_, Observer> {
         lock(&self.observer)
     }
@@ -180,33 +115,34 @@ impl Cluster {
         loop {
             sleep(TICK).await;
             let observer = self.observer();
-            if observer.incomplete().is_empty() || observer.is_stalled() {
+            if observer.is_settled() || observer.is_stalled() {
                 return;
             }
         }
     }
 
     /// Returns the cause for each workload that is not complete.
-    pub(crate) async fn obstacles(&self) -> Result<Vec<Cause>, RunError> {
+    pub(crate) async fn obstacles(&self) -> Result<BTreeMap<usize, Cause>, RunError> {
         if self.observer().incomplete().is_empty() {
-            return Ok(Vec::new());
+            return Ok(BTreeMap::new());
         }
         let options = ListOptions { field_selector: "type=Warning".to_owned(), ..ListOptions::default() };
         let warnings = self.client.list::<Event>("", &options).await?.items;
-        let (observer, caches) = (self.observer(), self.following.caches());
+        let observer = self.observer();
+        let caches = self.following.caches();
         let evidence = Evidence { observer: &observer, caches: &caches, warnings: &warnings };
-        Ok(observer.incomplete().into_iter().map(|workload| evidence.obstacle(workload)).collect())
+        Ok(observer.incomplete().into_iter().map(|workload| (workload, evidence.obstacle(workload))).collect())
     }
 
     pub(crate) fn stop_control_plane(&self) {
-        self.world.kill(self.scheduler);
-        self.world.kill(self.server);
+        CONTROL_PLANE.into_iter().for_each(|it| self.processes.stop(it));
     }
 
     pub(crate) async fn restart_control_plane(&self) {
-        self.world.restart(self.server);
-        sleep(TICK).await;
-        self.world.restart(self.scheduler);
+        for component in CONTROL_PLANE {
+            self.processes.restart(component);
+            sleep(TICK).await;
+        }
     }
 
     pub(crate) async fn evict(&self, pod: &Pod) -> Result<(), client::Error> {
@@ -220,12 +156,37 @@ impl Cluster {
         post(&once, &path, &eviction).await
     }
 
-    pub(crate) async fn delete(&self, pod: &Pod) -> Result<(), client::Error> {
-        self.client.delete::<Pod>(pod.namespace(), pod.name(), &client::DeleteOptions::default()).await
+    pub(crate) async fn delete(&self, path: &str) -> Result<(), client::Error> {
+        match self.send(Method::DELETE, path, JSON, &json!({"propagationPolicy": "Background"})).await {
+            Err(error) if error.is_not_found() => Ok(()),
+            result => result,
+        }
     }
 
     pub(crate) async fn patch(&self, path: &str, patch: &Value) -> Result<(), client::Error> {
-        self.client.request(Method::PATCH, path, MERGE_PATCH, patch.to_string().into()).await?.success().map(drop)
+        self.send(Method::PATCH, path, MERGE_PATCH, patch).await
+    }
+
+    /// Sends a request, and repeats it while a webhook that may recover is down.
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        content_type: &'static str,
+        body: &Value,
+    ) -> Result<(), client::Error> {
+        loop {
+            let response = self.client.request(method.clone(), path, content_type, body.to_string().into()).await;
+            let result = response.and_then(|it| it.success()).map(drop);
+            let may_recover = || {
+                let observer = self.observer();
+                observer.failing_webhook.is_some() && !observer.is_stalled()
+            };
+            if result.is_ok() || !may_recover() {
+                return result;
+            }
+            sleep(RETRY_DELAY).await;
+        }
     }
 }
 
@@ -233,10 +194,26 @@ async fn post(client: &Client, path: &str, object: &Value) -> Result<(), client:
     client.request(Method::POST, path, JSON, object.to_string().into()).await?.success().map(drop)
 }
 
+async fn observe(world: World, mut subscription: client::Subscription, observer: Arc<Mutex<Observer>>) {
+    let lag = observer::lag(&lock(&observer).model);
+    loop {
+        let changes = subscription.next().await;
+        if lock(&observer).apply(&changes) {
+            let observer = observer.clone();
+            drop(world.spawn("routing-lag", async move {
+                sleep(lag).await;
+                lock(&observer).propagate();
+            }));
+        }
+    }
+}
+
 fn follow(client: &Client) -> Following {
     let mut informers = Informers::new(client.clone());
     informers.follow::<Pod>();
     informers.follow::<Node>();
+    informers.follow::<Service>();
+    informers.follow::<EndpointSlice>();
     informers.follow::<DaemonSet>();
     informers.follow::<StorageClass>();
     informers.follow::<PersistentVolume>();

@@ -16,7 +16,7 @@ use rt::task::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time that provisioning or attaching takes at most, and the pause before a failed write is tried again.
+/// Maximum duration of provisioning or attaching, and the delay before a failed write is retried.
 const PERIOD: Duration = Duration::from_secs(1);
 
 struct Disks;

@@ -4,6 +4,8 @@
 
 mod input;
 mod kubernetes;
+mod production;
+mod remedies;
 mod report;
 mod runs;
 mod weaknesses;

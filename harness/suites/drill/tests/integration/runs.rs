@@ -1,23 +1,32 @@
 //! The simulated cluster and its measurements.
 
 use drill::application::{Application, Placed};
-use drill::input::{self, Source};
+use drill::input::{self, Snapshot, Source};
 use drill::settings::Settings;
-use drill::{Drill, Options, Outcome, RunError, Violation};
+use drill::{Drill, Options, Outcome, RunError, Severity, Violation};
 
 pub const SOUND: &str = include_str!("sound.yaml");
 
-/// Loads an application on three nodes, unless the settings have others.
-fn load(manifests: &str, settings: &str) -> (Application, Settings) {
-    let source = |text: &str| Source { name: "test".to_owned(), bytes: text.into() };
-    let nodes = (!settings.contains("nodes")).then_some(3);
-    let options = input::Options { nodes, settings: Some(source(settings)), ..input::Options::default() };
-    input::load(&[source(manifests)], &options).expect("the input is valid")
+pub fn source(text: &str) -> Source {
+    Source { name: "test".to_owned(), bytes: text.into() }
+}
+
+/// Loads an application on three nodes, unless the settings have others. `old` is the rendering before an upgrade.
+pub fn load(manifests: &str, old: Option<&str>, settings: &str) -> (Application, Settings) {
+    let settings =
+        if settings.contains("nodes") { settings.to_owned() } else { format!("nodes = [{{count = 3}}]\n{settings}") };
+    let options = input::Options { settings: Some(source(&settings)), ..input::Options::default() };
+    let read = |text| Snapshot::read(&[source(text)], &options).unwrap();
+    let mut snapshot = read(manifests);
+    if let Some(old) = old {
+        snapshot.upgrade_from(read(old)).unwrap();
+    }
+    snapshot.complete(&options).unwrap()
 }
 
 pub fn run(manifests: &str, settings: &str, options: &Options) -> Result<Outcome, RunError> {
-    let (application, settings) = load(manifests, settings);
-    drill::run(&application, &settings, options, &|_| {})
+    let (application, settings) = load(manifests, None, settings);
+    drill::run(&application, &settings, options)
 }
 
 pub fn only(drills: &[Drill]) -> Options {
@@ -27,43 +36,91 @@ pub fn only(drills: &[Drill]) -> Options {
 #[test]
 fn a_sound_application_passes_every_drill_and_heals_after_the_default_timeouts() {
     let outcome = run(SOUND, "", &only(&Drill::ALL)).unwrap();
-    assert_eq!((outcome.findings, outcome.pods, outcome.runs, outcome.answers.len()), (vec![], 3, 11, 14));
+    assert_eq!((outcome.findings, outcome.pods, outcome.runs, outcome.answers.len()), (vec![], 3, 9, 14));
     for answer in outcome.answers {
         let heal_seconds = answer.heal_ms.unwrap() / 1_000;
         match answer.drill {
             // Up to 55 s until the node counts as lost, 300 s of toleration, and the start.
             Drill::NodeLoss | Drill::ZoneLoss => assert!((345..375).contains(&heal_seconds), "{answer:?}"),
-            Drill::Rollout | Drill::BadRollout | Drill::ControlPlaneLoss => assert_eq!(answer.fewest_ready, 3),
+            Drill::Rollout | Drill::BadRollout | Drill::ControlPlaneLoss | Drill::Upgrade => {
+                assert_eq!(answer.fewest_ready, 3)
+            }
             Drill::Drain | Drill::Storm => assert!((1..3).contains(&answer.fewest_ready), "{answer:?}"),
         }
     }
 }
 
 #[test]
-fn a_finding_repeats_alone_and_with_any_number_of_jobs() {
+fn a_finding_repeats_alone() {
+    // The pods of the second workload need a second simulation of the same trial.
     let single = SOUND.replace("replicas: 3", "replicas: 1");
-    let options = only(&[Drill::NodeLoss, Drill::Storm]);
-    let outcome = run(&single, "", &options).unwrap();
-    assert_eq!(outcome, run(&single, "", &Options { jobs: 3, ..options }).unwrap());
-    let first = &outcome.findings[0];
-    let alone = run(&single, "", &Options { target: first.case.target.clone(), ..only(&[Drill::NodeLoss]) }).unwrap();
-    assert_eq!((alone.runs, &alone.findings[0].timeline), (1, &first.timeline));
+    let manifests = format!("{single}\n{}", single.replace("web", "shop"));
+    let outcome = run(&manifests, "", &only(&[Drill::NodeLoss])).unwrap();
+    assert_eq!((outcome.runs, outcome.findings.len()), (2, 2));
+    for finding in &outcome.findings {
+        let options = Options { target: finding.case.target.clone(), ..only(&[Drill::NodeLoss]) };
+        let alone = run(&manifests, "", &options).unwrap();
+        assert!(alone.findings.iter().any(|it| it.timeline == finding.timeline), "{}", finding.summary);
+    }
+}
+
+#[test]
+fn nodes_that_are_alike_are_not_each_lost() {
+    let outcome = run(SOUND, "nodes = [{count = 12}]", &only(&[Drill::NodeLoss])).unwrap();
+    assert_eq!((outcome.runs, outcome.answers[0].fewest_ready), (1, 2));
+}
+
+#[test]
+fn a_terminating_pod_serves_until_its_replacement_is_ready() {
+    // kube-proxy falls back to endpoints that are terminating and still serving (KEP-1669).
+    let outage_ms = |sleep: &str| {
+        let single = SOUND.replace("replicas: 3", "replicas: 1").replace("seconds: 5", sleep);
+        let answers = run(&single, "", &only(&[Drill::Drain])).unwrap().answers;
+        answers.into_iter().find(|it| it.subject.kind == "Service").unwrap().outage_ms
+    };
+    assert_eq!(outage_ms("seconds: 25"), 0);
+    assert!(outage_ms("seconds: 1") > 0);
+}
+
+#[test]
+fn warnings_fail_only_a_strict_run() {
+    let hasty = SOUND.replace("lifecycle", "# lifecycle");
+    let verdicts = ["", "strict = true"].map(|settings| {
+        let outcome = run(&hasty, settings, &only(&[Drill::Rollout])).unwrap();
+        (outcome.passed(), outcome.findings[0].severity)
+    });
+    assert_eq!(verdicts, [(true, Severity::Warning), (false, Severity::Failure)]);
+}
+
+#[test]
+fn a_service_for_labels_that_are_set_at_run_time_is_not_judged() {
+    let primary = SOUND.replace("{selector: {app: web}", "{selector: {app: web, role: primary}");
+    let outcome = run(&primary, "", &only(&[Drill::Rollout])).unwrap();
+    assert_eq!((outcome.findings, outcome.unjudged[0].subject.to_string()), (vec![], "Service web".to_owned()));
+}
+
+#[test]
+fn the_service_of_one_member_may_be_down_with_it() {
+    let member = "{selector: {app: web, statefulset.kubernetes.io/pod-name: web-1}";
+    let manifests = SOUND.replace("kind: Deployment", "kind: StatefulSet").replace("{selector: {app: web}", member);
+    let outcome = run(&manifests, "", &only(&[Drill::Rollout])).unwrap();
+    assert_eq!((outcome.findings, outcome.unjudged, outcome.answers.len()), (vec![], vec![], 1));
 }
 
 #[test]
 fn the_features_of_real_charts_come_up_and_move() {
     let settings = r#"nodes = [{count = 3, resources = {"nvidia.com/gpu" = 1}}]"#;
     let outcome = run(include_str!("chart.yaml"), settings, &only(&[Drill::Drain, Drill::Rollout])).unwrap();
-    assert_eq!((outcome.findings, outcome.pods), (vec![], 5));
+    assert_eq!((outcome.passed(), outcome.pods), (true, 5), "{:?}", outcome.findings);
     assert!(outcome.answers.iter().all(|answer| answer.heal_ms.is_some()), "{:?}", outcome.answers);
 }
 
 #[test]
 fn a_snapshot_keeps_a_placement_that_the_scheduler_would_not_choose() {
-    let (mut application, settings) = load(SOUND, "");
+    let (mut application, settings) = load(SOUND, None, "");
     let [namespace, kind, workload, pod, node] = ["default", "Deployment", "web", "web-x", "node-2"].map(str::to_owned);
     application.placement = vec![Placed { namespace, kind, workload, pod, node }; 3];
-    let outcome = drill::run(&application, &settings, &only(&[Drill::NodeLoss]), &|_| {}).unwrap();
+    let outcome = drill::run(&application, &settings, &only(&[Drill::NodeLoss])).unwrap();
     let summary = &outcome.findings[0].summary;
     assert!(summary.ends_with("node-2 is lost: all 3 replicas of Deployment web were on one node."), "{summary}");
 }
@@ -103,7 +160,7 @@ fn drills_that_would_test_nothing_are_refused() {
     let refusal = |manifests: &str, settings, options| run(manifests, settings, &options).unwrap_err().to_string();
     let unknown = Options { target: Some("x".to_owned()), ..only(&[Drill::ZoneLoss]) };
     assert_eq!(refusal(SOUND, "", unknown), r#"no target is named "x"; targets are: a, b, c"#);
-    let misspelt = SOUND.replace("{selector: {app: web}", "{selector: {app: wbe}");
-    let expected = refusal(&misspelt, "expect = [{service = 'web', max_outage_seconds = 0}]", only(&[Drill::Rollout]));
+    let primary = SOUND.replace("{selector: {app: web}", "{selector: {app: web, role: primary}");
+    let expected = refusal(&primary, "expect = [{service = 'web', max_outage_seconds = 0}]", only(&[Drill::Rollout]));
     assert!(expected.starts_with("Service web has an expectation but no pods"), "{expected}");
 }

@@ -1,4 +1,4 @@
-# Passes every drill. weaknesses.toml derives its applications from this one by replacing text.
+# Passes every drill. weaknesses.toml and outages.toml derive their applications from this one by replacing text.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web}
@@ -21,6 +21,7 @@ spec:
           image: nginx
           ports: [{containerPort: 80}]
           readinessProbe: {httpGet: {port: 80}}
+          lifecycle: {preStop: {sleep: {seconds: 5}}}
           # container
 ---
 apiVersion: v1

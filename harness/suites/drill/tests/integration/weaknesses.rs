@@ -1,6 +1,7 @@
-//! The applications of weaknesses.toml.
+//! The applications of weaknesses.toml and outages.toml.
 
-use crate::runs::{SOUND, only, run};
+use crate::runs::{SOUND, load, only, run};
+use drill::Severity;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -14,6 +15,20 @@ struct Weakness {
     mend: Option<Vec<(String, String)>>,
     says: String,
     remedy: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Outage {
+    drill: String,
+    seeds: Option<u64>,
+    settings: String,
+    mended_settings: Option<String>,
+    weak: Vec<(String, String)>,
+    old: Option<Vec<(String, String)>>,
+    mend: Option<Vec<(String, String)>>,
+    says: String,
+    warning: bool,
 }
 
 fn edit(text: &str, edits: &[(String, String)]) -> String {
@@ -42,4 +57,33 @@ fn the_first_sentence_names_the_weakness_and_the_mended_application_passes() {
             assert_eq!(run(&mended, &settings, &options).unwrap().findings, [], "{name}");
         }
     }
+}
+
+#[test]
+fn known_outages_are_caught_and_their_mended_versions_pass() {
+    let all: BTreeMap<String, Outage> = toml::from_str(include_str!("outages.toml")).unwrap();
+    let mut wrong = Vec::new();
+    for (name, outage) in all {
+        let options =
+            drill::Options { seeds: 1..1 + outage.seeds.unwrap_or(1), ..only(&[outage.drill.parse().unwrap()]) };
+        let weak = edit(SOUND, &outage.weak);
+        let old = outage.old.map(|edits| edit(&weak, &edits));
+        let findings = |manifests: &str, settings: &str| {
+            let (application, settings) = load(manifests, old.as_deref(), settings);
+            let findings = drill::run(&application, &settings, &options).unwrap().findings;
+            findings.into_iter().map(|it| (it.severity, it.summary)).collect::<Vec<_>>()
+        };
+        let found = findings(&weak, &outage.settings);
+        let expected = if outage.warning { Severity::Warning } else { Severity::Failure };
+        if !found.first().is_some_and(|(severity, summary)| *severity == expected && summary.contains(&outage.says)) {
+            wrong.push(format!("{name}: {found:?}"));
+        }
+        let mended = outage.mend.map_or_else(|| SOUND.to_owned(), |edits| edit(&weak, &edits));
+        let settings = outage.mended_settings.unwrap_or(outage.settings);
+        // Another test runs sound.yaml without settings.
+        if mended != SOUND || !settings.is_empty() || old.is_some() {
+            wrong.extend(findings(&mended, &settings).into_iter().map(|it| format!("{name}, mended: {it:?}")));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

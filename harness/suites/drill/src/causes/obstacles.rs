@@ -1,145 +1,74 @@
-//! Explains losses and standstills from the placement, the scheduler's reasons, refused evictions, statuses and Events.
+//! Explains why a workload is incomplete or blocks a drain, from the scheduler's reasons, statuses and Events.
 
-use crate::observer::{Observer, Replica};
-use crate::workload::{Kind, Model, Workload};
+use super::{Cause, Weakness};
+use crate::cluster::containers::{Version, undeclared_probe_port};
+use crate::observer::{MAX_WAIT, Observer, Replica};
+use crate::workload::{Kind, Workload};
 use api::core::v1::{Event, PersistentVolume, PersistentVolumeClaim, Pod, Taint};
 use api::{ObjectExt, volume};
 use client::Caches;
 use controllers::pod;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-#[derive(Clone, Debug)]
-pub(crate) struct Cause {
-    pub workload: usize,
-    pub weakness: Weakness,
-    /// A clause without a full stop.
-    pub text: String,
-}
+/// The status with which a budget refuses an eviction.
+const TOO_MANY_REQUESTS: u16 = 429;
 
-/// The kinds of cause, in the order in which findings are shown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Weakness {
-    SingleReplica,
-    /// Too many replicas are on one node or in one zone.
-    Colocation,
-    Strategy,
-    NoReadinessProbe,
-    /// A budget is missing, or allows too many evictions.
-    LooseBudget,
-    TightBudget,
-    Capacity,
-    /// Other pods keep a pod from every node, by affinity or host ports.
-    Exclusion,
-    /// A spread constraint keeps a pod from every node.
-    Skew,
-    /// The API server refuses new pods, for example by a quota.
-    Admission,
-    ImpatientProbe,
-    /// Pods stay bound to a lost node.
-    Toleration,
-    Volume,
-    Other,
-}
-
-/// The kinds of action that take pods away.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Disruption {
-    Node,
-    Zone,
-    Drain,
-    Rollout,
-    Deletion,
-}
-
-/// Explains why a subject has just lost pods of a workload.
-pub(crate) fn of_loss(observer: &Observer, index: usize, subject: usize) -> Option<Cause> {
-    let (workload, replicas) = (&observer.model.workloads[index], observer.courses[index].replicas);
-    let (name, disruption) = (&workload.subject, observer.disruption?);
-    let is_premature =
-        |it: &Replica| it.workload == index && !it.counts && pod::is_ready(&it.pod) && pod::is_active(&it.pod);
-    let is_unprobed = !workload.is_probed() && observer.replicas().any(is_premature);
-    let unprobed = || {
-        (
-            Weakness::NoReadinessProbe,
-            format!("{name} has no readiness probe, so new pods count as ready before they serve"),
-        )
+/// Explains why a workload's pod does not leave a drained node.
+pub(crate) fn of_refusal(
+    observer: &Observer,
+    index: usize,
+    refusal: Option<&client::Error>,
+    obstacles: &BTreeMap<usize, Cause>,
+) -> Cause {
+    let model = &observer.model;
+    let cause = |weakness, text| Cause { workload: index, weakness, text };
+    let Some(error) = refusal else {
+        return cause(Weakness::Other, "its evicted pod is never removed; check its finalizers".to_owned());
     };
-    let (weakness, text) = match disruption {
-        _ if observer.preempted.contains(&index) => {
-            (Weakness::Capacity, format!("pods of {name} were preempted to make room for pods of higher priority"))
+    let detail = error.status().and_then(|status| status.details.causes.as_ref()?.first()?.message.clone());
+    let message = clause(&detail.unwrap_or_else(|| error.to_string()));
+    let budget = match model.workloads[index].budgets.as_slice() {
+        [first, second, ..] => {
+            let text =
+                format!("budgets {} and {} both select its pods, which forbids evictions", first.name, second.name);
+            return cause(Weakness::OverlappingBudgets, text);
         }
-        _ if workload.kind == Kind::Pod => {
-            (Weakness::SingleReplica, format!("{name} is a single pod without a controller"))
+        [budget] if error.code() == TOO_MANY_REQUESTS => budget,
+        _ => {
+            let other = || cause(Weakness::Other, format!("its eviction is refused ({message})"));
+            return of_webhook(observer, "its eviction is refused").unwrap_or_else(other);
         }
-        _ if replicas > 1 && observer.courses[subject].replicas == 1 => {
-            (Weakness::Other, format!("it selects only one pod of {name}"))
-        }
-        Disruption::Rollout if workload.strategy()["type"] == "Recreate" => (
-            Weakness::Strategy,
-            format!("{name} has the strategy Recreate, which stops all pods before it starts new ones"),
-        ),
-        Disruption::Rollout if is_unprobed => unprobed(),
-        Disruption::Rollout if replicas > 1 || workload.kind == Kind::Deployment => {
-            let set = &workload.strategy()["rollingUpdate"]["maxUnavailable"];
-            let limit = if set.is_null() { "the default".to_owned() } else { set.to_string().replace('"', "") };
-            (
-                Weakness::Strategy,
-                format!("maxUnavailable of {name} ({limit}) lets a rollout stop too many pods at once"),
-            )
-        }
-        _ if replicas == 1 => (Weakness::SingleReplica, format!("{name} has only one replica")),
-        Disruption::Node => (Weakness::Colocation, colocation(observer, index, "on one node")),
-        Disruption::Zone => (Weakness::Colocation, colocation(observer, index, "in one zone")),
-        Disruption::Drain => match workload.budgets.first() {
-            None => (
-                Weakness::LooseBudget,
-                format!("{name} has no PodDisruptionBudget, so evictions do not wait for new pods"),
-            ),
-            Some(_) if is_unprobed => unprobed(),
-            Some(budget) => {
-                (Weakness::LooseBudget, format!("budget {} allows too many evictions at once", budget.name))
-            }
-        },
-        Disruption::Rollout | Disruption::Deletion => (Weakness::Other, format!("{name} has no replica to spare")),
     };
-    Some(Cause { workload: index, weakness, text })
-}
-
-fn colocation(observer: &Observer, index: usize, place: &str) -> String {
-    let (workload, replicas) = (&observer.model.workloads[index], observer.courses[index].replicas as usize);
-    let is_lost =
-        |it: &&Replica| it.workload == index && pod::is_active(&it.pod) && observer.down.contains(pod::node(&it.pod));
-    let (name, lost) = (&workload.subject, observer.replicas().filter(is_lost).count());
-    let is_pinned = observer.model.nodes_for(workload).iter().all(|node| observer.down.contains(&node.name));
-    let pinned = if is_pinned { " (the only one that its node selection allows)" } else { "" };
-    match lost {
-        1 => format!("1 of {replicas} replicas of {name} was {place}"),
-        _ if lost < replicas => format!("{lost} of {replicas} replicas of {name} were {place}"),
-        2 => format!("both replicas of {name} were {place}{pinned}"),
-        _ => format!("all {lost} replicas of {name} were {place}{pinned}"),
+    let selected = || (0..model.workloads.len()).filter(|it| model.workloads[*it].budgets.contains(budget));
+    let has_no_scale = |it: &usize| matches!(model.workloads[*it].kind, Kind::Job | Kind::DaemonSet);
+    if let Some(workload) =
+        selected().find(has_no_scale).filter(|_| !model.budget_spec(budget)["minAvailable"].is_u64())
+    {
+        let text = format!(
+            "budget {} also selects the pods of {}, which has no scale, so it allows no eviction while they exist",
+            budget.name, model.workloads[workload].subject
+        );
+        return Cause { workload, weakness: Weakness::SharedLabels, text };
+    }
+    match selected().find_map(|it| obstacles.get(&it)) {
+        Some(obstacle) => {
+            let text = format!("budget {} waits for a new pod, but {}", budget.name, obstacle.text);
+            Cause { text, ..obstacle.clone() }
+        }
+        None => cause(Weakness::TightBudget, format!("budget {} allows no eviction ({message})", budget.name)),
     }
 }
 
-/// Explains why a workload's pod does not leave a drained node.
-pub(crate) fn of_refusal(model: &Model, index: usize, refusal: Option<&client::Error>, obstacles: &[Cause]) -> Cause {
-    let budgets = &model.workloads[index].budgets;
-    let shares_budget = |it: &&Cause| model.workloads[it.workload].budgets.iter().any(|it| budgets.contains(it));
-    let message = refusal.map(|error| {
-        let cause = error.status().and_then(|status| status.details.causes.as_ref()?.first()?.message.clone());
-        clause(&cause.unwrap_or_else(|| error.to_string()))
-    });
-    let (weakness, text) = match (message, budgets.as_slice(), obstacles.iter().find(shares_budget)) {
-        (None, _, _) => (Weakness::Other, "its evicted pod is never removed; check its finalizers".to_owned()),
-        (Some(_), [budget], Some(obstacle)) => {
-            (obstacle.weakness, format!("budget {} waits for a new pod, but {}", budget.name, obstacle.text))
-        }
-        (Some(message), [budget], None) => {
-            (Weakness::TightBudget, format!("budget {} allows no eviction ({message})", budget.name))
-        }
-        (Some(message), _, _) => (Weakness::Other, format!("its eviction is refused ({message})")),
-    };
-    Cause { workload: index, weakness, text }
+/// Blames `effect` on the webhook that last refused a request, if it is still down.
+pub(crate) fn of_webhook(observer: &Observer, effect: &str) -> Option<Cause> {
+    let (service, webhook) = observer.failing_webhook.as_ref()?;
+    let service = &observer.model.services[*service];
+    let text = format!(
+        "{effect}, because webhook {webhook} has failurePolicy Fail and {} has no ready endpoint",
+        service.subject
+    );
+    Some(Cause { workload: *service.workloads.first()?, weakness: Weakness::Webhook, text })
 }
 
 /// The state of a cluster in which nothing changes any more.
@@ -156,7 +85,10 @@ impl Evidence<'_> {
         let waiting = self.observer.replicas().filter(|it| it.workload == index && !it.counts);
         let found = waiting.filter_map(|replica| self.of_pod(workload, replica)).min();
         let (weakness, text) = found.unwrap_or_else(|| self.of_missing_pods(workload));
-        Cause { workload: index, weakness, text }
+        let effect = format!("pods of {} cannot be created or started", workload.subject.name);
+        let is_unexplained = weakness == Weakness::Other && self.observer.traffic.down.is_empty();
+        let webhook = of_webhook(self.observer, &effect).filter(|_| is_unexplained || weakness == Weakness::Admission);
+        webhook.unwrap_or(Cause { workload: index, weakness, text })
     }
 
     fn of_pod(&self, workload: &Workload, replica: &Replica) -> Option<(Weakness, String)> {
@@ -164,7 +96,7 @@ impl Evidence<'_> {
         let keeps_name = matches!(workload.kind, Kind::StatefulSet | Kind::Pod);
         // Generated names differ between runs, and would make one cause look like many.
         let name = if keeps_name { pod.name().to_owned() } else { format!("a pod of {}", workload.subject.name) };
-        let is_lost = self.observer.down.contains(pod::node(pod));
+        let is_lost = self.observer.traffic.down.contains(pod::node(pod));
         if (pod.is_terminating() && workload.kind != Kind::StatefulSet) || (is_lost && workload.kind == Kind::DaemonSet)
         {
             return None;
@@ -177,7 +109,7 @@ impl Evidence<'_> {
                 Weakness::Other,
                 format!("{name} is not replaced until its lost Node is deleted or tainted out-of-service"),
             )
-        } else if is_lost && toleration(pod).is_none_or(|time| time >= crate::observer::MAX_PATIENCE) {
+        } else if is_lost && toleration(pod).is_none_or(|time| time >= MAX_WAIT) {
             (Weakness::Toleration, format!("{name} tolerates its unreachable node, so it is not replaced"))
         } else if is_lost {
             (Weakness::Other, format!("{name} is not evicted, because too many nodes are unreachable"))
@@ -185,6 +117,15 @@ impl Evidence<'_> {
             (weakness_in(&reason), format!("{name} cannot be scheduled ({reason})"))
         } else if let Some(message) = status.message.as_ref().filter(|_| api::pod::is_terminal(pod)) {
             (Weakness::Other, format!("{name} has failed ({})", clause(message)))
+        } else if replica.version == Version::Broken && workload.kind == Kind::StatefulSet {
+            let text =
+                format!("{name} keeps its broken version after the rollback, until someone deletes it (OrderedReady)");
+            (Weakness::OrderedRollback, text)
+        } else if let Some((container, port)) = undeclared_probe_port(&workload.at(replica.version).pod) {
+            (
+                Weakness::ProbePort,
+                format!("container {container} has a probe of port {port:?}, but no port of that name"),
+            )
         } else if pod::restarts(pod) != (0, 0) {
             let seconds = workload.timing.start_seconds;
             (
@@ -200,14 +141,14 @@ impl Evidence<'_> {
         let own = self.warnings.iter().filter(|it| it.involved_object.uid.as_deref() == Some(pod.uid()));
         let messages: Vec<_> = own.filter_map(|it| it.message.as_deref()).collect();
         if messages.iter().any(|message| message.contains("Multi-Attach")) {
-            let holder = if self.observer.down.is_empty() {
-                "another node"
+            let (weakness, holder) = if self.observer.traffic.down.is_empty() {
+                (Weakness::MultiAttach, "another node")
             } else {
-                "a lost Node, until that is deleted or tainted out-of-service"
+                (Weakness::Volume, "a lost Node, until that is deleted or tainted out-of-service")
             };
             let text =
                 format!("{name} waits for a ReadWriteOnce volume that is attached to {holder} (Multi-Attach error)");
-            return (Weakness::Volume, text);
+            return (weakness, text);
         }
         let condition = pod::condition(pod, "Ready").and_then(|it| it.message.as_deref());
         let message = messages.last().copied().or(condition).unwrap_or(api::pod::phase(pod));
@@ -221,7 +162,7 @@ impl Evidence<'_> {
             let claim = self.caches.get::<PersistentVolumeClaim>(pod.namespace(), &claim)?;
             let reach = volume::nodes_of(self.caches.get::<PersistentVolume>("", volume::bound_volume(claim)?)?);
             let (near, far): (Vec<_>, Vec<_>) = all.iter().partition(|it| reach.matches(&it.name, &it.labels));
-            let first = near.first().filter(|_| near.iter().all(|it| self.observer.down.contains(&it.name)))?;
+            let first = near.first().filter(|_| near.iter().all(|it| self.observer.traffic.down.contains(&it.name)))?;
             let elsewhere: BTreeSet<_> = far.iter().filter_map(|it| it.zone()).collect();
             let zone = first.zone().filter(|zone| !elsewhere.contains(zone));
             Some(zone.map_or_else(|| format!("node {}", first.name), |zone| format!("zone {zone}")))

@@ -1,0 +1,177 @@
+//! Explains why requests to a Service fail.
+
+use super::{Cause, Disruption, Weakness, missing_probe};
+use crate::Violation;
+use crate::cluster::containers::Version;
+use crate::course::Defect;
+use crate::observer::Observer;
+use crate::ports;
+use crate::traffic::{ANY_PORT, Backend, Reply, Route};
+use crate::workload::{Model, Service, Workload};
+use api::ObjectExt;
+
+/// Kubernetes' default of `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_SECONDS: i64 = 30;
+
+/// Returns the defects of Services that show while all pods are ready.
+pub(crate) fn broken_services(observer: &Observer) -> Vec<Defect> {
+    let model = &observer.model;
+    let mut defects = Vec::new();
+    for (index, service) in model.services.iter().enumerate() {
+        let routes = &observer.traffic.routings[index].current;
+        let mut pods = observer.replicas().filter(|it| it.counts && model.is_judged(it.workload));
+        let selected = pods.find(|it| {
+            it.pod.namespace() == service.subject.namespace
+                && api::selector::matches_map(&service.selector, it.pod.labels())
+        });
+        let found = match selected {
+            Some(replica) => [
+                unreachable(observer, service, routes, replica.workload).map(|it| (Violation::Unreachable, it)),
+                misrouted(observer, routes).map(|it| (Violation::Misrouted, it)),
+            ],
+            None => [wrong_selector(model, service).map(|it| (Violation::Unreachable, it)), None],
+        };
+        let subject = model.workloads.len() + index;
+        defects.extend(found.into_iter().flatten().map(|(violation, cause)| Defect { subject, violation, cause }));
+    }
+    defects
+}
+
+fn unreachable(observer: &Observer, service: &Service, routes: &[Route], index: usize) -> Option<Cause> {
+    let workload = &observer.model.workloads[index];
+    let is_broken = |route: &&Route| observer.traffic.serving(route).next().is_none();
+    let port = routes.iter().find(is_broken)?.port;
+    let of_port = || routes.iter().filter(|it| it.port == port);
+    let broken = of_port().filter(is_broken).count();
+    let all = of_port().count();
+    if broken < all {
+        let text = format!(
+            "it has internalTrafficPolicy Local, and {} has no pod on {broken} of {all} nodes",
+            workload.subject
+        );
+        return Some(Cause { workload: index, weakness: Weakness::LocalTraffic, text });
+    }
+    let target = ports::target_of(ports::service_ports(service).find(|it| it["port"] == port)?);
+    let text = if target.is_string() {
+        format!("its port {port} has the targetPort {target}, which no container of {} declares", workload.subject)
+    } else {
+        let declared: Vec<_> = ports::declared(workload).map(|it| it.to_string()).collect();
+        format!(
+            "its port {port} leads to port {target}, but {} declares only {}",
+            workload.subject,
+            declared.join(", ")
+        )
+    };
+    Some(Cause { workload: index, weakness: Weakness::WrongPort, text })
+}
+
+fn misrouted(observer: &Observer, routes: &[Route]) -> Option<Cause> {
+    let traffic = &observer.traffic;
+    let working = routes.iter().filter(|it| it.port != ANY_PORT && traffic.serving(it).next().is_some());
+    let backend = working.flat_map(|it| &it.backends).find(|it| traffic.reply(it) == Reply::NotListening)?;
+    let (workload, _) = traffic.origin(&backend.pod_uid)?;
+    let name = observer.model.subject(workload);
+    let text = format!("it also selects the pods of {name}, which do not declare port {}", backend.port);
+    Some(Cause { workload, weakness: Weakness::SharedLabels, text })
+}
+
+/// Finds the workload that a Service without pods was meant for. A selector that only has additional keys is not taken
+/// for a mistake, because programs and operators add labels such as `role: primary` at run time.
+fn wrong_selector(model: &Model, service: &Service) -> Option<Cause> {
+    let is_meant = |(index, workload): &(usize, &Workload)| {
+        let values: Vec<_> =
+            service.selector.iter().map(|(key, value)| Some(workload.labels.get(key)? == value)).collect();
+        let count = |wanted: Option<bool>| values.iter().filter(|it| **it == wanted).count();
+        let has_no_service = model.services.iter().all(|it| !it.workloads.contains(index));
+        let has_same_name = workload.subject.name == service.subject.name;
+        let has_one_wrong_value = count(Some(false)) == 1 && count(None) == 0;
+        let is_mismatch = count(Some(false)) > 0 || count(Some(true)) == 0;
+        let runs_beside =
+            model.is_judged(*index) && workload.replicas > 0 && workload.subject.namespace == service.subject.namespace;
+        runs_beside && ((has_same_name && is_mismatch) || (has_no_service && has_one_wrong_value))
+    };
+    let (index, workload) =
+        model.workloads.iter().enumerate().find(is_meant).filter(|_| service.workloads.is_empty())?;
+    let (key, value) = service.selector.iter().find(|(key, value)| workload.labels.get(*key) != Some(*value))?;
+    let actual = workload.labels.get(key).map_or("no such label".to_owned(), |it| format!("{key}={it}"));
+    let text = format!("it selects {key}={value}, but the pods of {} have {actual}", workload.subject);
+    Some(Cause { workload: index, weakness: Weakness::WrongSelector, text })
+}
+
+/// Explains an outage of a Service whose workload still has ready pods.
+pub(super) fn of_routing(observer: &Observer, index: usize, subject: usize) -> Option<Cause> {
+    let service = subject.checked_sub(observer.model.workloads.len())?;
+    let workload = &observer.model.workloads[index];
+    let name = &workload.subject;
+    let has_pods = observer.replicas().any(|it| it.workload == index && it.counts);
+    let (weakness, text) = if observer.traffic.routings[service].is_switched && has_pods {
+        let text = format!("its selector or target port changes at once, before {name} has ready pods that match");
+        (Weakness::SelectorChange, text)
+    } else if workload.is_removed {
+        (Weakness::SelectorChange, format!("{name} is deleted before its successor has ready pods"))
+    } else if observer.traffic.has_local_outage(service) && !observer.traffic.working_endpoints(service).is_empty() {
+        let text =
+            format!("it has internalTrafficPolicy Local, so a node's clients fail while its pod of {name} is away");
+        (Weakness::LocalTraffic, text)
+    } else {
+        return None;
+    };
+    Some(Cause { workload: index, weakness, text })
+}
+
+/// Explains why some requests to a Service fail at this instant, if any do. Requests to a dead node do not count,
+/// because no manifest can prevent them.
+pub(crate) fn of_lost_requests(observer: &Observer, service: usize) -> Option<Cause> {
+    if !expects_ready_pods(&observer.model.services[service]) {
+        return None;
+    }
+    let routes = observer.traffic.in_use(service, &observer.traffic.routings[service].lagged);
+    routes.flat_map(|it| &it.backends).find_map(|backend| of_backend(observer, backend))
+}
+
+fn of_backend(observer: &Observer, backend: &Backend) -> Option<Cause> {
+    let (index, version) = observer.traffic.origin(&backend.pod_uid)?;
+    let workload = observer.model.workloads[index].at(version);
+    let name = &workload.subject;
+    let (weakness, text) = match observer.traffic.reply(backend) {
+        Reply::Stopped if !observer.is_active(&backend.pod_uid) => {
+            let lag = observer.model.settings.routing_lag_seconds;
+            let text = match workload.pre_stop_seconds() {
+                0 => format!("{name} has no preStop sleep, so its pods stop while requests arrive for another {lag} s"),
+                seconds if seconds <= lag => {
+                    format!("the preStop sleep of {name} ({seconds} s) is not longer than the routing lag of {lag} s")
+                }
+                // Another container has stopped, or the pod was the last endpoint, which has a cause of its own.
+                _ if workload.listeners.get(&backend.port) == Some(&workload.main) => return None,
+                _ => format!("the container with port {} of {name} has no sufficient preStop sleep", backend.port),
+            };
+            (Weakness::NoPreStop, text)
+        }
+        Reply::Starting if !workload.is_probed() => (Weakness::NoReadinessProbe, missing_probe(workload)),
+        Reply::NotListening if version == Version::Previous && observer.disruption == Some(Disruption::Rollout) => (
+            Weakness::SelectorChange,
+            format!("old pods of {name} do not listen on the new target port {}", backend.port),
+        ),
+        Reply::Served | Reply::NodeDown | Reply::Starting | Reply::Stopped | Reply::NotListening => return None,
+    };
+    Some(Cause { workload: index, weakness, text })
+}
+
+/// Explains why a terminating pod is killed while it finishes its requests, and returns the time that it lacks.
+pub(crate) fn of_short_grace_period(service: &Service, index: usize, workload: &Workload) -> Option<(Cause, u64)> {
+    let grace = workload.pod.termination_grace_period_seconds.unwrap_or(DEFAULT_GRACE_SECONDS);
+    let sleep = workload.pre_stop_seconds();
+    let shutdown = workload.timing.shutdown_seconds;
+    let lacking = u64::try_from(i64::from(sleep) + i64::from(shutdown) - grace).ok().filter(|it| *it > 0)?;
+    let text = format!(
+        "the preStop sleep ({sleep} s) and the shutdown ({shutdown} s) of {} exceed its grace period of {grace} s",
+        workload.subject
+    );
+    expects_ready_pods(service)
+        .then_some((Cause { workload: index, weakness: Weakness::GracePeriod, text }, lacking * 1_000))
+}
+
+/// Returns false for Services whose clients choose among the pods, and so must handle those that are down.
+fn expects_ready_pods(service: &Service) -> bool {
+    !service.is_headless() && service.spec()["publishNotReadyAddresses"] != true
+}

@@ -1,0 +1,180 @@
+//! Installs and upgrades an application, as Helm does.
+
+use super::containers::Version;
+use super::{Cluster, TICK, post, release, webhooks};
+use crate::application::{Manifest, Placed};
+use crate::causes::{self, Cause, Weakness};
+use crate::course::Defect;
+use crate::workload::Kind;
+use crate::{RunError, Violation};
+use api::core::v1::{PersistentVolumeClaim, Pod};
+use api::patch::PatchKind;
+use api::{ObjectExt, volume};
+use client::{JSON, Method};
+use rt::time::sleep;
+use serde_json::{Value, json};
+use simcluster::Component;
+
+impl Cluster {
+    /// Creates the objects of a rendering, places a snapshot's pods, and waits until nothing changes any more.
+    pub(crate) async fn install(&self, version: Version) -> Result<(), RunError> {
+        self.observer().expect_rendering(version);
+        let objects = release::render(&self.model, version);
+        let is_placed = !self.model.application.placement.is_empty();
+        if is_placed {
+            self.processes.stop(Component::Scheduler);
+        }
+        let (configurations, others): (Vec<_>, Vec<_>) =
+            objects.iter().partition(|it| webhooks::is_configuration(it.kind()));
+        self.create_all(&others, &objects).await?;
+        if is_placed {
+            self.place().await?;
+            self.processes.restart(Component::Scheduler);
+        }
+        self.settle().await;
+        // In a real installation, the first pods race with the webhooks that they serve, and usually win.
+        self.create_all(&configurations, &objects).await
+    }
+
+    async fn create_all(&self, manifests: &[&Manifest], rendering: &[Manifest]) -> Result<(), RunError> {
+        let mut previous = "";
+        for manifest in manifests {
+            // Controllers get time to create service accounts and to count quotas.
+            if std::mem::replace(&mut previous, manifest.kind()) != manifest.kind() {
+                sleep(TICK).await;
+            }
+            let mut object = manifest.object.clone();
+            if manifest.autoscaler_among(rendering).is_some() {
+                object["spec"]["replicas"] = manifest.replicas_among(rendering).into();
+            }
+            match post(&self.client, &manifest.resource().path(manifest.namespace(), ""), &object).await {
+                Err(error) if !error.is_already_exists() => {
+                    return Err(RunError::Refused { subject: manifest.subject(), message: error.to_string() });
+                }
+                Ok(()) | Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Binds pods, as they appear, to the nodes that they have in the snapshot.
+    async fn place(&self) -> Result<(), RunError> {
+        // The pods of a DaemonSet name their nodes themselves.
+        let mut open: Vec<_> = self.model.application.placement.iter().filter(|it| it.kind != "DaemonSet").collect();
+        self.observer().note_progress();
+        while !open.is_empty() && !self.observer().is_stalled() {
+            sleep(TICK).await;
+            let unbound = self.observer().pods_on("");
+            for (index, pod) in unbound {
+                let workload = &self.model.workloads[index];
+                let subject = &workload.subject;
+                let fits = |it: &&Placed| {
+                    (&it.kind, &it.namespace, &it.workload) == (&subject.kind, &subject.namespace, &subject.name)
+                        && (workload.kind != Kind::StatefulSet || it.pod == pod.name())
+                };
+                if let Some(found) = open.iter().position(fits) {
+                    self.bind(&pod, &open.remove(found).node).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn bind(&self, pod: &Pod, node: &str) -> Result<(), client::Error> {
+        for (_, claim) in volume::claims_of(pod) {
+            let selected = json!({"metadata": {"annotations": {volume::SELECTED_NODE: node}}});
+            match self.patch(&PersistentVolumeClaim::resource().path(pod.namespace(), &claim), &selected).await {
+                // A pod without its claim does not come up, which is reported with the reason.
+                Err(error) if error.is_not_found() => {}
+                result => result?,
+            }
+        }
+        let binding = json!({
+            "apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name()}, "target": {"name": node},
+        });
+        post(&self.client, &(Pod::resource().path(pod.namespace(), pod.name()) + "/binding"), &binding).await
+    }
+
+    /// Creates and patches the objects of `new`, and then deletes those that only `old` has. Returns the refusals,
+    /// after which nothing is deleted.
+    pub(crate) async fn upgrade(&self, old: &[Manifest], new: &[Manifest]) -> Vec<Defect> {
+        let mut refusals = Vec::new();
+        for manifest in new.iter().filter(|it| it.kind() != "Job") {
+            let result = match old.iter().find(|it| path_of(it) == path_of(manifest)) {
+                Some(before) => self.update(before, manifest).await,
+                None => self.create(manifest).await,
+            };
+            refusals.extend(result.err().map(|error| self.refusal(manifest, &error)));
+        }
+        if refusals.is_empty() {
+            // Stand-ins are not part of the chart.
+            let is_deleted = |it: &&Manifest| {
+                let is_kept = it.object["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep";
+                it.origin.is_some() && !is_kept && new.iter().all(|other| path_of(other) != path_of(it))
+            };
+            for manifest in old.iter().filter(is_deleted) {
+                refusals
+                    .extend(self.delete(&path_of(manifest)).await.err().map(|error| self.refusal(manifest, &error)));
+            }
+        }
+        refusals
+    }
+
+    async fn create(&self, manifest: &Manifest) -> Result<(), client::Error> {
+        let collection = manifest.resource().path(manifest.namespace(), "");
+        match self.send(Method::POST, &collection, JSON, &manifest.object).await {
+            Err(error) if error.is_already_exists() => Ok(()),
+            result => result,
+        }
+    }
+
+    async fn update(&self, old: &Manifest, new: &Manifest) -> Result<(), client::Error> {
+        let workload = self.model.workloads.iter().position(|it| new.is(&it.subject));
+        // Controllers change no field that a chart sets, except the replicas of workloads.
+        if workload.is_none() && (old.object == new.object || old.origin.is_none() || new.origin.is_none()) {
+            return Ok(());
+        }
+        let path = path_of(new);
+        let live = match self.client.request(Method::GET, &path, JSON, <_>::default()).await?.success() {
+            Err(error) if error.is_not_found() => return self.create(new).await,
+            body => serde_json::from_slice(&body?).unwrap_or_default(),
+        };
+        let Some(patch) = release::patch(old, new, &live) else { return Ok(()) };
+        if let Some(workload) = workload {
+            self.check_replicas(workload, &live, &patch);
+        }
+        self.send(Method::PATCH, &path, PatchKind::Strategic.content_type(), &patch).await
+    }
+
+    /// Records it if a patch scales a workload below the size that its autoscaler wants.
+    fn check_replicas(&self, index: usize, live: &Value, patch: &Value) {
+        let workload = &self.model.workloads[index];
+        let Some(applied) = patch["spec"].get("replicas").map(|it| it.as_u64().unwrap_or(1)) else { return };
+        let size = live["spec"]["replicas"].as_u64().unwrap_or(1).min(workload.replicas.into());
+        if applied < size {
+            let mut observer = self.observer();
+            observer.courses[index].reset_from = u32::try_from(size).ok();
+            observer.note(Some(index), format!("the replicas of {} are set to {applied}", workload.subject));
+        }
+    }
+
+    fn refusal(&self, manifest: &Manifest, error: &client::Error) -> Defect {
+        let subject = self.model.subjects().position(|it| manifest.is(it)).unwrap_or(0);
+        let effect = format!("the API server refuses the change of {}", manifest.subject());
+        let cause = causes::of_webhook(&self.observer(), &effect).unwrap_or_else(|| {
+            let selected = subject.checked_sub(self.model.workloads.len()).map(|it| &self.model.services[it].workloads);
+            let workload = selected.map_or(subject, |it| it.first().copied().unwrap_or(0));
+            let first = error.status().and_then(|status| status.details.causes.as_ref()?.first());
+            // The message of an invalid field can quote the whole object, and ends with the reason.
+            let reason = first
+                .and_then(|it| Some(format!("{}: {}", it.field.as_ref()?, it.message.as_ref()?.rsplit(": ").next()?)));
+            let weakness = if reason.is_some() { Weakness::Immutable } else { Weakness::Admission };
+            Cause { workload, weakness, text: format!("{effect} ({})", reason.unwrap_or_else(|| error.to_string())) }
+        });
+        Defect { subject, violation: Violation::UpgradeRefused, cause }
+    }
+}
+
+fn path_of(manifest: &Manifest) -> String {
+    manifest.resource().path(manifest.namespace(), manifest.name())
+}

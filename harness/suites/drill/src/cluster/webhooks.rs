@@ -1,0 +1,84 @@
+//! A stand-in for the application's admission webhooks.
+//!
+//! The API server matches rules and selectors, and applies the `failurePolicy`. Its calls go to one server, which
+//! allows every request while the webhook's Service has a ready pod, and fails otherwise.
+
+use crate::observer::Observer;
+use crate::workload::Model;
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use rt::http::{Answer, Connections};
+use rt::lock;
+use rt::net::TcpListener;
+use serde_json::{Value, json};
+use simulator::World;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+const HOST: &str = "webhooks";
+const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 1);
+/// The same as the API server's own.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns whether objects of a kind have webhooks.
+pub(super) fn is_configuration(kind: &str) -> bool {
+    matches!(kind, "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration")
+}
+
+/// Points the webhooks of a configuration at the stand-in. Drops those whose Service selects no workload.
+pub(super) fn redirect(configuration: &mut Value, model: &Model) {
+    let Some(webhooks) = configuration.get_mut("webhooks").and_then(Value::as_array_mut) else { return };
+    webhooks.retain_mut(|webhook| {
+        let wanted = &webhook["clientConfig"]["service"];
+        let found = model.services.iter().position(|it| {
+            wanted["namespace"] == it.subject.namespace && wanted["name"] == it.subject.name && !it.workloads.is_empty()
+        });
+        let Some(service) = found else { return false };
+        let port = wanted["port"].as_u64().unwrap_or(443);
+        let blocking = webhook["name"].as_str().filter(|_| webhook["failurePolicy"] != "Ignore").unwrap_or_default();
+        webhook["clientConfig"] = json!({"url": format!("https://{HOST}/{service}/{port}/{blocking}")});
+        true
+    });
+}
+
+/// Starts the stand-in on a host of its own.
+pub(super) fn start(world: &World, observer: Arc<Mutex<Observer>>) {
+    let host = world.add_host(HOST, ADDRESS.into());
+    world.start(host, move || Box::pin(serve(observer.clone())));
+}
+
+async fn serve(observer: Arc<Mutex<Observer>>) {
+    let listener = TcpListener::bind("0.0.0.0:443").await.expect("the port of a new host is free");
+    while let Ok((stream, _)) = listener.accept().await {
+        let observer = observer.clone();
+        drop(rt::task::spawn("webhook-connection", async move {
+            let respond = move |request| respond(observer.clone(), request);
+            stream.set_nodelay(true).ok()?;
+            Connections::new(IDLE_TIMEOUT).serve(stream, respond, std::future::pending()).await.ok()
+        }));
+    }
+}
+
+async fn respond(observer: Arc<Mutex<Observer>>, request: Request<Incoming>) -> Answer<Full<Bytes>> {
+    let mut response = Response::default();
+    match review(&observer, request).await {
+        Some(review) => *response.body_mut() = Full::from(review.to_string()),
+        None => *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE,
+    }
+    Answer { response, ends_by: None, upgraded: None }
+}
+
+/// Returns the AdmissionReview that allows a request, or `None` if the webhook is down.
+async fn review(observer: &Mutex<Observer>, request: Request<Incoming>) -> Option<Value> {
+    let (head, body) = request.into_parts();
+    let review: Value = serde_json::from_slice(&body.collect().await.ok()?.to_bytes()).ok()?;
+    let mut segments = head.uri.path().split('/').filter(|it| !it.is_empty());
+    let service = segments.next()?.parse().ok()?;
+    let port = segments.next()?.parse().ok()?;
+    let response = json!({"uid": review["request"]["uid"], "allowed": true});
+    let allowed = json!({"apiVersion": review["apiVersion"], "kind": "AdmissionReview", "response": response});
+    lock(observer).call_webhook(service, port, segments.next()).then_some(allowed)
+}

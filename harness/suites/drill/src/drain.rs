@@ -1,0 +1,123 @@
+//! The drill `drain`: each node in turn is cordoned, drained and uncordoned, as in an upgrade of the nodes.
+
+use crate::causes::{self, Cause, Disruption};
+use crate::cluster::{Cluster, RETRY_DELAY, TICK};
+use crate::course::Defect;
+use crate::drills::announce;
+use crate::workload::Kind;
+use crate::{RunError, Violation};
+use api::ObjectExt;
+use api::core::v1::Node;
+use rt::time::{Instant, sleep};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Time for which a drained node stays cordoned. With even seeds there is no pause, so that it protects no workload.
+pub(crate) const PAUSE: Duration = Duration::from_secs(30);
+
+/// Drains all nodes, and returns the workloads that blocked this. Their pods are left alone from then on, so that one
+/// does not hide the next.
+pub(crate) async fn drain_all(cluster: &Cluster, seed: u64) -> Result<Vec<Defect>, RunError> {
+    let mut blockers: BTreeMap<usize, Cause> = BTreeMap::new();
+    let mut evictions = Evictions::new(cluster);
+    for node in cluster.model.application.nodes.iter().map(|node| &node.name) {
+        announce(cluster, Disruption::Drain, format!("node {node} is drained"));
+        if let Some(cause) = set_cordoned(cluster, node, true).await? {
+            blockers.insert(cause.workload, cause);
+            break;
+        }
+        sleep(TICK).await;
+        let refusals = evict_all(cluster, node, &blockers, &mut evictions).await;
+        let obstacles = if refusals.is_empty() { BTreeMap::new() } else { cluster.obstacles().await? };
+        for (workload, refusal) in refusals {
+            let mut observer = cluster.observer();
+            let cause = causes::of_refusal(&observer, workload, refusal.as_ref(), &obstacles);
+            observer.note(Some(workload), format!("the drain of {node} is stuck: {}", cause.text));
+            blockers.insert(workload, cause);
+        }
+        if !seed.is_multiple_of(2) {
+            sleep(PAUSE).await;
+        }
+        if let Some(cause) = set_cordoned(cluster, node, false).await? {
+            blockers.insert(cause.workload, cause);
+            break;
+        }
+    }
+    Ok(blockers
+        .into_iter()
+        .map(|(subject, cause)| Defect { subject, violation: Violation::DrainStuck, cause })
+        .collect())
+}
+
+/// Cordons or uncordons a node. Returns the cause if a webhook prevents that.
+async fn set_cordoned(cluster: &Cluster, node: &str, is_cordoned: bool) -> Result<Option<Cause>, RunError> {
+    let patch = json!({"spec": {"unschedulable": is_cordoned.then_some(true)}});
+    let result = cluster.patch(&Node::resource().path("", node), &patch).await;
+    let mut observer = cluster.observer();
+    observer.set_without_clients(is_cordoned.then_some(node));
+    let Err(error) = result else { return Ok(None) };
+    Ok(Some(causes::of_webhook(&observer, "nodes cannot be changed").ok_or(error)?))
+}
+
+/// Evicts the pods of a node. Returns the workloads whose pods stay, each with the last refusal if there is one.
+async fn evict_all(
+    cluster: &Cluster,
+    node: &str,
+    skipped: &BTreeMap<usize, Cause>,
+    evictions: &mut Evictions,
+) -> BTreeMap<usize, Option<client::Error>> {
+    let mut pods = cluster.observer().pods_on(node);
+    pods.retain(|(it, _)| cluster.model.workloads[*it].kind != Kind::DaemonSet && !skipped.contains_key(it));
+    // Like kubectl, it ignores pods that arrive later because they tolerate the cordon.
+    let uids: BTreeSet<String> = pods.iter().map(|(_, pod)| pod.uid().to_owned()).collect();
+    loop {
+        let mut staying = BTreeMap::new();
+        for (workload, pod) in &pods {
+            let refusal: &mut Option<_> = staying.entry(*workload).or_default();
+            if pod.is_terminating() {
+                continue;
+            }
+            match cluster.evict(pod).await {
+                Ok(()) => evictions.record(cluster, *workload, pod.uid()),
+                Err(error) => *refusal = Some(error),
+            }
+        }
+        if staying.is_empty() || cluster.observer().is_stalled() {
+            return staying;
+        }
+        sleep(if staying.values().any(Option::is_some) { RETRY_DELAY } else { TICK }).await;
+        pods = cluster.observer().pods_on(node);
+        pods.retain(|(_, pod)| uids.contains(pod.uid()));
+    }
+}
+
+/// Measures how quickly a drain takes all pods of each workload that has several and no budget.
+struct Evictions {
+    /// By workload: the UIDs of the pods from before the drain that are not evicted yet.
+    remaining: BTreeMap<usize, BTreeSet<String>>,
+    /// By workload: the time of its first eviction.
+    first: BTreeMap<usize, Instant>,
+}
+
+impl Evictions {
+    fn new(cluster: &Cluster) -> Self {
+        let mut remaining: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        let observer = cluster.observer();
+        for replica in observer.replicas().filter(|it| cluster.model.workloads[it.workload].budgets.is_empty()) {
+            remaining.entry(replica.workload).or_default().insert(replica.pod.uid().to_owned());
+        }
+        remaining.retain(|_, pods| pods.len() > 1);
+        Self { remaining, first: BTreeMap::new() }
+    }
+
+    fn record(&mut self, cluster: &Cluster, workload: usize, uid: &str) {
+        let mut observer = cluster.observer();
+        observer.note_progress();
+        let first = *self.first.entry(workload).or_insert_with(Instant::now);
+        if self.remaining.get_mut(&workload).is_some_and(|pods| pods.remove(uid) && pods.is_empty()) {
+            let pre_stop = Duration::from_secs(cluster.model.workloads[workload].pre_stop_seconds().into());
+            observer.courses[workload].drained_within_ms = (first.elapsed() + pre_stop).as_millis().try_into().ok();
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Compares runs with the expectations. Pure.
+
+mod outcome;
+mod wording;
+
+pub(crate) use outcome::outcome;
+
+use crate::causes::{self, Cause, Weakness};
+use crate::cluster::containers::Version;
+use crate::course::Run;
+use crate::settings::Limits;
+use crate::workload::Model;
+use crate::{Case, Drill, Severity, Violation};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// An expectation that does not hold in one run.
+pub(crate) struct Failure<'a> {
+    pub run: &'a Run,
+    pub subject: usize,
+    pub violation: Violation,
+    pub cause: Cause,
+}
+
+/// Returns the failures of the runs, including the warnings.
+pub(crate) fn failures<'a>(model: &Model, runs: &'a [Run]) -> Vec<Failure<'a>> {
+    let mut failures = Vec::new();
+    for run in runs {
+        let defects = run.defects.iter().map(|it| (it.subject, it.violation, it.cause.clone()));
+        let with_pods = (0..run.courses.len()).filter(|subject| run.is_up() && run.courses[*subject].replicas > 0);
+        let measured = with_pods.flat_map(|subject| {
+            let found = if subject < model.workloads.len() {
+                of_workload(model, run, subject)
+            } else {
+                of_service(model, run, subject)
+            };
+            found.into_iter().map(move |(violation, cause)| (subject, violation, cause))
+        });
+        for (subject, violation, cause) in defects.chain(measured) {
+            if !limits(model, &run.case, subject).ignore && !limits(model, &run.case, cause.workload).ignore {
+                failures.push(Failure { run, subject, violation, cause });
+            }
+        }
+    }
+    failures
+}
+
+/// Returns the limits of a subject. No setting excuses an application that does not come up.
+pub(crate) fn limits(model: &Model, case: &Case, subject: usize) -> Limits {
+    let it = model.subject(subject);
+    case.drill.map(|drill| model.settings.limits(drill.name(), &it.kind, &it.namespace, &it.name)).unwrap_or_default()
+}
+
+/// Returns the minimum number of ready replicas of a workload: its `min_ready`, or else that of a StatefulSet's budget.
+pub(crate) fn floor(model: &Model, case: &Case, subject: usize) -> Option<u32> {
+    let workload = model.workloads.get(subject)?;
+    let before = if case.drill == Some(Drill::Upgrade) { workload.at(Version::Previous) } else { workload };
+    limits(model, case, subject)
+        .min_ready
+        .or_else(|| model.budget_floor(subject, workload.replicas.min(before.replicas)))
+}
+
+pub(crate) fn severity(model: &Model, violation: Violation) -> Severity {
+    if is_warning(violation) && !model.settings.strict { Severity::Warning } else { Severity::Failure }
+}
+
+fn is_warning(violation: Violation) -> bool {
+    matches!(violation, Violation::Unavailable | Violation::UnprotectedDrain | Violation::LostRequests)
+}
+
+/// Returns the floor of a workload in a run. An autoscaled one also has to keep its size when an upgrade is applied.
+fn floor_in(model: &Model, run: &Run, subject: usize) -> Option<u32> {
+    let reset_from = run.courses[subject].reset_from;
+    limits(model, &run.case, subject).min_ready.or(reset_from).or_else(|| floor(model, &run.case, subject))
+}
+
+fn of_workload(model: &Model, run: &Run, subject: usize) -> Vec<(Violation, Cause)> {
+    let course = &run.courses[subject];
+    let limits = limits(model, &run.case, subject);
+    let floor = floor_in(model, run, subject);
+    let mut found = Vec::new();
+    // An upgrade may stop a workload on purpose.
+    if model.workloads[subject].replicas == 0 {
+        return found;
+    }
+    if floor.is_some_and(|floor| course.fewest() < floor) {
+        let cause = course.reset_from.map_or_else(|| cause_of_loss(run, subject), |_| reset(model, subject));
+        found.push((Violation::TooFewReady, cause));
+    }
+    if limits.max_heal_seconds.is_some_and(|limit| course.heal_ms().is_none_or(|ms| exceeds(ms, limit))) {
+        found.push((Violation::SlowHealing, cause_of_delay(run, subject)));
+    }
+    let mut services = run.courses[model.workloads.len()..].iter();
+    if floor.is_none() && !services.any(|it| it.workloads.contains(&subject)) && is_out(run, subject, limits) {
+        let violation = if limits.max_outage_seconds.is_some() { Violation::Outage } else { Violation::Unavailable };
+        found.push((violation, cause_of_loss(run, subject)));
+    }
+    found
+}
+
+fn of_service(model: &Model, run: &Run, subject: usize) -> Vec<(Violation, Cause)> {
+    let course = &run.courses[subject];
+    let limits = limits(model, &run.case, subject);
+    let selected = &model.services[subject - model.workloads.len()].workloads;
+    let mut found = Vec::new();
+    // An upgrade may stop its workloads on purpose.
+    if !selected.is_empty() && selected.iter().all(|it| model.workloads[*it].replicas == 0) {
+        return found;
+    }
+    if is_out(run, subject, limits) {
+        found.push((Violation::Outage, cause_of_loss(run, subject)));
+    } else if let Some(workload) = course.workloads.first().copied()
+        && limits.max_outage_seconds.is_none()
+        && drained_within_ms(run, subject).is_some()
+    {
+        let text = causes::missing_budget(&model.workloads[workload]);
+        found.push((Violation::UnprotectedDrain, Cause { workload, weakness: Weakness::LooseBudget, text }));
+    }
+    if exceeds(course.lost_requests_ms(), limits.max_outage_seconds.unwrap_or(0)) {
+        found.extend(course.lost_requests.iter().map(|(cause, _)| (Violation::LostRequests, cause.clone())));
+    }
+    found
+}
+
+fn exceeds(ms: u64, seconds: u32) -> bool {
+    ms > u64::from(seconds) * 1_000
+}
+
+fn is_out(run: &Run, subject: usize, limits: Limits) -> bool {
+    let course = &run.courses[subject];
+    course.last() == 0 || exceeds(course.outage_ms(run.duration_ms), limits.max_outage_seconds.unwrap_or(0))
+}
+
+/// Returns the time in which a drain stopped all pods of a Service, if no budget protects any of them.
+fn drained_within_ms(run: &Run, subject: usize) -> Option<u64> {
+    let mut workloads = run.courses[subject].workloads.iter();
+    workloads.try_fold(0, |longest: u64, it| Some(longest.max(run.courses[*it].drained_within_ms?)))
+}
+
+fn cause_of_loss(run: &Run, subject: usize) -> Cause {
+    let course = &run.courses[subject];
+    // A webhook that blocks new pods makes any loss permanent, which matters more than the loss.
+    let deadlock = run.obstacle(subject).filter(|it| it.weakness == Weakness::Webhook);
+    deadlock.or(course.loss.as_ref()).cloned().unwrap_or_else(|| {
+        let workload = course.workloads.first().copied().unwrap_or(subject);
+        Cause { workload, weakness: Weakness::Other, text: "it has too few replicas to begin with".to_owned() }
+    })
+}
+
+fn cause_of_delay(run: &Run, workload: usize) -> Cause {
+    let (weakness, text) = if matches!(run.case.drill, Some(Drill::NodeLoss | Drill::ZoneLoss | Drill::Storm)) {
+        let text = "pods on an unreachable node are replaced only after their tolerationSeconds, 300 by default";
+        (Weakness::Toleration, text)
+    } else {
+        (Weakness::Other, "its pods take that long to be replaced")
+    };
+    run.obstacle(workload).cloned().unwrap_or(Cause { workload, weakness, text: text.to_owned() })
+}
+
+fn reset(model: &Model, workload: usize) -> Cause {
+    let text = match model.workloads[workload].spec()["replicas"].as_u64() {
+        Some(replicas) => {
+            format!("each upgrade applies its replicas: {replicas} over the size that its autoscaler has set")
+        }
+        None => "the upgrade removes its field replicas, which sets it to 1 until its autoscaler reacts".to_owned(),
+    };
+    Cause { workload, weakness: Weakness::ReplicasReset, text }
+}
+
+/// Groups failures by violation and cause. Each group becomes a finding. Groups and their failures are sorted with the
+/// worst first, and warnings are dropped if their cause also has a more serious effect.
+pub(crate) fn group(mut failures: Vec<Failure<'_>>) -> Vec<Vec<Failure<'_>>> {
+    let cause = |it: &Failure<'_>| (it.cause.weakness, it.cause.workload);
+    let serious: BTreeSet<_> = failures.iter().filter(|it| !is_warning(it.violation)).map(cause).collect();
+    failures.retain(|it| !is_warning(it.violation) || !serious.contains(&cause(it)));
+    failures.sort_by_cached_key(|it| {
+        let (rank, extent) = harm(it);
+        // A run on a fresh installation is the easier one to understand.
+        (Reverse(rank), it.run.case.after.is_some(), Reverse(extent), it.run.case.clone(), it.subject)
+    });
+    let mut groups: Vec<Vec<_>> = Vec::new();
+    let mut positions = BTreeMap::new();
+    for failure in failures {
+        let position = *positions.entry((failure.violation, cause(&failure))).or_insert(groups.len());
+        groups.resize_with(groups.len().max(position + 1), Vec::new);
+        groups[position].push(failure);
+    }
+    groups
+}
+
+/// Returns the rank of a failure, and its extent among those of the same rank. Greater is worse.
+fn harm(Failure { run, subject, violation, .. }: &Failure<'_>) -> (u8, u64) {
+    let course = &run.courses[*subject];
+    let missing = u64::from(course.replicas.saturating_sub(course.fewest()));
+    match violation {
+        Violation::NotUp => (13, 0),
+        Violation::Unreachable => (12, 0),
+        Violation::Outage if course.last() == 0 => (11, 0),
+        Violation::TooFewReady if course.heal_ms().is_none() => (10, missing),
+        Violation::Misrouted => (9, 0),
+        Violation::Outage => (8, course.outage_ms(run.duration_ms)),
+        Violation::TooFewReady => (7, missing),
+        Violation::UpgradeRefused => (6, 0),
+        Violation::DrainStuck => (5, 1),
+        Violation::RolloutStuck => (5, 0),
+        Violation::SlowHealing => (4, course.heal_ms().unwrap_or(u64::MAX)),
+        Violation::Unavailable if course.last() == 0 => (3, 0),
+        Violation::Unavailable => (2, course.outage_ms(run.duration_ms)),
+        Violation::UnprotectedDrain => (1, u64::MAX - drained_within_ms(run, *subject).unwrap_or(0)),
+        Violation::LostRequests => (0, course.lost_requests_ms()),
+    }
+}
