@@ -1,0 +1,60 @@
+//! Tests `seatrial operator` on the example in workloads/python-operator.
+
+use crate::commands::{Ended, Folder};
+use serde_json::{Value, json};
+use std::path::Path;
+use std::process::Command;
+
+/// Runs trials of the example, with steps derived from its sample.
+fn run_trials(folder: &Folder, flags: &[&str], operator_flags: &[&str]) -> Ended {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../workloads/python-operator");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
+    command.current_dir(&folder.0).env("PYTHONPATH", &example).env("PYTHONDONTWRITEBYTECODE", "1");
+    command.args(["operator", "--rest", "2", "-f"]).arg(example.join("config/crd"));
+    command.arg("--sample").arg(example.join("config/samples/boat.yaml")).args(flags);
+    command.args(["--", "python3", "-m", "boats"]).args(operator_flags);
+    Ended::from(&command.output().unwrap())
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_correct_operator_passes_and_its_application_can_be_drilled() {
+    needs::programs(&["python3"]);
+    let folder = Folder::new("operator-correct");
+    // Each kind of fault that the example can meet, without the minutes that all of its faults take.
+    let faults =
+        ["*:1:patch:Deployment/*:1", "missed:5:*", "coalesced:2:*"].map(|pattern| format!("--fault={pattern}"));
+    let flags: Vec<&str> = faults.iter().map(String::as_str).chain(["--save=boat.json", "--json"]).collect();
+    let ended = run_trials(&folder, &flags, &[]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let report: Value = serde_json::from_str(&ended.out).unwrap();
+    let once = [1, 0];
+    let hits = json!({"kill": once, "fail": once, "lost": once, "late": once, "missed": once, "coalesced": once});
+    assert_eq!(report["hits"], hits, "{report:#}");
+
+    // The sample has a single replica, so draining its node interrupts the Service.
+    let ended = folder.run(&["drill", "-f", "boat.json", "--only", "drain", "--seed", "1", "--no-remedies", "--json"]);
+    assert_eq!(ended.code, Some(11), "{ended:?}");
+    let finding = &serde_json::from_str::<Value>(&ended.out).unwrap()["findings"][0];
+    assert_eq!([&finding["subject"]["name"], &finding["violation"]], ["dinghy", "outage"], "{finding}");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_planted_bug_is_found_and_explained() {
+    needs::programs(&["python3"]);
+    let folder = Folder::new("operator-bug");
+    let ended = run_trials(&folder, &["--fault=kill:1:*", "--fault=lost:1:patch:Deployment/*"], &["--bug"]);
+    assert_eq!(ended.code, Some(11), "{ended:?}");
+    assert_eq!(ended.out.matches("Finding ").count(), 1, "{}", ended.out);
+    for text in [
+        "2 failed",
+        "Finding 1: Service default/dinghy is missing",
+        "the operator was killed after its patch of Deployment/default/dinghy",
+        "INFO reconciling default/dinghy",
+        "lost:1:patch:Deployment/default/dinghy:1",
+        "--fault kill:1:patch:Deployment/default/dinghy:1",
+    ] {
+        assert!(ended.out.contains(text), "{text:?} is not in:\n{}", ended.out);
+    }
+}
