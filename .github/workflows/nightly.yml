@@ -115,7 +115,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [determinism, cloud, properties, fuzz, advisories, operators, clients, browser, upgrade, compare, etcd, benchmark, kubernetes, containers, archive, machines, aws]
+        job: [determinism, cloud, properties, fuzz, advisories, operators, go-operator, clients, browser, upgrade, compare, etcd, benchmark, kubernetes, containers, archive, machines, aws]
     env:
       JOB: ${{ matrix.job }}
     steps:

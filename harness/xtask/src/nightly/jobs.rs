@@ -118,6 +118,25 @@ pub const JOBS: &[Job] = &[
         ..PLAIN
     },
     Job {
+        name: "go-operator",
+        about: "Runs trials of an operator made with controller-runtime, and of its planted bugs",
+        conda: &[GO],
+        prepare: &[
+            "cargo build --bin seatrial",
+            r#"go build -C workloads/go-operator -buildvcs=false -o "$JOBS/tools/manager" ./cmd"#,
+        ],
+        steps: &[
+            "cd workloads/go-operator && gofmt -l . | diff /dev/null - && go vet -buildvcs=false ./...",
+            r#"workloads/go-operator/check.sh target/debug/seatrial "$JOBS/tools/manager" "$OUT" \
+      correct{{| --fault '*:4:*'}}"#,
+            r#"status=0; for bug in {{kill fail lost late missed coalesced stale|missed}}; do
+      workloads/go-operator/check.sh target/debug/seatrial "$JOBS/tools/manager" "$OUT" $bug || status=1
+    done
+    exit $status"#,
+        ],
+        ..PLAIN
+    },
+    Job {
         name: "clients",
         about: "Runs operators made with controller-runtime and kube-rs",
         debian: &["openssl"],
