@@ -17,8 +17,9 @@ pub const WATCH_DELAY: Duration = Duration::from_secs(3);
 /// Maximum number of faults of one kind at equal writes of one step. Further writes mostly repeat a status update.
 const MAX_OCCURRENCES: usize = 4;
 
-/// Maximum age of an old list, in versions of an object: one that was created again was absent, terminating and alive.
-const MAX_VERSIONS_BACK: usize = 3;
+/// Maximum age of an old list, in versions of an object. One that was created again was new, absent, terminating and
+/// alive before.
+const MAX_VERSIONS_BACK: usize = 4;
 
 /// The verb of a command in a pod.
 pub const EXEC: &str = "exec";

@@ -14,6 +14,8 @@ use std::fmt;
 /// Maximum number of characters of a value in a difference.
 const MAX_VALUE_CHARS: usize = 100;
 
+const DELETION: &str = "metadata.deletionTimestamp";
+
 /// The expected states of a cluster, by the number of the step after which they hold.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Model {
@@ -237,9 +239,12 @@ fn compare(title: &str, expected: &ExpectedGroup, found: &Group) -> Vec<(Aspect,
         let text = match (count, found.uids.len()) {
             (_, 0) => " is missing".to_owned(),
             (0, _) => " should not be there".to_owned(),
-            (_, found) => format!(": expected {count} objects, found {found}"),
+            (_, found) => format!(": their number is {found}, expected {count}"),
         };
         return vec![(Aspect::Existence, String::new(), text)];
+    }
+    if found.fields.contains_key(DELETION) && !expected.fields.contains_key(DELETION) {
+        return vec![(Aspect::Existence, DELETION.to_owned(), " is stuck in deletion".to_owned())];
     }
     let mut differences = Vec::new();
     // An operator that gets no response cannot know a generated name, so it may create a second object and delete one.

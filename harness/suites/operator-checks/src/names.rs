@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-/// Prefix of the names of a trial's nodes.
+/// Prefix of the names of a trial's nodes and zones.
 pub const NODE_PREFIX: &str = "hollow-node-";
 
 /// Range of a trial's cluster IPs. It is reserved for documentation (RFC 5737), so no real Service has one of them.

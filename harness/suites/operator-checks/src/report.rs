@@ -63,7 +63,8 @@ impl Results {
         let mut counts = vec![format!("{passed} held"), format!("{} failed", failed.len())];
         counts.extend((!not_reached.is_empty()).then(|| format!("{} not reached", not_reached.len())));
         counts.extend((!unconfirmed.is_empty()).then(|| format!("{} unconfirmed", unconfirmed.len())));
-        let mut headline = format!("{}: {} trials ({})", self.operator, self.trials.len(), counts.join(", "));
+        let trials = reports::counted(self.trials.len() as u64, "trial");
+        let mut headline = format!("{}: {trials} ({})", self.operator, counts.join(", "));
         let exit = if !failed.is_empty() {
             Exit::LIVENESS
         } else if not_reached.len() == self.trials.len() && campaign.shard.is_none() && !campaign.interrupted {

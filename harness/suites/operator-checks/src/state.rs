@@ -6,10 +6,11 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Fields that hold counters, hashes or choices of the cluster, wherever they occur.
-const VOLATILE_FIELDS: [&str; 22] = [
+const VOLATILE_FIELDS: [&str; 23] = [
     "uid",
     "resourceVersion",
     "creationTimestamp",
+    "deletionGracePeriodSeconds",
     "managedFields",
     "generation",
     "observedGeneration",

@@ -4,8 +4,11 @@ use crate::model::Difference;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// Maximum number of runs of a trial in real time. An alarm counts if two of them raise it.
+/// Maximum number of runs of a trial that reach its fault. An alarm counts if two of them raise it.
 const MAX_ATTEMPTS: usize = 3;
+
+/// Number of runs after which a fault counts as not reached. A trial with an alarm gets one more.
+const MAX_MISSES: usize = 2;
 
 /// The result of a trial, or of one of its runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -43,8 +46,9 @@ impl Verdict {
     /// Returns the verdict that follows from the runs of a trial so far, or `None` if another run is needed.
     pub fn of_attempts(attempts: &[Self]) -> Option<Self> {
         let alarms: Vec<&Failure> = attempts.iter().filter_map(Self::failure).collect();
+        let misses = attempts.iter().filter(|attempt| matches!(attempt, Self::NotReached(_))).count();
         let Some((last, earlier)) = alarms.split_last() else {
-            return attempts.last().filter(|last| **last == Self::Passed || attempts.len() > 1).cloned();
+            return attempts.last().filter(|last| **last == Self::Passed || misses >= MAX_MISSES).cloned();
         };
         for other in earlier.iter().filter(|other| other.moment == last.moment) {
             let mut confirmed = (*last).clone();
@@ -53,7 +57,8 @@ impl Verdict {
                 return Some(Self::Failed(Box::new(confirmed)));
             }
         }
-        (attempts.len() >= MAX_ATTEMPTS).then(|| Self::Unconfirmed(Box::new((*last).clone())))
+        (attempts.len() - misses >= MAX_ATTEMPTS || misses > MAX_MISSES)
+            .then(|| Self::Unconfirmed(Box::new((*last).clone())))
     }
 
     /// Returns the evidence of a failed trial.
@@ -97,9 +102,9 @@ mod tests {
 
     #[test]
     fn only_a_difference_that_two_runs_have_is_reported() {
-        assert_eq!(["a", "a pass", "a b"].map(check), ["again"; 3]);
+        assert_eq!(["a", "a pass", "a b", "a skip skip"].map(check), ["again"; 4]);
         assert_eq!(["ab bc", "b pass b", "skip b b"].map(check), ["b"; 3]);
-        assert_eq!(["a pass pass", "a b c"].map(check), ["unconfirmed"; 2]);
+        assert_eq!(["a pass pass", "a b c", "a skip skip skip"].map(check), ["unconfirmed"; 3]);
     }
 
     #[test]

@@ -97,7 +97,8 @@ impl Cluster {
             let name = format!("{NODE_PREFIX}{}", index + 1);
             let ip = PodRange::default().node(index);
             let mut agent = AgentConfig::new(&name, ip, &format!("{directory}/{name}"), vec![address.to_string()]);
-            agent.zone = format!("zone-{}", index + 1);
+            // The scheduler's choice shows in a label of each pod, which the comparison ignores by this prefix.
+            agent.zone = format!("{name}-zone");
             agent.tls = authority.administrator(&format!("system:node:{name}"))?;
             agent.network_tls = agent.tls.clone();
             let pair = authority.server(Some("system:nodes"), vec![ip.to_string()])?;

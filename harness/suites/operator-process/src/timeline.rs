@@ -2,7 +2,7 @@
 
 use reports::shortened;
 use rt::lock;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -12,9 +12,11 @@ const MAX_LINES: usize = 300;
 /// Maximum number of characters of a line. Structured logs put the error last.
 const MAX_LINE_CHARS: usize = 400;
 
-/// Number of lines of an excerpt before and after the fault.
-const EXCERPT_BEFORE: usize = 3;
-const EXCERPT_AFTER: usize = 9;
+/// Number of lines in each part of an excerpt.
+const EXCERPT_LINES: usize = 3;
+
+/// Maximum number of lines at the end of an excerpt: enough for a short traceback.
+const MAX_TAIL_LINES: usize = 12;
 
 /// The origin of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,14 +79,30 @@ impl Timeline {
         lock(&self.lines).kept.iter().map(|(_, line)| line.clone()).collect()
     }
 
-    /// Returns the lines of these sources around the fault, or the last ones if there was no fault.
-    pub fn excerpt(&self, sources: &[Source]) -> Vec<String> {
+    /// Returns the output before the fault, the first errors after it, and the last lines. The first lines after a
+    /// restart are mostly a banner.
+    pub fn output(&self) -> Vec<String> {
         let lines = lock(&self.lines);
-        let wanted = lines.kept.iter().enumerate().filter(|(_, (source, _))| sources.contains(source));
-        let (before, after): (Vec<_>, Vec<_>) = wanted.partition(|(index, _)| lines.fault.is_none_or(|it| *index < it));
-        let count = if lines.fault.is_some() { EXCERPT_BEFORE } else { EXCERPT_BEFORE + EXCERPT_AFTER };
-        let before = &before[before.len().saturating_sub(count)..];
-        before.iter().chain(after.iter().take(EXCERPT_AFTER)).map(|(_, (_, line))| line.clone()).collect()
+        let output = (0..lines.kept.len()).filter(|index| lines.kept[*index].0 == Source::Output);
+        let (before, after): (Vec<_>, Vec<_>) = output.partition(|index| lines.fault.is_some_and(|it| *index < it));
+        let is_error = |index: &&usize| {
+            let line = lines.kept[**index].1.to_lowercase();
+            lines.fault.is_some() && ["error", "warn", "fail", "panic"].iter().any(|word| line.contains(word))
+        };
+        let errors = after.iter().filter(is_error).take(EXCERPT_LINES);
+        let last = after.iter().rev().take(if lines.fault.is_some() { EXCERPT_LINES } else { MAX_TAIL_LINES });
+        let chosen: BTreeSet<&usize> = before.iter().rev().take(EXCERPT_LINES).chain(errors).chain(last).collect();
+        chosen.into_iter().map(|index| lines.kept[*index].1.clone()).collect()
+    }
+
+    /// Returns the writes and steps around the fault, or the last ones if there was no fault.
+    pub fn writes(&self) -> Vec<String> {
+        let lines = lock(&self.lines);
+        let wanted = (0..lines.kept.len()).filter(|it| matches!(lines.kept[*it].0, Source::Write | Source::Testbed));
+        let (before, after): (Vec<_>, Vec<_>) = wanted.partition(|index| lines.fault.is_none_or(|it| *index < it));
+        let count = if lines.fault.is_some() { EXCERPT_LINES } else { MAX_TAIL_LINES };
+        let chosen = before[before.len().saturating_sub(count)..].iter().chain(after.iter().take(MAX_TAIL_LINES));
+        chosen.map(|index| lines.kept[*index].1.clone()).collect()
     }
 }
 
@@ -98,11 +116,12 @@ mod tests {
         let flood = |name: &str| (0..5_000).for_each(|number| timeline.add(Source::Output, &format!("{name}{number}")));
         flood("a");
         timeline.add_fault("kill");
+        timeline.add(Source::Output, "banner");
+        timeline.add(Source::Output, "ERROR");
         flood("b");
-        let excerpt = timeline.excerpt(&[Source::Output, Source::Testbed]);
+        let excerpt = timeline.output();
         let words: Vec<&str> = excerpt.iter().filter_map(|line| line.rsplit(' ').next()).collect();
-        assert_eq!(words[..6], ["a4997", "a4998", "a4999", "kill", "b0", "b1"]);
+        assert_eq!(words, ["a4997", "a4998", "a4999", "ERROR", "b4997", "b4998", "b4999"]);
         assert_eq!(timeline.all().len(), 3 * MAX_LINES);
-        assert!(timeline.all().last().unwrap().ends_with("b4999"));
     }
 }

@@ -48,7 +48,7 @@ fn objects_with_generated_names_are_counted() {
     let pod = |suffix| object(&format!("Pod web-{suffix} {suffix}"), json!({"metadata": {"generateName": "web-"}}));
     let calm = [run(&[&[pod("aaaaa"), pod("bbbbb")]])];
     assert_eq!(check(&calm, &run(&[&[pod("ccccc"), pod("ddddd")]])), NONE);
-    assert_eq!(check(&calm, &run(&[&[pod("ccccc")]])), ["Pod default/web-*: expected 2 objects, found 1"]);
+    assert_eq!(check(&calm, &run(&[&[pod("ccccc")]])), ["Pod default/web-*: their number is 1, expected 2"]);
 }
 
 #[test]
@@ -95,6 +95,13 @@ fn a_replaced_object_is_reported() {
     let with = |uid| run(&[&[object("Service a 1", json!({}))], &[object(&format!("Service a {uid}"), json!({}))]]);
     assert_eq!(check(&[with(1)], &with(2)), ["Service default/a was deleted and created again"]);
     assert_eq!(check(&[with(2)], &with(1)), ["Service default/a was not replaced by a new one"]);
+}
+
+#[test]
+fn an_object_that_is_stuck_in_deletion_is_reported_as_that() {
+    let deleted = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}});
+    let with = |fields| run(&[&[object("Boat a 1", fields)]]);
+    assert_eq!(check(&[with(json!({}))], &with(deleted)), ["Boat default/a is stuck in deletion"]);
 }
 
 #[test]

@@ -109,6 +109,8 @@ impl Proxy {
             let mut traffic = self.traffic();
             // The lock keeps the run from reaping the group, whose ID could then be reused.
             traffic.group.take().map(|group| kill_process_group(group, Signal::KILL)).transpose()?;
+        } else {
+            log(Source::Write, "504 (injected in place of that response)");
         }
         Ok(failure(&Status::timeout("injected by seatrial: the request may have taken effect")))
     }

@@ -253,7 +253,7 @@ impl Run {
         }
         self.wait_for_cluster().await?;
         self.restart_operator().await?;
-        self.wait_for_rest(self.setup.rest).await?;
+        self.wait_for_rest(self.setup.rest * 2).await?;
         // That an object was absent in between does not excuse its absence at the end.
         let was_deleted = self.setup.steps[step - 2].action == Action::Delete;
         let alternatives = if was_deleted { vec![step - 2] } else { vec![step - 2, step - 1] };
@@ -272,7 +272,7 @@ impl Run {
     fn conclude(mut self, result: Result<(), Stop>) -> anyhow::Result<Outcome> {
         self.record.fixed_ports = self.process.as_mut().map(Process::fixed_ports).unwrap_or_default();
         self.stop_operator();
-        self.record.log = self.timeline.excerpt(&[Source::Output]);
+        self.record.log = self.timeline.output();
         self.record.targets.writes = std::mem::take(&mut self.proxy.traffic().writes);
         let differences = match result {
             Ok(()) if self.trial.is_none() => return Ok(Outcome::Calm(Box::new(self.record))),
@@ -289,7 +289,7 @@ impl Run {
             fault: self.trial.as_ref().map_or("No fault was injected.".to_owned(), |(fault, _)| fault.describe()),
             moment: format!("after {}", self.setup.describe(self.proxy.mirror().step())),
             differences,
-            requests: self.timeline.excerpt(&[Source::Write, Source::Testbed]),
+            requests: self.timeline.writes(),
             log: self.record.log,
             timeline: self.timeline.all(),
             ..Failure::default()
