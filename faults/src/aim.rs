@@ -31,9 +31,9 @@ pub struct Situation {
     pub leader: Option<u32>,
     /// The members that consider themselves leader.
     pub leading: Vec<u32>,
-    /// The member whose controllers lead.
+    /// The member that runs the leading controllers.
     pub controllers: Option<u32>,
-    /// The member whose scheduler leads.
+    /// The member that runs the leading scheduler.
     pub scheduler: Option<u32>,
     /// The host that emitted the event which triggered this fault.
     pub marked: Option<Host>,
@@ -82,7 +82,7 @@ impl Host {
     }
 }
 
-/// Returns the hosts that a fault hits. Skips hosts that do not exist, which an edited schedule can name.
+/// Returns the hosts that a fault affects. Skips hosts that do not exist, which an edited schedule can name.
 pub fn resolve(target: &Target, situation: &Situation, topology: Topology) -> Vec<Host> {
     let leader = situation.leader.unwrap_or(0);
     let hosts = match target {
@@ -115,7 +115,7 @@ pub fn links_from(hosts: &[Host], topology: Topology) -> impl Iterator<Item = (H
     hosts.iter().flat_map(move |from| others.clone().into_iter().map(move |to| (*from, to)))
 }
 
-/// Returns the directed links from the other members to these.
+/// Returns the directed links from the other members to the members among `hosts`.
 pub fn lagging_links(hosts: &[Host], topology: Topology) -> impl Iterator<Item = (Host, Host)> {
     links_from(hosts, topology).filter(is_between_members).map(|(from, to)| (to, from))
 }

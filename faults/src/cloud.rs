@@ -33,13 +33,15 @@ pub enum CloudFault {
     NoCapacity {
         zone: u32,
     },
-    /// The zone's group launches nothing. After the fault, an administrator resumes it if the cluster advises that.
+    /// The zone's Auto Scaling group launches no instances. After the fault, an administrator resumes the group if the
+    /// cluster advises that.
     Suspend {
         zone: u32,
     },
     /// The vCPU quota is lowered to the current usage, and stays there after the fault.
     FullQuota,
-    /// The zone's machines lose their power while the cloud lists them as running, and nothing there changes state.
+    /// The zone's machines lose power while the cloud still lists them as running. No resource in the zone changes
+    /// state.
     LostZone {
         zone: u32,
     },
@@ -77,7 +79,8 @@ impl Draw {
         self.cloud(&[fault(nth)]);
     }
 
-    /// Draws one of these faults. They last long, because the controllers call the cloud only every few seconds.
+    /// Adds one of these faults at random. They last long, because the controllers call the cloud only every few
+    /// seconds.
     pub(crate) fn cloud(&mut self, faults: &[CloudFault]) {
         let (fault, for_ns) = (self.take(&mut faults.to_vec()), self.between(10 * SECOND, 60 * SECOND));
         self.at_any_time(for_ns, FaultAction::Cloud(fault));

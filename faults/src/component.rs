@@ -22,7 +22,7 @@ pub enum Component {
     Informers,
     /// The informer of a single kind.
     Informer(Informer),
-    /// The start of a node agent's work on pods.
+    /// The step in which a node agent starts to work on a pod.
     Pods,
     /// A node agent's updates of pod statuses.
     Statuses,
@@ -62,12 +62,12 @@ pub enum Informer {
     ControllersConfigMaps,
     ControllersEndpoints,
     ControllersAccounts,
-    /// The informer of the custom kind that the users of trials define.
+    /// The informer of the custom kind that simulated users define.
     ControllersCustomObjects,
     SchedulerClaims,
     SchedulerVolumes,
     SchedulerNamespaces,
-    /// The filter is the part of a node that enforces NetworkPolicies.
+    /// The NetworkPolicy informer of a node's packet filter, which enforces the policies.
     FilterPolicies,
     FilterPods,
     FilterNamespaces,

@@ -76,20 +76,21 @@ pub fn consequences<E: Default>(what: &FaultAction, hosts: &[Host], topology: To
 }
 
 impl Kind {
-    /// Returns whether a fault that neither disables nor disconnects the store's leader can still depose it.
+    /// Returns whether a fault of this kind can depose the store's leader even without disabling or disconnecting it.
     pub fn strains_store(self) -> bool {
-        // Raft reads no wall clock, and a store that hangs counts as disabled.
+        // Wall clock faults cannot, because Raft reads no wall clock. A store that hangs already counts as disabled.
         self.row().needs == Needs::Members
             && !matches!(self, Kind::ClockOffset | Kind::ClockSteps | Kind::ComponentHang)
     }
 
-    /// Returns whether a node fault can stop running containers. Hollow containers stop with a real agent's process.
+    /// Returns whether a node fault can stop running containers. Hollow containers also stop when the real agent
+    /// process that imitates them exits.
     pub fn stops_containers(self) -> bool {
         self.row().scope == Scope::Host
             || matches!(self, Kind::ContainerCrash | Kind::ContainerSick | Kind::NodeKill | Kind::NodeRestart)
     }
 
-    /// Returns whether a fault of a node can make pods unready, by their probes or by the node's heartbeats.
+    /// Returns whether a node fault can make pods unready, through failed probes or missed node heartbeats.
     pub fn makes_unready(self) -> bool {
         match self.row().scope {
             Scope::Link | Scope::Host | Scope::Disk | Scope::Clock => true,

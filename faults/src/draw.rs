@@ -1,10 +1,10 @@
-//! Random schedules, drawn from a seed.
+//! Random fault schedules, generated from a seed.
 //!
-//! This is swarm testing: each trial enables a random subset of the fault kinds and draws a frequency for each, because
-//! a kind that is always enabled masks others. Besides faults at random times there are targeted ones, for cases that
-//! random faults rarely hit: the leader, a voter that has just voted, or a majority at once.
+//! This is swarm testing: each trial enables a random subset of the fault kinds and chooses a frequency for each,
+//! because a kind that is always enabled masks others. Besides faults at random times there are targeted ones, for
+//! cases that random faults rarely hit: the leader, a voter that has just voted, or a majority at once.
 //!
-//! **Invariant:** each kind draws from its own random stream, so that editing one kind does not change the others
+//! **Invariant:** each kind uses its own random stream, so that editing one kind does not change the others
 //! (`leaving_a_kind_out_changes_no_other`).
 //! **Invariant:** equal arguments give equal schedules (`the_same_seed_gives_the_same_schedule`).
 //! **Invariant:** every fault is healed by `faults_ns` (`schedules_are_sorted_with_unique_ids_and_end_in_time`).
@@ -21,27 +21,30 @@ use std::hash::Hasher;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Swarm {
     pub kinds: Vec<Kind>,
-    /// Probability that a trial is quiet, in thousandths. Quiet trials exist because frequent faults hide problems that
-    /// only show when a single fault lasts.
+    /// Probability that a trial is quiet (enables only a few kinds), in thousandths. Quiet trials exist because
+    /// frequent faults hide problems that only show when a single fault lasts.
     pub quiet_permille: u32,
     /// Probability that a trial enables a kind, in thousandths.
     pub on_permille: u32,
     /// Probability that a quiet trial enables a kind, in thousandths.
     pub quiet_on_permille: u32,
-    /// Upper bound of the number of attacks per enabled kind; the lower one is 1. A targeted attack of several faults
-    /// counts as one.
+    /// Maximum number of injections per enabled kind; the minimum is 1. A targeted sequence of several faults counts as
+    /// one injection.
     pub most: u32,
-    /// Kinds with a probability of their own, in thousandths, in quiet and other trials.
+    /// Per-kind overrides of the probability of being enabled, in thousandths. They apply to quiet trials too.
     pub own_permille: BTreeMap<Kind, u32>,
 }
 
 impl Default for Swarm {
     /// Enables half of the kinds, each up to four times. Faults are then active for about half of the time, and a
-    /// cluster that recovers in seconds still serves most requests. A quiet trial enables one or two kinds. Most trials
-    /// that have nodes lose one, because the consequences take most of a trial. Most also kill node agents, because the
-    /// effect of a kill is hard to judge if another fault hits the same node. Half of the trials fail writes, and half
-    /// delay events for pods or another kind. That includes quiet trials, in which no new leader masks the old one's
-    /// mistakes. Restores are rare, because many guarantees cannot be judged across one.
+    /// cluster that recovers in seconds still serves most requests. A quiet trial enables one or two kinds.
+    ///
+    /// Some kinds have their own probability:
+    /// - Most trials that have nodes lose one, because the recovery takes most of a trial.
+    /// - Most also kill node agents, because a kill can hardly be checked if another fault hits the same node.
+    /// - Half of the trials fail writes, and half delay events for pods or another kind. That includes quiet trials, in
+    ///   which no new leader masks the old one's mistakes.
+    /// - Restores are rare, because many guarantees cannot be checked across one.
     fn default() -> Self {
         Self {
             kinds: Kind::of_store().collect(),
@@ -86,8 +89,8 @@ impl Swarm {
         Self { quiet_permille: FAVOURING_QUIET_PERMILLE, ..self }
     }
 
-    /// Returns the probability that a trial with this number of members enables `kind`. With an even number, quiet
-    /// trials favour partitions in which the two halves stay connected through one member.
+    /// Returns the probability that a trial with this number of members enables `kind`. With an even number of members,
+    /// quiet trials favour partitions in which the two halves stay connected through one member.
     fn on_permille(&self, kind: Kind, quiet: bool, members: u32) -> u32 {
         if let Some(own) = self.own_permille.get(&kind) {
             return *own;
@@ -113,7 +116,7 @@ pub struct Hosts {
     pub zones: u32,
 }
 
-/// Draws the faults of a trial with these hosts, all healed by `faults_ns`. Pure.
+/// Generates the faults of a trial with these hosts, all healed by `faults_ns`. This is a pure function.
 ///
 /// A fault that waits for a mark can trigger late. The caller must skip it if it would outlast `faults_ns`.
 pub fn draw(swarm: &Swarm, seed: u64, hosts: Hosts, faults_ns: Ns) -> Schedule {
@@ -136,8 +139,8 @@ pub fn draw(swarm: &Swarm, seed: u64, hosts: Hosts, faults_ns: Ns) -> Schedule {
 pub(crate) const MS: Ns = 1_000_000;
 pub(crate) const SECOND: Ns = 1_000_000_000;
 
-/// Share of quiet trials among those with an even number of members, in thousandths. Quiet trials are the reason for
-/// testing such numbers.
+/// Share of quiet trials among those with an even number of members, in thousandths. It is high because even cluster
+/// sizes are tested mainly for their quiet trials.
 const EVEN_QUIET_PERMILLE: u32 = 600;
 /// Share of those quiet trials that enable bridge partitions, in thousandths.
 const EVEN_BRIDGE_PERMILLE: u32 = 800;
@@ -151,7 +154,7 @@ const STORE_FAMILY_PERMILLE: u64 = 400;
 const FAVOURED_PERMILLE: u32 = 420;
 const FAVOURING_QUIET_PERMILLE: u32 = 650;
 
-/// Ids of a kind's faults start at `kind * IDS_PER_KIND`, so that they do not depend on the draws of other kinds.
+/// Ids of a kind's faults start at `kind * IDS_PER_KIND`, so that they do not depend on the faults of other kinds.
 const IDS_PER_KIND: u32 = 1000;
 
 /// Earliest time of a fault. Before it, the cluster elects its first leader and serves its first operations.
@@ -165,7 +168,7 @@ const VOTE: &str = "vote granted";
 pub const MOMENTS: [&str; 5] =
     [VOTE, "proposal forwarded", "lease checkpoint", "snapshot installed", "log conflict truncated"];
 
-/// The state of drawing the faults of one kind.
+/// The random generator for the faults of one kind.
 pub(crate) struct Draw {
     random: Xoshiro256PlusPlus,
     pub(crate) kind: Kind,
@@ -180,7 +183,7 @@ impl Draw {
         Self { random, kind, hosts, faults_ns, faults: Vec::new() }
     }
 
-    /// Draws one attack of this kind, or none if the trial has no hosts for it.
+    /// Adds one injection of this kind, or none if the trial has no hosts for it.
     fn attack(&mut self) {
         let row = self.kind.row();
         if row.needs == Needs::Members || self.hosts.nodes > 0 {
@@ -198,7 +201,7 @@ impl Draw {
     pub(crate) fn partition_one(&mut self) {
         let side = self.one_member();
         let for_ns = self.duration();
-        // Only clients that still reach a leader without followers can detect that it serves stale reads.
+        // Stale reads from a leader that has lost its followers only show if clients can still reach that leader.
         let cut = if self.chance(500) { Cut::Peers } else { Cut::Symmetric };
         self.at_any_time(for_ns, FaultAction::Partition { side, cut });
     }
@@ -222,7 +225,7 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Partition { side, cut: Cut::Symmetric });
     }
 
-    /// Draws a one-way partition. A leader that can send but not receive keeps its followers from electing another. One
+    /// Adds a one-way partition. A leader that can send but not receive keeps its followers from electing another. One
     /// that can receive but not send still considers itself leader. Both problems take time to appear, so some
     /// partitions last longer than the store's recovery bound.
     pub(crate) fn partition_one_way(&mut self) {
@@ -235,8 +238,9 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Partition { side, cut });
     }
 
-    /// Draws a partition with a bridge. A leader that reaches only one follower, which is connected to the others, must
-    /// step down if the two are not a majority. This also takes time to appear.
+    /// Adds a partition in which one member bridges the two sides. If the leader reaches only that member, and the two
+    /// are not a majority, the leader must step down. Like the problems of one-way partitions, this takes time to
+    /// appear.
     pub(crate) fn partition_bridge(&mut self) {
         let (side, cut) =
             if self.chance(400) { (Target::Leader, Cut::Thread) } else { (self.one_member(), Cut::Bridge) };
@@ -316,7 +320,7 @@ impl Draw {
         }
     }
 
-    /// Draws a power loss. Half of the hosts have a slow disk at that moment, so that a write is in progress.
+    /// Adds a power loss. Half of the affected hosts have a slow disk at that moment, so that a write is in progress.
     pub(crate) fn power_loss(&mut self) {
         if self.chance(300) {
             return self.power_loss_after_vote();
@@ -362,7 +366,7 @@ impl Draw {
 
     pub(crate) fn pause(&mut self) {
         let (target, for_ns) = match self.between(0, 9) {
-            // Longer than an election, so it resumes as a stale leader.
+            // Longer than an election, so that the process resumes as a stale leader.
             0..=4 => (Target::Leader, self.between(2500 * MS, 8 * SECOND)),
             5 => (Target::Leader, self.between(12 * SECOND, 25 * SECOND)),
             6 => (self.several_members(), self.between(200 * MS, 3 * SECOND)),
@@ -382,7 +386,8 @@ impl Draw {
 
     pub(crate) fn clock_drift(&mut self) {
         let target = self.one_member();
-        // Mostly within the drift for which leases are guaranteed. Beyond it, everything else must still hold.
+        // Mostly within the drift for which leases are guaranteed. With a larger drift, all other guarantees must still
+        // hold.
         let permille = if self.chance(750) { self.between(900, 1100) } else { self.between(300, 3000) } as u32;
         let for_ns = if self.chance(500) { self.between(10 * SECOND, 30 * SECOND) } else { self.duration() };
         self.at_any_time(for_ns, FaultAction::ClockDrift { target, permille });
@@ -418,7 +423,7 @@ impl Draw {
 
     pub(crate) fn disk_error(&mut self) {
         let target = self.one_member();
-        // Few errors, so that one hits in the middle of an operation, or many, so that none can begin.
+        // Either few errors, so that one interrupts an operation halfway, or so many that no operation can begin.
         let permille = if self.chance(600) { self.between(5, 100) } else { self.between(100, 1000) } as u32;
         let fault = match self.between(0, 9) {
             0..=3 => DiskFault::WriteErrors(permille),
@@ -445,32 +450,32 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Disk { target, fault: DiskFault::Full });
     }
 
-    // Building blocks of attacks.
+    // Helpers shared by the fault kinds.
 
-    /// Draws a bandwidth limit, ranging from barely enough for heartbeats to a limit that only affects snapshots. Data
+    /// Picks a bandwidth limit, ranging from barely enough for heartbeats to a limit that only affects snapshots. Data
     /// that is queued when the fault ends takes a few more seconds to arrive.
     pub(crate) fn rate(&mut self, target: Target) -> FaultAction {
         let doublings = self.between(0, 5);
         FaultAction::Rate { target, bytes_per_second: (128 << doublings) * 1024 }
     }
 
-    /// Draws the size of a clock jump: past a heartbeat or an election, or past most timeouts.
+    /// Picks the size of a clock jump: longer than a heartbeat interval, an election timeout, or most timeouts.
     pub(crate) fn jump(&mut self) -> Ns {
         if self.chance(700) { self.between(50 * MS, 4 * SECOND) } else { self.between(4 * SECOND, 20 * SECOND) }
     }
 
-    /// Draws a duration. Most faults are short; some outlast every timeout of the store and its clients.
+    /// Picks a duration. Most faults are short; some outlast every timeout of the store and its clients.
     pub(crate) fn duration(&mut self) -> Ns {
         if self.chance(720) { self.between(200 * MS, 3 * SECOND) } else { self.between(5 * SECOND, 15 * SECOND) }
     }
 
-    /// Draws the duration of a fault that stops all service: long enough for elections, short enough that most
+    /// Picks the duration of a fault that stops all service: long enough for elections, short enough that most
     /// operations succeed.
     pub(crate) fn outage(&mut self) -> Ns {
         if self.chance(800) { self.between(200 * MS, 3 * SECOND) } else { self.between(3 * SECOND, 7 * SECOND) }
     }
 
-    /// Draws the time that a killed process stays down.
+    /// Picks the time that a killed process stays down.
     pub(crate) fn restart_time(&mut self) -> Ns {
         match self.between(0, 3) {
             0 => self.between(2 * MS, 30 * MS),
@@ -498,7 +503,7 @@ impl Draw {
         if self.chance(200) { self.client() } else { self.one_member() }
     }
 
-    /// Picks a majority or more, so that the cluster must recover from what they have on disk.
+    /// Picks a majority of the members or more, so that the cluster must recover from their disks.
     fn several_members(&mut self) -> Target {
         let size = self.between(u64::from(self.majority()), u64::from(self.hosts.members)) as u32;
         self.some_members(size)
@@ -528,19 +533,19 @@ impl Draw {
         Target::Members((0..self.hosts.members).collect())
     }
 
-    /// Draws the time from a vote to the fault: mostly long enough that the vote is counted, but too short for anything
-    /// that the candidate sends as leader to reach a disk.
+    /// Picks the delay from a vote to the fault: mostly long enough that the vote is counted, but too short for any
+    /// entry of the new leader to reach a disk.
     fn delay_after_vote(&mut self) -> Ns {
         if self.chance(750) { self.between(MS / 2, 3 * MS / 2) } else { self.between(0, 15 * MS) }
     }
 
-    /// Draws the time from a mark to the fault: usually about the duration of a message and a disk write, so that the
+    /// Picks the delay from a mark to the fault: usually about the duration of a message and a disk write, so that the
     /// fault interrupts the work that follows the mark.
     fn delay_after_mark(&mut self) -> Ns {
         if self.chance(600) { self.between(0, 3 * MS) } else { self.between(3 * MS, 20 * MS) }
     }
 
-    /// Draws a start time at which a fault of `for_ns` still ends in time, including the delay after a mark.
+    /// Picks a start time at which a fault of `for_ns` still ends in time, including the delay after a mark.
     pub(crate) fn time_for(&mut self, for_ns: Ns) -> Ns {
         let latest = self.faults_ns.saturating_sub(for_ns + 50 * MS);
         self.between(EARLIEST_FAULT_NS.min(latest), latest)
@@ -552,7 +557,8 @@ impl Draw {
         self.push(Trigger::At(at), for_ns, what);
     }
 
-    /// Half of these faults last until the end of the fault phase, when no later change can mask missed work.
+    /// Adds a fault at a random time. Half of these faults last until the end of the fault phase, when no later change
+    /// can mask missed work.
     pub(crate) fn at_any_time_or_last(&mut self, for_ns: Ns, what: FaultAction) {
         let for_ns = for_ns.min(self.faults_ns / 2);
         if self.chance(500) {
@@ -566,11 +572,11 @@ impl Draw {
         self.push_as_kind(self.kind, when, for_ns, what);
     }
 
-    /// Adds a fault that belongs to an attack of this kind but counts as another.
+    /// Adds a fault that is part of this kind's injection, but is reported as `kind`.
     pub(crate) fn push_as_kind(&mut self, kind: Kind, when: Trigger, for_ns: Ns, what: FaultAction) {
         let room = self.faults_ns.saturating_sub(when.earliest());
         if room == 0 {
-            // The attack does not fit into the fault phase.
+            // The fault does not fit into the fault phase.
             return;
         }
         let id = self.kind as u32 * IDS_PER_KIND + self.faults.len() as u32;
@@ -590,7 +596,7 @@ impl Draw {
         from[self.between(0, from.len() as u64 - 1) as usize]
     }
 
-    /// Draws a number from `low` to `high`, both inclusive; `low` if `high` is not greater. The modulo bias is at most
+    /// Picks a number from `low` to `high`, both inclusive; `low` if `high` is not greater. The modulo bias is at most
     /// range / 2^64.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         let width = u128::from(high.saturating_sub(low)) + 1;

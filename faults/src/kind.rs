@@ -1,11 +1,11 @@
 //! The table of fault kinds, and the actions of faults.
 //!
-//! To add a kind, add a row to the table below and a method of `Draw` that draws it. A new [`FaultAction`] must also be
-//! implemented for the simulator in `harness/suites/storms/src/effects/fault_effects.rs` and, if its row allows real
-//! processes, in `harness/suites/real/src/actions.rs`. Reports and checkers use the row.
+//! To add a kind, add a row to the table below and a method of `Draw` that generates it. A new [`FaultAction`] must
+//! also be implemented for the simulator in `harness/suites/storms/src/effects/fault_effects.rs` and, if its row allows
+//! real processes, in `harness/suites/real/src/actions.rs`. Reports and checkers use the row.
 //!
-//! **Invariant:** a kind's number, name and place in the table never change, because ids of faults, random streams and
-//! the order of draws depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).
+//! **Invariant:** a kind's number, name and place in the table never change, because fault ids, random streams and
+//! the order of generation depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).
 
 use crate::draw::Draw;
 use crate::{CloudFault, Component, ContainerFault, Cut, DiskFault, FailingWrites, MembershipFault, Ns, Target};
@@ -19,10 +19,10 @@ pub struct Row {
     pub needs: Needs,
     pub simulators: Simulators,
     pub real: Real,
-    /// True if it may separate clients from members, even if only one of them is its target. Clients still reach both
-    /// halves of a bridge, all members of a ring, and a member that only one other cannot reach.
+    /// True if the fault may separate clients from members, even if it targets only one of the two. False for bridges,
+    /// rings and single blocked links between members, where clients still reach every member.
     pub cuts_clients: bool,
-    /// Draws one attack: usually a single fault, or a few related ones if it is targeted.
+    /// Generates one injection: usually a single fault, or a few related ones if it is targeted.
     pub(crate) draw: fn(&mut Draw),
     fits: fn(&FaultAction) -> bool,
 }
@@ -32,7 +32,7 @@ pub struct Row {
 pub enum Scope {
     /// Links between hosts.
     Link,
-    /// Single connections to an API server, its clients' credentials, or the server by way of its connections.
+    /// Single connections to an API server, its clients' credentials, or the server itself through its connections.
     Api,
     /// Processes, or components of them.
     Process,
@@ -59,8 +59,8 @@ pub enum Needs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Simulators {
     Both,
-    /// Simulator A alone. Simulator B has no nodes, no loss and no rates: turmoil's streams do not retransmit, so one
-    /// lost segment silently ends a stream.
+    /// Only simulator A (madsim). Simulator B (turmoil) has no nodes, packet loss or bandwidth limits: its streams do
+    /// not retransmit, so one lost segment silently ends a stream.
     OnlyA,
     Neither,
 }
@@ -86,7 +86,7 @@ pub enum Real {
     Reboot,
 }
 
-/// Declares [`Kind`] and the rows of its table. Rows are in the order in which schedules draw the kinds.
+/// Declares [`Kind`] and the rows of its table. Rows are in the order in which schedules generate the kinds.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $number:literal: $name:literal, $scope:ident, $needs:ident, $simulators:ident,
         $real:ident, $cuts_clients:literal, $draw:expr, $fits:pat,)*) => {
@@ -133,7 +133,7 @@ macro_rules! trouble {
 
 kinds! {
     // kind = number, name, scope, needs, simulators, real, cuts clients off,
-    //     drawn by, actions
+    //     generator, actions
     /// A partition around one member.
     PartitionOne = 0: "partition-one", Link, Members, Both, Network, true,
         Draw::partition_one, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
@@ -178,7 +178,8 @@ kinds! {
         Draw::disk_full, FaultAction::Disk { fault: DiskFault::Full, .. },
     PartitionRing = 37: "partition-ring", Link, Members, Both, Network, false,
         Draw::partition_ring, FaultAction::Partition { cut: Cut::Ring, .. },
-    /// A partition around all members that consider themselves leader, or an earlier one that creates a second leader.
+    /// A partition around all members that consider themselves leader, or the preceding partition that creates a second
+    /// leader.
     PartitionPrimaries = 38: "partition-primaries", Link, Members, Both, Network, true,
         Draw::partition_primaries, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
     LinkUnclog = 39: "link-unclog", Link, Members, Both, Never, false,
@@ -363,8 +364,8 @@ kinds! {
         Draw::restart, FaultAction::Restart { .. },
     NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false,
         Draw::node_restart, FaultAction::Restart { .. },
-    /// A minority of the members that is cut off, dead or stopped until the trial ends, and never healed. At most once
-    /// in a trial: [`freeze`](crate::freeze) draws it.
+    /// A minority of the members that is cut off, dead or stopped until the trial ends, and never healed. Occurs at
+    /// most once in a trial, and is generated by [`freeze`](crate::freeze).
     Frozen = 50: "frozen", Process, Members, Both, Never, true,
         |_| {},
         FaultAction::Partition { cut: Cut::Symmetric, .. } | FaultAction::Pause { .. } | FaultAction::PowerLoss { .. }
@@ -373,7 +374,7 @@ kinds! {
 
 impl Kind {
     /// Returns all kinds that the simulators support and that a schedule chooses from, in order. [`Kind::Frozen`] and
-    /// [`Kind::of_cloud`] are drawn separately.
+    /// [`Kind::of_cloud`] are generated separately.
     pub fn all() -> impl Iterator<Item = Kind> {
         let simulated = |kind: &Kind| kind.row().simulators != Simulators::Neither && !kind.outlasts();
         Kind::TABLE.iter().copied().filter(simulated).filter(|kind| kind.row().needs != Needs::Cloud)
@@ -533,7 +534,7 @@ pub enum FaultAction {
     Flood { target: Target, callers: u32 },
     /// A member loses its data or its place in the cluster.
     Membership { target: Target, fault: MembershipFault },
-    /// The cloud misbehaves. This has no target, because the set of machines changes.
+    /// The cloud misbehaves. This has no target, because a cloud's set of machines changes during a trial.
     Cloud(CloudFault),
 }
 

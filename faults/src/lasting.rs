@@ -6,7 +6,7 @@
 use crate::draw::{Draw, EARLIEST_FAULT_NS, MS, SECOND, stream_seed};
 use crate::{Component, ContainerFault, FailingWrites, FaultAction, Hosts, Kind, Ns, Schedule, Trigger};
 
-/// Share of the seeds with lasting faults, and of those with two kinds of them, in thousandths.
+/// Share of seeds that get lasting faults, and share of those seeds that get two kinds, in thousandths.
 const LASTING_PERMILLE: u64 = 300;
 const TWO_KINDS_PERMILLE: u64 = 400;
 
@@ -27,8 +27,8 @@ const ATTACKS: [(Kind, Attack); 8] = [
     (Kind::WatchCut, Draw::recurring_cuts),
 ];
 
-/// Draws lasting faults for some seeds, from `kinds` or from the informer faults, which affect every component. Needs
-/// at least one node.
+/// Generates lasting faults for some seeds. Chooses from `kinds` and from the informer faults, which affect every
+/// component. Needs at least one node.
 pub fn lasting(kinds: &[Kind], seed: u64, hosts: Hosts, faults_ns: Ns) -> Option<Schedule> {
     if stream_seed(seed, "lasting") % 1000 >= LASTING_PERMILLE {
         return None;

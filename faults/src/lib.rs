@@ -1,11 +1,11 @@
-//! Faults as values (kind, target, start and duration), and schedules of faults drawn from a seed.
+//! Faults as values (kind, target, start and duration), and fault schedules generated from a seed.
 //!
-//! A [`Schedule`] is drawn before the trial and kept in the trial's record, so that it can be edited, shrunk and
+//! A [`Schedule`] is generated before the trial and kept in the trial's record, so that it can be edited, shrunk and
 //! replayed without changing any other random choice. The simulator and the harness for real processes use the same
 //! values; this crate depends on neither.
 //!
 //! ```text
-//! seed -> draw(swarm, seed) -> Schedule { faults } -> Storm injects each on time -> record: the injected faults
+//! seed -> draw(swarm, seed) -> Schedule { faults } -> `Storm` injects each on time -> record: the injected faults
 //! ```
 //!
 //! Times are nanoseconds of true time since the trial began.
@@ -74,10 +74,10 @@ pub enum Trigger {
         mark: String,
         delay_ns: Ns,
     },
-    /// At the instant at which a process reports, for the `nth` time since `from`, that it is about to perform a
-    /// matching effect of a plan, or, if not `before`, that it has the effect's outcome. If the fault kills the
-    /// process, nothing that the process does after that instant is visible. [`Target::Marked`] is the host that
-    /// reported the effect.
+    /// At the instant at which a process reports a matching effect (one action of a component's plan) for the `nth`
+    /// time since `from`. With `before`, the process is about to perform the effect; otherwise it has just learned the
+    /// outcome. If the fault kills the process, nothing that the process does after that instant is visible.
+    /// [`Target::Marked`] is the host that reported the effect.
     Effect {
         from: Ns,
         /// Counted from 1, over all hosts.
@@ -117,7 +117,7 @@ impl Actor {
     }
 }
 
-/// The hosts that a fault hits. Resolved when the fault starts.
+/// The hosts that a fault affects. Resolved when the fault starts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Target {
     /// The store member with this index, from 0.
@@ -130,9 +130,9 @@ pub enum Target {
     /// Every member that considers itself leader: two while an old leader is unaware of the new one. The same as
     /// [`Target::Leader`] if there is none.
     Leaders,
-    /// The member whose controllers lead; member 0 if none do.
+    /// The member that runs the leading controllers; member 0 if there are none.
     Controllers,
-    /// The member whose scheduler leads; member 0 if none does.
+    /// The member that runs the leading scheduler; member 0 if there is none.
     Scheduler,
     /// The host that emitted the event which triggered [`Trigger::Marked`] or [`Trigger::Effect`]; member 0 for other
     /// triggers.
@@ -157,7 +157,7 @@ pub enum Cut {
     Peers,
     /// The other members are split into two halves. Both reach the target, but not each other.
     Bridge,
-    /// Of the other members, the target reaches only the next one, which reaches all members.
+    /// The target reaches only one other member, the next by index. That member reaches all members.
     Thread,
     /// The targets and the store members cannot reach each other; the targets reach all other hosts.
     ControlPlane,

@@ -1,19 +1,18 @@
-//! Attacks on the links between members and on their programs, and the minority that is never healed.
+//! Faults of the links between members and of their programs, and the minority that is never healed.
 
 use crate::draw::{Draw, MS, SECOND};
 use crate::{Cut, Fault, FaultAction, Hosts, Kind, Ns, Target, Trigger};
 
 impl Draw {
-    /// Draws a partition in which each member reaches a majority and no two reach the same one, with the members in
-    /// random order.
+    /// Adds a ring partition, in which each member reaches a different majority. The members are in random order.
     pub(crate) fn partition_ring(&mut self) {
         let side = self.shuffled_members();
         let for_ns = if self.chance(350) { self.between(22 * SECOND, 32 * SECOND) } else { self.duration() };
         self.at_any_time(for_ns, FaultAction::Partition { side, cut: Cut::Ring });
     }
 
-    /// Isolates every member that considers itself leader. Usually creates two of them first: isolates the leader, and
-    /// then both once there is a successor that the old leader is unaware of.
+    /// Isolates every member that considers itself leader. Usually creates two such members first: it isolates the
+    /// leader until a successor is elected, and then isolates both.
     pub(crate) fn partition_primaries(&mut self) {
         let for_ns = self.outage();
         let cut = if self.chance(500) { Cut::Peers } else { Cut::Symmetric };
@@ -36,7 +35,7 @@ impl Draw {
         links.retain(|(from, to)| from != to);
         let count = self.between(2, 5).min(links.len() as u64);
         let chosen: Vec<(u32, u32)> = (0..count).map(|_| self.take(&mut links)).collect();
-        // The message that was sent first may then arrive last, or anywhere in between.
+        // With a random release order, the message that was sent first may arrive last, or anywhere in between.
         let mut order: Vec<u64> = (0..count).collect();
         let ends: Vec<u64> = (0..count).map(|_| self.take(&mut order)).collect();
         let clog_ns = self.between(10 * MS, 600 * MS);
@@ -114,9 +113,11 @@ impl Draw {
     }
 }
 
-/// Draws, with this probability in thousandths, a minority that is cut off, killed, without power or stopped until the
-/// trial ends, `calm_ns` after `faults_ns`. It begins near `faults_ns`. Pure, with a random stream of its own, so that
-/// it changes nothing that [`draw`](crate::draw) draws. Also returns `None` if a single member is not a minority.
+/// With this probability in thousandths, returns a fault that leaves a minority cut off, killed, without power or
+/// stopped until the trial ends, `calm_ns` after `faults_ns`. The fault begins near `faults_ns`. Returns `None` if a
+/// single member is not a minority.
+///
+/// This is a pure function with its own random stream, so it does not change the result of [`draw`](crate::draw).
 pub fn freeze(permille: u32, seed: u64, hosts: Hosts, faults_ns: Ns, calm_ns: Ns) -> Option<Fault> {
     let mut draw = Draw::new(Kind::Frozen, seed, hosts, faults_ns);
     let most = u64::from(hosts.members.saturating_sub(1) / 2);
@@ -131,12 +132,12 @@ pub fn freeze(permille: u32, seed: u64, hosts: Hosts, faults_ns: Ns, calm_ns: Ns
         6..=7 => FaultAction::PowerLoss { target },
         _ => FaultAction::Kill { target },
     };
-    // During other faults, or as the last one.
+    // The fault starts either during other faults, or as the last one.
     let before_ns = if draw.chance(500) { draw.between(0, faults_ns / 3) } else { draw.between(0, SECOND) };
     let at = faults_ns.saturating_sub(before_ns.max(MS));
     draw.push(Trigger::At(at), before_ns, what);
     let mut fault = draw.faults.pop()?;
-    // A second too long, so that it does not end at the trial's last instant.
+    // Add a second, so that the fault does not end at the trial's last instant.
     fault.for_ns = (faults_ns - at) + calm_ns + SECOND;
     Some(fault)
 }

@@ -1,4 +1,4 @@
-//! Attacks on the members' data directories and on the membership itself.
+//! Faults of the members' data directories and of the membership itself.
 //!
 //! No store survives the loss of a majority's data, so the harness skips such a fault if it could leave the cluster
 //! permanently without a majority. Members that are only down, partitioned or lagging do not cause a skip.
@@ -64,8 +64,9 @@ impl Draw {
         self.lose_data(fault);
     }
 
-    /// Destroys a member's data. Often a minority has missed the last writes, and all others that have them are down
-    /// when the member returns. Its vote would then elect a leader without these writes.
+    /// Destroys a member's data. Often also arranges that a minority has missed the last writes, and that all other
+    /// members that have these writes are down when the member returns. If it voted then, it would elect a leader that
+    /// lacks the writes.
     fn lose_data(&mut self, fault: MembershipFault) {
         let for_ns = self.restart_time();
         if self.hosts.members < 3 || self.chance(650) {
@@ -122,8 +123,9 @@ impl Draw {
         self.push(Trigger::At(at), for_ns, FaultAction::Membership { target, fault });
     }
 
-    /// Adds a fault. The membership change that follows its start or end takes only milliseconds, so other faults
-    /// rarely overlap it by chance. Some are therefore combined with a leader failure at that moment.
+    /// Adds a membership fault. The membership change that follows its start or end takes only milliseconds, so other
+    /// faults rarely overlap it by chance. Some membership faults are therefore combined with a leader failure at that
+    /// moment.
     fn change(&mut self, for_ns: Ns, target: Target, fault: MembershipFault) {
         let for_ns = for_ns.min(self.faults_ns / 2);
         let at = self.time_for(for_ns);

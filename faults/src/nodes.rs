@@ -1,4 +1,4 @@
-//! Attacks on nodes, their containers and the control plane. They need at least one node.
+//! Faults of nodes, their containers and the control plane. They need at least one node.
 
 use crate::draw::{Draw, EARLIEST_FAULT_NS, MS, SECOND};
 use crate::{Actor, ContainerFault, Cut, DiskFault, FaultAction, Kind, Ns, Target, Trigger};
@@ -66,7 +66,7 @@ impl Draw {
 
     pub(crate) fn node_lost(&mut self) {
         let target = self.one_node();
-        // Either outlast detection and eviction, or return before the node is considered lost.
+        // The node either stays away beyond detection and eviction, or returns before it is considered lost.
         if self.chance(800) {
             self.long_fault(FaultAction::Lost { target });
         } else {
@@ -137,7 +137,8 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Restart { target });
     }
 
-    /// Reboots a host before the outage is detected, sometimes with a wall clock that is temporarily wrong.
+    /// Reboots a host so quickly that the outage is not detected, sometimes with a wall clock that is temporarily
+    /// wrong.
     fn reboot(&mut self, target: Target) {
         let off_ns = self.between(5 * MS, 500 * MS);
         let wrong_ns = self.between(SECOND, 30 * SECOND);
@@ -150,8 +151,8 @@ impl Draw {
         self.push(Trigger::At(at), off_ns, FaultAction::PowerLoss { target });
     }
 
-    /// Fails image pulls for a short time, long before the end: the backoff after three failures is longer than the
-    /// fault.
+    /// Fails image pulls for a short time. The fault ends well before the fault phase does, because the pull backoff
+    /// after three failures is longer than the fault itself.
     pub(crate) fn image_pull(&mut self) {
         let target = self.nodes();
         let for_ns = self.between(2 * SECOND, 25 * SECOND).min(self.faults_ns / 4);
@@ -160,8 +161,8 @@ impl Draw {
         self.push(Trigger::At(at), for_ns, FaultAction::Containers { target, fault: ContainerFault::NoPulls });
     }
 
-    /// Draws the duration of a lag: shorter than an election, or so long that clients of that replica alone fall far
-    /// behind.
+    /// Picks the duration of a replica's lag: shorter than an election, or so long that clients that use only that
+    /// replica fall far behind.
     pub(crate) fn lag(&mut self) -> Ns {
         match self.between(0, 9) {
             0..=3 => self.between(100 * MS, 900 * MS),
@@ -213,7 +214,7 @@ impl Draw {
     }
 
     /// Makes all container runtimes flaky, or breaks those of some nodes. In the second case the agents usually restart
-    /// during the fault, as after a reboot, when either may start first.
+    /// during the fault. That resembles a reboot, after which the agent may start before its runtime.
     pub(crate) fn container_runtime(&mut self) {
         if self.chance(400) {
             let what = FaultAction::Containers { target: self.all_nodes(), fault: ContainerFault::RuntimeFlaky };
@@ -234,8 +235,9 @@ impl Draw {
         }
     }
 
-    /// Cuts all links between the control plane and the nodes, for longer than it takes to consider nodes lost. Here
-    /// the control plane is what failed, and evicting the pods of unreachable nodes would evict everything.
+    /// Cuts all links between the control plane and the nodes, for longer than it takes to consider nodes lost. The
+    /// nodes themselves are healthy, so a control plane that evicted the pods of unreachable nodes would needlessly
+    /// evict every pod.
     fn control_plane_cut_off(&mut self) {
         let side = self.all_nodes();
         let for_ns = self.between(75 * SECOND, 150 * SECOND);

@@ -1,13 +1,13 @@
-//! Attacks on individual components, and at specific points in their work. Except for store faults, they need at least
+//! Faults of individual components, and at specific points in their work. Except for store faults, they need at least
 //! one node.
 
 use crate::draw::{Draw, MS, SECOND};
 use crate::{Actor, Component, FaultAction, Informer, Kind, Ns, Target, Trigger};
 
-/// Duration of a lag of one kind: long enough for several evictions, deletions and rollouts.
+/// Duration for which the events of one object kind lag: long enough for several evictions, deletions and rollouts.
 const LAG_NS: Ns = 30 * SECOND;
 
-/// The controllers' informers of kinds that no other attack singles out.
+/// The controllers' informers that no other fault kind targets specifically.
 const OTHER_INFORMERS: [Informer; 10] = [
     Informer::ControllersEndpointSlices,
     Informer::ControllersBudgets,
@@ -102,8 +102,8 @@ impl Draw {
         self.component_fault(target, Component::Informer(informer));
     }
 
-    /// Slows pod informers or status updates for a long time. Most decisions compare pods with another kind, and those
-    /// that stale pods make wrong are too rare to coincide with a lag of a few seconds.
+    /// Slows pod informers or status updates for a long time. Most decisions compare pods with objects of another kind,
+    /// but stale pods make only a few of them wrong, so a lag of a few seconds would rarely expose a bug.
     pub(crate) fn pods_lag(&mut self) {
         let nodes = self.all_nodes();
         let (target, component) = match self.between(0, 5) {
@@ -116,7 +116,8 @@ impl Draw {
         self.at_any_time(LAG_NS, FaultAction::Slow { target, component, delay_ns });
     }
 
-    /// Slows or stops the informers of another kind, so that pods are newer than their owners or nodes.
+    /// Slows or stops the informers of a kind other than pods, so that cached pods are newer than their owners or
+    /// nodes.
     pub(crate) fn kind_lag(&mut self) {
         let informer = match self.between(0, 9) {
             0 | 1 => Informer::ControllersReplicaSets,
@@ -136,8 +137,8 @@ impl Draw {
         self.lag_of(informer);
     }
 
-    /// Slows about a quarter of the control plane's informers, at least one, so that any two kinds can disagree, in
-    /// either direction.
+    /// Slows about a quarter of the control plane's informers, and at least one, so that the cache of any kind can be
+    /// ahead of or behind that of any other.
     pub(crate) fn cache_skew(&mut self) {
         let for_ns = LAG_NS.min(self.faults_ns / 2);
         let at = self.time_for(for_ns);
@@ -218,7 +219,7 @@ impl Draw {
         self.at_any_time(for_ns, what);
     }
 
-    /// Draws a duration for a component fault: shorter than a request, shorter than a Lease, or longer than most
+    /// Picks a duration for a component fault: shorter than a request, shorter than a Lease, or longer than most
     /// timeouts.
     fn component_fault_duration(&mut self) -> Ns {
         match self.between(0, 9) {
@@ -234,8 +235,9 @@ impl Draw {
         if self.chance(800) { leader } else { self.one_member() }
     }
 
-    /// Kills a controller at a write of a plan; half of the time it has already performed other writes of that plan.
-    /// Sometimes its own replica, or another that its successor may read from, lags when it is back.
+    /// Kills a controller at one write of a plan; half of the time it has already performed other writes of that plan.
+    /// Sometimes also makes a store replica lag until after the restart: either the controller's own, or another that
+    /// its successor may read from.
     pub(crate) fn crash_point(&mut self) {
         let (when, for_ns) = self.kill_at_effect(Actor::ControlPlane);
         let from = when.earliest();
@@ -269,9 +271,9 @@ impl Draw {
     fn kill_at_effect(&mut self, of: Actor) -> (Trigger, Ns) {
         let for_ns = self.restart_time();
         let from = self.time_for(for_ns);
-        // Proxies replace all rules at once.
+        // A proxy replaces all its rules in one effect, so its plans have no second one.
         let index = u64::from(self.chance(500) && of != Actor::Proxy);
-        // Soon, or in the middle of later activity.
+        // Either one of the first effects, or one in the middle of later activity.
         let nth = if self.chance(600) { self.between(1, 3) } else { self.between(4, 40) } as u32;
         let when = Trigger::Effect { from, nth, index, before: self.chance(600), of };
         self.push(when.clone(), for_ns, FaultAction::Kill { target: Target::Marked });

@@ -1,8 +1,8 @@
-//! Applies a schedule to a cluster: decides when each fault starts, which hosts it hits, and when it ends.
+//! Applies a schedule to a cluster: decides when each fault starts, which hosts it affects, and when it ends.
 //!
 //! ```text
 //! schedule, marks and effects of members --> Storm::advance(now) --> Cluster::begin, Cluster::end
-//!                                                                `-> turns for the log, strikes for the record
+//!                                                                `-> `Turn`s for the log, `Strike`s for the record
 //! ```
 //!
 //! Does no I/O. The effect of a fault on a host is left to [`Cluster`], which the simulator and the harness for real
@@ -32,7 +32,7 @@ pub trait Cluster {
     fn end(&self, active: &Active<Self::Effect>, strike: &mut Strike) -> bool;
 }
 
-/// The consequences of a fault for the hosts that it hits.
+/// The consequences of a fault for the affected hosts.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Impact<E> {
     pub effect: E,
@@ -47,7 +47,7 @@ pub struct Impact<E> {
 pub struct Storm<E> {
     topology: Topology,
     faults_ns: Ns,
-    /// Faults with a known start time, the next one last.
+    /// Faults with a known start time, sorted so that the next one is last.
     scheduled: Vec<Due>,
     /// Faults that wait for an event of a member, by id.
     waiting: Vec<Fault>,
@@ -69,7 +69,7 @@ pub struct Due {
 pub struct Active<E> {
     pub fault: Fault,
     pub from_ns: Ns,
-    /// The hosts that it hit.
+    /// The affected hosts.
     pub hosts: Vec<Host>,
     pub effect: E,
 }

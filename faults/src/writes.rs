@@ -1,5 +1,5 @@
-//! Writes of one resource, or of nearly all, that fail or are delayed in all API servers, while most reads, watches and
-//! Leases keep working.
+//! Write failures. All API servers fail or delay writes of one resource, or of nearly all resources, while most reads,
+//! watches and Leases keep working.
 //!
 //! Faults that make every write fail also depose the leaders, whose successors start with fresh state. These faults do
 //! not, so they expose components that never retry a failed write.

@@ -1,4 +1,4 @@
-//! Measures the time to judge a trial: `cargo run --release -p checkers --example judge_bench [seconds [operations per
+//! Measures the time to check a trial: `cargo run --release -p checkers --example judge_bench [seconds [operations per
 //! second]]`.
 
 use rustix::time::{ClockId, clock_gettime};

@@ -227,7 +227,7 @@ struct World {
     unseen: Vec<Observation>,
     index: u64,
     terms: Vec<(Ns, u64)>,
-    /// Stands for the hash of the state at the current index.
+    /// Placeholder for the hash of the state at the current index.
     hash: u64,
     log: Vec<(Ns, Vec<WatchEvent>)>,
 }

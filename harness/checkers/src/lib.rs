@@ -35,12 +35,12 @@ mod wrong;
 
 pub use cluster::judge_script;
 
-/// Judges a record, and stores its verdicts and outages in it.
+/// Checks a record, and stores its verdicts and outages in it.
 pub fn assess(record: &mut Record) {
     (record.verdicts, record.outages) = verdicts_and_outages(record);
 }
 
-/// Judges the record by every guarantee, in order of [`record::Guarantee`].
+/// Checks the record against every guarantee, in order of [`record::Guarantee`].
 pub fn judge(record: &Record) -> Vec<Verdict> {
     verdicts_and_outages(record).0
 }
@@ -58,7 +58,8 @@ fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
     let h = History::new(record);
     let (mut verdicts, mut outages) = cluster::judge(record, &h.log);
     if record.cluster.vantage.sees_store() {
-        // Where the API is observed too, C2 has been judged by its clients, since the store has none.
+        // If the API is observed too, C2 was already checked with the API's clients, because the store has no clients
+        // of its own then.
         let is_open = |it: &Verdict| record.cluster.vantage.is_inside() || it.guarantee != record::Guarantee::C2;
         verdicts.extend(store_verdicts(&h).into_iter().filter(is_open));
     }
@@ -71,52 +72,52 @@ fn store_verdicts(h: &History<'_>) -> Vec<Verdict> {
     CHECKERS.iter().filter_map(|(_, it)| if let Checker::Store(check) = it { Some(check(h)) } else { None }).collect()
 }
 
-/// Judges the record by C1 only: writes and consistent reads are strictly serializable.
+/// Checks the record against C1 only: writes and consistent reads are strictly serializable.
 pub fn c1(record: &Record) -> Verdict {
     store::c1_strict_serializability::check(&History::new(record))
 }
 
-/// Judges the record by C2 only: acknowledged writes persist.
+/// Checks the record against C2 only: acknowledged writes persist.
 pub fn c2(record: &Record) -> Verdict {
     store::c2_acknowledged_writes_stay::check(&History::new(record))
 }
 
-/// Judges the record by C3 only: replicas agree.
+/// Checks the record against C3 only: replicas agree.
 pub fn c3(record: &Record) -> Verdict {
     store::c3_replicas_agree::check(&History::new(record))
 }
 
-/// Judges the record by C4 only: the revision counts the transactions that change something.
+/// Checks the record against C4 only: the revision counts the transactions that change something.
 pub fn c4(record: &Record) -> Verdict {
     store::c4_revisions_count::check(&History::new(record))
 }
 
-/// Judges the record by C5 only: a term has at most one leader.
+/// Checks the record against C5 only: a term has at most one leader.
 pub fn c5(record: &Record) -> Verdict {
     store::c5_one_leader_per_term::check(&History::new(record))
 }
 
-/// Judges the record by C6 only: a working majority makes progress.
+/// Checks the record against C6 only: a working majority makes progress.
 pub fn c6(record: &Record) -> Verdict {
     store::c6_majorities_progress::check(&History::new(record))
 }
 
-/// Judges the record by C7 only: watches deliver every change once and in order.
+/// Checks the record against C7 only: watches deliver every change once and in order.
 pub fn c7(record: &Record) -> Verdict {
     store::c7_watches_miss_nothing::check(&History::new(record))
 }
 
-/// Judges the record by C9 only: leases live as long as promised.
+/// Checks the record against C9 only: leases live as long as promised.
 pub fn c9(record: &Record) -> Verdict {
     store::c9_leases_last::check(&History::new(record))
 }
 
-/// Judges the record by C10 only: leases expire without keep-alives.
+/// Checks the record against C10 only: leases expire without keep-alives.
 pub fn c10(record: &Record) -> Verdict {
     store::c10_leases_expire::check(&History::new(record))
 }
 
-/// Judges the record by C12 only: a transaction whose precondition fails never applies.
+/// Checks the record against C12 only: a transaction whose precondition fails never applies.
 pub fn c12(record: &Record) -> Verdict {
     store::c12_preconditions_hold::check(&History::new(record))
 }

@@ -42,8 +42,8 @@ pub(crate) struct Version<'a> {
 }
 
 impl Entry<'_> {
-    /// Returns whether an orchestrator on the store created this revision. Its keys are paths, and those of clients are
-    /// not.
+    /// Returns whether the orchestrator created this revision. Its keys begin with `/`, unlike those of the store's
+    /// test clients.
     pub(crate) fn is_from_orchestrator(&self) -> bool {
         self.events.iter().all(|event| key_of(event).starts_with('/'))
     }

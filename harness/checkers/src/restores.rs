@@ -1,4 +1,4 @@
-//! Judges a trial with restores as one record for each cluster.
+//! Checks a trial with restores by splitting it into one record for each cluster.
 //!
 //! ```text
 //! cluster 0   2 ... committed ... (lost, and old members may continue for a while)
@@ -8,7 +8,7 @@
 //! Clusters may serve at the same time. An observation belongs to the cluster of its host's directory, and a response
 //! to the cluster of its revision. A request without a revision may have reached any of them.
 //!
-//! The orchestrator is judged on the last cluster alone, by the guarantees that a rollback leaves meaningful.
+//! The orchestrator is checked on the last cluster only, and only against guarantees that still apply after a rollback.
 
 use crate::findings::Findings;
 use crate::log::Log;
@@ -76,7 +76,8 @@ fn first_revision(watch: &Watch) -> i64 {
     watch.messages.first().filter(|_| watch.start_revision == 0).map_or(watch.start_revision, |first| first.revision)
 }
 
-/// Returns the revisions that lead to the restored keys: the committed ones, and stand-ins for the rest.
+/// Returns the revisions that produce the restored keys: the committed ones, and synthetic ones for the remaining
+/// differences.
 fn inheritance(old: &Log<'_>, restore: &Restore) -> Vec<Observation> {
     let mut rest: BTreeMap<i64, Vec<WatchEvent>> = BTreeMap::new();
     for kv in restore.keys.iter().filter(|kv| kv.mod_revision > restore.committed) {

@@ -333,7 +333,7 @@ fn kept_alive_after_its_end(record: &mut Record, draw: &mut Draw) -> Option<()> 
     Some(())
 }
 
-/// Returns a lease, and removes everything that could excuse its late expiry: faults and leader changes. Makes the
+/// Returns a lease, and removes everything that could justify its late expiry: faults and leader changes. Makes the
 /// trial four times as long.
 fn forgotten_lease(record: &mut Record, draw: &mut Draw) -> Option<i64> {
     let (lease, ..) = pick_random(draw, ended_leases(record).into_iter())?;

@@ -20,7 +20,7 @@ const PROGRAMS: [(&str, &str); 5] =
 const ADMIN_CAPABILITIES: u64 = 1 << 12 | 1 << 21;
 /// CAP_SYS_BOOT and CAP_SYS_TIME.
 const KERNEL_CAPABILITIES: u64 = 1 << 22 | 1 << 25;
-/// Size of the prefix of an executable that holds the names of its imported symbols.
+/// Number of bytes at the start of an executable that are searched for the names of its imported symbols.
 const HEAD_BYTES: u64 = 1 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const TESTBED: &str = "this machine";
@@ -177,7 +177,7 @@ fn inspect(route: &Route, entry: Option<&Entry>, programs: &BTreeMap<&str, &str>
     route.ask(json!({"op": "inspect", "directory": directory, "address": address, "programs": programs}))
 }
 
-/// Tries the address itself, because SSH may have gone through a jump host.
+/// Connects to the host's address directly, because SSH may have gone through a jump host.
 fn no_route(entry: &Entry, facts: &Facts) -> Option<Finding> {
     let port = facts.ssh_port.filter(|_| facts.mac.is_some())?;
     let error = TcpStream::connect_timeout(&(entry.address, port).into(), CONNECT_TIMEOUT).err()?;

@@ -97,7 +97,7 @@ pub(crate) struct Connection {
     pub(crate) requests: SyncSender<Vec<u8>>,
     pub(crate) messages: Receiver<Message>,
     errors: Arc<Mutex<Vec<u8>>>,
-    /// Disconnects at the end of the error output.
+    /// A channel that disconnects when the agent's error output has been read to its end.
     errors_read: Receiver<()>,
 }
 

@@ -26,8 +26,8 @@ const CHUNK_BYTES: usize = 4 << 20;
 /// A client of a forwarded socket that reads nothing for this long loses its connection.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A host. Methods that return a `Result` block until it responds. The others are queued in order, report failures as
-/// [`Change::Failed`], and do nothing while the host is down.
+/// A host. Methods that return a `Result` block until the host responds. The others are queued in order, report
+/// failures as [`Change::Failed`], and do nothing while the host is down.
 #[derive(Clone, Debug)]
 pub struct Host {
     pub(crate) name: String,
@@ -72,7 +72,7 @@ pub enum Change {
     Started { process: String },
     /// A process has printed a line.
     Line { process: String, text: String },
-    /// A process has exited. That is `expected` after a signal, a lease or a reboot.
+    /// A process has exited. `expected` is true if a signal, a leased fault or a reboot caused it.
     Ended { process: String, status: ExitStatus, expected: bool },
     /// A fault has taken effect.
     Struck(Lease),
@@ -125,7 +125,7 @@ impl Host {
         self.dir.join("disk")
     }
 
-    /// Returns the path on the host of a file of the testbed, after copying it if necessary.
+    /// Copies a file from the testbed to the host if necessary, and returns its path there.
     ///
     /// # Errors
     /// Fails if the file cannot be read or written.
@@ -177,8 +177,8 @@ impl Host {
         self.call(json!({"op": "run", "command": command}), &[]).map(Option::unwrap_or_default)
     }
 
-    /// Registers a command that the host runs on close, after it has killed the processes. Namespaces skip it, because
-    /// they leave no state behind.
+    /// Registers a command that the host runs on close, after it has killed the processes. Hosts in local namespaces
+    /// skip it, because they leave no state behind.
     ///
     /// # Errors
     /// Fails if the host is down or reports an error.
@@ -186,8 +186,8 @@ impl Host {
         self.call(json!({"op": "defer", "command": command}), &[]).map(drop)
     }
 
-    /// Starts a process unless it is running, as soon as no lease keeps it down. Its output is also appended to
-    /// `PROCESS.log` in the run's directory on the testbed.
+    /// Starts a process unless it is running. If a leased fault keeps it down, it starts when the lease ends. Its
+    /// output is also appended to `PROCESS.log` in the run's directory on the testbed.
     pub fn start(&self, process: &str, command: &Command) {
         self.send(json!({"op": "start", "process": process, "command": command}));
     }
@@ -237,8 +237,8 @@ impl Host {
         std::mem::take(&mut lock(&self.state).events)
     }
 
-    /// Converts a timestamp of the host's wall clock, in nanoseconds since 1970, that was `seen` at some later time. If
-    /// the clock has shown it twice by then, this returns the later time.
+    /// Converts a timestamp of the host's wall clock, in nanoseconds since 1970, to an `Instant` no later than `seen`.
+    /// If a clock step made the host show that time twice, returns the later occurrence.
     pub fn instant_of(&self, wall_ns: u64, seen: Instant) -> Instant {
         let wall_ns = i64::try_from(wall_ns).unwrap_or(i64::MAX);
         to_instant(lock(&self.state).timeline.of_wall(wall_ns, from_instant(seen)))

@@ -12,7 +12,7 @@
 //! **Invariant:** a host heals each fault by itself (`leases_end_without_the_testbed`), and undoes the whole run when
 //! its connection or its agent ends (`a_host_cleans_up_however_the_run_ends`).
 //!
-//! **Invariant:** the clock and the power of a shared kernel are never touched
+//! **Invariant:** a host that shares its kernel never has its clock changed and is never rebooted
 //! (`kernel_faults_require_an_unshared_kernel`).
 
 mod check;

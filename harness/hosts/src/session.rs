@@ -64,7 +64,7 @@ impl State {
     }
 
     fn push(&mut self, at_ns: i64, change: Change) {
-        // A correction of the timeline must not reorder events.
+        // A correction of the estimated clock offset must not reorder events.
         self.last_event_ns = self.last_event_ns.max(at_ns);
         let change = match self.events.len() {
             ..MAX_EVENTS => change,
@@ -91,7 +91,7 @@ impl Session {
         Self { route, setup, folder, state, running: BTreeSet::new(), leases: BTreeSet::new() }
     }
 
-    /// Starts an agent. Later agents require that the host has rebooted since.
+    /// Starts an agent, and remembers the host's boot ID, so that the next agent can verify that the host has rebooted.
     pub(crate) fn connect(&mut self) -> Result<Connection, String> {
         let (connection, boot_id): (_, String) = self.route.connect(self.setup.clone())?;
         self.setup["rebooted_from"] = boot_id.into();

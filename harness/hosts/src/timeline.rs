@@ -10,7 +10,7 @@ const MAX_EPOCHS: usize = 8192;
 /// A step is reported a moment after it happened, so a time this close to an epoch counts as inside it.
 const TOLERANCE_NS: u64 = 20_000_000;
 
-/// The same moment as an `Instant` and in nanoseconds, from a reading that was not interrupted.
+/// One moment, both as an `Instant` and in nanoseconds. The two clocks are read without an interruption between them.
 static ORIGIN: LazyLock<(Instant, i64)> = LazyLock::new(|| {
     let readings = (0..5).map(|_| (monotonic_ns(), Instant::now(), monotonic_ns()));
     let (before_ns, instant, _) = readings.min_by_key(|it| it.2 - it.0).expect("there are five");
@@ -46,10 +46,10 @@ impl Timeline {
         self.offset_ns = offset_ns;
     }
 
-    /// Records that the host's monotonic clock has restarted. The next message bounds it.
+    /// Records that the host's monotonic clock has restarted. The next message refines the estimated offset.
     pub(crate) fn rebooted(&mut self, now_ns: i64) {
         self.offset_ns = now_ns;
-        // Corrections apply to the last epoch, which must not be one of the previous boot.
+        // Start a new epoch, because corrections apply to the last one and must not change the previous boot.
         self.stepped(0, 0);
     }
 

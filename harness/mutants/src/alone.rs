@@ -1,8 +1,8 @@
 //! Tries each mutant alone in the scenario of its patch.
 //!
-//! A missed bug may never have been reached, or may have changed nothing that a guarantee covers. To tell which, the
-//! logs of its trials are compared with those of the same seeds without it. A failure counts only if its seed passes
-//! without the bug; otherwise one false alarm would find every bug of its scenario.
+//! If a bug is missed, either no trial reached it, or it changed nothing that a guarantee covers. To tell which, the
+//! logs of its trials are compared with those of the same seeds without the bug. A failure counts only if its seed
+//! passes without the bug; otherwise one false alarm would count as finding every bug of its scenario.
 
 use crate::board::Row;
 use crate::patch::Patch;
@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::{fs, iter, thread};
 
-/// Maximum number of smaller trials for shrinking one. The largest reductions need only a few dozen.
+/// Maximum number of attempts when a failing trial is shrunk. The largest reductions need only a few dozen.
 const SHRINK_TRIES: u32 = 120;
 
 /// Maximum number of changed trials that are listed for a missed bug. Finding all would cost as much as its search.
@@ -78,7 +78,7 @@ impl<'a> Alone<'a> {
     fn run(&self, patch: &Patch, hash: &str, variant: Variant) -> anyhow::Result<Row> {
         let directory = trials_of(self.root, variant).join(&patch.name);
         let reached = directory.join("reached");
-        // A file of an earlier search would say that this one reached the bug.
+        // A file left by an earlier search would wrongly show that this search reached the bug.
         let _ = fs::remove_file(&reached);
         let SearchLimits { seeds, budget_s } = self.setting.effort;
         let (mut summary, mut first, mut unsound) = (RunSummary::default(), 1, None);
@@ -181,9 +181,9 @@ impl<'a> Alone<'a> {
     }
 }
 
-/// Divides `jobs` workers among `count` searches: returns how many run at once, and the workers of each. Most bugs show
-/// in their first trial, which makes a second worker's trial useless, so a search gets several only if there are too
-/// few searches.
+/// Divides `jobs` workers among `count` searches. Returns how many searches run at once, and the number of workers for
+/// each. Most bugs show in their first trial, which makes a second worker useless, so a search gets several workers
+/// only if there are too few searches.
 fn shares(jobs: usize, count: usize) -> (usize, usize) {
     let at_once = count.clamp(1, jobs);
     (at_once, jobs / at_once)

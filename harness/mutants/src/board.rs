@@ -1,8 +1,8 @@
-//! The results of the mutants: rows that are kept from one board to the next, the table, and the score.
+//! The mutant results: rows that are kept from one mutation run to the next, the table, and the score.
 //!
 //! **Invariant:** a row is reused only for the same sources and patch, and a miss only for a search with no higher
 //! limits (`a_row_is_reused_only_for_the_same_patch_and_no_higher_limits`).
-//! **Invariant:** whenever a board is stopped, the results until then are on disk, complete
+//! **Invariant:** whenever a mutation run is stopped, all results so far are on disk
 //! (`added_rows_survive_reopening_the_board`).
 
 use crate::RunSummary;
@@ -31,7 +31,7 @@ pub struct SearchLimits {
 }
 
 impl Default for SearchLimits {
-    /// Returns the default limits for a chosen mutant.
+    /// Returns the default limits for a mutant that is selected by name.
     fn default() -> Self {
         Self { seeds: MUTANT_SEEDS, budget_s: MUTANT_BUDGET_S }
     }
@@ -49,7 +49,7 @@ pub enum SearchOutcome {
     No,
 }
 
-/// A row of the board.
+/// The result of one mutant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     pub name: String,
@@ -62,7 +62,7 @@ pub struct Row {
     pub found: SearchOutcome,
     /// Names of the failures in that trial.
     pub found_by: Vec<String>,
-    /// The method of the default search that found it, or else the scenario that did.
+    /// The method of the default search that found the bug, or else the scenario that found it.
     #[serde(default)]
     pub method: Option<String>,
     /// The arguments of `seatrial` that repeat the failure.
@@ -71,11 +71,12 @@ pub struct Row {
     /// CPU time in seconds of the default search that missed it.
     #[serde(default)]
     pub missed_in_s: u64,
-    /// The limits of its trials alone.
+    /// The limits of the trials that ran with only this mutant.
     pub effort: SearchLimits,
     /// Number of trials that ran.
     pub trials: u64,
-    /// CPU time of the trials in seconds, user and system. In the default search, that of all bugs until then.
+    /// CPU time of the trials in seconds, user and system. For the default search, the total for all bugs up to this
+    /// result.
     pub cpu_s: f64,
     /// Number of situations that the trials reached.
     #[serde(default)]
@@ -83,7 +84,8 @@ pub struct Row {
     /// True if any trial reached the planted code.
     #[serde(default)]
     pub reached: bool,
-    /// The first seeds whose trials differed from those without the bug, if it was named, reached and not found.
+    /// The first seeds whose trials differed from those without the bug. Set only if the mutant was selected by name,
+    /// and was reached but not found.
     #[serde(default)]
     pub changed: Vec<u64>,
     /// True if it is a bug that was found at once.
@@ -97,7 +99,7 @@ pub struct Row {
 impl Row {
     /// Returns the row of a mutant whose trials ran.
     pub fn tried(patch: &Patch, hash: &str, effort: SearchLimits, brief: &RunSummary) -> Self {
-        // The comparisons of scripts apply to every kind of bug.
+        // The guarantees that compare runs of scripts count as expected for every bug.
         let general =
             || record::GUARANTEES.iter().filter(|it| it.scope == record::Scope::Scripts).map(|it| it.id.to_string());
         let is_expected = |what: &String| {
@@ -137,8 +139,8 @@ impl Row {
         Self { broken: Some(why), ..Self::tried(patch, hash, effort, &RunSummary::default()) }
     }
 
-    /// Returns whether the row can replace a search with these limits. A broken row never can, because the mutant may
-    /// build next time.
+    /// Returns whether the row can be reused instead of a search with these limits. A broken row never can, because the
+    /// mutant may build next time.
     pub fn covers(&self, effort: SearchLimits, shrink: bool) -> bool {
         let looked_as_hard = self.effort.seeds >= effort.seeds && self.effort.budget_s >= effort.budget_s;
         let found = self.found != SearchOutcome::No;
@@ -181,7 +183,7 @@ impl Row {
     }
 }
 
-/// The rows of one state of the sources, on disk.
+/// The mutant results for one version of the sources, stored on disk.
 #[derive(Debug)]
 pub struct Board {
     path: PathBuf,
@@ -197,7 +199,7 @@ struct BoardFile {
 }
 
 impl Board {
-    /// Reads the board at `path`. Returns an empty one if there is none, or if it is for other sources.
+    /// Reads the results at `path`. Returns empty results if there is no file, or if it is for other sources.
     ///
     /// # Errors
     /// Fails if there is a file that cannot be read.
@@ -221,7 +223,7 @@ impl Board {
         self.kept.rows.iter().find(|row| row.name == name && row.patch == patch)
     }
 
-    /// Adds a row, which replaces an earlier one of the same name, and writes the board to disk.
+    /// Adds a row, which replaces an earlier one of the same name, and writes the results to disk.
     ///
     /// # Errors
     /// Returns errors of the file system; the file then stays as it was.
@@ -234,11 +236,11 @@ impl Board {
     }
 }
 
-/// Returns the names of the hardest bugs on the board at `path`, at most `count`: first those that were not found, then
-/// those that took most trials. The board may be for other sources, because a hard bug stays hard.
+/// Returns the names of up to `count` of the hardest bugs in the results at `path`: first those that were not found,
+/// then those that took most trials. The results may be for other sources, because a hard bug stays hard.
 ///
 /// # Errors
-/// Fails if there is no board, or if it cannot be read.
+/// Fails if the file is missing or cannot be read.
 pub fn hardest(path: &Path, count: usize) -> anyhow::Result<Vec<String>> {
     let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let BoardFile { mut rows, .. } = serde_json::from_slice(&text).with_context(|| {
@@ -250,18 +252,18 @@ pub fn hardest(path: &Path, count: usize) -> anyhow::Result<Vec<String>> {
     Ok(rows.into_iter().take(count).map(|row| row.name).collect())
 }
 
-/// The summary of a board.
+/// The summary of a mutation run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct BoardSummary {
     /// Number of bugs.
     pub mutants: usize,
     /// Number of bugs that were found, by any guarantee.
     pub found: usize,
-    /// Number of these that were found without a named scenario.
+    /// Number of found bugs that the default search found, without the patch's own scenario.
     pub found_by_default: usize,
-    /// Number of these that were found only by guarantees that the patch does not name.
+    /// Number of found bugs that only guarantees not named in the patch detected.
     pub found_otherwise: usize,
-    /// Number of these that were found at once.
+    /// Number of found bugs that took only a few trials.
     pub easy: usize,
     /// Number of harmless changes.
     pub controls: usize,

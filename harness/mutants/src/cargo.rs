@@ -92,8 +92,8 @@ fn cargo() -> Command {
     for name in FLAGS {
         command.env_remove(name);
     }
-    // `cargo run` describes this package to us. The build script of ring watches these variables, so it would be
-    // compiled again, and with it the whole product.
+    // `cargo run` sets variables that describe this package. The build script of ring watches them, so passing them on
+    // would recompile ring, and with it the whole product.
     command.env_remove("OUT_DIR");
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|own| name.to_string_lossy().starts_with(own)) {

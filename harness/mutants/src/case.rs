@@ -12,10 +12,11 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-/// Name of the failure of a simulation that exceeded its limit of time.
+/// Failure name of a simulation that exceeded its time limit.
 pub const HANG: &str = "hang";
 
-/// Memory limit of a process, many times what a short trial needs. A bug that leaks memory must not stop the board.
+/// Memory limit of a process, many times what a short trial needs. A bug that leaks memory must not stop the mutation
+/// run.
 const MEMORY_BYTES: u64 = 6 << 30;
 
 /// Interval between checks whether a run has ended. A script takes tens of milliseconds.
@@ -24,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Interval between measurements of a run's CPU time.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A case of many simulations is abandoned, without a failure, after this many times the limit of one.
+/// A case with many simulations is abandoned, without a failure, after this multiple of one simulation's time limit.
 const CASE_LIMIT_FACTOR: f64 = 3.0;
 
 /// A recording, script or trial.
@@ -50,7 +51,7 @@ impl Case {
     }
 }
 
-/// The result of a case with some bugs.
+/// The result of running a case with a set of bugs.
 #[derive(Clone, Debug, Default)]
 pub struct Run {
     pub summary: RunSummary,
@@ -85,7 +86,7 @@ impl<'a> Runner<'a> {
     /// Runs a case. A process that hangs or leaves no result counts as a failure of the case, not as an error.
     pub fn run(&self, case: &Case, bugs: &[&str], limit_s: f64) -> anyhow::Result<Run> {
         let scratch = self.directory.join(format!(".run-{}", self.runs.fetch_add(1, Ordering::Relaxed)));
-        // An interrupted board may have left it.
+        // An interrupted mutation run may have left this directory behind.
         let _ = fs::remove_dir_all(&scratch);
         fs::create_dir_all(&scratch).with_context(|| format!("cannot create {}", scratch.display()))?;
         let (brief, reached) = (scratch.join("brief.json"), scratch.join("reached"));
@@ -99,7 +100,7 @@ impl<'a> Runner<'a> {
         let (status, Usage { total_s, longest_s }) =
             ended.with_context(|| format!("cannot run {}", self.program.display()))?;
         let mut summary = fs::read(brief).ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_else(|| {
-            // There is no recording with this number.
+            // A usage error means that there is no recording with this number.
             if case.method == Method::Kubernetes && status.code() == Some(campaign::Exit::USAGE.code().into()) {
                 return RunSummary::default();
             }

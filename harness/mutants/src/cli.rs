@@ -19,7 +19,7 @@ pub enum Method {
 }
 
 impl Method {
-    /// All methods. Those with cheap runs come first, because each find costs a bisection.
+    /// All methods. Those with cheap runs come first, because each bug that is found costs a bisection.
     pub const ALL: [Self; 5] = [Self::Kubernetes, Self::Rest, Self::Disturbance, Self::Store, Self::Squall];
 
     /// Returns the name of its oracle or scenario.
@@ -33,7 +33,7 @@ impl Method {
         }
     }
 
-    /// Returns its share of the CPU time. Later methods get what it leaves.
+    /// Returns the method's share of the CPU time. Later methods get any time that it does not use.
     pub(crate) fn share(self) -> f64 {
         match self {
             Self::Kubernetes => 0.18,
@@ -98,16 +98,18 @@ pub enum Backend {
     Both,
 }
 
-/// Default CPU time for a chosen mutant, in seconds. 400 trials of a store take a minute, and as many of a small
-/// orchestrator would take half an hour. A bug that is not found in twenty minutes would not be found by a daily run
-/// either.
+/// Default CPU time for a mutant that is selected by name, in seconds. 400 trials of a store take a minute, and as many
+/// of a small orchestrator would take half an hour. A bug that is not found in twenty minutes would not be found by a
+/// daily run either.
 pub const MUTANT_BUDGET_S: u64 = 20 * 60;
 
-/// Default CPU time for each mutant of the whole board, in seconds. Survivors use all of it, so that
-/// [`MUTANT_BUDGET_S`] would make the board take hours. The slowest finds need nearly this much on a core of 2 GHz.
+/// Default CPU time per mutant when all mutants run, in seconds. Surviving mutants use all of it, so
+/// [`MUTANT_BUDGET_S`] would make the run take hours. The hardest bugs that are found need nearly this much on a 2 GHz
+/// core.
 const BOARD_BUDGET_S: u64 = 40;
 
-/// Default CPU time of the default search, in seconds: for the whole board, for a round, and for chosen mutants.
+/// Default CPU time of the default search, in seconds: for all mutants, for one round, and for mutants selected by
+/// name.
 const BOARD_SEARCH_S: u64 = 15 * 60;
 const ROUND_SEARCH_S: u64 = 20 * 60;
 pub(crate) const MUTANT_SEARCH_S: u64 = 3 * 60;
@@ -189,8 +191,8 @@ pub struct Mutants {
 }
 
 impl Mutants {
-    /// Returns the CPU time of the default search for `count` mutants, in seconds. Policies and simulators concern only
-    /// trials.
+    /// Returns the CPU time of the default search for `count` mutants, in seconds. It is 0 if a policy or simulator is
+    /// chosen or compared, because these options apply only to trials.
     pub(crate) fn search_s(&self, count: usize) -> u64 {
         if self.compare || self.policy != Policy::default() || self.backend != Backend::default() {
             return 0;

@@ -41,8 +41,8 @@ fn sorted_rows(rows: &Rows) -> Vec<(Variant, &Row)> {
     all
 }
 
-/// Returns how many of the first variant's findings another variant has by the same guarantee, and the names of the
-/// others.
+/// Describes how many of the first variant's findings another variant also made with the same guarantee, and names the
+/// remaining ones.
 fn agreement(first: &str, firsts: &[Row], name: &str, others: &[Row]) -> String {
     let of = |row: &Row| others.iter().find(|other| other.name == row.name);
     let by = |row: &Row, other: &Row| other.found_by.iter().any(|by| row.found_by.contains(by));

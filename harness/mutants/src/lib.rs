@@ -1,4 +1,4 @@
-//! The board of mutants: bugs planted in a copy of the product, which trials must find without knowing them.
+//! Mutation testing: bugs are planted in a copy of the product, and trials must find them without knowing about them.
 //!
 //! ```text
 //! harness/mutants/patches/*.patch -> read, checked -> all planted in the copy -> one build -> compare hashes
@@ -10,7 +10,7 @@
 //! Each bug is a match arm beside the original block (`switch.rs`), and an environment variable selects the bugs of a
 //! process. So all bugs need only one build, and a build of the checkout has no trace of them.
 //!
-//! Each combination of a policy and a simulator has its own board. To compare them, each one searches for every bug.
+//! Each combination of a policy and a simulator has its own results. To compare them, each one searches for every bug.
 //!
 //! Harmless changes serve as controls: flagging one of them is a false alarm.
 //!
@@ -90,18 +90,18 @@ struct SearchSetting<'a> {
     /// CPU time of the default search, in seconds.
     search_s: u64,
     methods: &'a [Method],
-    /// The set of fresh bugs, which get only the default search.
+    /// The round (a batch of newly written bugs) to run. Its bugs get only the default search.
     round: Option<u32>,
     /// True to look for the trials that a missed bug changed, which may cost as much as its search.
     explain: bool,
     effort: SearchLimits,
     jobs: Option<u16>,
     shrink: bool,
-    /// True to reuse results that are on a board.
+    /// True to reuse saved results.
     resume: bool,
 }
 
-/// A policy in a simulator.
+/// A combination of a fault policy and a simulator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Variant {
     backend: Backend,
@@ -134,7 +134,7 @@ type Rows = BTreeMap<Variant, Vec<Row>>;
 /// Number of mutants by which policies are compared, unless some are named.
 const HARDEST: usize = 10;
 
-/// Tries mutants, and prints the board.
+/// Tries mutants, and prints the results.
 ///
 /// # Errors
 /// Fails if there is no mutant to compare policies by, or if the copy cannot be made or built.
@@ -232,7 +232,8 @@ fn retain(patches: &mut Vec<Patch>, keeps: impl Fn(&Patch) -> bool) -> Vec<Strin
     names
 }
 
-/// Returns the given names. To compare policies without any, returns the hardest mutants on the board that still exist.
+/// Returns the given names. If policies are compared and no names are given, returns the hardest mutants in the saved
+/// results that still exist.
 fn names_of(root: &Path, arguments: &Mutants) -> anyhow::Result<Vec<String>> {
     if !arguments.compare || !arguments.names.is_empty() {
         return Ok(arguments.names.clone());
@@ -247,7 +248,7 @@ fn names_of(root: &Path, arguments: &Mutants) -> anyhow::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Returns the path of a variant's board.
+/// Returns the path of a variant's results.
 fn board_of(root: &Path, variant: Variant) -> PathBuf {
     root.join("target/mutants").join(variant.named("board")).with_extension("json")
 }

@@ -1,4 +1,4 @@
-//! The board of mutants without the testbed of this checkout: `cargo mutants`.
+//! `cargo mutants`: runs mutation testing without first building the testbed of this checkout.
 
 use clap::Parser;
 use mutants::cli::Mutants;

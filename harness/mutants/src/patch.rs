@@ -5,7 +5,7 @@
 //! Number: 5                  optional; shown in listings
 //! Source: etcd#7331          a real bug of this kind
 //! Scenario: cloud            optional; tried if the default search misses it
-//! Round: 7                   optional; the set of fresh bugs that it belongs to
+//! Round: 7                   optional; the batch of newly written bugs that it belongs to
 //! Mechanism: a sentence about what the change does
 //!
 //! --- a/cluster/raft/src/lib.rs
@@ -27,19 +27,20 @@ pub const STORE_FOLDERS: [&str; 3] = ["cluster/raft/", "cluster/rt/", "cluster/s
 /// Stands for every guarantee in a header.
 pub const ANY: &str = "any";
 
-/// Maximum number of lines that a patch adds and removes: a planted bug is a slip, not a rewrite.
+/// Maximum number of lines that a patch adds and removes: a planted bug is a small mistake, not a rewrite.
 pub const MAX_CHANGED_LINES: usize = 15;
 
-/// A patch of the board.
+/// The patch of a mutant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Patch {
     /// Name of the file, without `.patch`.
     pub name: String,
-    /// Guarantees of which any may find it. Empty for a control, a harmless change that nothing may flag.
+    /// Guarantees that are expected to find it; any one is enough. Empty for a control, a harmless change that nothing
+    /// may flag.
     pub guarantees: Vec<String>,
     /// An optional number that listings show.
     pub number: Option<u32>,
-    /// The set of fresh bugs that it belongs to.
+    /// The batch of newly written bugs that it belongs to.
     pub round: Option<u32>,
     /// A real bug of this kind.
     pub source: String,
@@ -115,7 +116,7 @@ impl Hunk {
     }
 }
 
-/// Parses a patch, and checks it against the board's rules. The error is one sentence.
+/// Parses a patch, and checks it against the rules for mutants. The error is one sentence.
 pub fn parse(name: &str, text: &str) -> Result<Patch, String> {
     let start = text.find("\n--- ").ok_or("no `--- a/FILE` line after the header")?;
     let (header, body) = text.split_at(start + 1);

@@ -1,4 +1,5 @@
-//! The last result of each mutant, in a file of the repository. A board lasts only until the sources change.
+//! The last result of each mutant, in a file of the repository. The results in `target` last only until the sources
+//! change.
 
 use crate::board::Row;
 use anyhow::Context;

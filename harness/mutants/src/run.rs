@@ -1,4 +1,4 @@
-//! Runs a board: one build, the default search, and then each missed bug alone. Every result is saved at once.
+//! A mutation run: one build, the default search, and then each missed bug alone. Every result is saved at once.
 
 use crate::alone::{Alone, Pending};
 use crate::board::{Board, Row, SearchOutcome};
@@ -15,14 +15,14 @@ use std::io::Write as _;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-/// The CPU time of the controls, as a share of that of the bugs. They search apart, since they change the timing of
-/// every run.
+/// The CPU time for the controls, as a share of that for the bugs. Controls get a separate search, because they change
+/// the timing of every run.
 const CONTROLS_SHARE: f64 = 0.08;
 
 /// The effort of a mutant that was not tried alone.
 const NO_EFFORT: SearchLimits = SearchLimits { seeds: 0, budget_s: 0 };
 
-/// Tries `patches` in each variant. When resuming, skips those that already have a result on the variant's board.
+/// Tries `patches` in each variant. When resuming, skips those that already have a saved result for the variant.
 pub(crate) fn try_all(
     root: &Path,
     all: &[Patch],
@@ -30,7 +30,7 @@ pub(crate) fn try_all(
     variants: &[Variant],
     setting: SearchSetting<'_>,
 ) -> Result<Rows> {
-    // The lock on the copy protects the boards and the log, too.
+    // The lock on the copy also protects the result files and the log.
     let mirror = Mirror::open(root, &root.join("target/mutants/copy"))?;
     let mut results = Results::open(root, variants, setting.round)?;
     let mut pending: Vec<Pending<'_>> = Vec::new();
@@ -128,7 +128,7 @@ fn search(
     Ok(())
 }
 
-/// The rows of this run, with the boards and the log that keep them.
+/// The rows of this run, with the result files and the log that they are written to.
 struct Results {
     rows: BTreeMap<(Variant, String), Row>,
     boards: BTreeMap<Variant, Board>,
@@ -154,8 +154,7 @@ impl Results {
     fn needs_scenario(&self, (patch, _, variant): &Pending<'_>, setting: SearchSetting<'_>) -> bool {
         let row = self.rows.get(&(*variant, patch.name.clone()));
         let is_only_searched = setting.round.is_some() || (patch.is_control() && setting.search_s > 0);
-        // The scenario may lack what the default search has found, so such a row is never replaced for the sake of
-        // shrinking.
+        // A bug that the default search found is never rerun just to shrink it, because its own scenario might miss it.
         !is_only_searched
             && row.is_none_or(|row| !row.covers(setting.effort, setting.shrink && row.effort != NO_EFFORT))
     }
@@ -174,7 +173,7 @@ impl Results {
 
     fn log(&mut self, text: &str) {
         eprintln!("{text}");
-        // A full disk must not end a board whose results can still be printed.
+        // A full disk must not abort a run whose results can still be printed.
         let _ = writeln!(self.log, "{text}");
     }
 }

@@ -22,17 +22,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Number of bugs in a method's first run. Hundreds at once would leave no working cluster.
 const FIRST_GROUP: usize = 48;
 
-/// A single bug gets this many times the method's limit, because its hang counts as a find.
+/// A run with a single bug gets this multiple of the method's time limit, because a timeout then counts as finding the
+/// bug.
 const SINGLE_BUG_LIMIT_FACTOR: f64 = 4.0;
 
 /// CPU seconds by which a bisection may exceed its method's share.
 const OVERTIME_S: f64 = 20.0;
 
-/// Factor by which a bug is more suspect if its patch names a guarantee that failed. It affects only the bisection's
-/// order.
+/// Factor by which a bug is a likelier cause if its patch names a guarantee that failed. It affects only the order of
+/// the bisection.
 const NAMED_WEIGHT: f64 = 60.0;
 
-/// Number of suspects that are tried alone if a bisection loses the failure. Other bugs shift the timing of a race.
+/// Number of suspects that are tried alone if the failure disappears during a bisection. That can happen because other
+/// bugs shift the timing of a race.
 const LAST_SUSPECTS: usize = 3;
 
 /// Maximum number of consecutive cases that fail without bugs before a method is abandoned.
@@ -40,7 +42,8 @@ const MAX_UNSOUND: u32 = 10;
 
 /// Progress of a search.
 pub enum Event<'a> {
-    /// The summary has the failures of the bug alone, the runs that it shared, and the search's CPU time so far.
+    /// A bug was found. The summary has its failures when run alone, the number of shared runs that included it, and
+    /// the search's CPU time so far.
     Found(&'a Patch, &'a Case, &'a RunSummary),
     Note(String),
 }
@@ -101,7 +104,7 @@ struct Stage<'a> {
 #[derive(Default)]
 struct State<'a> {
     totals: Totals,
-    /// The bugs to look for, first those that have waited longest for a run.
+    /// The bugs still to find. Those that have waited longest for a run come first.
     left: Vec<&'a Patch>,
     group_size: usize,
     /// The last seed that was handed out.
@@ -177,7 +180,7 @@ impl<'a> Stage<'a> {
                 let part = run.summary.trial.clone().filter(|_| self.method == Method::Disturbance);
                 let failed = Case { part, ..case.clone() };
                 let Some(clean_s) = self.without_bugs(&failed)? else { break };
-                // The case is slow by itself.
+                // The timeout proves nothing if the case is slow even without bugs.
                 if run.summary.failed == [HANG] && 2.0 * clean_s > self.method.limit_s() {
                     break;
                 }
@@ -209,12 +212,12 @@ impl<'a> Stage<'a> {
         group
     }
 
-    /// Looks for the causes of a failure. Returns whether any bug of the group has left the search.
+    /// Looks for the causes of a failure. Returns whether any bug of the group is no longer being searched for.
     fn attribute(&self, case: &Case, group: &[&'a Patch], run: &Run) -> Result<bool> {
         let mut failed = run.summary.failed.clone();
         let mut suspects = reached(group, run);
         while self.bisect(case, suspects.clone(), &failed)? && !self.is_over() {
-            // The same run may show further bugs by other guarantees.
+            // Other guarantees that failed in the same run may point to further bugs.
             let state = self.state();
             let explained: Vec<_> =
                 group.iter().filter_map(|bug| state.totals.found.get(&bug.name)).flatten().collect();
@@ -318,7 +321,8 @@ impl<'a> Stage<'a> {
 }
 
 impl State<'_> {
-    /// Sorts suspects, the likeliest first, and returns how many of them have about half of the likelihood.
+    /// Sorts suspects, the likeliest first, and returns how many of the first ones make up about half of the total
+    /// likelihood.
     fn likelier_half(&self, suspects: &mut [&Patch], failed: &[String]) -> usize {
         let weight = |bug: &Patch| {
             let named = bug.guarantees.iter().filter(|it| failed.contains(it)).count() as f64;
@@ -339,7 +343,7 @@ impl State<'_> {
 mod tests {
     use super::*;
 
-    /// Searches for the bugs `0` to `39`, of which `0` hides `1`, in runs of one second. Returns the finds.
+    /// Searches for the bugs `0` to `39`, of which `0` hides `1`, in runs of one second. Returns the bugs found.
     fn finds(method: Method, failure: fn(u64, &[&str]) -> Option<&'static str>) -> String {
         let patches: Vec<Patch> = (0..40).map(|it| Patch { name: it.to_string(), ..Patch::default() }).collect();
         let run = |case: &Case, bugs: &[&str], limit_s| {

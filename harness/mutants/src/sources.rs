@@ -1,8 +1,8 @@
 //! The source files of this program, and one hash over all of them.
 //!
-//! The build script embeds the hash. The board of mutants computes it again from the copy that it has built, and
-//! refuses a program that was built from anything else. Cargo decides by time whether to build, so only the content is
-//! reliable.
+//! The build script embeds the hash. A mutation run computes it again from the copy that it has built, and refuses a
+//! program that was built from anything else. Cargo decides by modification times whether to rebuild, so only the
+//! content is reliable.
 //!
 //! **Invariant:** the hash depends on the names and bytes of the files alone, not on their place or order on disk
 //! (`hash_sees_names_and_contents_and_nothing_else`).

@@ -1,4 +1,4 @@
-//! Compiles many bugs into one program, of which each process has those that its environment names.
+//! Compiles many bugs into one program. An environment variable selects the bugs that are active in each process.
 //!
 //! ```text
 //! fn vote(&mut self) {            fn vote(&mut self) { match crate::planted::bug(&["vote-not-persisted"], ..) {
@@ -30,10 +30,10 @@ pub const REACHED: &str = "SEATRIAL_BUG_REACHED";
 /// Precedes the name of a bug in the comment above its arm.
 const MARK: &str = "// planted: ";
 
-/// Begins a choice.
+/// The start of the `match` that selects a bug.
 const MATCH: &str = "match crate::planted::bug(";
 
-/// Gives each block a place for its choice, which is made once.
+/// A static in which each block caches its selected bug, so that the selection is made only once.
 const CHOICE: &str = ", { static IT: crate::planted::Choice = crate::planted::Choice::new(); &IT }";
 
 /// The comment above the last arm.
@@ -77,8 +77,8 @@ type Place<'a> = (Range<usize>, Vec<&'a Edit>);
 /// The bugs of a block, each with its changes there.
 type Arms<'a> = BTreeMap<&'a str, Vec<&'a Edit>>;
 
-/// Returns a source file with all these bugs, each a name and its changes, of which a process chooses one. The error
-/// names the bug that cannot be planted in this way.
+/// Returns a source file with all these bugs planted, so that a process can select among them. Each bug is given as a
+/// name and its edits. The error names the bug that cannot be planted in this way.
 pub fn plant(original: &str, bugs: &[(&str, Vec<Edit>)], overlaps: &mut Overlaps) -> Result<String, String> {
     let blocks = blocks(original)?;
     let mut arms: BTreeMap<(usize, usize), Arms<'_>> = BTreeMap::new();
@@ -178,7 +178,8 @@ fn edited(original: &str, block: &Range<usize>, edits: &[&Edit]) -> String {
     text
 }
 
-/// Returns the places of all blocks, without their braces, and bodies of closures that can choose at run time.
+/// Returns the byte ranges in which a bug can be selected at run time: blocks, without their braces, and closure
+/// bodies.
 fn blocks(source: &str) -> Result<Vec<Range<usize>>, String> {
     let file = syn::parse_file(source).map_err(|error| format!("cannot parse the source: {error}"))?;
     let mut found = Blocks::default();
@@ -197,7 +198,8 @@ impl<'ast> Visit<'ast> for Blocks {
     }
 
     fn visit_expr_closure(&mut self, closure: &'ast syn::ExprClosure) {
-        // Its type may not change, unlike that of a function that returns `impl Iterator`.
+        // Duplicate only the closure's body, which keeps its type. Two copies of the closure itself would have
+        // different types, which a function that returns `impl Iterator` does not allow.
         self.0.extend((!matches!(*closure.body, syn::Expr::Block(_))).then(|| closure.body.span().byte_range()));
         visit::visit_expr_closure(self, closure);
     }

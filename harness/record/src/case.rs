@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 /// Version of the case format. Readers reject other versions.
 pub const CASE_FORMAT: u32 = 1;
 
-/// A trial whose configuration and faults are given instead of drawn.
+/// A trial whose configuration and faults are given explicitly instead of generated from a seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Case {

@@ -4,7 +4,8 @@ use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Label of the pods of [`Habit::Cloud`](crate::Habit::Cloud). The group of any one zone could hold all of them.
+/// Label of the pods of [`Habit::Cloud`](crate::Habit::Cloud). The Auto Scaling group of any one zone can grow enough
+/// to hold all of them.
 pub const ELASTIC_LABEL: &str = "elastic";
 
 /// ID of a volume of another cluster, which users name in a PersistentVolume.
@@ -24,7 +25,7 @@ pub struct CloudHistory {
     pub formats: Vec<(Ns, String)>,
     /// Time and node of each termination that the cluster requested.
     pub terminations: Vec<(Ns, u32)>,
-    /// The nodes at the end whose groups are above their minimum and have had no upgrade.
+    /// The nodes at the end of the trial whose groups are above their minimum size and have had no upgrade.
     pub removable: BTreeSet<u32>,
     /// The load balancers at the end, by host name.
     pub balancers: BTreeMap<String, CloudBalancer>,
@@ -39,9 +40,9 @@ pub struct CloudHistory {
     /// The time of each spot notice, by node.
     pub noticed: BTreeMap<u32, Ns>,
     pub lost_connections: Vec<LostConnections>,
-    /// The nodes at the end that no longer match what their groups launch.
+    /// The nodes at the end of the trial that no longer match what their groups launch.
     pub outdated: BTreeSet<u32>,
-    /// The groups at the end that are suspended, and those below their minimum.
+    /// The groups that are suspended at the end of the trial, and those that are below their minimum size.
     pub suspended: BTreeSet<String>,
     pub undersized: BTreeSet<String>,
     /// The problems that the controllers report to `seaworthy status` at the end.
@@ -53,7 +54,7 @@ pub struct CloudHistory {
 pub struct LostConnections {
     pub at_ns: Ns,
     pub node: u32,
-    /// The target group, or the Auto Scaling group if the target group is its own.
+    /// The target group that sent the traffic, or the Auto Scaling group if it owns the target group.
     pub sender: String,
 }
 

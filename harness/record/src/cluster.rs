@@ -25,7 +25,7 @@ pub struct Cluster {
     pub writes_per_ks: u32,
     /// Calls to Services per simulated second.
     pub calls_per_s: u32,
-    /// Probability of each habit that extends the API, in thousandths.
+    /// Probability of each [`Habit`](crate::Habit) that extends the API, in thousandths.
     #[serde(default)]
     pub extensions_permille: u32,
     /// True if the servers run with `--failover fast`.
@@ -133,7 +133,7 @@ pub struct RemovedRule {
     pub address: SocketAddr,
 }
 
-/// An event that actually occurred to a volume on a node.
+/// An observed event of a volume on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeEvent {
     pub at_ns: Ns,

@@ -14,7 +14,7 @@ pub const READER: &str = "reader";
 /// Prefix of the environment variables that such a container gets from [`Source::Settings`].
 pub const SETTINGS_PREFIX: &str = "SETTINGS_";
 
-/// An object that a reader mounts. The volume has the name of the object.
+/// An object that a [`READER`] container mounts. The volume has the name of the object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Source {
     /// A ConfigMap that is edited.

@@ -12,8 +12,8 @@ pub const EXTENSIONS_NAMESPACE: &str = "extensions";
 /// Name of the ConfigMap for which appliers compete.
 pub const CONTESTED_MAP: &str = "contested";
 
-/// The field managers that compete for the replicas of a ReplicaSet. Each writes its own index: the first with an
-/// apply, the second through the `scale` subresource.
+/// The field managers that compete for the replicas of a ReplicaSet. Each sets the replicas to its own index in this
+/// list: the first with an apply, the second through the `scale` subresource.
 pub const SCALERS: [&str; 2] = ["helm", "autoscaler"];
 
 /// The label by which webhooks select ConfigMaps.
@@ -22,13 +22,13 @@ pub const REVIEWED_LABEL: &str = "reviewed";
 /// API group of the custom kinds of a trial.
 pub const CUSTOM_GROUP: &str = "sea.example.com";
 
-/// Prefix of the keys of boats, a custom kind, in the store.
+/// Store key prefix of the objects of the custom kind `Boat`.
 pub const BOAT_KEYS: &str = "/registry/sea.example.com/boats/";
 
-/// The annotation in which a writer stores a copy of the boat's length. Conversions do not change it.
+/// The annotation in which a writer stores a copy of the `Boat`'s length. Conversions do not change it.
 pub const SENT_LENGTH: &str = "sent-length";
 
-/// Returns the field path of a boat's length. `version` may be prefixed with the group.
+/// Returns the field path of a `Boat`'s length. `version` may be prefixed with the group.
 pub fn length_path(version: &str) -> &'static [&'static str] {
     if version.ends_with("v1") { &["spec", "length"] } else { &["spec", "hull", "length"] }
 }
@@ -57,7 +57,7 @@ pub enum Exchanged {
         /// The managers of `spec.replicas`.
         owners: BTreeSet<String>,
     },
-    /// The API returned a boat.
+    /// The API returned an object of the custom kind `Boat`.
     Boat {
         /// The version in the path of the request.
         version: String,

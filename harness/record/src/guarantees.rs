@@ -150,20 +150,20 @@ impl Subject {
     }
 }
 
-/// The trials in which a guarantee is judged.
+/// The trials in which a guarantee is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// The store. Judged in every trial.
+    /// The store. Checked in every trial.
     Store,
-    /// The orchestrator. Judged in trials that have one.
+    /// The orchestrator. Checked in trials that have one.
     Cluster,
-    /// The assertions of conformance tests. Judged in trials that run them.
+    /// The assertions of conformance tests. Checked in trials that run them.
     Tests,
-    /// The cloud controllers. Judged in trials that have a cloud.
+    /// The cloud controllers. Checked in trials that have a cloud.
     Cloud,
-    /// The program as an administrator runs it. Judged in the scenario `operations`, which judges nothing else.
+    /// The program as an administrator runs it. Checked in the scenario `operations`, which checks nothing else.
     Operations,
-    /// Judged by scripts, and in no trial.
+    /// Checked by scripts, and in no trial.
     Scripts,
 }
 

@@ -1,12 +1,12 @@
-//! Habits: optional behaviours that the clients of a trial add to their base workload.
+//! Optional user behaviours ([`Habit`]) that the clients of a trial add to their base workload.
 
 use serde::{Deserialize, Serialize};
 
-/// Calls a macro with the rows of all habits. [`Habit`], the tasks of a trial and the table in `docs/testbed/trials.md`
-/// are generated from them.
+/// Calls a macro with the rows of all user behaviours. [`Habit`], the tasks of a trial and the table in
+/// `docs/testbed/trials.md` are generated from them.
 ///
 /// A row has the description, the variant, the name in scenarios with its aliases, the [`Odds`], and the function in
-/// `workloads::cluster` that starts the habit's tasks. A habit without one changes what other users do.
+/// `workloads::cluster` that starts its tasks. A row without a function only changes what other users do.
 #[macro_export]
 macro_rules! habit_table {
     ($with:ident) => {
@@ -126,11 +126,11 @@ macro_rules! habits {
         }
 
         impl Habit {
-            /// All habits, in order.
+            /// All variants, in order.
             pub const ALL: &[Self] = &[$(Self::$id,)*];
         }
 
-        /// All habits, in order of [`Habit`].
+        /// The rows of all user behaviours, in order of [`Habit`].
         pub const HABITS: &[HabitRow] = &[$(HabitRow {
             name: $name,
             aliases: &[$($alias),*],
@@ -142,7 +142,7 @@ macro_rules! habits {
 
 habit_table!(habits);
 
-/// One row of the table of habits.
+/// The properties of a [`Habit`].
 #[derive(Debug)]
 pub struct HabitRow {
     pub name: &'static str,
@@ -152,7 +152,7 @@ pub struct HabitRow {
     pub odds: Odds,
 }
 
-/// The probability that a trial without a theme has a habit.
+/// The probability that a trial includes a [`Habit`], unless the trial focuses on one part of the product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Odds {
     /// A probability in thousandths.
@@ -201,12 +201,12 @@ impl AdmissionRule {
 }
 
 impl Habit {
-    /// Returns the habit's row in [`HABITS`].
+    /// Returns the row in [`HABITS`].
     pub fn row(self) -> &'static HabitRow {
         &HABITS[self as usize]
     }
 
-    /// Returns whether this habit applies to the store's own clients, and so needs no orchestrator.
+    /// Returns whether this behaviour applies to the store's own clients, and so needs no orchestrator.
     pub fn is_of_store(self) -> bool {
         matches!(self, Self::SharedLeases | Self::RepeatedWrites | Self::SharedConnections)
     }

@@ -2,7 +2,7 @@
 //! verdicts.
 //!
 //! ```text
-//! config + seed -> storms (or real processes) -> Record { schedule, strikes, operations, watches, observations }
+//! config + seed -> simulator or real processes -> Record { schedule, strikes, operations, watches, observations }
 //!                                                  -> checkers -> verdicts -> reports
 //! ```
 //!
@@ -101,9 +101,9 @@ pub struct Record {
     pub checkpoints: Vec<u64>,
     /// Panics of product code. Each one is a failure of the trial.
     pub panics: Vec<Panic>,
-    /// Results of the checkers, in order of [`Guarantee`]. Empty until the record is judged.
+    /// Results of the checkers, in order of [`Guarantee`]. Empty until the record is checked.
     pub verdicts: Vec<Verdict>,
-    /// Outages that the faults caused. Empty until the record is judged.
+    /// Outages that the faults caused. Empty until the record is checked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outages: Vec<Outage>,
 }
@@ -154,18 +154,19 @@ pub struct Config {
     /// Custom fault rules, if the scenario defines any. User-written scenarios may do so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: Option<FaultRules>,
-    /// Number of conformance tests that a trial draws and runs instead of the usual workload; 0 for all, `None` for
-    /// none.
+    /// Number of randomly chosen conformance tests that a trial runs instead of the default workload; 0 for all, `None`
+    /// for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tests: Option<u32>,
-    /// The habits of every trial, if the scenario names them. Otherwise each trial draws its own.
+    /// The user behaviours of every trial, if the scenario names them. Otherwise each trial chooses its own at random.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub habits: Option<BTreeSet<Habit>>,
-    /// True if each trial concentrates its habits and faults on one part of the product, unless `habits` names them.
+    /// True if each trial concentrates its user behaviours and faults on one part of the product, unless `habits` is
+    /// set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub themed: bool,
-    /// Administrator steps to run against the whole program, instead of the usual workload and faults. If the list is
-    /// empty, each trial draws its own.
+    /// Administrator steps to run against the whole program, instead of the default workload and faults. If the list is
+    /// empty, each trial generates its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<Vec<Step>>,
 }
@@ -216,7 +217,7 @@ impl Backend {
 /// The custom fault rules of a scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FaultRules {
-    /// Distribution that each trial's faults are drawn from.
+    /// Distribution from which each trial's faults are generated.
     pub swarm: Swarm,
     /// Additional faults that are injected in every trial.
     pub strikes: Vec<Fault>,

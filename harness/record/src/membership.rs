@@ -83,7 +83,8 @@ pub struct VoterSet {
 }
 
 impl VoterSet {
-    /// Assumes the worst case: joining and leaving members count only if they are absent.
+    /// Returns whether the present hosts are a majority in the worst case, in which joining and leaving members count
+    /// as voters only if they are absent.
     fn is_majority(&self, has: impl Fn(u32) -> bool) -> bool {
         let all = self.staying.iter().chain(&self.leaving).chain(&self.learners);
         let absent = self.lost + all.filter(|member| !has(**member)).count();

@@ -153,7 +153,7 @@ pub struct Survey {
 pub struct ServerEvidence {
     /// The write that it has just acknowledged, which proves that a majority runs.
     pub write: Option<u32>,
-    /// The writes that it returned after all servers were asked to write.
+    /// The writes that it returned when read, after all servers had been asked to write.
     pub writes: BTreeSet<u32>,
     /// The hosts of the other members, according to its data directory.
     pub members: BTreeSet<String>,

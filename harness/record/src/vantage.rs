@@ -20,14 +20,14 @@ pub enum Vantage {
     Kubernetes,
 }
 
-/// The reason why a guarantee is not judged, or only in part.
+/// The reason why a guarantee is not checked, or only in part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exemption {
-    /// It cannot be judged from outside.
+    /// It cannot be checked from outside.
     Unseen(&'static str),
     /// Kubernetes does not promise it.
     NotPromised(&'static str),
-    /// Kubernetes promises a part, which is judged.
+    /// Kubernetes promises a part, which is checked.
     Weaker(&'static str),
 }
 
@@ -80,7 +80,7 @@ impl Vantage {
         }
     }
 
-    /// Returns whether at least a part of a guarantee is judged.
+    /// Returns whether at least a part of a guarantee is checked.
     pub fn judges(self, guarantee: Guarantee) -> bool {
         matches!(self.exemption(guarantee), None | Some(Exemption::Weaker(_)))
     }

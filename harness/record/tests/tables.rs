@@ -1,4 +1,4 @@
-//! Checks that the tables of guarantees and habits in the docs match the sources.
+//! Checks that the tables of guarantees and user behaviours in the docs match the sources.
 
 use record::{GUARANTEES, HABITS, Odds, Vantage};
 use std::collections::BTreeMap;

@@ -52,9 +52,9 @@ const IGNORED_TESTS: [Program; 8] = [
     ("systemd-analyze", "systemd"),
 ];
 
-/// Settings for a one-off build. Clippy compiles the crates of the workspace, so that none is analysed a second time
-/// for its lints. No lint stops that build: the step `clippy` fails afterwards. Incremental compilation only pays off
-/// from the second build on.
+/// Settings for a one-off build. Clippy compiles the workspace's crates, so that they need no second pass for lints.
+/// Lints do not stop that build; the step `clippy` fails afterwards. Incremental compilation is off, because it only
+/// pays off from the second build on.
 const ONE_OFF_BUILD_ENV: [(&str, &str); 3] =
     [("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"), ("CLIPPY_ARGS", "--cap-lints=warn"), ("CARGO_INCREMENTAL", "0")];
 
@@ -90,7 +90,7 @@ enum Runner {
     Cargo,
     /// Cargo. Fails on compiler warnings, including those replayed from an earlier build.
     CargoWithoutWarnings,
-    /// The testbed itself: `cargo trial` would wait for the lock of a build in another lane.
+    /// The testbed's binary, run directly, because `cargo trial` would wait for the lock of a build in another lane.
     Seatrial,
     /// The testbed at a low priority, so that real processes meet their deadlines.
     IdleSeatrial,
@@ -197,7 +197,7 @@ fn stages(once: bool) -> Vec<Stage> {
         cargo("clippy", "clippy --all-targets -- -D warnings")
     };
     let ignored = Step::new(Runner::Bash, "ignored tests", ".ci/ignored-tests");
-    // The ignored tests include it.
+    // The step `ignored tests` already includes this test.
     let network = cargo("real network", "test --test network -- --ignored");
     vec![
         Stage {

@@ -24,7 +24,8 @@ pub fn pages() -> Vec<PathBuf> {
     pages
 }
 
-/// Returns the words after `program` of each command line that begins with it, in blocks of shell commands and in text.
+/// Returns the arguments of each documented command that begins with `program`, from shell blocks and from running
+/// text.
 pub fn of(program: &str) -> Vec<Vec<String>> {
     let mut found = Vec::new();
     for page in pages() {

@@ -97,7 +97,8 @@ fn target(arch: &str) -> anyhow::Result<String> {
     Ok(format!("{arch}-unknown-linux-gnu"))
 }
 
-/// Returns whether a version such as `glibc 2.36` has the lookups in `/etc/hosts` and DNS built in.
+/// Returns whether a version such as `glibc 2.36` can resolve names through `/etc/hosts` and DNS without loading
+/// modules.
 fn resolves_without_modules(glibc: &str) -> bool {
     let numbers = glibc.trim().trim_start_matches("glibc ").split('.').map_while(|number| number.parse::<u32>().ok());
     numbers.ge([2, 34])

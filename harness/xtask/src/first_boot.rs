@@ -66,7 +66,7 @@ fn user_data(parts: &guest::Parts, folder: &Path) -> anyhow::Result<Vec<u8>> {
     let name = parts.archive.file_name().context("the archive has no name")?.to_string_lossy();
     let mut command = Command::new(folder.join("seaworthy"));
     command.arg("user-data").args((1..=MACHINES).map(|number| format!("--server=s{number}={}", address(number))));
-    // Each machine serves its second disk to itself.
+    // Each machine downloads the archive from its own HTTP server, which serves its second disk.
     command.args(["--archive", &format!("http://127.0.0.1:8000/{name}"), "--sha256", sum]);
     command.args(["--node-label", "disk=ssd", "--image-archive", "/mnt/busybox.tar"]);
     let output = command.output().context("cannot run the archive's program")?;
@@ -116,7 +116,7 @@ fn boot(folder: &Path, files: &Path, seeds: &Path) -> anyhow::Result<bool> {
         command
             .arg("-blockdev")
             .arg(format!("driver=vvfat,node-name=seed,read-only=on,label=cidata,dir={}", seed.display()));
-        // The kernel numbers disks by their slots, so this one comes last.
+        // The kernel numbers disks by their PCI slots, so a high slot makes this disk the last.
         command.args(["-device", "virtio-blk-pci,drive=seed,addr=0x1e", "-netdev"]).arg(format!(
             "dgram,id=net,local.type=unix,local.path={},remote.type=unix,remote.path={}",
             port.display(),

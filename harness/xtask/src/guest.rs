@@ -25,18 +25,19 @@ const SOURCES: &str = "harness/tools/guest";
 const RECIPE: &str = "disk.sh";
 /// Size of the machine. A busy host takes three times as long as an idle one.
 const SIZE: Size = Size { processors: 2, memory_mib: 2048, limit_s: 1200 };
-/// Name on the second disk of the script that the machine runs.
+/// File name, on the second disk, of the machine's test script.
 pub const TEST: &str = "test.sh";
 /// Size of the second disk. The archive and kubectl fill a third of it.
 const FILES_BYTES: u64 = 256 << 20;
-/// CPU model without instructions that are slow to emulate: with those of `max`, programs take twice as long.
+/// CPU model without instructions that are slow to emulate. With the model `max`, programs take twice as long.
 const PROCESSOR: &str = "Nehalem";
 /// Duration of the measurement of the TSC frequency, and the maximum duration of one reading. Together they give an
 /// accuracy of 50 parts per million.
 const MEASUREMENT_PERIOD: Duration = Duration::from_millis(200);
 const MAX_READ_TIME: Duration = Duration::from_micros(10);
 /// Kernel arguments. `clearcpuid=112` turns off `rep_good`, because emulated instructions that copy many bytes at once
-/// are slower than a loop. The clock is the host's, and its check would fail on a busy host.
+/// are slower than a loop. The machine uses the host's clock, so the kernel's check of that clock would fail on a busy
+/// host.
 const KERNEL: &str =
     "root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 mitigations=off tsc=reliable no_timer_check clearcpuid=112";
 /// A machine that prints nothing for this long is frozen: node.sh reports a timeout after 300 s.
@@ -164,8 +165,8 @@ pub fn emulator(folder: &Path, files: Option<&Path>, console: &Path, kernel: &st
     command
 }
 
-/// Returns the kernel argument with the TSC frequency. On a busy host, a machine that measures it itself can be wrong
-/// by a factor of ten, and so is its clock from then on.
+/// Returns the kernel argument with the TSC frequency. On a busy host, the machine's own measurement can be off by a
+/// factor of ten, and its clock would then run at the wrong rate.
 #[cfg(target_arch = "x86_64")]
 fn frequency() -> String {
     #[expect(unsafe_code, reason = "reading the counter has no safe interface, and no preconditions")]

@@ -115,7 +115,7 @@ impl Network {
         let mut command = Command::new("unshare");
         command.args(["--net", "sh", "-c", "echo; read -r _"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut network = Self(command.spawn().context("cannot run unshare")?);
-        // Before its first line, the process may still be in this machine's network.
+        // Until the process prints its first line, it may still be in this machine's network namespace.
         let output = network.0.stdout.take().context("the output of unshare is not piped")?;
         BufReader::new(output).lines().next().context("cannot create a network namespace")??;
         for arguments in ["link set lo up", "link add br0 up type bridge", "address add 10.0.0.1/24 dev br0"] {

@@ -51,14 +51,14 @@ pub(crate) fn is_assorted(key: &str) -> bool {
     key.split('/').nth(4).is_some_and(|first| first.starts_with(ASSORTED))
 }
 
-/// Returns the key of the service account whose token the Secret at `key` holds, if it is such a Secret.
+/// Returns the key of the service account that a token Secret belongs to, or `None` for any other object.
 pub(crate) fn account_of_token(key: &str, secret: &ObjectMeta) -> Option<String> {
     let (namespace, _) = key.strip_prefix("/registry/core/secrets/")?.split_once('/')?;
     let name = secret.annotations.as_ref()?.get("kubernetes.io/service-account.name")?;
     Some(format!("{REGISTRY}core/serviceaccounts/{namespace}/{name}"))
 }
 
-/// Returns whether a key is that of a boat.
+/// Returns whether the key belongs to a `Boat`, the custom kind of trials.
 pub(crate) fn is_boat(key: &str) -> bool {
     key.starts_with(BOAT_KEYS)
 }
@@ -67,7 +67,7 @@ pub(crate) fn boats_definition_key() -> String {
     format!("{DEFINITIONS}boats.{CUSTOM_GROUP}")
 }
 
-/// Returns the length of a boat, from the field that its version uses.
+/// Returns the length of a `Boat`, from the field that its version uses.
 pub(crate) fn length(boat: &Value) -> Option<u64> {
     length_path(text(&boat["apiVersion"])).iter().fold(boat, |value, field| &value[field]).as_u64()
 }
@@ -77,7 +77,7 @@ pub(crate) fn map_name(key: &str) -> Option<&str> {
     key.strip_prefix("/registry/core/configmaps/")?.strip_prefix(EXTENSIONS_NAMESPACE)?.strip_prefix('/')
 }
 
-/// Returns the registry key of an object that readers mount.
+/// Returns the registry key of a ConfigMap or Secret that the reader pods mount.
 pub(crate) fn source_key(source: Source) -> String {
     format!("{REGISTRY}core/{}/{READERS_NAMESPACE}/{}", source.resource(), source.name())
 }

@@ -328,8 +328,8 @@ impl World<'_> {
         wiped || self.strikes_on_node(node, from_ns, until_ns).any(|strike| strike.kind == Kind::NodeLost)
     }
 
-    /// Returns whether a node was without power at some time in this interval. In a cloud, no recorded fault lists such
-    /// a node.
+    /// Returns whether a node was without power at some time in this interval. Uses the node's events, because the
+    /// recorded faults of a cloud do not list the affected nodes.
     pub(crate) fn lost_power(&self, node: u32, from_ns: Ns, until_ns: Ns) -> bool {
         let mut earlier = self.record.cluster.sights.iter().rev().filter(|sight| sight.at_ns() <= until_ns);
         let found = earlier.find_map(|sight| match *sight {
@@ -524,7 +524,7 @@ impl<'a> PodLife<'a> {
 pub(crate) fn pod_lives<'a>(timeline: &Timeline<'a>) -> Vec<PodLife<'a>> {
     let mut lives: Vec<PodLife<'a>> = Vec::new();
     for (key, history) in timeline.below(PODS) {
-        // True while the last life in `lives` belongs to this key and has not ended.
+        // True while the last entry of `lives` belongs to this key and its pod has not been removed.
         let mut alive = false;
         for commit in history {
             let (at_ns, revision) = (commit.at_ns, commit.revision);

@@ -183,12 +183,12 @@ impl ClusterHistoryBuilder {
         self
     }
 
-    /// Stores a version of the ConfigMap that readers mount, with one key.
+    /// Stores a version of the ConfigMap that the reader pods mount. It has one key, with this value.
     pub(crate) fn settings(&mut self, value: &str) -> &mut Self {
         self.put("core/configmaps/fleet/settings", &json!({"metadata": {}, "data": {"key": value}}).to_string())
     }
 
-    /// Records the value of that key in a pod's volume.
+    /// Records the value that a pod's volume has for the key written by `settings`.
     pub(crate) fn reads(&mut self, pod_uid: &str, source: record::Source, value: &str) -> &mut Self {
         let (at_ns, pod_uid, data) = (seconds(self.now_s), pod_uid.to_owned(), [("key".into(), value.into())].into());
         self.record.cluster.readings.push(record::Reading { at_ns, pod_uid, source, is_environment: false, data });
@@ -225,7 +225,7 @@ impl ClusterHistoryBuilder {
         self.saw(ClusterEvent::Exited { container, code })
     }
 
-    /// Calls `read` with the world of this history.
+    /// Calls `read` with the `World` of this history.
     #[track_caller]
     pub(crate) fn read<T>(&self, read: impl FnOnce(&World<'_>) -> T) -> T {
         World::with(&self.record, &Log::new(&self.record), read).expect("the history is of a cluster")

@@ -1,7 +1,7 @@
 //! Lower bounds on the API changes that a host's informers have certainly seen.
 //!
 //! ```text
-//! fault ──▶ 60 s of recovery ──▶ healthy: changes older than 5 s are known ──▶ next fault: no newer ones are
+//! fault ──▶ 60 s of recovery ──▶ healthy: changes older than 5 s are known ──▶ next fault: nothing newer is known
 //! ```
 //!
 //! A cache never goes back in time, so a change that was once known stays known.
@@ -11,8 +11,8 @@ use super::facts::SECOND_NS;
 use faults::Ns;
 use record::{CONVERGE_NS, Strike};
 
-/// Maximum combined lag of a healthy watch, the controllers before it, and the tables after it. The usual lag is
-/// milliseconds.
+/// Maximum time for a change to pass through the controllers, a healthy watch and the host's own tables. It usually
+/// takes milliseconds.
 const LAG_NS: Ns = 5 * SECOND_NS;
 
 /// Time from the start of a trial until every process has completed its initial lists: servers elect a leader, and

@@ -68,7 +68,7 @@ pub(crate) struct World<'a> {
 }
 
 impl World<'_> {
-    /// Calls `read` with the world of a trial. Returns `None` for a trial without an orchestrator.
+    /// Calls `read` with the `World` of a trial. Returns `None` for a trial without an orchestrator.
     pub(crate) fn with<T>(record: &Record, log: &Log<'_>, read: impl FnOnce(&World<'_>) -> T) -> Option<T> {
         let cluster = record.config.cluster.as_ref()?;
         let written_ns = record.cluster.writes.iter().map(|write| write.completed_ns).max().unwrap_or(0);
@@ -103,14 +103,14 @@ impl World<'_> {
     }
 }
 
-/// Guarantees that depend on user requests. They are not judged in trials of conformance tests, which do not record
+/// Guarantees that depend on user requests. They are not checked in trials of conformance tests, which do not record
 /// their requests and which write statuses and bindings themselves.
 const NEED_USER_REQUESTS: [Guarantee; 13] = {
     use Guarantee::*;
     [C13, C25, C29, C31, C42, C53, C55, C66, C68, C69, C70, C71, C72]
 };
 
-/// Judges a trial by all guarantees of an orchestrator, and measures its outages. Returns nothing for a trial
+/// Checks a trial against all guarantees of an orchestrator, and measures its outages. Returns nothing for a trial
 /// without one.
 pub(crate) fn judge(record: &Record, log: &Log<'_>) -> (Vec<Verdict>, Vec<Outage>) {
     World::with(record, log, |world| (verdicts(world), outages(world))).unwrap_or_default()
@@ -129,7 +129,7 @@ const JUDGED_ACROSS_RESTORES: &[Guarantee] = {
     &[C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C76, C80, C81]
 };
 
-/// Judges the record of a restored cluster. Guarantees that cannot be judged there are vacuous.
+/// Checks the record of a restored cluster. Guarantees that cannot be checked there are vacuous.
 pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
     let mut verdicts = World::with(record, log, verdicts).unwrap_or_default();
     for verdict in verdicts.iter_mut().filter(|it| !JUDGED_ACROSS_RESTORES.contains(&it.guarantee)) {
@@ -141,7 +141,7 @@ pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
 fn verdicts(world: &World<'_>) -> Vec<Verdict> {
     let (history, has_tests) = (world.record.cluster.cloud.as_ref(), world.record.config.tests.is_some());
     let vantage = world.record.cluster.vantage;
-    // A cloud's load balancers have host names instead of the nodes' addresses, and C95 judges them.
+    // A cloud's load balancers have host names instead of the nodes' addresses, and C95 checks them.
     let applies = |id| (history.is_none() || id != Guarantee::C45) && !(has_tests && NEED_USER_REQUESTS.contains(&id));
     let verdict = |(id, checker): &(Guarantee, Checker)| match checker {
         Checker::Cluster(check) => applies(*id).then(|| check(world)),

@@ -95,7 +95,7 @@ pub(crate) trait Parted: Decode {
 
 /// A part of an object, shared by all objects with an equal part.
 pub(crate) trait Part: Clone + Debug + PartialEq {
-    /// Replaces values in this part by equal ones from `before`, a different version of the part, to share them.
+    /// Shares memory with `before`, another version of this part, by reusing its equal values.
     fn share(&mut self, _before: &Self) {}
 }
 
@@ -175,7 +175,7 @@ pub(crate) struct ContainerStatus {
     pub(crate) is_running: bool,
     pub(crate) exit_code: Option<i32>,
     pub(crate) restarts: usize,
-    /// Requests of memory in billionths of bytes: the one that the node has granted, and the one that is in effect.
+    /// Memory requests in billionths of bytes: the one that the node has granted, and the one that is in effect.
     pub(crate) allocated_memory: Option<i128>,
     pub(crate) actual_memory: Option<i128>,
 }
@@ -338,7 +338,7 @@ impl Quota {
     }
 }
 
-/// Replaces each value that is also in `before` by the one there, to share it.
+/// Replaces each value that is also in `before` with a shared reference to that copy.
 fn share_each<T: PartialEq>(some: &mut [Rc<T>], before: &[Rc<T>]) {
     for one in some {
         if let Some(same) = before.iter().find(|before| *before == one) {

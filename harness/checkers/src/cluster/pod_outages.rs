@@ -44,7 +44,7 @@ fn uptimes<'a>(world: &World<'_>, life: &'a PodLife<'a>) -> Vec<Uptime<'a>> {
     let ends = life.versions.iter().skip(1).map(|next| next.at_ns).chain([life.until_ns(world)]);
     for (version, next_ns) in life.versions.iter().zip(ends).filter(|(it, _)| is_active(it.pod) && is_ready(it.pod)) {
         let from_ns = version.at_ns;
-        // A status says nothing about containers that started after it was written.
+        // A ready status vouches only for container instances that started before it was written.
         let exits = version.pod.spec.iter().flat_map(|spec| &spec.containers).map(|container| {
             let run = instances(&world.runs, life.uid, &container.name).iter().rfind(|run| run.from_ns <= from_ns);
             run.map_or(0, |run| run.until_ns)

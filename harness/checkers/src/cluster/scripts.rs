@@ -1,7 +1,7 @@
-//! The guarantees by which scripts are judged.
+//! The guarantees that are checked for scripts.
 //!
 //! Checkers assume the workloads of trials, but a script may do anything. So each row lists the actions that its
-//! checker does not allow for. A pattern matches an action that contains all its words, as in `patch Job/web
+//! checker cannot handle. A pattern matches an action that contains all its words, as in `patch Job/web
 //! pod.restartPolicy=Never`.
 
 use super::World;
@@ -33,7 +33,7 @@ const NO_NODE: Patterns = &["delete Node"];
 /// Volumes for several nodes, and volumes that are managed by hand.
 const SHARED_VOLUMES: Patterns =
     &["Many", "claimRef", "volumeName", "patch PersistentVolume", "delete PersistentVolume/"];
-/// Statuses that the script writes in place of a component. No checker allows for them.
+/// Statuses that the script writes in place of a component. No checker can handle them.
 const FORGED: Patterns = &["status Pod/", "status Node/", "status Job/"];
 
 const ROWS: &[(Guarantee, &[Patterns])] = &[
@@ -92,7 +92,7 @@ const ROWS: &[(Guarantee, &[Patterns])] = &[
     (C81, &[&["LimitRange", "pod.resources", "hostNetwork", "StatefulSet volumeMounts", "create Pod/web-0"]]),
 ];
 
-/// Judges the record of a script by the guarantees whose checkers allow for all its actions.
+/// Checks a script's record against each guarantee whose checker can handle all the script's actions.
 pub fn judge_script(record: &Record) -> Vec<Verdict> {
     let occurs =
         |pattern: &&str| record.cluster.writes.iter().any(|it| pattern.split(' ').all(|word| it.what.contains(word)));

@@ -26,7 +26,8 @@ pub(crate) const ORPHAN: &str = "orphan";
 /// Longest backoff before a crashed container restarts.
 pub(crate) const BACKOFF_NS: Ns = 300 * SECOND_NS;
 
-/// Image of versions that cannot run. Users choose it, and the harness makes every pull of it fail.
+/// Image for workload versions that must fail to start. Simulated users choose it, and the harness fails every pull of
+/// it.
 const MISSING_IMAGE: &str = "hollow/missing";
 
 impl Commit {
@@ -103,8 +104,8 @@ pub(crate) fn set_size(set: &ReplicaSet) -> i64 {
     set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1).into()
 }
 
-/// Returns whether the ReplicaSet's status reports the newest generation of its spec, which its controller has then
-/// read.
+/// Returns whether the ReplicaSet's status reports the newest generation of its spec, which proves that its controller
+/// has read that spec.
 pub(crate) fn set_observed(set: &ReplicaSet) -> bool {
     let observed = set.status.as_ref().and_then(|status| status.observed_generation).unwrap_or(0);
     observed > 0 && observed >= set.metadata.generation.unwrap_or(0)
@@ -334,8 +335,8 @@ pub(crate) fn is_spent(write: &UserWrite, at_ns: Ns) -> bool {
     is_answered && write.completed_ns <= at_ns && write.completed_ns - write.invoked_ns < SECOND_NS
 }
 
-/// Returns the maximum time that a ready pod takes to become available. It counts from a time on the clock of the pod's
-/// node.
+/// Returns the maximum time that a ready pod takes to become available. This includes the clock skew, because the wait
+/// counts from a timestamp of the pod's node.
 pub(crate) fn min_ready_ns(world: &World<'_>, min_ready_seconds: Option<i32>) -> Ns {
     match min_ready_seconds.and_then(|seconds| u64::try_from(seconds).ok()) {
         None | Some(0) => 0,

@@ -1,5 +1,5 @@
-//! Checks the guarantees of the scenario `operations` against the administrator's transcript and the surveys between
-//! its commands.
+//! Checks the guarantees of the scenario `operations` against the administrator's transcript and the surveys (snapshots
+//! of the servers' state) between its commands.
 //!
 //! After each command the servers are surveyed until they are healthy or have had time to settle. Only the last survey
 //! of such a series counts, and `status` is blamed only for problems that appear in the last two.
@@ -92,7 +92,8 @@ pub(crate) fn commands_do_no_harm(happenings: &Happenings) -> Verdict {
             let after = rest.last.clusters();
             let heir = after.iter().find(|it| !it.is_disjoint(&cluster));
             let lost = heir.map(|heir| wanted.difference(&writes_of(rest.last, heir)).count());
-            // A wrong clock or a cut link may break a connection only when a command has it opened again.
+            // A wrong clock or a cut link may take effect only when a command makes a server reconnect. The command is
+            // not to blame then.
             let is_calm = before.is_connected && before.has_right_clocks();
             let harm = match lost {
                 None if is_calm || !after.is_empty() => "stopped".to_owned(),

@@ -60,8 +60,8 @@ mod tests {
     use crate::history_builder::{HistoryBuilder, changed_at, put};
     use record::{Outcome, Reply, Request};
 
-    /// A transaction whose precondition holds, and two whose precondition fails, one of them with changes for this
-    /// case.
+    /// One transaction whose precondition holds, and two whose precondition fails. One of those has a failure branch
+    /// with changes.
     fn good() -> HistoryBuilder {
         let mut history = HistoryBuilder::new();
         history.put("a", "a1");

@@ -1,8 +1,8 @@
 //! C2: an acknowledged write is in every later consistent read unless overwritten.
 //!
-//! Checked at both ends: the responses that clients received and the values that they read back, and how leaders
-//! counted writes as committed. A leader that commits an older term's entry by counting replicas loses acknowledged
-//! writes only if another failure comes at the right moment, but the wrong count shows at once (Raft, section 5.4.2).
+//! This is checked on both sides: from the responses and reads of clients, and from how leaders counted writes as
+//! committed. A leader that commits an older term's entry by counting replicas loses acknowledged writes only if
+//! another failure comes at the right moment, but the wrong count shows at once (Raft, section 5.4.2).
 
 use super::transactions::{LoggedEffect, RevisionOrigin};
 use crate::History;

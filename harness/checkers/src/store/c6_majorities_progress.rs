@@ -2,7 +2,7 @@
 //! After the faults, every member catches up and votes.
 //!
 //! This needs a constant load. The harness has a client that sends requests to every member several times per second,
-//! and nothing is judged before the first operation or after the last.
+//! and nothing is checked before the first operation or after the last.
 
 use super::timeline::{WorkingMajority, shown};
 use crate::History;

@@ -2,7 +2,7 @@
 //! that, instead of leaving a gap.
 //!
 //! All properties but the last reduce to one comparison: the events between two positions of a watch are exactly those
-//! that the log has there, in the same order. A message with only a part of a revision lacks the rest.
+//! that the log has there, in the same order. A message with only part of a revision counts as missing the rest.
 
 use crate::History;
 use crate::findings::Findings;

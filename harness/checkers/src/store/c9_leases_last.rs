@@ -36,8 +36,8 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
                 );
                 continue;
             }
-            // The end is observed slightly late. So this may miss a lease that ended slightly early, but never flags a
-            // correct one.
+            // The expiry is observed slightly late. So this may miss a lease that expired slightly early, but never
+            // flags a correct one.
             let lives_ns = seconds_ns(*ttl_s) / FASTEST_PERMILLE * 1000;
             let revoked = lease.revoked_ns.is_some_and(|revoked_ns| revoked_ns <= gone_ns);
             let fast = too_fast.iter().any(|(from_ns, until_ns)| *from_ns < gone_ns && op.invoked_ns < *until_ns);

@@ -3,9 +3,9 @@
 use crate::findings::Findings;
 use record::{Identity, PROGRESS_NS, Record};
 
-/// C2: a member gives up its ID, and with it the writes that it acknowledged, only if the harness touched its
-/// directory. Otherwise rejoining would hide a bug that damages the log. An empty directory never gets an ID that has
-/// voted before.
+/// C2: a member gives up its ID, and with it the writes that it acknowledged, only if the harness replaced or damaged
+/// its directory. Otherwise a member could hide a bug that damages its log by rejoining. An empty directory never gets
+/// an ID that has voted before.
 pub(crate) fn ids_belong_to_disks(record: &Record, findings: &mut Findings) {
     let identities = &record.membership.identities;
     for (place, &Identity { at_ns, member, raft_id, .. }) in identities.iter().enumerate() {

@@ -20,7 +20,8 @@ use faults::Ns;
 use record::{Change, Compare, Expect, KeyRange, KeyValue, Operation, Outcome, Reply, Request, WatchEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Operations per window. Each needs a bit of the search state, and a few clients rarely have more in flight at once.
+/// Operations per window. Each takes one bit in the search state, and the few clients of a trial rarely have more
+/// operations in flight at once.
 const WINDOW: usize = 32;
 
 /// Maximum number of windows per trial, spread evenly. They cost about a hundredth of a trial's time.
@@ -212,8 +213,8 @@ impl<'a> ValueNumbers<'a> {
         in_range.map(|(key, at)| (*at, self.held(kvs.iter().find(|kv| kv.key == *key)))).collect()
     }
 
-    /// Converts a compare to the values that satisfy it. Each value is written once, so a revision to compare with
-    /// stands for the values written at it.
+    /// Converts a compare to the values that satisfy it. Each value is written only once, so comparing with a revision
+    /// is the same as comparing with the values written at that revision.
     fn compare(&self, log: &Log<'_>, compare: &Compare) -> (usize, Vec<u32>) {
         let history = || log.history(&compare.key).iter().filter_map(|version| version.kv);
         let values = match &compare.expect {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// one are vacuous.
 const MAX_MEMBERS: u32 = 9;
 
-/// A trial, split into segments during which none of these conditions change.
+/// A trial, split into segments during which the working majorities and the leader do not change.
 pub(crate) struct Timeline {
     /// Segments in order, without gaps, from 0 to the end of the trial.
     segments: Vec<Segment>,
@@ -292,7 +292,7 @@ impl<'a> State<'a> {
         majorities
     }
 
-    /// Returns the members that some client can reach: in every active fault, both are on the same side.
+    /// Returns the members that some client can reach: those on the same side as that client in every active fault.
     fn reached(&self) -> Members {
         let together = |member: u32, client: u32| {
             let same_side = |s: &&Strike| s.members.contains(&member) == s.clients.contains(&client);

@@ -88,8 +88,8 @@ impl<'a> Transactions<'a> {
     }
 
     /// Assigns revisions to acknowledged transactions whose responses name them and whose changes match. A transaction
-    /// that only deletes may name a revision in which another one had already deleted its keys, so such claims are not
-    /// decided here but returned: by position in the log, in order of invocation.
+    /// that only deletes may name a revision in which another one had already deleted its keys. Such claims are
+    /// returned undecided, keyed by position in the log and in order of invocation.
     fn place_acknowledged(&mut self, log: &Log<'a>) -> BTreeMap<usize, Vec<usize>> {
         let mut claims: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (position, txn) in self.all.iter_mut().enumerate() {
@@ -195,8 +195,8 @@ impl<'a> Transactions<'a> {
         self.origins[slot] = RevisionOrigin::Txn(position);
     }
 
-    /// Returns the transaction that created a revision, among those that claim it and delete the same keys: one that
-    /// cannot have found the keys deleted already, or else the first one invoked in time.
+    /// Chooses the transaction that created a revision, among those that claim it and delete the same keys. Prefers one
+    /// that cannot have found the keys deleted already, and otherwise takes the first one that was invoked in time.
     fn claimant(&self, log: &Log<'a>, entry: &Entry<'a>, claims: &[usize], news: &RevisionTimes) -> Option<usize> {
         let takes_its_branch_at = |position: &usize, revision: i64| {
             let txn = &self.all[*position];

@@ -30,7 +30,7 @@ fn delays_clock_steps_and_reboots_are_injected_and_healed() {
     assert!(!pings(b, b.address(), c.address()) && pings(b, b.address(), a.address()));
     output(b, &format!("busybox ping -c1 -W20 {}", c.address()));
 
-    // A step back does not prolong its own lease.
+    // Stepping the clock back does not prolong the fault, whose lease uses the monotonic clock.
     let lease = c.lease(&Fault::Clock { offset_ns: -HOUR_NS, every: None }, Duration::from_secs(8));
     assert_eq!(hours_ahead(c), -1.0);
     until(|| c.events().iter().any(|event| event.change == Change::Healed(lease)));

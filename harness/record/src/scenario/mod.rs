@@ -189,14 +189,14 @@ const RATE: RangeInclusive<u32> = 1..=100_000;
 /// Keys are written with four digits.
 const KEYS: RangeInclusive<u32> = 1..=10_000;
 const PERMILLE: RangeInclusive<u32> = 0..=1_000;
-/// Each kind has a limited range of fault ids, and one attack uses several of them.
+/// Each kind has a limited range of fault ids, and one injection may use several of them.
 const ATTACKS_PER_KIND: RangeInclusive<u32> = 1..=100;
 /// The upper limit is more than a day, which is longer than any useful trial.
 const SECONDS: RangeInclusive<u32> = 1..=100_000;
 
 const SECOND_NS: Ns = 1_000_000_000;
 
-/// First id of the faults listed in a file, far above the ids of drawn faults.
+/// First id of the faults listed in a file, far above the ids of generated faults.
 const FIRST_EXPLICIT_FAULT_ID: u32 = 1_000_000;
 
 impl File {
@@ -250,7 +250,7 @@ impl File {
                 Err(InvalidSetting { at, text })
             });
         };
-        // A theme would override these.
+        // A theme would override these settings, so setting any of them disables themes.
         config.themed &= [apps, pods, writes_per_ks, extensions_permille].iter().all(|number| number.is_none());
         cluster.fast_failover = failover.as_ref().is_some_and(|it| *it.get_ref() == Failover::Fast);
         set("nodes", nodes, NODES, |n| cluster.nodes = n)?;
@@ -344,7 +344,7 @@ impl Rules {
                 return Err(InvalidSetting { at, text });
             }
             (Some(kinds), None) => {
-                // Each kind once, in the order in which they are drawn.
+                // List each kind once, in the order in which schedules generate them.
                 let named = |kind: &Kind| kinds.iter().any(|it| it.get_ref() == kind);
                 swarm.kinds = Kind::all().chain(Kind::of_cloud()).filter(named).collect();
             }

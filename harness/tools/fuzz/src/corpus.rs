@@ -55,7 +55,7 @@ impl Corpus {
         }
     }
 
-    /// Keeps an input unless an earlier one had the same outcome, apart from numbers and quotations.
+    /// Keeps an input unless an earlier one had the same outcome, ignoring numbers and quoted text.
     pub fn keep_if_new(&mut self, input: Vec<u8>, outcome: &str) {
         let unquoted = outcome.lines().take(1).flat_map(|line| line.split(['"', '\'', '`']).step_by(2));
         let class = unquoted.flat_map(str::chars).filter(char::is_ascii_alphabetic).take(80).collect();
@@ -69,7 +69,7 @@ impl Corpus {
         self.outcomes.len()
     }
 
-    /// Prefers samples, because most other inputs are refused early.
+    /// Picks an input to mutate. Prefers the valid samples, because parsers reject most other inputs early.
     fn pick(&mut self) -> Vec<u8> {
         let among = if self.random.chance(600) { self.samples } else { self.inputs.len() };
         let index = self.below(among);

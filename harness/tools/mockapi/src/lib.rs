@@ -51,9 +51,9 @@ pub struct State {
     pub requests: Vec<String>,
     pub faults: Vec<(String, Fault)>,
     fences: BTreeMap<String, i64>,
-    /// The round of each create that has one.
+    /// The round number that each create request carried, if it had one.
     pub rounds: Vec<u64>,
-    /// Creates of an earlier round are refused.
+    /// Creates with a lower round number than this are refused.
     pub least_round: u64,
     pub connections: usize,
     /// Watches from an earlier revision get a 410.

@@ -1,4 +1,5 @@
-//! C2 in real trials, where the store has no clients: writes that the API acknowledged are durable.
+//! C2 in trials of real processes, where no test client uses the store directly: writes that the API acknowledged are
+//! durable.
 
 use crate::cluster::workload_facts::users_name;
 use crate::cluster::{Commit, World};

@@ -22,9 +22,9 @@ const PERMANENT_NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-pub
 /// - if no deletion was requested, or if the object had finalizers of several parties, because no single write may
 ///   remove them all;
 /// - if the object had a user's finalizer, and no user was removing a finalizer at the time;
-/// - if the garbage collector held the object for a dependent that still blocks or is not orphaned yet, and that
-///   already did so before the object's last version. A user who deletes the object again may change the propagation
-///   policy, and is assumed to have done so.
+/// - if the garbage collector had to keep the object for a dependent that still blocks it or is not orphaned yet, and
+///   that dependent already did so before the object's last version. This does not apply if a user deleted the object
+///   again, because that may have changed the propagation policy.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C31);
     let timeline = &world.timeline;

@@ -52,7 +52,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns the newest revision acknowledged to any user by this time. The store is only sampled, and may show it later.
+/// Returns the newest revision acknowledged to any user by this time. The harness only samples the store, so it may
+/// observe that revision later.
 fn acknowledged(world: &World<'_>, at_ns: Ns) -> i64 {
     let answered = world.record.cluster.writes.iter().filter(|write| write.completed_ns <= at_ns);
     let revisions = answered.filter_map(|write| match write.outcome {

@@ -78,7 +78,7 @@ impl Deletion {
             if let Some(metadata) = same {
                 is_there = true;
                 if metadata.deletion_timestamp.is_some() {
-                    // A later deletion can shorten the grace period, which still counts from the first.
+                    // A later deletion can shorten the grace period, which still counts from the first deletion.
                     let seconds = u64::try_from(metadata.deletion_grace_period_seconds.unwrap_or(0)).unwrap_or(0);
                     end.grace_ns = Some(*deleted_ns.get_or_insert(commit.since_ns) + seconds * SECOND_NS);
                 }

@@ -1,5 +1,5 @@
-//! C57: a field has the owners that `managedFields` lists. An apply without force changes no field of another manager,
-//! and a field is removed when its last applier omits it.
+//! C57: `managedFields` lists the true owners of each field. An apply without force changes no field of another
+//! manager, and a field is removed when its last applier omits it.
 
 use crate::cluster::World;
 use crate::cluster::documents::{data, map_name};
@@ -14,7 +14,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that the replicas belong to the one manager that writes their value.
+/// Checks that `spec.replicas` is owned only by the manager that wrote its current value.
 fn contested_replicas(world: &World<'_>, findings: &mut Findings) {
     for exchange in &world.record.cluster.exchanges {
         let Exchanged::Scaled { replicas, owners } = &exchange.content else { continue };

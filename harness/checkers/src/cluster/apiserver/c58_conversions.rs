@@ -1,5 +1,5 @@
-//! C58: conversions are lossless. A boat has the length that its writer set, both in the store and in the version that
-//! a client requests.
+//! C58: conversions are lossless. A `Boat`, the custom kind of trials, keeps the length that its writer set, both in
+//! the store and in the version that a client requests.
 
 use crate::cluster::World;
 use crate::cluster::documents::{is_boat, length, text};
@@ -8,7 +8,7 @@ use record::{CUSTOM_GROUP, Exchanged, Guarantee, SENT_LENGTH, Verdict};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Checks each boat that is stored or returned by the API.
+/// Checks each `Boat` that is stored or returned by the API.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C58);
     let mut stored = BTreeMap::new();
@@ -37,7 +37,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Describes a boat that does not have the length that was sent.
+/// Describes a `Boat` that does not have the length that was sent.
 fn describe_loss(boat: &Value) -> Option<String> {
     let sent = text(&boat["metadata"]["annotations"][SENT_LENGTH]);
     let is_kept = length(boat).is_some_and(|length| length.to_string() == sent);
@@ -56,7 +56,7 @@ mod tests {
         json!({"apiVersion": format!("{CUSTOM_GROUP}/{version}"), "metadata": metadata, "spec": spec}).to_string()
     }
 
-    /// Returns the history of a boat that is stored, and then read in `v2`.
+    /// Returns the history of a `Boat` that is stored, and then read in `v2`.
     fn history(stored: &str, answered: &str) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         history.put("sea.example.com/boats/marina/a", stored);

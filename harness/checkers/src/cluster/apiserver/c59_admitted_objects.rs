@@ -7,8 +7,8 @@ use record::{Exchanged, Guarantee, MapData, REVIEWED_LABEL, Verdict, length_path
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks each stored state of a reviewed ConfigMap against each webhook that may not be ignored, and each new length
-/// of a boat against the schema. An unchanged length may exceed a new maximum, because validation ratchets.
+/// Checks each stored state of a reviewed ConfigMap against each mandatory webhook, and each new length of a `Boat` (a
+/// custom object) against its schema. An unchanged length may exceed a new maximum, because of validation ratcheting.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C59);
     let mut admitted: BTreeSet<(&str, &str, &MapData)> = BTreeSet::new();
@@ -58,7 +58,7 @@ fn mandatory_webhook_paths(configuration: &Value) -> Vec<&str> {
     addresses.filter_map(|address| address.get(address.find('/')?..)).collect()
 }
 
-/// Returns the maximum length of boats, which is the same in all versions.
+/// Returns the maximum length of a `Boat`, which is the same in all versions.
 fn maximum_length(definition: &Value) -> Option<f64> {
     let version = &definition["spec"]["versions"][0];
     let (root, path) = (&version["schema"]["openAPIV3Schema"], length_path(text(&version["name"])));
@@ -71,7 +71,8 @@ mod tests {
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use serde_json::json;
 
-    /// Returns a history in which the webhook `/1` admits the load 5, and a load is stored under the webhook at `path`.
+    /// Returns a history in which the webhook `/1` admits the value 5 for `load`, and then this `load` is stored while
+    /// the webhook at `path` is configured.
     fn stores(load: &str, path: &str, policy: &str) -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();
         let data = MapData::from([("port".into(), "5".into())]);

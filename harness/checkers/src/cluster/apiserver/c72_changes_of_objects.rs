@@ -1,6 +1,6 @@
 //! C72: user-owned fields change only when users write them, and monotonic fields never decrease.
 //!
-//! A component that writes from a stale copy of an object breaks one of the two.
+//! A component that writes from a stale copy of an object breaks one of these two rules.
 
 use crate::cluster::documents::account_of_token;
 use crate::cluster::facts::{is_cordoned, taints};
@@ -86,7 +86,7 @@ fn is_edited(key: &str, old: &Object, new: &Object) -> bool {
         (Object::Deployment(old), Object::Deployment(new)) => old.spec != new.spec,
         (Object::Budget(old), Object::Budget(new)) => old.spec != new.spec,
         (Object::Node(old), Object::Node(new)) => written_by_users(old) != written_by_users(new),
-        // Autoscalers set the size, and controllers bind claims and volumes.
+        // Ignore replicas, which autoscalers set, and the specs of claims and volumes, which controllers bind.
         (Object::Excerpt(old), Object::Excerpt(new)) if key.contains("/apps/") || key.contains("/batch/") => {
             old.spec.as_ref().zip(new.spec.as_ref()).is_some_and(|(old, new)| {
                 (&old.template, old.suspend, old.parallelism) != (&new.template, new.suspend, new.parallelism)

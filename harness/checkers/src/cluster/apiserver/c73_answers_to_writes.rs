@@ -36,7 +36,7 @@ fn judge(write: &UserWrite, changes: &[&Commit]) -> Option<Result<(), String>> {
             (*answered < revision).then(|| format!("revision {answered}, but {revision} had replaced that"))
         }
         Answer::Refused { code: 404, .. } => {
-            // A collection exists, whatever its selector.
+            // A collection always exists, even if its selector matches nothing.
             let is_collection = write.object.contains('=');
             let exists = is_collection || (!before.last()?.removes() && !during.any(|commit| commit.removes()));
             exists.then(|| "NotFound, although it existed".to_owned())

@@ -12,8 +12,8 @@ use record::{
     Strike, Verdict,
 };
 
-/// Maximum time for which a server may send bookmarks while it withholds a change. Longer than it takes to detect the
-/// loss of its leader.
+/// Maximum time for which a server may send bookmarks while it withholds a change. Longer than a server takes to detect
+/// the loss of the store's leader.
 const STALE_NS: Ns = 6 * SECOND_NS;
 
 /// Checks that each read shows one revision that is new enough, and that each watch has every change of its selection

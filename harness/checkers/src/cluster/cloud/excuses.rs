@@ -1,4 +1,5 @@
-//! Delays that a cloud adds to other guarantees, since machines are launched and terminated after the faults too.
+//! Extra delays that other guarantees tolerate in a cloud, where machines are still launched and terminated after the
+//! faults have ended.
 //!
 //! Each such delay has its own bound in C94 or C95. Without a cloud, none applies.
 

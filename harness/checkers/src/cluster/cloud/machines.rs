@@ -8,7 +8,7 @@ use crate::findings::Findings;
 use faults::Ns;
 use record::{CLOUD_NS, CONVERGE_NS, CloudHistory, CloudKind, ELASTIC_LABEL, VolumeChange};
 
-/// Longest time from the decision to terminate an unready node until the request arrives.
+/// Maximum time from the decision to terminate an unready node until the request reaches the cloud.
 pub(super) const LATE_NS: Ns = 30 * SECOND_NS;
 
 /// C93: a Node is deleted or declared out of service only after its instance has terminated.
@@ -35,7 +35,8 @@ pub(crate) fn pods_run(world: &World<'_>, cloud: &CloudHistory, findings: &mut F
         let since_ns = life.born().at_ns.max(world.quiet_ns);
         let run = runs.iter().find(|run| run.until_ns > since_ns);
         let until_ns = run.map_or(withdrawn_ns, |run| run.from_ns);
-        // While the quota is used up, no group could hold the pod.
+        // Time during which the vCPU quota was exhausted does not count, because no group could launch a node for the
+        // pod.
         let since_ns = cloud.quota_refusals.iter().copied().filter(|at_ns| *at_ns < until_ns).fold(since_ns, Ns::max);
         let waited_ns = until_ns.saturating_sub(since_ns);
         findings.tested((waited_ns > 0).into());
@@ -65,14 +66,15 @@ pub(crate) fn dead_nodes_go(world: &World<'_>, cloud: &CloudHistory, findings: &
     }
 }
 
-/// C94: no group stays suspended. The trial's administrator resumes one as soon as `status` advises that.
+/// C94: no Auto Scaling group stays suspended. The simulated administrator resumes a group as soon as `status` advises
+/// it.
 pub(crate) fn suspensions_end(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for group in cloud.suspended.iter().filter(|_| world.cloud_has_settled()) {
         findings.violated(world.record.ended_ns, format!("the group {group} is suspended, and nobody was told"));
     }
 }
 
-/// C91: no group keeps a machine without pods.
+/// C91: no Auto Scaling group keeps a machine without pods.
 pub(crate) fn idle_nodes_go(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     for name in cloud.removable.iter().map(|node| node_name(*node)) {
         let tenants = world.lives.iter().filter(|life| pod_node(life.last().pod) == name);

@@ -30,7 +30,7 @@ impl World<'_> {
         self.record.ended_ns.saturating_sub(at_ns.max(self.quiet_ns))
     }
 
-    /// Returns true if the trial is long enough for its final state to be judged.
+    /// Returns true if the trial is long enough for its final state to be checked.
     fn cloud_has_settled(&self) -> bool {
         self.calm_since(0) >= CLOUD_NS
     }

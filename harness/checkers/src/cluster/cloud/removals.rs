@@ -10,7 +10,7 @@ use faults::{Kind, Ns};
 use record::{CLOUD_NS, CONVERGE_NS, CloudHistory, CloudKind, LostConnections};
 use std::collections::BTreeSet;
 
-/// Time in which a spot notice takes effect: the node and the controller poll once each, and the controller once more.
+/// Time in which a spot notice takes effect: one poll by the node and two by the controller.
 const NOTICE_NS: Ns = 20 * SECOND_NS;
 
 /// C97: while a machine is outdated, some machine is launched, drained or terminated within the bound.
@@ -40,7 +40,8 @@ pub(crate) fn upgrades_end(world: &World<'_>, cloud: &CloudHistory, findings: &m
 fn lacks_room(world: &World<'_>, cloud: &CloudHistory) -> bool {
     let living = world.lives.iter().filter(|life| life.gone.is_none()).map(|life| life.last().pod);
     let pods: Vec<&Pod> = living.filter(|pod| is_active(pod)).collect();
-    // A disruption budget allows only one pending pod per owner.
+    // A disruption budget allows only one pending pod per owner, so a node with two pods of one owner cannot be drained
+    // without spare capacity.
     let has_two_of_a_kind = |node: &u32| {
         let mut owners = BTreeSet::new();
         pods.iter().filter(|pod| pod_node(pod) == node_name(*node)).any(|pod| !owners.insert(controller_uid(pod)))
@@ -51,8 +52,8 @@ fn lacks_room(world: &World<'_>, cloud: &CloudHistory) -> bool {
             || cloud.outdated.iter().all(has_two_of_a_kind))
 }
 
-/// C98: no load balancer sends traffic to a ready node at its planned termination, and its group's load balancer stops
-/// soon after a spot notice.
+/// C98: no load balancer still sends traffic to a ready node at its planned termination. After a spot notice, the load
+/// balancer of the node's group soon stops sending to it.
 pub(crate) fn connections_are_kept(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
     findings.tested(cloud.terminations.len() as u64);
     for LostConnections { at_ns, node, sender } in &cloud.lost_connections {

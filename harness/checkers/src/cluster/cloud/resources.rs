@@ -115,7 +115,8 @@ pub(crate) fn balancers_match(world: &World<'_>, cloud: &CloudHistory, findings:
         let ports = wanted.listeners.len();
         let quota = cloud.max_targets.filter(|quota| nodes * ports >= *quota);
         for (_, targets) in found.iter_mut().flat_map(|balancer| balancer.listeners.values_mut()) {
-            // At the quota, a port needs only half of its share. New targets wait until old ones are gone.
+            // At the target quota, a port only needs half of its share of the targets. Missing targets are also
+            // tolerated while nodes change, because new targets wait until old ones are gone.
             if quota.is_some_and(|quota| 2 * targets.len() * ports >= quota || nodes > steady.len()) {
                 targets.clone_from(&steady);
             }
@@ -168,7 +169,7 @@ fn load_balanced_services<'b>(world: &'b World<'_>) -> impl Iterator<Item = (&'b
     })
 }
 
-/// Returns the last spec of the PersistentVolume that has named a volume.
+/// Returns the last spec of the PersistentVolume that referred to this cloud volume.
 fn last_spec<'a>(world: &World<'a>, id: &str) -> Option<&'a Spec> {
     let commits = world.timeline.below(VOLUMES).flat_map(|(_, history)| history.iter().rev().copied());
     commits.filter_map(|commit| spec_of(commit.new.as_deref()?)).find(|spec| spec.csi.volume_handle == id)

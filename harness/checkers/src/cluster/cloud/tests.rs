@@ -11,7 +11,8 @@ fn add(cloud: &mut CloudHistory, id: &str, kind: CloudKind, owner: &str, deleted
     cloud.resources.insert(id.to_owned(), resource);
 }
 
-/// Returns the violations after a change of a legal history: a node with a pod, the volume `v`, and a load balancer.
+/// Applies `change` to a legal history and returns the violations. The history has a node with a pod, the volume `v`,
+/// and a load balancer.
 fn violations(change: impl FnOnce(&mut ClusterHistoryBuilder, &mut CloudHistory)) -> String {
     let (mut history, mut cloud) = (ClusterHistoryBuilder::new(), CloudHistory::default());
     let pod = json!({"metadata": {"labels": {ELASTIC_LABEL: ""}}, "spec": {"nodeName": "n1", "containers": []}});

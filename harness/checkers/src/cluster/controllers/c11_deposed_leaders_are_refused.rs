@@ -16,9 +16,9 @@ const LEASES: &str = "/registry/coordination.k8s.io/leases/kube-system/";
 /// - a leader's caches are not older than its epoch, so they hold all writes of earlier leaders.
 ///
 /// A write carries its epoch to the API server, which compares it with the fence in the write's own transaction. The
-/// store keeps no trace of an epoch that equals the fence, so only increasing fences can be checked here. If a deposed
-/// leader's write was accepted, this check detects it if the write moved the fence back. Otherwise only its effects can
-/// show it.
+/// store keeps no trace of an epoch that equals the fence, so only changes of the fence can be checked here. This check
+/// therefore detects an accepted write of a deposed leader only if it moved the fence back. Other such writes show only
+/// through their effects.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C11);
     leases(world, &mut findings);

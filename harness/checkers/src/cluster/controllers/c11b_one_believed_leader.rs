@@ -15,13 +15,13 @@ const SCHEDULER_CONTROLLER: &str = "scheduler";
 const MAX_DRIFT_PERMILLE: u32 = 100;
 
 /// Time in which tasks of a former leader may take a last step before they stop. The step has no effect, because a
-/// process sends requests only while it considers itself leader. On a busy machine, the record's slack is added.
+/// process sends requests only while it considers itself leader. On a busy machine, `Record::slack_ns` is added.
 const LAST_STEP_NS: Ns = 10_000_000;
 
 /// Maximum time for which a process considers itself leader after its last renewal: 10 s on a clock that is 10 % slow.
 const MAX_LEADERSHIP_NS: Ns = 11_200_000_000;
 
-/// Time after which a past fault no longer affects leadership. An election takes a quarter of it.
+/// Time after which a past fault no longer affects leadership. An election takes a quarter of this time.
 const FAULT_RECOVERY_NS: Ns = 60 * SECOND_NS;
 
 /// Checks for each Lease that each leadership starts after all others have ended, and that a member only starts writes
@@ -32,12 +32,12 @@ const FAULT_RECOVERY_NS: Ns = 60 * SECOND_NS;
 /// writes that it sent before are rejected by then, which C11 checks. If an election hangs, the leadership still
 /// expires and nothing more is sent, but the process cannot report that.
 ///
-/// The Leases of the controllers and the scheduler are fenced, and so may also be taken from an unresponsive server.
-/// Its leadership must still expire locally.
+/// The Leases of the controllers and the scheduler are fenced, so another process may also take them early from an
+/// unresponsive server. The old holder's leadership must still expire locally.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C11B);
     for (lease, leaderships) in leaderships(world) {
-        // The leadership so far that ends last.
+        // Of the leaderships seen so far, the one that ends last.
         let mut longest: Option<&Leadership> = None;
         for belief in &leaderships {
             if let Some(before) = longest {
@@ -168,9 +168,9 @@ fn has_timing_fault(world: &World<'_>, member: u32, from_ns: Ns, until_ns: Ns) -
                 Some(FaultAction::Hang { component, .. }) => {
                     matches!(component, Component::Election | Component::Scheduler)
                 }
-                // The process runs but is cut off, or it does not run.
+                // Neither a partition nor a dead process hides the loss of leadership.
                 Some(FaultAction::Partition { .. } | FaultAction::Kill { .. } | FaultAction::PowerLoss { .. }) => false,
-                // The process is stopped, or the deviation of its clock is unknown.
+                // Other faults pause the process, or change its clock by an unknown amount.
                 _ => true,
             }
         }
@@ -283,7 +283,7 @@ mod tests {
         other.flags(check, "member 2");
     }
 
-    /// Judges the overlap with a fault of this kind on a member from 45 s until `until_s`.
+    /// Checks the overlap with a fault of this kind on a member from 45 s until `until_s`.
     fn judge(kind: Kind, member: u32, until_s: u64, what: FaultAction, excused: bool) {
         let mut history = overlap();
         history.strike(kind, 45, until_s).members = vec![member];

@@ -18,17 +18,18 @@ const COLLECTOR: &str = "garbage-collector-controller";
 /// usually takes, including a retry at another server.
 const EFFECT_NS: Ns = 5 * SECOND_NS;
 
-/// Checks each deletion (a removal, or a mark for deletion) soon after the collector started to write the object: none
-/// of the object's owners may be alive at the deletion and shortly after it. The exact time of the collector's check
-/// does not matter, because a missing owner never comes back. "Shortly after" means the last revision that was seen
-/// together with the deletion. The collector may have started only then, after another client, such as the owner's
-/// controller, had deleted the object. By then, an owner that waited for its dependents may wait only for its
-/// containers.
+/// Checks each deletion (a removal, or a mark for deletion) that occurs soon after the collector started to write the
+/// object. None of the object's owners may be alive both at the deletion and shortly after it. The exact time of the
+/// collector's own check does not matter, because a missing owner never comes back.
+///
+/// "Shortly after" means the last revision that was observed together with the deletion. The collector may have started
+/// its write only then, after another client, such as the owner's controller, had deleted the object. By that revision,
+/// an owner that was waiting for its dependents may be waiting only for its containers.
 ///
 /// The collector may also have written only the object's metadata, while another client deleted the object. So a
 /// deletion is not attributed to the collector if the object lost owners or was adopted in between, or if a user
-/// requested the deletion. An object that was already being deleted is not judged, because the collector did not decide
-/// that.
+/// requested the deletion. An object that was already being deleted is not checked, because the collector did not
+/// decide that.
 ///
 /// A second deletion of an owner may replace the policy `Orphan` of the first, so the dependents of such an owner may
 /// be deleted.
@@ -149,7 +150,7 @@ fn is_collected(world: &World<'_>, commit: &Commit, effects: &BTreeMap<String, V
     let since = world.timeline.history(&commit.key).iter().filter(|other| other.revision < commit.revision);
     let mut since = since.filter(|other| other.at_ns >= *began_ns);
     // A change of the owners is the collector's own write, or an adoption by a controller that may then delete a
-    // surplus pod. If the object did not exist yet, the collector meant another one.
+    // surplus pod. If the object did not exist yet, the collector's write was for an earlier object of that name.
     !since.any(|other| match (other.old.as_deref(), other.new.as_deref()) {
         (Some(old), Some(new)) => {
             let (before, after) = (owners_of(old.metadata()), owners_of(new.metadata()));

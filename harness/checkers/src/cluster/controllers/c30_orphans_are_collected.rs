@@ -10,7 +10,7 @@ use faults::Ns;
 use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
-/// Judges each object whose owners are all gone: the time in the quiet phase until it is deleted.
+/// Checks how long each object whose owners are all gone takes to be deleted in the quiet phase.
 ///
 /// The time ends when the object is gone or marked for deletion. From then on a finalizer holds it or, if it is a pod,
 /// its node (see C36). The time also ends when its owners change, because it was adopted or released. An owner of a
@@ -35,7 +35,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             let next = history.get(place + 1);
             let after = next.map(|next| next.new.as_deref().filter(|after| after.uid() == uid));
             let (over, until_ns) = match (next, after) {
-                // The next version of the object is judged instead.
+                // The next version of the object is checked instead.
                 (_, Some(Some(after)))
                     if !is_being_deleted(after.metadata()) && owners_of(after.metadata()) == owners =>
                 {
@@ -45,7 +45,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 (None, _) => (false, world.record.ended_ns),
             };
             let from_ns = since_ns.max(missing_ns).max(world.quiet_ns);
-            // If the owners change while one of them is alive, there is nothing to judge.
+            // If the owners change while one of them is alive, there is nothing to check.
             if over && until_ns < since_ns.max(missing_ns) {
                 continue;
             }
@@ -83,7 +83,8 @@ fn ends<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Option<Ns>> {
     ends
 }
 
-/// Returns the time of the last change of the definition of boats, unless it is deleted at the end.
+/// Returns the time at which the definition of the custom kind `Boat` last changed, or `None` if it is deleted at the
+/// end.
 fn boats_served_since(world: &World<'_>) -> Option<Ns> {
     let last = world.timeline.history(&boats_definition_key()).last()?;
     (!is_being_deleted(last.new.as_deref()?.metadata())).then_some(last.at_ns)

@@ -25,7 +25,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// Checks in each window, from [`CONVERGE_NS`] after the start of the quiet phase, that the API servers serve no more
 /// requests than a cluster of this size needs.
 ///
-/// The reported time is that from the start of the quiet phase to the end of the last window above the limit.
+/// The reported time runs from the start of the quiet phase to the end of the last window above the limit.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C40);
     // Conformance tests keep sending requests.
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn burst_that_settles_in_time_passes() {
-        // The faults end at 100 s, and requests are judged from 160 s on.
+        // The faults end at 100 s, and requests are checked from 160 s on.
         builder(|second| if second < 150 { 400 } else { 10 }).passes(check, Guarantee::C40, 25);
     }
 

@@ -7,17 +7,18 @@ use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks at each creation of a pod for a ReplicaSet that the pods created for it so far are at most its first size,
-/// plus all increases since, plus the pods that it lost, plus the creations that repeated the name of an earlier pod. A
-/// create without a response is retried with the same name, and succeeds a second time if the first pod was deleted in
-/// the meantime.
+/// Checks, at each pod creation for a ReplicaSet, that the number of pods created for it so far is at most the sum of:
+/// - its initial size and all later increases;
+/// - the pods that it lost;
+/// - the creations that repeated the name of an earlier pod. A create without a response is retried with the same name,
+///   and succeeds a second time if the first pod was deleted in the meantime.
 ///
 /// A pod is lost if it terminated, was released, or if a client other than its controller requested its deletion or
 /// that of its namespace: a user, or a component that set the condition DisruptionTarget. Other deletions are the
 /// controller's own, because it had one pod too many. They do not justify another creation, so a controller that
 /// alternately creates and deletes pods is detected.
 ///
-/// Each ReplicaSet with a creation is a test.
+/// Each ReplicaSet with a creation counts as one test of the guarantee.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C42);
     let mut sets: BTreeMap<&str, Demand<'_>> = BTreeMap::new();

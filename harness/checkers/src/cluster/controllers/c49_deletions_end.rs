@@ -80,8 +80,8 @@ struct DeletionBlockers<'a> {
     until_ns: BTreeMap<&'a str, Ns>,
     /// Longest grace period of a pod.
     grace_ns: BTreeMap<&'a str, Ns>,
-    /// For the key of each claim, the pods that use it: the revision of their creation, and the time until which they
-    /// are active.
+    /// The pods that use each claim, by the claim's key. Each entry has the pod's creation revision and the time until
+    /// which the pod is active.
     users: BTreeMap<String, Vec<(i64, Ns)>>,
 }
 

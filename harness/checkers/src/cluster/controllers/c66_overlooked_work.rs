@@ -1,7 +1,7 @@
 //! C66: a controller or scheduler has queued everything that a newly elected one would do at once.
 //!
-//! Other guarantees detect a missed wake-up only if no later change masks it. An audit detects it for as long as it
-//! lasts.
+//! Other guarantees detect a missed wake-up only if no later change masks it. An audit, which compares a running
+//! component with a freshly started one, detects it for as long as it lasts.
 
 use crate::cluster::World;
 use crate::cluster::facts::{SECOND_NS, is_clock_fault};
@@ -34,7 +34,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 }
 
 /// Returns whether the object to write has a change that the leader has not seen yet. The write would conflict, and the
-/// change may still wake the leader. A pod and its quota's charge, for example, reach the caches separately.
+/// change may still wake the leader. For example, a new pod and the update of its quota's usage reach the caches
+/// separately.
 fn is_outdated(world: &World<'_>, found: &Overlooked, at_ns: Ns) -> bool {
     let Some((key, known)) = &found.target else { return false };
     world.timeline.history(key).iter().any(|commit| commit.revision > *known && commit.since_ns <= at_ns)

@@ -10,7 +10,7 @@ use record::{ASSORTED, CONVERGE_NS, Guarantee, Verdict};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Time for which no pod must have changed. It is longer than any `minReadySeconds` of trials.
+/// Time for which all pods must have been unchanged. It is longer than any `minReadySeconds` that trials use.
 const STABLE_NS: faults::Ns = 10_000_000_000;
 
 /// Checks the objects of [`record::Habit::AssortedObjects`] at the end of a trial, if the quiet phase has lasted for
@@ -78,7 +78,8 @@ impl FinalObjects<'_> {
         self.all("pods").filter_map(Object::pod)
     }
 
-    /// Relies on the selectors in trials listing all labels of the objects that they select.
+    /// Describes an aggregated role whose rules differ from those of its parts. Compares labels for equality, because
+    /// the selectors in trials list all labels of the objects that they select.
     fn wrong_role(&self, role: &Value) -> Option<String> {
         let selector = role["aggregationRule"]["clusterRoleSelectors"][0].get("matchLabels")?;
         let rules = |role: &Value| items(&role["rules"]).iter().map(Value::to_string).collect::<BTreeSet<_>>();
@@ -107,7 +108,8 @@ impl FinalObjects<'_> {
             .then(|| format!("has {owned} pods, wants {wanted} and counts {counted}"))
     }
 
-    /// The only limit of pods has the scope `NotTerminating`, which means pods without a deadline.
+    /// Describes a quota with a wrong usage. The only pod limit in trials has the scope `NotTerminating`, which means
+    /// pods without a deadline.
     fn wrong_usage(&self, quota: &Value) -> Option<String> {
         let in_scope =
             || self.pods().filter(|pod| pod.spec.as_ref().is_some_and(|it| it.active_deadline_seconds.is_none()));

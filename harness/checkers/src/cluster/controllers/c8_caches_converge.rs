@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 const MAX_LAG_NS: Ns = 5 * SECOND_NS;
 
 /// Checks the caches at the end of the trial. Each must contain all objects of its kinds in the store and no others, in
-/// versions that were current within the last [`MAX_LAG_NS`]. Judges nothing if the trial ends before [`CONVERGE_NS`]
+/// versions that were current within the last [`MAX_LAG_NS`]. Checks nothing if the trial ends before [`CONVERGE_NS`]
 /// of the quiet phase have passed.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C8);

@@ -7,14 +7,14 @@ use crate::findings::Findings;
 use faults::Ns;
 use record::{Guarantee, Outage, Recovery, Strike, TRAFFIC_NS, Verdict};
 
-/// Time for which a proxy must have known of a node's pods, so that the node has responded to a probe.
+/// Time for which a proxy must have known of a node's pods before the fault, so that the node has responded to a probe.
 const KNOWN_NS: Ns = 3 * SECOND_NS;
 
-/// Largest cluster in which a proxy checks each other node every second.
+/// Largest cluster in which each proxy probes every other node once per second.
 const MAX_NODES: u32 = 21;
 
-/// Judges each node that loses its power or its network while no other host has a fault, once for each other node whose
-/// kernel divided a Service's connections between it and others.
+/// Checks each node that loses its power or its network while no other host has a fault. Checks it once for each other
+/// node whose kernel was routing some, but not all, of a Service's connections to it.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C108);
     for strike in world.losses().filter(|strike| strike.members.is_empty() && world.cluster.nodes <= MAX_NODES) {

@@ -1,4 +1,4 @@
-//! C109: an unresponsive API server delays no node's heartbeat beyond [`LEAVE_NS`] after it stopped responding.
+//! C109: a node sends its heartbeats to another API server within [`LEAVE_NS`] after its own stops responding.
 
 use super::CALM_BEFORE_NS;
 use crate::cluster::World;

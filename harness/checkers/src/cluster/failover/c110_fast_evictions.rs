@@ -8,7 +8,7 @@ use crate::findings::Findings;
 use faults::Ns;
 use record::{FAST_EVICTION_NS, Guarantee, Strike, Verdict};
 
-/// The preset's toleration.
+/// The toleration that `--failover fast` gives to pods.
 const TOLERATED_NS: Ns = 4 * SECOND_NS;
 
 /// Checks each node that loses its power or its network while no other host has a fault and all nodes are ready, once

@@ -12,9 +12,9 @@ const DELAY_NS: Ns = 200_000_000;
 const STALL_NS: Ns = 500_000_000;
 const DISK_SLOWDOWN: u32 = 50;
 
-/// Flags a Lease that is taken from its holder, a node that another avoids, and a ready node that is marked
-/// unreachable, unless a fault that could cause it was active in the preceding [`CONVERGE_NS`]. Mild faults count as a
-/// cause only if they overlap. Each mild fault without such a cause is a test.
+/// Flags a Lease that is taken from its holder, a node that another node's proxy avoids, and a ready node that is
+/// marked unreachable, unless a fault that could cause this was active in the preceding [`CONVERGE_NS`]. Mild faults
+/// count as a cause only if two of them overlap. Each mild fault without such a cause counts as a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C111);
     let of_servers = |strike: &Strike| !strike.members.is_empty();

@@ -18,8 +18,8 @@ use record::{Observation, Strike};
 const CALM_BEFORE_NS: Ns = 15 * SECOND_NS;
 
 impl World<'_> {
-    /// Returns whether this fault lasts until `until_ns`, and no other fault selected by `matters` occurs between
-    /// [`CALM_BEFORE_NS`] before it and then.
+    /// Returns whether this fault lasts until `until_ns`, and no other fault selected by `matters` occurs from
+    /// [`CALM_BEFORE_NS`] before its start until `until_ns`.
     fn is_alone(&self, strike: &Strike, until_ns: Ns, matters: impl Fn(&Strike) -> bool) -> bool {
         let mut near = self.strikes_between(strike.from_ns.saturating_sub(CALM_BEFORE_NS), until_ns);
         strike.until_ns >= until_ns && near.all(|other| std::ptr::eq(other, strike) || !matters(other))
@@ -42,7 +42,7 @@ impl World<'_> {
         near.filter(|it| matches!(it, Observation::Leads { .. })).last().map_or(from_ns, Observation::at_ns)
     }
 
-    /// Returns whether the others are a majority when one member is lost.
+    /// Returns whether a majority remains when one member is lost.
     fn survives_a_member(&self) -> bool {
         self.record.config.members >= 3
     }

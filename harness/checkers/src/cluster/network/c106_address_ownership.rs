@@ -13,8 +13,8 @@ use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Checks each container's start, and each container that runs at the end. A test is a start with an address that
-/// another pod ever had, or a container that has run on a settled node for [`CONVERGE_NS`].
+/// Checks each container's start, and each container that runs at the end. A start counts as a test if another pod ever
+/// had its address. A running container counts if it has run on a settled node for [`CONVERGE_NS`].
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C106);
     let claims = claims(world);
@@ -43,7 +43,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns the pods that showed each address, with the times in which they certainly did.
+/// Returns, for each address, the pods whose status listed it and the intervals in which it certainly did.
 fn claims<'a>(world: &'a World<'_>) -> BTreeMap<&'a str, Vec<(&'a PodLife<'a>, Range<Ns>)>> {
     let mut claims = BTreeMap::<_, Vec<_>>::new();
     for life in &world.lives {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Registry prefix of the objects that reserve cluster IPs.
 const IP_ADDRESSES: &str = "/registry/networking.k8s.io/ipaddresses/";
 
-/// Checks that an object that receives one of these is its only holder at that revision.
+/// Checks that an object that receives an address, CIDR or node port is its only holder at that revision.
 ///
 /// A pod holds its addresses while it is stored and not terminal. With `hostNetwork` it holds none, and it loses them
 /// when its machine loses its disk, because nothing responds at these addresses any more. A Service holds its cluster

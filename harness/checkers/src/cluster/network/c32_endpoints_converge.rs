@@ -24,15 +24,17 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// Label with the name of a slice's Service.
 pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
-/// Judges, for each Service with a selector that exists at the end of the trial, the time until its slices have exactly
-/// the addresses of its ready pods as ready, and keep them until the end. The time counts from the start of the quiet
-/// phase, or from the last change of the Service or of its pods' readiness if that is later. Also checks that at the
-/// end each node redirects the Service's cluster IPs to exactly these pods, or to terminating pods that still serve if
-/// there are no others, and that no node redirects an address that belongs to no Service.
+/// Checks each Service with a selector that exists at the end of the trial. Measures the time until the ready addresses
+/// in its slices are exactly those of its ready pods, and stay so until the end. The time counts from the start of the
+/// quiet phase, or from the last change of the Service or of its pods' readiness if that is later.
+///
+/// Also checks that at the end each node redirects the Service's cluster IPs to exactly these pods, or to terminating
+/// pods that still serve if there are no others, and that no node redirects an address that belongs to no Service.
 ///
 /// A Service without a selector routes to the ready addresses of its Endpoints: see [`mirrors`].
 ///
-/// Changes within the last [`CONVERGE_NS`] of the trial are not judged, nor is the proxy of an agent that does not run.
+/// Changes within the last [`CONVERGE_NS`] of the trial are not checked, nor is the proxy of an agent that does not
+/// run.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C32);
     let timeline = &world.timeline;
@@ -223,8 +225,8 @@ impl<'a> ExpectedEndpoints<'a> {
     }
 }
 
-/// Returns the time since which the slices of a Service have had exactly the addresses `ready` as ready, which can be
-/// expected from `from_ns` on; and the ready addresses at the end of the trial.
+/// Returns the time since which the Service's slices have listed exactly the addresses `ready` as ready, and the ready
+/// addresses at the end of the trial. The slices cannot be expected to match before `from_ns`.
 pub(crate) fn published(
     timeline: &Timeline<'_>,
     service: &str,

@@ -10,13 +10,13 @@ use record::{Callee, Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks all calls to Services by name. The pod that responds must have been an endpoint, ready or terminating, at
-/// some time between the last time up to which the client's host knew every change and the end of the call: see
-/// [`Knowledge`]. Thus a partitioned host may use an endpoint that is gone, but never reaches another pod at its
-/// address, because addresses are quarantined before reuse.
+/// some time from the client host's last certain view of the API (see [`Knowledge`]) to the end of the call. Thus a
+/// partitioned host may use an endpoint that is gone, but never reaches another pod at its address, because addresses
+/// are quarantined before reuse.
 ///
 /// Calls by cluster IP are skipped, because clients remember the addresses of deleted Services. So are responses from
-/// pods on a node that has since lost its disk, and with it its address allocations. A call is a test if the Service
-/// has a former endpoint that it must no longer route to.
+/// pods on a node that has since lost its disk, and with it its address allocations. A call counts as a test if the
+/// Service has a former endpoint that it must no longer route to.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C43);
     let timeline = &world.timeline;

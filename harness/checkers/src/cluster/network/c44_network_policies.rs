@@ -17,7 +17,7 @@ use std::net::IpAddr;
 ///   regardless of faults on the node;
 /// - the state up to which the node had seen every change: see [`Knowledge`].
 ///
-/// A forbidden call to a running pod is a test, whether or not it gets a response.
+/// A forbidden call to a running pod counts as a test, whether or not it gets a response.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C44);
     let timeline = &world.timeline;

@@ -1,5 +1,5 @@
 //! C45: in the quiet phase, the status of a Service of type LoadBalancer converges to the addresses of the ready nodes,
-//! unless its port has another owner. The Services of trials have one port each.
+//! unless something else owns its port. Each Service in a trial has one port.
 
 use crate::cluster::facts::{NODES, node_is_ready};
 use crate::cluster::workload_facts::{SERVICES, Settling, is_being_deleted};
@@ -18,7 +18,7 @@ const INGRESS_CLASS: &str = "/registry/networking.k8s.io/ingressclasses/seaworth
 /// or from the last change of the Service's spec, of the ready nodes or of another Service with its port, if that is
 /// later.
 ///
-/// With `externalTrafficPolicy: Local`, the addresses depend on the endpoints too, and are not judged.
+/// With `externalTrafficPolicy: Local`, the addresses depend on the endpoints too, and are not checked.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C45);
     let timeline = &world.timeline;
@@ -39,7 +39,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         {
             continue;
         }
-        // Records lack the statuses of Ingresses.
+        // An Ingress may own the HTTP port. That cannot be checked, because records lack the statuses of Ingresses.
         if serves_ingresses && port(last) == Some(HTTP) && listed(last).is_empty() {
             continue;
         }
@@ -89,7 +89,7 @@ fn is_balanced(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| spec.type_.as_deref() == Some("LoadBalancer"))
 }
 
-/// Returns the internal address of a node if it is ready. Nodes of trials have no other.
+/// Returns the internal address of a node if it is ready. Nodes in trials have no external address.
 fn address(node: &Node) -> Option<String> {
     let addresses = node.status.as_ref()?.addresses.as_deref()?;
     let internal = addresses.iter().find(|address| address.type_ == "InternalIP")?;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// Compares the filters at the end of a trial with the policies, for each pair of probed pods that run and have not
-/// changed for [`CONVERGE_NS`]. A pair is a test if the filter or the policies block its connection.
+/// changed for [`CONVERGE_NS`]. A pair counts as a test if the filter or the policies block its connection.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C63);
     let (end, ended_ns) = (&world.record.cluster.end, world.record.ended_ns);

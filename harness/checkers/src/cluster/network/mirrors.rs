@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 /// Registry prefix of Endpoints.
 pub(crate) const ENDPOINTS: &str = "/registry/core/endpoints/";
 
-/// Judges the time until the slices have exactly the ready addresses of the Endpoints. It counts from the start of the
+/// Checks the time until the slices have exactly the ready addresses of the Endpoints. It counts from the start of the
 /// quiet phase, or from the last change of the Service or its Endpoints if that is later.
 pub(crate) fn judge(world: &World<'_>, service: &str, findings: &mut Findings) {
     let key = service.replacen(SERVICES, ENDPOINTS, 1);

@@ -26,15 +26,16 @@ const MAX_LAG_NS: (Ns, Ns) = (15 * SECOND_NS, 75 * SECOND_NS);
 const JITTER_NS: (Ns, Ns) = (2 * SECOND_NS, 30 * SECOND_NS);
 const FAULT_RECOVERY_NS: Ns = 60 * SECOND_NS;
 
-/// Judges the taints with key `not-ready` or `unreachable` and effect NoExecute:
+/// Checks the taints with key `not-ready` or `unreachable` and effect NoExecute:
 /// - There are none while all nodes of all zones are down, or while a small zone is partly down, once the controller
 ///   knows it.
 /// - Otherwise there is at most one per zone and interval. Delayed writes may land closer together, and each new leader
 ///   may add a taint immediately. So may a zone that has lost all its nodes, because upstream also drops its rate
 ///   limiter.
 ///
-/// The state of a zone is taken from its nodes in the store. Every taint is a test, and so is every period in which a
-/// node waits for a taint that it must not get. Intervals are not judged while clocks of members run at a wrong rate.
+/// The state of a zone is taken from its nodes in the store. Every taint counts as a test, and so is every period in
+/// which a node waits for a taint that it must not get. Intervals are not checked while clocks of members run at a
+/// wrong rate.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C33);
     let slowdown_periods = slowdown_periods(world);
@@ -81,7 +82,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Judges the interval between the last of these times and each earlier one, back to `from_ns`.
+/// Checks the interval between the last of these times and each earlier one, back to `from_ns`.
 fn pace(world: &World<'_>, commit: &Commit, times: &[Ns], (interval_ns, from_ns): (Ns, Ns), findings: &mut Findings) {
     let rates = |kind| matches!(kind, Kind::ClockDrift | Kind::ClockFreeze | Kind::ClockJump);
     for (before, first_ns) in times.iter().enumerate().rev().skip(1).take_while(|(_, at_ns)| **at_ns >= from_ns) {
@@ -112,7 +113,7 @@ fn has_member_fault(world: &World<'_>, from_ns: Ns, until_ns: Ns, kinds: impl Fn
     world.strikes_between(from_ns, until_ns).any(|strike| !strike.members.is_empty() && kinds(strike.kind))
 }
 
-/// The rate at which nodes of a zone may be tainted, if it is not the usual one.
+/// The rate at which nodes of a zone may be tainted, if it is not the default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TaintRate {
     Slow,

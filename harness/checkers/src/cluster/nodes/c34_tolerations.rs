@@ -23,13 +23,13 @@ const FAULT_RECOVERY_NS: Ns = 60 * SECOND_NS;
 
 /// Checks two things:
 /// - A taint evicts a pod only after the pod's toleration of some NoExecute taint of its node has expired, counted from
-///   when the taint was stored, and never if the pod tolerates the taint forever. That taint still exists, or did a
-///   moment before, or did when a recent fault started.
+///   when the taint was stored, and never if the pod tolerates the taint forever. The taint must have existed at the
+///   eviction, a moment before it, or at the start of a recent fault.
 /// - In the quiet phase, a pod is being deleted within [`CONVERGE_NS`] after its toleration expires, if the taint
 ///   exists for that long. Before that phase, only time without control plane faults counts.
 ///
 /// The limits allow for the possible skew between the members' wall clocks, and for the time that the taint took to be
-/// stored. The condition that marks the eviction is on the pod itself, so each UID is judged separately.
+/// stored. The condition that marks the eviction is on the pod itself, so each UID is checked separately.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C34);
     let allowed_ns = largest_skew_ns(world.record).saturating_add(CONVERGE_NS + ROUNDING_NS);

@@ -23,7 +23,7 @@ const FAULTY_IMAGES: [&str; 3] = ["hollow/crash", "hollow/fail", "hollow/hang"];
 ///   its agent can change this, so faults elsewhere do not matter.
 /// - The node does not become unready, if all other faults in this time hit only other nodes.
 ///
-/// Each container that ran is a test of the first point. For the others, each outage is at most one test.
+/// Each running container counts as a test of the first rule. For the other rules, each outage is at most one test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C35);
     let timeline = &world.timeline;
@@ -238,7 +238,8 @@ fn stays(life: &PodLife<'_>, outage: &Outage, known_ns: Ns) -> bool {
     let versions = || life.versions.iter().filter(|version| version.at_ns <= known_ns);
     let before = versions().take_while(|version| version.at_ns <= outage.down_ns).last();
     let containers = |pod: &Pod| pod.spec.as_ref().map(|spec| spec.containers.clone());
-    // A final phase alone is not enough, because an agent that wrongly stops the containers reports it too.
+    // A terminal phase alone does not justify an exit, because an agent that wrongly stops the containers also reports
+    // one.
     let is_disrupted =
         |pod: &Pod| is_terminating(pod) || (!is_active(pod) && condition(pod, "DisruptionTarget").is_some());
     life.gone.is_none_or(|(gone_ns, _)| gone_ns > known_ns)
@@ -326,7 +327,7 @@ mod tests {
     fn restart_without_side_effects_passes() {
         let mut builder = builder();
         builder.at(210).exits(1, "ub", "web", "c2", 1);
-        // Later events have other reasons.
+        // An exit long after the restart is not attributed to it.
         builder.at(270).exits(0, "ua", "web", "c1", 1);
         put_pod(&mut builder, false);
         builder.passes(check, Guarantee::C35, 3);

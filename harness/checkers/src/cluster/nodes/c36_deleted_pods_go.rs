@@ -14,8 +14,9 @@ const COLLECTION_NS: Ns = 20 * SECOND_NS + QUARANTINE_NS;
 const QUARANTINE_NS: Ns = 40 * SECOND_NS;
 
 /// Checks that in the quiet phase, a pod that is being deleted and has no finalizers is gone within its grace period
-/// plus [`CONVERGE_NS`]. The agent of its node removes it, if it runs. If the node does not exist, the pod garbage
-/// collector does, and has another minute. It also deletes the other pods of such a node.
+/// plus [`CONVERGE_NS`]. The node's agent removes the pod, if the agent runs. If the node does not exist, the pod
+/// garbage collector removes the pod, and is allowed another minute. The collector must also delete the other pods of
+/// such a node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C36);
     let timeline = &world.timeline;

@@ -14,7 +14,7 @@ use faults::{Kind, Ns};
 use record::{CONVERGE_NS, FAILOVER_NS, Guarantee, Strike, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Default time for which pods tolerate the loss of their node. Pods with longer tolerations are not judged.
+/// Default time for which pods tolerate the loss of their node. Pods with longer tolerations are not checked.
 const DEFAULT_TOLERATION_NS: Ns = 300 * SECOND_NS;
 
 /// Duration of a leader election.
@@ -31,18 +31,18 @@ const MONITOR_SLACK_NS: Ns = 15 * SECOND_NS;
 /// zone briefly counts as partly down.
 const MAX_TRANSIENT_SLOWDOWN_NS: Ns = 5 * SECOND_NS;
 
-/// Judges each ReplicaSet that has a pod on a lost node and as many ready pods as it wants. Within [`FAILOVER_NS`] it
-/// must have as many on other nodes. The node must be lost for longer than detection and eviction take.
+/// Checks each ReplicaSet that is fully ready and has a pod on a lost node. Within [`FAILOVER_NS`] it must have its
+/// desired number of ready pods on other nodes. The node must be lost for longer than detection and eviction take.
 ///
 /// If the pods tolerate the loss for less than the default, the limit is that much shorter. It is longer
-/// - by one interval of C33 for each further node of the zone that is lost at the same time;
-/// - by the faults of the control plane while it has to act: until the node is tainted, and again when the tolerations
-///   end. In the same periods, also by a detection for each new leader of the controllers, and by an election for each
-///   new leader of the scheduler;
+/// - by one taint interval (see C33) for each further node of the zone that is lost at the same time;
+/// - by the duration of control plane faults while the control plane has to act: until the node is tainted, and again
+///   when the tolerations expire. In those periods, each new leader of the controllers also adds the detection time,
+///   and each new leader of the scheduler adds the time of an election;
 /// - by the skew of the clocks that determine the time of the taint.
 ///
 /// Skips losses during which nodes of the zone must not be tainted, and ReplicaSets that are scaled or deleted in the
-/// meantime. A missed deadline is also excused if, shortly before it, there were faults or some of the ReplicaSet's
+/// meantime. A missed deadline is also tolerated if, shortly before it, there were faults or some of the ReplicaSet's
 /// other pods were deleted, or if a pod fits on no node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C38);
@@ -161,7 +161,8 @@ fn late_ns(world: &World<'_>, lost: &LostNode<'_>, tolerated_ns: Ns) -> Ns {
     let [tainted] = tainted.collect::<Vec<_>>()[..] else { return control_plane_delay_ns(world, from_ns, until_ns) };
     let due_ns = tainted.at_ns + tolerated_ns;
     let found_ns = control_plane_delay_ns(world, from_ns, tainted.at_ns);
-    // A leader elected while the tolerations last has nothing to do for the lost node's pods until they end.
+    // An election while the tolerations last adds no delay, because the new leader has nothing to do for these pods
+    // until the tolerations expire.
     let acted_ns =
         control_plane_delay_ns(world, due_ns.saturating_sub(LEADER_CHANGE_DELAY_NS).max(tainted.at_ns + 1), until_ns);
     (found_ns + acted_ns).saturating_add(skew_ns(world.record, tainted.at_ns))

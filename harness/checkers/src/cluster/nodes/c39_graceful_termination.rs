@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const MIN_GRACE_NS: Ns = 2 * SECOND_NS;
 
 /// Allowance for the observation of signals. They are observed on their way to the container, so two of them may appear
-/// this much closer together. On a busy machine, the record's slack is added.
+/// this much closer together. On a busy machine, `Record::slack_ns` is added.
 const SLACK_NS: Ns = 50_000_000;
 
 /// Checks that a killed container got SIGTERM at least a grace period before. The grace period is the shortest of that

@@ -27,7 +27,7 @@ const FIRST_BACKOFF_NS: Ns = 10 * SECOND_NS;
 /// - A container runs on the pod's own node, and never twice at the same time.
 ///
 /// None of the first three rules may be violated for longer than [`CONVERGE_NS`] without a fault on the pod's node or
-/// the control plane, both during the fault phase and after it. Each container and each deletion is a test.
+/// the control plane, both during the fault phase and after it. Each container and each deletion counts as a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C48);
     let lives = &world.lives;
@@ -51,7 +51,7 @@ fn leftover(world: &World<'_>, run: &Run<'_>, life: Option<&PodLife<'_>>, findin
     let Container { node, pod_uid, name, id, .. } = run.container;
     let said = || format!("container {name} ({id}) of pod {pod_uid} on {}", node_name(*node));
     let (over_ns, why) = match life {
-        // Its creation may be seen only after the start.
+        // The pod's creation may be observed up to one sample after the container's start.
         None => (run.from_ns + world.sample_ns(), "which never existed".to_owned()),
         Some(life) if world.may_be_undone(run.from_ns) && pod_node(life.last().pod) != node_name(*node) => {
             (run.from_ns, format!("{}, whose binding a restore undid", life.key))
@@ -216,7 +216,7 @@ fn node_releases_ns(world: &World<'_>, life: &PodLife<'_>) -> Ns {
     })
 }
 
-/// Judges how long a pod was terminating after its grace period.
+/// Checks how long a pod was terminating after its grace period.
 fn terminating(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     // A later deletion can shorten the grace period.
     let ends = life.versions.iter().filter_map(|it| Some(it.at_ns + deletion_grace_ns(it.pod)?));

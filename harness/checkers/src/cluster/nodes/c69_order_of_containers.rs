@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// Shortest delay of a container's second restart, less the rounding of times to seconds.
 const BACKOFF_NS: Ns = 8 * SECOND_NS;
 
-/// Checks each start of a container, since its node last lost its containers:
+/// Checks each start of a container, considering only events since its node last lost its containers:
 /// - The init containers before it have succeeded, and the sidecars before it have started.
 /// - It has not succeeded before, unless it always restarts. After its second failure it has waited for a backoff.
 ///

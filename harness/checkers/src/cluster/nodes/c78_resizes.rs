@@ -8,8 +8,8 @@ use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::BTreeSet;
 
 /// Checks the pods whose memory users resize, which have one container each:
-/// - None runs with more than its node has, and together they are never granted more, unless the node has lost its
-///   disk.
+/// - No pod runs with more memory than its node has. The pods of a node are never granted more than that in total,
+///   unless the node has lost its disk.
 /// - At the end, a pod that has been alone on its node runs with the memory that it requests, if the node is large
 ///   enough.
 pub(crate) fn check(world: &World<'_>) -> Verdict {

@@ -10,8 +10,9 @@ use record::{CONVERGE_NS, Guarantee, Verdict};
 /// A mebibyte in billionths of bytes.
 const MIB: i128 = 1_000_000_000 << 20;
 
-/// Checks, by the containers that actually ran, that an evicted pod contributed to filling its node. A fault-free node
-/// must not be full for the last [`CONVERGE_NS`], nor under pressure if it was not full in that time.
+/// Checks, from the containers that actually ran, that an evicted pod contributed to filling its node. A fault-free
+/// node must not stay full for the last [`CONVERGE_NS`] of the trial. If it was not full in that time, it must not
+/// report memory pressure.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C79);
     let mut hogs: Vec<(&Run<'_>, i128)> = Vec::new();
@@ -53,7 +54,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// A pod that a node under pressure rejects has the same reason in its status, but not this condition.
+/// Returns whether the node evicted the pod. Looks at the condition, because a pod that a node under pressure rejects
+/// has the same reason in its status.
 fn is_evicted(pod: &Pod) -> bool {
     condition(pod, "DisruptionTarget").is_some_and(|it| it.reason.as_deref() == Some("TerminationByKubelet"))
 }

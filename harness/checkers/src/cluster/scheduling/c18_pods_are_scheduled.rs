@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Checks that in the quiet phase, no pod waits for longer than [`CONVERGE_NS`] while it fits on a node all the time.
 ///
 /// If the node is filled by other pods, is cordoned or becomes unready, the time restarts when the pod fits again. Pods
-/// whose scheduling depends on volumes or on the labels of namespaces are not judged. A pod that has waited for less
-/// than the limit at the end of the trial is not judged.
+/// whose scheduling depends on volumes or on the labels of namespaces are not checked. A pod that has waited for less
+/// than the limit at the end of the trial is not checked.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C18);
     let mut places = NodeRequests::default();
@@ -119,7 +119,7 @@ impl<'a> Waiting<'a> {
     }
 }
 
-/// Judges and removes the pod if it stops waiting: it was bound, is being deleted, or was replaced by another pod.
+/// Checks and removes the pod if it stops waiting: it was bound, is being deleted, or was replaced by another pod.
 fn leaves<'a>(commit: &'a Commit, waiting: &mut BTreeMap<&'a str, Waiting<'a>>, findings: &mut Findings) {
     let (old, new) = commit.pods();
     let Some(old) = old else { return };

@@ -35,7 +35,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         check_capacity_rejection(life, world, &mut findings);
         let born = life.born();
         let Some(bound) = life.first(is_bound).filter(|_| !is_bound(born.pod)) else { continue };
-        // The decision may be as old as the pod, if the binding waited for volumes.
+        // If the binding waited for volumes, the scheduler may have chosen the node as early as the pod's creation.
         let has_claims =
             born.pod.spec.iter().flat_map(|it| it.volumes.iter().flatten()).any(|it| it.projected.is_none());
         let decided_ns = if has_claims { born.at_ns } else { bound.at_ns };
@@ -84,8 +84,8 @@ fn preemption(victim: &PodLife<'_>, lives: &[PodLife<'_>], findings: &mut Findin
     }
 }
 
-/// A nominated pod reserves capacity against pods of lower priority, so the nomination must end when the scheduler
-/// reports that no node can be freed.
+/// Checks that a nomination ends when the scheduler reports that no node can be freed. Otherwise the nominated pod
+/// would keep reserving capacity against pods of lower priority.
 fn nomination(life: &PodLife<'_>, findings: &mut Findings) {
     let node =
         |pod: &Pod| pod.status.as_ref().and_then(|it| it.nominated_node_name.clone()).filter(|it| !it.is_empty());
@@ -100,7 +100,8 @@ fn nomination(life: &PodLife<'_>, findings: &mut Findings) {
     }
 }
 
-/// A rejection is final, so the agent must decide from a Node that is not older than the binding.
+/// Checks a node's rejection of a pod. A rejection is final, so the agent must decide from a Node that is not older
+/// than the binding.
 fn refusal(life: &PodLife<'_>, timeline: &Timeline<'_>, findings: &mut Findings) {
     let is_refused = |pod: &Pod| {
         matches!(pod.status.as_ref().and_then(|it| it.reason.as_deref()), Some("NodeAffinity" | "TaintToleration"))
@@ -115,13 +116,14 @@ fn refusal(life: &PodLife<'_>, timeline: &Timeline<'_>, findings: &mut Findings)
     }
 }
 
-/// A node may count every pod whose termination it has not reported, because a force-deleted pod can still run.
+/// Checks a rejection for lack of capacity. The node may count every pod whose termination it has not reported, because
+/// a force-deleted pod can still run.
 fn check_capacity_rejection(life: &PodLife<'_>, world: &World<'_>, findings: &mut Findings) {
     let lacks_room = |pod: &Pod| pod.status.iter().flat_map(|it| &it.reason).any(|reason| reason.starts_with("OutOf"));
     let (Some(bound), Some(refused)) = (life.first(is_bound), life.first(lacks_room)) else { return };
     let name = pod_node(bound.pod);
     let history = world.timeline.history(&format!("{NODES}{name}"));
-    // The pods of a removed node are failed by a controller, whether they run or not.
+    // Skip nodes that were ever removed: a controller fails their pods, whether or not these still run.
     let node = history.last().and_then(|it| it.nodes().1).filter(|_| history.iter().all(|it| it.new.is_some()));
     let Some(node) = node else { return };
     let mut held = Amounts::default();
@@ -177,7 +179,7 @@ impl<'a> Binding<'a> {
         possible.filter_map(|commit| commit.nodes().1).collect()
     }
 
-    /// Returns a node, unless it has ever been removed. The pods of a removed node are in no domain.
+    /// Returns a node, unless it has ever been removed. The pods of a removed node are in no topology domain.
     fn lasting_node(&self, name: &str) -> Option<&'a Node> {
         let key = format!("{NODES}{name}");
         let was_removed =
@@ -201,8 +203,8 @@ impl<'a> Binding<'a> {
         })
     }
 
-    /// Returns the other pods that the scheduler may have counted with labels for which `counts` is true: with their
-    /// node, or without one if their binding may have been in flight.
+    /// Returns the nodes of the other pods that the scheduler may have seen with labels that satisfy `counts`. An entry
+    /// is `None` if the pod's binding may have been in flight.
     fn possible(&self, counts: impl Fn(&Pod) -> bool) -> Vec<Option<&'a str>> {
         let others = self.others.iter().filter(|life| life.uid != self.life.uid);
         let counted = others.filter(|life| self.known_versions(life).any(&counts));

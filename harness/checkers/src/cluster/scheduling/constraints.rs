@@ -17,7 +17,7 @@ pub(crate) fn admits(node: &Node, pod: &Pod) -> bool {
         && required.is_none_or(|required| required.node_selector_terms.iter().any(|term| matches_term(node, term)))
 }
 
-/// Supports the operators that trials use.
+/// Returns whether a node matches a selector term. Supports only the operators that trials use.
 fn matches_term(node: &Node, term: &NodeSelectorTerm) -> bool {
     let holds = |wanted: &NodeSelectorRequirement, value: Option<&str>| {
         let is_listed = wanted.values.iter().flatten().any(|listed| Some(listed.as_str()) == value);

@@ -11,8 +11,7 @@ use crate::cluster::{Commit, Node, Pod};
 use api::core::v1::{PodAffinityTerm, TopologySpreadConstraint};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The existing nodes by name, and for each node the pods that are bound or nominated to it with their requests, by
-/// key.
+/// The existing nodes by name. Each has the pods that are bound or nominated to it, by key, with their requests.
 #[derive(Default)]
 pub(crate) struct NodeRequests<'a> {
     nodes: BTreeMap<&'a str, &'a Node>,

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Time for which a volume must have been unused before it is force-detached from an unready node, minus an allowance
 /// for fast clocks.
 const FORCED_AFTER_NS: Ns = 180 * SECOND_NS;
-/// Replaces `FORCED_AFTER_NS` if the setting `unmount timeout` is at its extreme.
+/// Replaces `FORCED_AFTER_NS` if the seed has set the tunable `unmount timeout` to its extreme value.
 const FORCED_EARLY_NS: Ns = 10 * SECOND_NS;
 
 /// Checks the events of the storage system, whose volumes are all ReadWriteOnce, against the containers that actually

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// Checks after each change of a claim or volume that the volume of every bound claim exists, names that claim, and is
 /// not released. A volume names one claim, so no two claims can pass with the same volume.
 ///
-/// Checks for each removal of a claim that no pod runs that was bound with it before its deletion began.
+/// Checks that a claim is not removed while a pod still runs that was bound with the claim before its deletion began.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C27);
     let timeline = &world.timeline;
@@ -55,8 +55,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Returns the key of the claim for which the volume that `commit` releases is reserved, if that claim exists and has
-/// no volume.
+/// If `commit` releases a volume, returns the key of the claim that the volume is reserved for, provided that the claim
+/// exists and has no volume yet.
 fn waiting_claim_of_released_volume(commit: &Commit, timeline: &Timeline<'_>) -> Option<String> {
     let volume = commit.excerpt(VOLUMES).filter(|it| it.status.as_ref().is_some_and(|it| it.phase == "Released"))?;
     let reserved = &volume.spec.as_ref()?.claim_ref;
@@ -65,7 +65,7 @@ fn waiting_claim_of_released_volume(commit: &Commit, timeline: &Timeline<'_>) ->
     (claim.metadata.uid == reserved.uid && claim.spec.as_ref()?.volume_name.is_empty()).then_some(key)
 }
 
-/// Returns the key of a pod for which the claim that `commit` removes had to be kept.
+/// If `commit` removes a claim, returns the key of a pod that still needed it.
 fn user_of_removed_claim<'a>(commit: &Commit, timeline: &Timeline<'_>, lives: &[PodLife<'a>]) -> Option<&'a str> {
     let claim = commit.old.as_deref()?.excerpt().filter(|_| commit.removes() && commit.key.starts_with(CLAIMS))?;
     let marks =

@@ -24,7 +24,7 @@ pub(crate) struct SourceVersion {
     pub(crate) until_ns: Ns,
 }
 
-/// Compares each reading with the versions in the store. No two of them have the same content.
+/// Compares each reading with the versions in the store. Each version has unique content, which identifies it.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C64);
     if world.record.cluster.readings.is_empty() {

@@ -7,7 +7,8 @@ use crate::cluster::facts::{SECOND_NS, node_name};
 use crate::findings::Findings;
 use record::{Guarantee, READER, REFRESH_NS, Source, Verdict};
 
-/// Checks that neither takes longer than [`REFRESH_NS`] without a fault on the node or the control plane.
+/// Checks that neither an update nor a removal of files takes longer than [`REFRESH_NS`] without a fault on the node or
+/// the control plane.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C65);
     if !world.record.cluster.end.pod_folders.is_empty() {
@@ -17,7 +18,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks how long each running reader lacked each version of an edited source. An immutable source is never updated.
+/// Checks how long each version of an edited ConfigMap or Secret took to reach each running container that mounts it.
+/// Immutable objects are never updated.
 fn stale_volumes(world: &World<'_>, findings: &mut Findings) {
     for source in [Source::Settings, Source::Password] {
         let versions = versions(world, source);

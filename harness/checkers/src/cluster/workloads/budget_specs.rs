@@ -36,8 +36,8 @@ pub(crate) fn breach(world: &World<'_>, commit: &Commit, budget: &Budget) -> Opt
     };
     let healthy = |revision| healthy_at(&world.timeline, &pods, budget, revision, commit.revision);
     let wanted = |revision| demanded(&world.timeline, &pods, budget, revision);
-    // Fast path: the last state allows nearly every eviction, and checking all states takes a fifth of a standard
-    // trial.
+    // Fast path: the last state allows nearly every eviction, and checking all states would take a fifth of the running
+    // time of a standard trial.
     if wanted(commit.revision - 1).is_some_and(|least| healthy(commit.revision - 1) > least) {
         return None;
     }
@@ -57,8 +57,8 @@ fn pods_of<'a>(timeline: &Timeline<'a>, pods: &str, budget: &Budget, revision: i
     all.filter(|(_, pod)| selector.is_some_and(|selector| selector::matches(selector, pod.labels()))).collect()
 }
 
-/// Returns the number of ready pods at `revision`, less those of them that were evicted since, before `until`. As in
-/// Kubernetes, the eviction of a pod that is unready by then takes nothing from a budget.
+/// Returns the number of ready pods at `revision`, minus those that were evicted between `revision` and `until`. As in
+/// Kubernetes, evicting a pod that has become unready does not count against a budget.
 fn healthy_at(timeline: &Timeline<'_>, pods: &str, budget: &Budget, revision: i64, until: i64) -> usize {
     let is_healthy = |pod: &Pod| is_active(pod) && is_ready(pod) && !is_evicted(pod);
     let stays = |(key, pod): &(&str, &Pod)| {
@@ -75,7 +75,8 @@ pub(crate) fn is_evicted(pod: &Pod) -> bool {
     target.is_some_and(|target| target.reason.as_deref() == Some("EvictionByEvictionAPI"))
 }
 
-/// Returns the number of pods that must stay ready according to the owners at `revision`. `None` if one does not exist.
+/// Returns the number of pods that must stay ready, given the sizes of their owners at `revision`. `None` if an owner
+/// does not exist.
 fn demanded(timeline: &Timeline<'_>, pods: &str, budget: &Budget, revision: i64) -> Option<usize> {
     let spec = budget.spec.as_ref()?;
     let of = |amount: &IntOrString, all: i64| match amount {

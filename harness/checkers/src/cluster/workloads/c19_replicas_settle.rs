@@ -12,7 +12,7 @@ use faults::Ns;
 use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks both parts, of which only the readiness has a time bound.
+/// Checks both parts of C19. Only the convergence to ready pods has a time bound.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C19);
     overshoot(world, &mut findings);
@@ -27,18 +27,20 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 ///   older.
 /// - A status that reports the newest generation lowers `most` to the size in that version. The controller writes this
 ///   status before the creates of the same plan, and its next plan waits until the status is in its cache.
-/// - A lost pod lowers `most` by one, down to the wanted size. A plan made with an older version counted this pod. Its
-///   loss would have changed the status, which is written first and only on that version. But if the set has as many
-///   pods again as its status counts, a plan writes no status, and may be made with any of the sizes since.
+/// - A lost pod lowers `most` by one, down to the wanted size, because a plan made with an older version counted this
+///   pod. Had that plan seen the loss, it would have written a new status first, and that write succeeds only on the
+///   version that the plan read. The exception is a set whose pod count equals that in its status again: then a plan
+///   writes no status, and may be based on any size since the last reported one.
 ///
-/// So a plan in flight while its set is scaled down stays within `most`, and one that forgot its own creates does not.
+/// So a plan that is in flight while its set is scaled down stays within `most`, but a controller that forgets its own
+/// creates exceeds it.
 fn overshoot(world: &World<'_>, findings: &mut Findings) {
     #[derive(Default)]
     struct Set {
         wanted: i64,
         most: i64,
         active: i64,
-        /// The largest size since the last one that a status has reported, and the pods that the status counts.
+        /// The largest size since a status last reported the newest generation, and the pod count in the status.
         largest: i64,
         reported: i64,
     }
@@ -96,7 +98,7 @@ impl<'a> Owner<'a> {
         Self { key, wanted, judged: false, pods, min_ready_seconds: None, idle: true, settling }
     }
 
-    /// Excuses the time until now if some pods could not become ready. Must be called before a change is applied.
+    /// Discounts the time until now if some pods could not become ready. Must be called before a change is applied.
     fn excuse(&mut self, world: &World<'_>, at_ns: Ns) {
         if self.pods.unplaced > 0 {
             self.settling.not_before(at_ns);
@@ -121,14 +123,14 @@ impl<'a> Owner<'a> {
     }
 }
 
-/// Judges, for each ReplicaSet and Deployment that exists at the end of the trial, the time until it has as many active
+/// Checks, for each ReplicaSet and Deployment that exists at the end of the trial, the time until it has as many active
 /// pods as it wants, all ready, and keeps them until the end. The time counts from the start of the quiet phase, or
 /// from the last change of its size if that is later. Pods are counted as stored, not as in any status.
 ///
 /// For a Deployment, the time restarts with each step of its rollout, because C21 limits the time of the whole rollout.
-/// Paused Deployments and templates that cannot run are skipped. If a container waits for its restart after a crash,
-/// its pod is excused until the longest backoff in the quiet phase is over. A pod that fits on no node is excused as
-/// long as this is the case (see C18). The time also restarts when a cloud removes a pod's node.
+/// Paused Deployments and templates that cannot run are skipped. A pod whose container waits for its restart after a
+/// crash may stay unready until the longest backoff in the quiet phase is over. So may a pod for as long as it fits on
+/// no node (see C18). The time also restarts when a cloud removes a pod's node.
 fn settle(world: &World<'_>, findings: &mut Findings) {
     let deployments = deployments_of_sets(world);
     let mut owners: BTreeMap<&str, Owner<'_>> = BTreeMap::new();

@@ -28,7 +28,7 @@ pub(crate) fn judge(world: &World<'_>, findings: &mut Findings) {
             lives.iter().filter(is_sibling).filter(|life| life.born().revision < commit.revision).collect();
         let since = siblings.iter().map(|life| life.born().revision).max().unwrap_or(0);
         siblings.retain(|life| life.gone.is_none_or(|(_, gone)| gone > since));
-        // For each node, whether each version of its pods since then was ready.
+        // For each node, whether each version of its pods was ready, from revision `since` on.
         let mut nodes: BTreeMap<&str, Vec<bool>> = BTreeMap::new();
         for life in &siblings {
             let first = life.versions.partition_point(|it| it.revision <= since).saturating_sub(1);

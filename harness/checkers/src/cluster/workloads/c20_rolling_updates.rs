@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// writes are still accepted. Pods lost since then are involuntary losses.
 const MAX_STATUS_AGE_NS: Ns = 30 * SECOND_NS;
 
-/// Judges every step of a rolling update: every change of the size of a Deployment's ReplicaSet. It uses the state that
+/// Checks every step of a rolling update: every change of the size of a Deployment's ReplicaSet. It uses the state that
 /// the controller may have known:
 /// - Of the Deployment, any spec since the one in `status.observedGeneration`. The status is the last write of a plan,
 ///   and the next plan waits until it is in the cache. So a controller that reported a generation has read it.
@@ -30,7 +30,7 @@ const MAX_STATUS_AGE_NS: Ns = 30 * SECOND_NS;
 /// or as high as before, when the step only removes pods that were not available. This applies to rollouts only. If the
 /// controller may have read specs with different sizes or a paused one, the step may be proportional scaling. As
 /// documented, that distributes a new size among all ReplicaSets regardless of available pods, so the step is not
-/// judged.
+/// checked.
 ///
 /// Pods that are lost after a step do not count against it.
 ///
@@ -69,7 +69,7 @@ struct App {
 impl App {
     fn changes(&mut self, deployment: &Deployment) {
         let (Some(spec), false) = (&deployment.spec, is_being_deleted(&deployment.metadata)) else {
-            // The controller takes no more steps, and nothing is promised for those that it had started.
+            // The controller takes no more steps, and those that it had already started are not checked.
             self.specs.clear();
             return;
         };
@@ -138,14 +138,14 @@ impl Set<'_> {
     fn record_status(&mut self, commit: &Commit, status: i64) {
         let real = self.recently_ready(commit.at_ns);
         let before = self.available.last().map_or(0, |(_, count)| *count);
-        // A status with the same number as before may have been counted at that time.
+        // An unchanged number may have been counted as early as the previous status.
         let count = if status == self.reported { status.min(real.max(before)) } else { status.min(real) };
         self.reported = status;
         self.available.push((commit.revision, count));
     }
 }
 
-/// Applies a change of a ReplicaSet, and judges it if it changes the size.
+/// Applies a change of a ReplicaSet, and checks it if it changes the size.
 fn step<'a>(
     commit: &'a Commit,
     set: &'a ReplicaSet,

@@ -22,7 +22,7 @@ const PROBE_PERIOD_S: i64 = 10;
 /// A rollout is over when the status reports this spec and only updated, available pods, and when its ReplicaSets have
 /// the desired number of active pods, all ready and with the images of its template. The time limit is extended by the
 /// interval of the readiness probes and by `minReadySeconds` for each round of the rolling update. Crashed containers
-/// and pods that fit on no node are excused as in C19. If the template cannot run, the rollout is also over when the
+/// and pods that fit on no node are tolerated as in C19. If the template cannot run, the rollout is also over when the
 /// status reports that. In that case the limit is extended by the progress deadline and by the possible clock skew. As
 /// in Kubernetes, a rollout that has completed at zero replicas stays complete when the Deployment is scaled up, and no
 /// longer has a deadline.

@@ -23,10 +23,9 @@ const ROUNDING_NS: Ns = SECOND_NS;
 const CONTROLLER: &str = "disruption-controller";
 
 /// Checks five things:
-/// - A status that adds pods to `disruptedPods` replaces one that allowed as many disruptions, and allows that many
-///   fewer.
+/// - A status that adds N pods to `disruptedPods` replaces one that allowed at least N disruptions, and allows N fewer.
 /// - A pod stays in `disruptedPods` until it is being deleted, is gone, no longer belongs to the budget, or two minutes
-///   have passed. Then no status was written over an eviction that its writer had not seen.
+///   have passed. This shows that no status write overwrote an eviction that its writer had not seen.
 /// - After an eviction, the controller did not store the status more often than it started to write it. Otherwise one
 ///   of these writes started before the eviction and was stored over it.
 /// - If the eviction API evicts a ready pod, `disruptedPods` of each budget that selects the pod contains it at the
@@ -107,7 +106,7 @@ fn removals(
         let since_ns = noted.get(&(&*commit.key, (*name).clone())).copied().unwrap_or(0);
         let slack_ns = (world.sample_ns() + ROUNDING_NS).saturating_add(skew_ns(world.record, commit.at_ns));
         let age_ns = commit.at_ns.saturating_sub(since_ns).saturating_add(slack_ns);
-        // A StatefulSet gives the name to the next pod.
+        // The evicted pod may be gone already, because a StatefulSet reuses its name for the replacement.
         let is_successor = timeline
             .history(&key)
             .iter()

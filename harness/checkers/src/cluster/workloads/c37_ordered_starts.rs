@@ -6,7 +6,7 @@ use crate::findings::Findings;
 use record::{Guarantee, Verdict};
 
 /// Checks at each creation that the latest pod of every lower ordinal has been ready. It may have become unready since,
-/// without the controller's knowledge. The ordered sets of trials start at 0.
+/// without the controller's knowledge. In trials, the ordinals of ordered sets start at 0.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C37);
     let timeline = &world.timeline;

@@ -19,17 +19,17 @@ use std::collections::BTreeSet;
 /// Number of failed pods from which a Job's back-off is longer than [`CONVERGE_NS`].
 const LONG_BACKOFF: usize = 4;
 
-/// Time within which a CronJob of a trial is due and starts its Job.
+/// Time within which every CronJob in a trial becomes due and starts its Job.
 const TICK_NS: Ns = 65 * SECOND_NS;
 
-/// Time after the faults until a controller leads and has synced its caches. An earlier run may miss its starting
-/// deadline.
+/// Time after the faults until a controller leads and has synced its caches. A CronJob run that is due earlier may miss
+/// its starting deadline.
 const ELECTED_NS: Ns = 40 * SECOND_NS;
 
 /// Checks at the end of a trial that each workload has reached its desired state, or has gained or lost a pod within
-/// the last [`CONVERGE_NS`]. Nothing is judged unless all nodes are ready and untainted, because other nodes
-/// legitimately block their pods and volumes. Workloads that wait for a backoff or for a user are not judged either: a
-/// restore can undo the removal of a finalizer.
+/// the last [`CONVERGE_NS`]. Nothing is checked unless all nodes are ready and untainted, because other nodes
+/// legitimately block their pods and volumes. Also skips workloads that wait for a backoff, or for a user to remove a
+/// finalizer, which a restore may have brought back.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C55);
     let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
@@ -57,13 +57,14 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             };
             let own = last(PODS).filter_map(|it| it.pod()).filter(|it| controller_uid(it) == Some(workload.uid()));
             let (held, pods): (Vec<&Pod>, Vec<&Pod>) = own.partition(|pod| is_held(&pod.metadata));
-            // Other controllers replace such a pod under another name.
+            // A StatefulSet cannot replace a pod that a finalizer holds. Other controllers replace it under another
+            // name.
             if prefix == STATEFUL_SETS && !held.is_empty() {
                 continue;
             }
             let failed = pods.iter().filter(|pod| pod_phase(pod) == "Failed").count();
             let is_late = failed >= LONG_BACKOFF || (failed > 0 && skew_ns(world.record, ended_ns) > 0);
-            // A pod that became ready by a clock that was ahead becomes available that much later.
+            // If a pod became ready on a node whose clock was ahead, it becomes available that much later.
             let awaits_clock = min_ready_ns(world, Some(spec.min_ready_seconds)) > CONVERGE_NS / 2;
             let awaits_cloud = pods.iter().any(|pod| world.supplied_ns(pod, ended_ns) + CONVERGE_NS > ended_ns);
             if is_late || awaits_clock || awaits_cloud || pods.iter().any(|pod| is_backing_off(pod)) {

@@ -10,8 +10,8 @@ use record::{CONVERGE_NS, Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks each creation of a Job's pod against parallelism, completions, indexes, the replacement policy and the
-/// backoff limit. The controller's cache may lag, but then it overestimates the running pods. Checks for each status
-/// that it counts only actual failures, and that a Job finishes with its successes or failures, and without running
+/// backoff limit. The controller's cache may lag, but then it overestimates the running pods. Checks that each status
+/// counts only actual failures, and that a Job finishes only with enough successes or failures, and without running
 /// pods.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C71);

@@ -50,7 +50,7 @@ pub fn protobuf_samples() -> Vec<Vec<u8>> {
 fn example(kind: &Kind, depth: usize, random: &mut Random) -> Value {
     match kind {
         Kind::String | Kind::Bytes => json!("text"),
-        // A negative number takes ten bytes, so a mutation can put any other in its place.
+        // A negative varint takes the maximum of ten bytes, so a mutation can overwrite it with any other number.
         Kind::Int32 | Kind::Int64 | Kind::IntOrString => json!(-1),
         Kind::Bool => json!(true),
         Kind::Double => json!(1.5),

@@ -1,4 +1,4 @@
-//! WebSocket and SPDY: the server of a session or of forwarded ports returns once its client has disconnected.
+//! WebSocket and SPDY: the handler of a session or a port forward returns once its client has disconnected.
 //!
 //! The first byte of an input selects the protocol, and the client sends the rest. Connections are in memory.
 
@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use streams::{Duplex, Forwarded, Session, StreamPurpose, Streams};
 use tokio::io::{join, sink};
 
-/// More polls than the largest input has bytes.
+/// Poll limit. It exceeds the size of the largest input in bytes.
 const MAX_POLLS: usize = 100_000;
 
 /// The values of `Upgrade` and of the protocol's header, and the purpose of the connection.
