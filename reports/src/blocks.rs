@@ -7,7 +7,7 @@ use crate::verdict::BOLD;
 use maud::{Markup, html};
 use std::fmt::Write;
 
-/// A report for people.
+/// A human-readable report.
 #[derive(Debug)]
 pub struct Document<'a> {
     /// The overall result in one line.

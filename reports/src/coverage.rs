@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Number of hits by the name of the kind of fault, the component and the phase. A fault that hits two nodes counts
-/// once; one that hits a node and a client counts for both.
+/// Number of hits by fault kind, component and phase. A fault that hits two nodes counts once; one that hits a node and
+/// a client counts for both.
 pub type Coverage = BTreeMap<String, BTreeMap<Component, BTreeMap<Phase, u64>>>;
 
 /// A part of the cluster that a fault hits.
@@ -108,7 +108,7 @@ fn components(strike: &Strike, reigns: &[Reign]) -> BTreeSet<Component> {
     if strike.kind.row().scope == Scope::Container {
         return BTreeSet::from([Component::Container]);
     }
-    // A leader that is killed leads until that very instant.
+    // The end is inclusive, because a killed leader's term ends at the very instant of the fault.
     let leads = |member: &u32| {
         let led = reigns.iter().rfind(|reign| reign.from_ns < strike.from_ns && strike.from_ns <= reign.until_ns);
         led.is_some_and(|reign| reign.member == *member)

@@ -18,8 +18,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Returns the most serious failure of a judged record: the first violation of safety, or else of liveness, or else
-    /// the first panic.
+    /// Returns the most serious failure of a checked record: the first violation of safety, or else of liveness, or
+    /// else the first panic.
     pub fn first_of(record: &Record) -> Option<Self> {
         let violations = record.verdicts.iter().flat_map(|verdict| {
             let guaranteed = verdict.guarantee.guaranteed();
@@ -48,7 +48,7 @@ impl Failure {
     }
 }
 
-/// Returns a line about the first failure of a judged record: the guarantee, its simulated time, the seed, and
+/// Returns a line about the first failure of a checked record: the guarantee, its simulated time, the seed, and
 /// `repeat`, the command that repeats the trial. Returns `None` if nothing failed.
 pub fn failure_line(record: &Record, repeat: &str) -> Option<String> {
     Some(Failure::first_of(record)?.line(repeat))

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// A failure of a run: a violated guarantee, [`CRASH`] or [`DIVERGENCE`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// Id of the guarantee, or one of these two constants.
+    /// Id of the guarantee, or [`CRASH`] or [`DIVERGENCE`].
     pub what: String,
     /// Number of trials in which it failed.
     pub trials: u64,
@@ -30,7 +30,7 @@ impl Previous {
         serde_json::from_str(text).ok()
     }
 
-    /// Returns whether both runs tried the same, apart from the seeds.
+    /// Returns whether both runs had the same settings, apart from the seeds.
     pub fn comparable(&self, run: &Run) -> bool {
         let tried = |run: &Run| (run.scenario.clone(), run.setting.clone());
         tried(&self.run) == tried(run)

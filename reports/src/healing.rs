@@ -15,13 +15,13 @@ pub(crate) const LOST_NODES: &str = "lost nodes";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Healing {
     pub faults: u64,
-    /// Number of outages, by their end and their duration.
+    /// Number of outages, by kind of recovery and duration.
     pub outages: BTreeMap<Recovery, BTreeMap<Ns, u64>>,
     /// Outages that had not ended when their trial did.
     pub unfinished: u64,
 }
 
-/// Adds the faults of a judged trial to their families.
+/// Adds the faults of a checked trial to their families.
 pub(crate) fn add(families: &mut BTreeMap<String, Healing>, record: &Record) {
     for (index, strike) in record.strikes.iter().enumerate() {
         let outages = || record.outages.iter().filter(|outage| outage.strike == index);
@@ -76,7 +76,7 @@ impl Healing {
     }
 }
 
-/// Returns the median of a histogram; of two in the middle, the larger.
+/// Returns the median of a histogram. For an even count, returns the larger of the two middle values.
 fn median(durations: &BTreeMap<Ns, u64>) -> Option<Ns> {
     let (half, mut seen) = (durations.values().sum::<u64>() / 2, 0);
     durations.iter().find_map(|(ns, times)| {

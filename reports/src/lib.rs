@@ -1,11 +1,11 @@
 //! Turns the records of trials into reports: a verdict, tables, JSON, JUnit XML, Markdown and an HTML page.
 //!
 //! ```text
-//! worker processes: judged Record -> Summary --merge--> Summary of the run -> verdict, table, json, exit_code
+//! worker processes: checked Record -> Summary --merge--> Summary of the run -> verdict, table, json, exit_code
 //!                   a failed Record -> failure_line, Timeline
 //!                   any Record -> situations, to compare policies
 //! Run, Summary, Previous -> Report -> report.json, junit.xml, summary.md;  with Timelines -> index.html
-//! Alarms, Summary -> Triage -> the summary and the page of a whole night
+//! Alarms, Summary -> Triage -> the summary and the page of a nightly run
 //! ```
 //!
 //! A [`Summary`] stays small, however many trials it covers, and the order of merging does not matter. This crate

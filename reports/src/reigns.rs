@@ -1,4 +1,4 @@
-//! The periods in which members believed that they led.
+//! Leadership terms: the periods in which a member believed that it was the leader.
 
 use record::{Ns, Observation, Record};
 
@@ -48,7 +48,7 @@ mod tests {
     use crate::summary::tests::record;
 
     #[test]
-    fn a_reign_ends_with_its_members_belief_and_two_may_overlap() {
+    fn a_term_ends_when_its_leader_steps_down_and_two_may_overlap() {
         let mut trial = record(1);
         (trial.ended_ns, trial.observations) = (
             90,

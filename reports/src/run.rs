@@ -31,7 +31,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Adds another shard of the same campaign. The time becomes that of the slower one.
+    /// Adds another shard of the same campaign. The run's duration becomes that of the slower shard.
     pub fn merge(&mut self, other: &Self) {
         self.begun_unix_s = self.begun_unix_s.min(other.begun_unix_s);
         self.took_s = self.took_s.max(other.took_s);

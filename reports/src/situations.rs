@@ -2,7 +2,7 @@
 //! which policies are compared.
 //!
 //! ```text
-//! judged Record -> situations -> { "mark vote granted x4", "kill of the leader in an election", ... }
+//! checked Record -> situations -> { "mark vote granted x4", "kill of the leader in an election", ... }
 //! ```
 //!
 //! A name describes a kind of situation, without times or objects, and with counts only as powers of two. So there are
@@ -14,7 +14,7 @@ use crate::reigns::{self, Reign};
 use record::{Answer, ClusterEvent, Guarantee, Ns, Operation, Outcome, Record, Refusal, Request, WatchEnd};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns the situations of a trial. Those that depend on verdicts require a judged record.
+/// Returns the situations of a trial. Those that depend on verdicts require a checked record.
 pub fn situations(record: &Record) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     all.extend(record.marks.iter().filter_map(|(mark, times)| with_count(&format!("mark {mark}"), *times)));

@@ -32,9 +32,9 @@ pub struct Summary {
     pub crashed: u64,
     /// Seeds that gave different results when repeated.
     pub diverged: u64,
-    /// Results by guarantee. Guarantees that no trial judged are missing.
+    /// Results by guarantee. Guarantees that no trial checked are missing.
     pub guarantees: BTreeMap<Guarantee, Tally>,
-    /// Results by name of the kind of fault. Kinds that were never injected are missing.
+    /// Counts by fault kind. Kinds that were never injected are missing.
     pub faults: BTreeMap<String, Struck>,
     /// Times to heal, by family of faults. Families that were never injected are missing.
     pub healing: BTreeMap<String, Healing>,
@@ -59,7 +59,7 @@ pub struct Summary {
     pub failing: BTreeMap<String, BTreeSet<u64>>,
     /// Guarantees that were not judged, with the reasons.
     pub not_judged: BTreeMap<Guarantee, String>,
-    /// The exemptions of trials that were judged from outside.
+    /// The exemptions from each guarantee, for trials that were observed only through the API.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub exemptions: BTreeMap<Guarantee, String>,
     /// For trials with real processes, the names of the kinds of faults that they support.
@@ -128,7 +128,7 @@ pub struct Operations {
 }
 
 impl Summary {
-    /// Returns the summary of one judged trial that took `cpu_ns` of CPU time.
+    /// Returns the summary of one checked trial that took `cpu_ns` of CPU time.
     pub fn of(record: &Record, cpu_ns: u64) -> Self {
         let mut summary = Self::default();
         summary.add(record, cpu_ns);
@@ -150,7 +150,7 @@ impl Summary {
         Self { lost_seeds: seeds.clone(), failing: BTreeMap::from([(what.to_owned(), seeds)]), ..Self::default() }
     }
 
-    /// Adds one judged trial that took `cpu_ns` of CPU time.
+    /// Adds one checked trial that took `cpu_ns` of CPU time.
     pub fn add(&mut self, record: &Record, cpu_ns: u64) {
         self.trials += 1;
         let failure = Failure::first_of(record);
@@ -254,8 +254,8 @@ impl Summary {
         self.not_judged.extend(guarantees.iter().map(|guarantee| (*guarantee, why.to_owned())));
     }
 
-    /// Excludes the untested guarantees of failover for which more trials would not help: C38 if the trials are shorter
-    /// than its bound, and those that need a cluster without other faults, which random schedules rarely provide.
+    /// Excludes the untested failover guarantees that more trials would not test either: C38 if the trials are shorter
+    /// than its time limit, and those that need a cluster without other faults, which random schedules rarely provide.
     pub fn leave_out_untestable_failover(&mut self) {
         use Guarantee::{C107, C108, C109, C110, C111};
         let mut untested = self.vacuous();
@@ -341,8 +341,8 @@ impl Summary {
         (self.cpu_ns > 0).then(|| self.simulated_ns as f64 / self.cpu_ns as f64)
     }
 
-    /// Returns the number of failures of guarantees of this side. A trial counts once for each guarantee that failed in
-    /// it.
+    /// Returns the number of safety or liveness failures, as `side` selects. A trial counts once for each guarantee
+    /// that failed in it.
     pub(crate) fn failed_on(&self, side: Side) -> u64 {
         self.guarantees.iter().filter(|(id, _)| id.guaranteed().side == side).map(|(_, tally)| tally.failed).sum()
     }

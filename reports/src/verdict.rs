@@ -30,7 +30,7 @@ pub(crate) const BOLD: &str = "\u{1b}[1m";
 pub(crate) struct Results {
     pub held: Vec<Guarantee>,
     pub failed: Vec<Guarantee>,
-    /// Those that no trial put to the test.
+    /// The guarantees that no trial tested.
     pub not_judged: Vec<Guarantee>,
 }
 
@@ -92,7 +92,7 @@ impl Summary {
             ];
             paragraphs(&parts)
         };
-        // A verdict that is too long loses the names first, and then the times, which the report has too.
+        // To fit one screen, drops the guarantees' names first, and then the times to heal, which the report has too.
         let mut forms = [(Naming::Titles, true), (Naming::Ids, true)].into_iter().map(text);
         forms.find(|it| it.lines().count() <= LINES).unwrap_or_else(|| text((Naming::Ids, false)))
     }

@@ -1,7 +1,7 @@
-//! The scenario `canary`, which must fail: all members of a store lose power, on disks that lose synced data.
+//! The scenario `canary`, which must fail: all store members lose power, and their disks lose synced data.
 //!
-//! The product is unchanged. A record has no field for such disks, so the scenario's name selects them. A user's
-//! scenario cannot have this name, because it is named by the path of its file.
+//! The product is unchanged. A record has no field for such faulty disks, so they are selected by the scenario name. A
+//! user's scenario cannot have this name, because its name is its file path.
 
 use faults::{Fault, FaultAction, Kind, Ns, Swarm, Target, Trigger};
 use record::{Config, FaultRules};
@@ -12,7 +12,7 @@ pub const NAME: &str = "canary";
 
 const SECOND_NS: Ns = 1_000_000_000;
 
-/// Returns the scenario, which has no other fault.
+/// Returns the scenario. The power loss is its only fault.
 pub fn config() -> Config {
     let store = storms::scenario(mutants::patch::STORE).expect("the scenario is built in");
     let what = FaultAction::PowerLoss { target: Target::Members((0..store.members).collect()) };
@@ -30,7 +30,7 @@ pub fn config() -> Config {
     }
 }
 
-/// Gives a trial of the canary its disks, and returns any other trial unchanged.
+/// Makes the disks of a canary trial lose synced data. Returns any other trial unchanged.
 pub fn with_disks(mut trial: storms::Trial) -> storms::Trial {
     if trial.config.scenario == NAME {
         // If only the content of files were lost, members would notice and refuse to start.

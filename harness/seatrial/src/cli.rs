@@ -15,7 +15,7 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// The commands in the help, by what a user wants.
+/// The commands, grouped by purpose for the help text.
 const GROUPS: [(&str, &[&str]); 4] = [
     ("Test Seaworthy", &["run", "scripts", "real", "recovery", "nightly", "merge"]),
     ("Test your application or operator", &["drill", "operator"]),
@@ -23,7 +23,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ("Develop the testbed", &["mutants", "determinism", "bench", "marks", "build-hash"]),
 ];
 
-/// Returns the parser of the command line. Its help lists the commands in [`GROUPS`], for which clap has no setting.
+/// Returns the command-line parser. Its help groups the commands by [`GROUPS`], which clap cannot do by itself.
 pub fn parser() -> clap::Command {
     let parser = Cli::command();
     let (header, literal) = (parser.get_styles().get_header(), parser.get_styles().get_literal());
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_shows_examples_and_the_whole_is_consistent() {
+    fn every_command_has_examples_and_the_parser_is_consistent() {
         let cli = Cli::command();
         cli.clone().debug_assert();
         for command in cli.get_subcommands().filter(|command| !command.is_hide_set()) {

@@ -66,8 +66,8 @@ pub fn instant_ns(line: &str) -> Option<u64> {
     line.split(' ').next()?.parse().ok()
 }
 
-/// Returns the host that a line in a log is about, named as in the product's logs, or `None` if it is not about a
-/// single one.
+/// Returns the host that a log line is about, named as in the product's logs. Returns `None` if the line is not about a
+/// single host.
 pub fn host(line: &str) -> Option<String> {
     let mut words = line.split(' ').skip(1);
     let numbered = |prefix: &str, word: Option<&str>| {

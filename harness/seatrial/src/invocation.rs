@@ -2,13 +2,13 @@
 
 use std::sync::LazyLock;
 
-/// The name in a checkout. The help texts are written with it.
+/// The command in a source checkout. Help texts are written with this name.
 const ALIAS: &str = "cargo trial";
 
 /// Returns the command that runs this program in the user's shell.
 pub fn command() -> &'static str {
     static COMMAND: LazyLock<String> = LazyLock::new(|| {
-        // Cargo describes the package to the program that it runs.
+        // `cargo run` sets this variable for the program that it runs.
         if std::env::var("CARGO_PKG_NAME").is_ok_and(|name| name == env!("CARGO_PKG_NAME")) {
             return ALIAS.to_owned();
         }

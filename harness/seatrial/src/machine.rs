@@ -32,8 +32,8 @@ pub fn reset_peak() {
     let _ = std::fs::write("/proc/self/clear_refs", "5");
 }
 
-/// Returns memory to the system that the allocator holds for threads that have ended, if this program has grown large.
-/// Does nothing on any thread but the first.
+/// Returns the memory that the allocator holds for finished threads to the system, if this process has grown large.
+/// Does nothing unless called on the main thread.
 pub fn release_memory() {
     if rss_bytes() < LARGE_BYTES {
         return;
@@ -45,7 +45,7 @@ pub fn release_memory() {
     }
 }
 
-/// Resident memory above which a program counts as large: more than a trial of a store leaves.
+/// Resident memory above which the process counts as large. It stays below this after a store trial.
 const LARGE_BYTES: u64 = 128 << 20;
 
 /// Returns the path of this program.
@@ -56,7 +56,7 @@ pub fn this_program() -> anyhow::Result<PathBuf> {
     std::env::current_exe().context("cannot find the path of this program")
 }
 
-/// Points to the optimised build unless this program is one, for commands whose results depend on speed.
+/// Recommends the optimised build if this one is not optimised. Used by commands whose results depend on speed.
 pub fn warn_if_unoptimised() {
     if matches!(env!("SEATRIAL_OPT_LEVEL"), "0" | "1") {
         eprintln!("note: this build is quick to compile and slow to run; for full speed use `cargo trial-optimised`");

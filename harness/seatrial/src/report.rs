@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 /// The subdirectory for the records of earlier runs.
 const EARLIER: &str = "earlier";
 
-/// Maximum number of failed trials that are drawn: each takes about 200 kB of a page that phones open, too.
+/// Maximum number of failed trials with a timeline. Each adds about 200 kB to a page that must also open on phones.
 const MAX_DRAWN: usize = 10;
 
 /// The results of trials with one configuration.
@@ -58,7 +58,7 @@ impl Trials {
             MARKS.iter().filter(|(_, place)| orchestrates || STORE_FOLDERS.iter().any(|it| place.starts_with(it)));
         summary.expect_marks(expected.map(|(text, _)| *text));
         summary.leave_out_untestable_failover();
-        // A report of another suite or format counts as none.
+        // A report of another suite or format is ignored.
         let previous = fs::read_to_string(out.join("report.json")).ok().and_then(|text| Previous::parse(&text));
         let report = reports::Report { run: &run, summary: &summary, previous: previous.as_ref() };
         let drawn: Vec<Trial> = summary.failures.iter().take(MAX_DRAWN).filter_map(|it| drawn(out, it.seed)).collect();
@@ -77,7 +77,7 @@ impl Trials {
     }
 }
 
-/// Returns a verdict after the tables of `--verbose`, or else with a hint at that flag.
+/// Returns the verdict, preceded by the tables with `--verbose`, or otherwise with a hint about that flag.
 pub fn with_details(summary: &Summary, verdict: &str, output: Output) -> String {
     if output == Output::Verbose {
         return format!("{}\n\n{verdict}\n", summary.tables(true));
@@ -126,7 +126,7 @@ mod tests {
     use record::{CASE_FORMAT, Panic};
 
     #[test]
-    fn a_failed_trial_is_drawn_with_what_shrinking_left_of_it_unless_another_build_wrote_it() {
+    fn a_timeline_includes_the_shrunk_trial_unless_another_build_wrote_it() {
         let out = std::env::temp_dir().join(format!("seatrial-report-{}", std::process::id()));
         fs::create_dir_all(&out).unwrap();
         let mut record = storms::run(storms::trial(storms::scenario("calm").unwrap(), 5)).record;

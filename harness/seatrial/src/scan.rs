@@ -1,6 +1,6 @@
 //! Finds the marks in the product's source. Part of the build script.
 
-/// A mark with its place in the source.
+/// A mark and its source location.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MarkSite {
     pub text: String,
@@ -8,7 +8,7 @@ pub struct MarkSite {
     pub line: usize,
 }
 
-/// Returns the marks in `source`, without those that a comment mentions.
+/// Returns the marks in `source`, skipping those in comments.
 pub fn marks(source: &str) -> Vec<MarkSite> {
     let mut found = Vec::new();
     for (number, line) in source.lines().enumerate() {

@@ -1,4 +1,4 @@
-//! Runs and judges one trial, from its settings and seed to its record.
+//! Runs and checks one trial, from its settings and seed to its record.
 
 use crate::setting::{self, DEFAULT_SCENARIO, Policy, Setting};
 use crate::{canary, machine};
@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 /// Hash of the sources that this program was built from.
 pub const BUILD: &str = env!("SEATRIAL_BUILD_HASH");
 
-/// Every mark in the product's source with its place, as found by the build script.
+/// Every mark in the product's source with its location, as found by the build script.
 pub const MARKS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/marks.rs"));
 
-/// A trial that was run and judged.
+/// A trial that was run and checked.
 #[derive(Debug)]
 pub struct JudgedTrial {
     /// The record, with its verdicts.
@@ -50,7 +50,7 @@ pub fn config(setting: &Setting) -> Result<Config, String> {
         Some(cluster) => {
             cluster.nodes = setting.nodes.unwrap_or(cluster.nodes);
             if let Some(pods) = setting.pods {
-                // Deployments have as many pods as in the scenario.
+                // Keeps the scenario's number of pods per Deployment, and scales the number of Deployments.
                 let per_app = (cluster.pods / cluster.apps.max(1)).max(1);
                 (cluster.pods, cluster.apps) = (pods, pods.div_ceil(per_app));
             }
@@ -99,8 +99,8 @@ fn scenario(name: &str) -> Result<Config, String> {
     })
 }
 
-/// Returns the rules for the faults in this configuration's trials: the kinds from which they are drawn, and the fixed
-/// faults of every trial. Without faults, both are empty.
+/// Returns the fault rules of a configuration: the kinds that random faults are chosen from, and the fixed faults of
+/// every trial. Both are empty if faults are disabled.
 pub fn rules(config: &Config) -> FaultRules {
     let swarm = storms::swarm(config);
     if !config.faults {
@@ -109,9 +109,11 @@ pub fn rules(config: &Config) -> FaultRules {
     config.rules.clone().unwrap_or(FaultRules { swarm, strikes: vec![] })
 }
 
-/// Returns rules that inject every kind of fault once in each trial. That gives up to twice as many faults as a swarm,
-/// in which a third to a half of the kinds occur up to four times. So policies differ more in the spread of faults than
-/// in their number, except in short trials, whose swarms are narrowed to about half. Returns `None` without faults.
+/// Returns rules that inject every kind of fault once in each trial, or `None` if faults are disabled.
+///
+/// That gives up to twice as many faults as a swarm, in which a third to a half of the kinds occur up to four times. So
+/// the policies differ more in the variety of faults than in their number. Short trials are the exception, because
+/// their swarms are narrowed to about half.
 fn uniform_rules(config: &Config) -> Option<FaultRules> {
     let FaultRules { swarm, strikes } = rules(config);
     let own_permille = swarm.kinds.iter().map(|kind| (*kind, 1000)).collect();
@@ -123,7 +125,8 @@ pub fn is_file(scenario: &str) -> bool {
     Path::new(scenario).extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
 }
 
-/// Returns the scenarios on which a user's own can be based. Those with fixed faults are files, which users copy.
+/// Returns the scenarios that a user's scenario can extend. Those with fixed faults are files, which users copy
+/// instead.
 fn bases() -> Vec<Base> {
     let all = storms::SCENARIOS.iter().filter_map(|(name, _)| storms::scenario(name));
     all.filter(|config| config.rules.is_none() && config.steps.is_none())
@@ -131,7 +134,7 @@ fn bases() -> Vec<Base> {
         .collect()
 }
 
-/// Runs the trial on a thread of its own, and judges it on this thread.
+/// Runs the trial on a thread of its own, and checks it on this thread.
 pub fn judged(trial: storms::Trial) -> JudgedTrial {
     let storms::Outcome { mut record, log, cost } = storms::run(canary::with_disks(trial));
     BUILD.clone_into(&mut record.build);
@@ -175,21 +178,21 @@ impl campaign::Job for Rerun {
     }
 }
 
-/// Returns the most severe failure of a judged trial, and of equal ones the first, as [`failed`] names it.
+/// Returns the most severe failure of a checked trial, by the name that [`failed`] uses. On a tie, returns the first.
 pub fn most_severe(record: &Record) -> Option<String> {
     let first = Failure::first_of(record)?;
-    // [`Failure`] has another name for a panic.
+    // [`Failure`] calls a panic `panic`, while `failed` calls it `CRASH`.
     Some(if failed(record).contains(&first.what) { first.what } else { CRASH.to_owned() })
 }
 
-/// Returns the names of the failures in a judged trial: guarantees, and [`CRASH`].
+/// Returns the names of the failures in a checked trial: guarantees, and [`CRASH`].
 pub fn failed(record: &Record) -> BTreeSet<String> {
     let violated = record.verdicts.iter().filter(|verdict| !verdict.violations.is_empty());
     let panicked = (!record.panics.is_empty()).then(|| CRASH.to_owned());
     violated.map(|verdict| verdict.guarantee.to_string()).chain(panicked).collect()
 }
 
-/// Returns the time at which a failure, as [`failed`] names it, first occurred in a judged trial.
+/// Returns the time at which a failure first occurred in a checked trial. `what` is a name returned by [`failed`].
 pub fn failed_ns(record: &Record, what: &str) -> Option<Ns> {
     let violated = record.verdicts.iter().filter(|verdict| verdict.guarantee.to_string() == what);
     let violations = violated.flat_map(|verdict| &verdict.violations).map(|violation| violation.at_ns);
@@ -202,7 +205,7 @@ pub fn repeat(config: &Config, seed: u64) -> String {
     format!("{} replay --seed {seed}{}", crate::invocation::command(), setting_arguments(config))
 }
 
-/// Returns the arguments by which a trial differs from the default one: empty, or with a space in front.
+/// Returns the arguments by which a trial differs from the default one. Empty, or with a leading space.
 pub fn setting_arguments(config: &Config) -> String {
     let mut command = String::new();
     if config.scenario != DEFAULT_SCENARIO {
@@ -230,7 +233,7 @@ pub fn setting_arguments(config: &Config) -> String {
     command
 }
 
-/// Converts nanoseconds to seconds, for people.
+/// Converts nanoseconds to seconds, for display.
 pub fn seconds(ns: Ns) -> f64 {
     ns as f64 / 1e9
 }
@@ -259,7 +262,7 @@ mod tests {
     use mutants::cargo;
 
     #[test]
-    fn the_board_of_mutants_knows_every_scenario() {
+    fn the_mutants_crate_knows_every_scenario() {
         let (clusters, stores): (Vec<&str>, Vec<&str>) = storms::SCENARIOS
             .iter()
             .map(|(name, _)| *name)
@@ -294,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uniform_trial_has_every_kind_as_often_and_is_repeated_as_one() {
+    fn a_uniform_trial_has_each_kind_equally_often_and_repeats_as_uniform() {
         let uniform =
             |scenario: &str| Setting { scenario: scenario.into(), policy: Policy::Uniform, ..Setting::default() };
         for (name, kinds) in [("store", Kind::of_store().count()), ("deployments", Kind::all().count())] {
@@ -305,7 +308,7 @@ mod tests {
             let (mut uniform_rules, mut swarming) = (0, 0);
             for seed in 0..40 {
                 let trial = storms::trial(uniform.clone(), seed);
-                // A minority that is never healed is drawn separately, whatever the policy.
+                // A minority that is never healed is generated separately, whatever the policy.
                 let drawn = trial.schedule.faults.into_iter().filter(|fault| !fault.kind.outlasts());
                 let faults: Vec<_> = drawn.collect();
                 let on: BTreeSet<_> = faults.iter().map(|fault| fault.kind).collect();
@@ -324,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trial_of_a_file_is_repeated_with_that_file_and_what_was_asked_for_besides() {
+    fn the_repeat_command_names_the_scenario_file_and_extra_flags() {
         let root = cargo::root().expect("a checkout");
         let scenario = root.join("workloads/scenarios/blackout.toml").display().to_string();
         let setting = Setting { scenario: scenario.clone(), rate: Some(77), ..Setting::default() };

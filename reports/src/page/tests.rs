@@ -187,7 +187,7 @@ fn a_run_that_held_shows_a_timeline_with_its_outages() {
 }
 
 #[test]
-fn a_trial_that_is_not_drawn_says_how_to_draw_it() {
+fn a_trial_without_a_timeline_says_how_to_render_one() {
     let (summary, _) = twenty();
     let html = Report { run: &run(), summary: &summary, previous: None }.page(&[], None);
     assert!(html.contains("<code>cargo trial replay --seed 3 --rate 40 --html 3.html</code>."));

@@ -27,18 +27,18 @@ pub struct Trial {
 /// A failing trial that was reduced to the faults that it needs.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// The failure, which is still the same.
+    /// The failure, which is the same as before shrinking.
     pub fails: String,
     /// The remaining faults.
     pub faults: Vec<Fault>,
 }
 
-/// Returns a page about one judged trial, failed or not. `repeat` is the command that repeats it.
+/// Returns a page about one checked trial, failed or not. `repeat` is the command that repeats it.
 pub fn trial_page(record: &Record, repeat: &str) -> String {
     trial_page_with(record, &Summary::of(record, 0), repeat)
 }
 
-/// Returns the [`trial_page`] with a summary that has facts beyond the record.
+/// Like [`trial_page`], but takes a summary, which can hold facts that the record lacks.
 pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> String {
     let time = if summary.real.is_some() { "of real time" } else { "simulated" };
     let failure = Failure::first_of(record);

@@ -22,7 +22,7 @@ const ARGUMENTS: [&str; 9] = [
     "--disable-dev-shm-usage",
 ];
 
-/// Timeout of a response. A browser that takes longer, even on a loaded machine, hangs.
+/// Timeout of a response. A browser that takes longer counts as hung, even on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// ChromeDriver with one browser.
@@ -101,7 +101,7 @@ impl Browser {
         self.devtools("Emulation.setEmulatedMedia", json!({"media": "", "features": features}));
     }
 
-    /// Waits until the page has been drawn after scrolling, and event handlers have run.
+    /// Waits until the page has been rendered after scrolling, and event handlers have run.
     pub fn settle(&self) {
         let script = "const [done, frame] = [arguments[0], requestAnimationFrame];
             frame(() => frame(() => frame(() => done(0))));";

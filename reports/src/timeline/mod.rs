@@ -1,10 +1,10 @@
 //! The timeline of a trial: a lane for each host, with its faults, leaders, containers and operations.
 //!
 //! ```text
-//! Record -> lanes of marks (members, clients, nodes) -> those far from the failure drawn together -> svg
+//! Record -> lanes of marks (members, clients, nodes) -> those far from the failure combined -> svg
 //! ```
 //!
-//! **Invariant:** however much happened, the size of the picture is bounded, and it says which marks are drawn together
+//! **Invariant:** however much happened, the size of the picture is bounded, and it says which marks were combined
 //! (`a_picture_is_bounded_and_says_what_is_drawn_together`).
 
 mod clients;
@@ -24,11 +24,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// Maximum number of marks of each sort that are drawn individually. Together they are about 200 kB of SVG, which a
+/// Maximum number of marks of each sort that are rendered individually. Together they are about 200 kB of SVG, which a
 /// phone scrolls smoothly.
 const MAX_MARKS: usize = 400;
 
-/// Number of intervals into which the trial is divided to combine marks, if there are more.
+/// Number of time intervals within which marks beyond [`MAX_MARKS`] are combined.
 const INTERVALS: u64 = 120;
 
 /// Maximum number of failures with their own flags. More of them would be too close to tell apart.
@@ -47,7 +47,7 @@ const ROW: u32 = 6;
 /// Maximum number of rows per lane. If they do not suffice, marks overlap.
 const MAX_ROWS: usize = 6;
 
-/// A trial, prepared for drawing. A worker sends it for a trial that held, which leaves no record.
+/// A trial, prepared for rendering. A trial that held leaves no record, so its worker sends this instead.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Timeline {
     pub seed: u64,
@@ -60,7 +60,7 @@ pub struct Timeline {
     pub(crate) first: Option<Failure>,
     /// The last events before the first failure.
     pub(crate) eve: Vec<(Ns, String)>,
-    /// Descriptions of the marks that are drawn together.
+    /// Descriptions of the marks that were combined.
     pub(crate) left_out: Vec<String>,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct Mark {
     /// Distance from the top of the lane, in pixels.
     pub y: u32,
     pub height: u32,
-    /// Text that is drawn into the mark if there is enough space.
+    /// Text that is shown inside the mark if there is enough space.
     pub label: String,
     /// Full description.
     pub title: String,
@@ -152,7 +152,7 @@ pub(crate) struct Flag {
 }
 
 impl Timeline {
-    /// Returns the timeline of a judged record.
+    /// Returns the timeline of a checked record.
     pub fn of(record: &Record) -> Self {
         let first = Failure::first_of(record);
         let mut lanes = Vec::from_iter(outages::lane(record));
@@ -198,8 +198,8 @@ fn flags(record: &Record) -> Vec<Flag> {
     flags
 }
 
-/// Keeps the marks of each sort that are nearest to `centre_ns`, which descriptions call `near`, and combines the
-/// others. Returns descriptions of the combined marks.
+/// Keeps the marks of each sort that are nearest to `centre_ns`, and combines the others. Returns descriptions of the
+/// combined marks, in which `near` names that instant.
 fn bound(lanes: &mut [Lane], (centre_ns, near): (Ns, &str), ended_ns: Ns) -> Vec<String> {
     let mut said = Vec::new();
     for sort in Sort::ALL {

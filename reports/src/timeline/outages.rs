@@ -5,7 +5,7 @@ use crate::healing;
 use record::{Ns, Outage, Record};
 use std::cmp::Reverse;
 
-/// A label follows its mark, and takes at most the trial's length divided by this.
+/// A label is placed after its mark. Its width is at most the trial's length divided by this.
 const LABEL: u64 = 6;
 
 /// Returns the lane with the longest outage of each fault and kind of recovery, or `None` if there was no outage.
@@ -25,7 +25,7 @@ pub(super) fn lane(record: &Record) -> Option<Lane> {
         marks.push(Mark { sort: Sort::Outage, shade, from_ns, until_ns, y, height: STRIP - 2, label, title });
     }
     if rows.used() as usize == MAX_ROWS {
-        // In a full lane, labels may cover each other.
+        // Drops the labels if all rows are in use, because they could then overlap.
         marks.iter_mut().for_each(|mark| mark.label.clear());
     }
     (!marks.is_empty()).then(|| Lane { name: "healing".to_owned(), height: rows.used() * STRIP, marks })

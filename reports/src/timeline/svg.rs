@@ -1,4 +1,4 @@
-//! Draws a timeline as SVG in HTML.
+//! Renders a timeline as SVG in HTML.
 //!
 //! Positions in time are percentages of the width. So a reader zooms by making the picture wider, without distortion
 //! and without recalculating anything.
@@ -115,7 +115,7 @@ impl Timeline {
         }
     }
 
-    /// Draws a lane. Behind its marks, each fault has a band of the lane's full height.
+    /// Renders a lane. Behind its marks, each fault has a band of the lane's full height.
     fn lane(&self, lane: &Lane) -> Markup {
         html! {
             rect.ground width="100%" height=(lane_height(lane)) {}

@@ -1,4 +1,4 @@
-//! The failures and leads of a night, in groups that probably have one cause each.
+//! The failures and unconfirmed differences of a nightly run, in groups that probably have one cause each.
 //!
 //! **Invariant:** the order in which alarms are added does not matter (`groups_are_bounded_and_merge_in_any_order`).
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// Limit on the cases that a group keeps, lowest seeds first. The others are only counted.
 const MAX_CASES: usize = 5;
 
-/// All alarms of a night, in the order in which people should read them.
+/// All alarms of a nightly run, in reading order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Alarms(Vec<Group>);
 
@@ -32,17 +32,17 @@ pub struct GroupKey {
     pub subject: Option<String>,
 }
 
-/// The meaning of an alarm for the night.
+/// The classification of an alarm, which decides whether it fails the nightly run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Standing {
-    /// A failure whose seed did not fail in the earlier night.
+    /// A failure whose seed did not fail in the previous nightly run.
     New,
-    /// A failure whose seed failed in the earlier night too.
+    /// A failure whose seed also failed in the previous nightly run.
     Known,
     /// A difference between the behaviour of this build and that of the baseline.
     Change,
-    /// An alarm of a comparison that also raises harmless ones.
+    /// An unconfirmed difference, from a comparison that can give false positives.
     Lead,
 }
 
@@ -61,18 +61,18 @@ pub struct Alarm {
 /// A smaller case with the same alarm.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Reduction {
-    /// Its faults or steps, for people.
+    /// A description of its faults or steps.
     pub text: String,
-    /// The arguments of the testbed that repeat it, except the last, which is its file.
+    /// The testbed arguments that repeat it. The path of its file must be appended.
     pub repeat: String,
-    /// The path of its file, from the directory of the night.
+    /// The path of its file, relative to the nightly run's directory.
     pub file: String,
-    /// False if the time ran out before nothing more could be removed.
+    /// False if shrinking ran out of time before it reached a minimal case.
     pub is_minimal: bool,
 }
 
 impl Standing {
-    /// Returns whether such an alarm fails the night.
+    /// Returns whether such an alarm fails the nightly run.
     pub fn is_failure(self) -> bool {
         matches!(self, Self::New | Self::Known)
     }

@@ -1,4 +1,4 @@
-//! A whole night on one page: new failures, known ones, changes and leads, and then what ran.
+//! A nightly run on one page: new failures, known failures, changes, unconfirmed differences, and tables of what ran.
 //!
 //! The terminal, `summary.md` and `index.html` show the same blocks.
 
@@ -37,9 +37,9 @@ const SECTIONS: [(Standing, &str, &str, &str); 4] = [
     ),
 ];
 
-/// The data of a night's report.
+/// The data of a nightly report.
 pub struct Triage<'a> {
-    /// The number from which the night's seeds are derived.
+    /// The seed from which the seeds of all cases are derived.
     pub seed: u64,
     pub exit_code: u8,
     /// Sentences for the top of the report.
@@ -53,7 +53,7 @@ pub struct Triage<'a> {
     pub summary: &'a Summary,
     /// The command that runs the testbed.
     pub program: &'a str,
-    /// The directory of the night, as a path for commands.
+    /// The output directory of the nightly run, as a path for commands.
     pub directory: String,
 }
 
@@ -98,7 +98,7 @@ impl Triage<'_> {
         (!found.is_empty()).then(|| found + ".").into_iter().chain(self.notes.iter().cloned())
     }
 
-    /// Returns all blocks, for the forms that have no verdict of their own.
+    /// Returns all blocks including the verdict, for output formats that do not render the verdict separately.
     fn with_verdict(&self) -> Vec<Block> {
         let subjects = self.summary.subjects().into_iter().filter(|_| self.summary.trials > 0);
         let subjects = subjects.flat_map(|(subject, results)| {

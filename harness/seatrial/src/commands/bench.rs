@@ -26,7 +26,7 @@ const QUIET_RATE: u32 = 1;
 /// Operations per simulated second at which a store is measured.
 const STORE_RATES: [u32; 2] = [30, 300];
 
-/// Smaller shares are shown together, because there are two dozen kinds of task.
+/// Minimum share of CPU time that is listed separately. Smaller ones are summed, as there are two dozen kinds of task.
 const SHOWN_SHARE: f64 = 0.005;
 
 #[derive(Debug, Args)]
@@ -88,15 +88,16 @@ struct BenchResult {
     requests_per_cpu_s: f64,
     requests_per_simulated_s: f64,
     network_events_per_cpu_s: f64,
-    /// Highest resident memory of a trial, leaving out quiet and profiled ones.
+    /// Peak resident memory of a trial, excluding the quiet and the profiled runs.
     peak_bytes: u64,
     /// CPU time per operation beyond what the quiet trial takes, in microseconds.
     us_per_operation: f64,
-    /// The same ratio for the quiet trial, which has probes and watches but hardly any operation, and no faults.
+    /// Simulated seconds per CPU second of the quiet trial: probes and watches, few operations, and no faults.
     quiet_simulated_per_cpu_s: f64,
     /// CPU time of this trial divided by that of the quiet one.
     times_quiet: f64,
-    /// The most frequent API requests, each with its share of all requests answered by the servers that ran at the end.
+    /// The most frequent API requests, each with its share of all requests. Counts only the servers that were running
+    /// at the end.
     asked_most: Vec<(String, f64)>,
     /// Shares of CPU time by purpose, the largest first; they add up to 1.
     shares: Vec<(String, f64)>,
@@ -121,7 +122,7 @@ pub struct TrialCost {
     asked: BTreeMap<String, u64>,
     peak_bytes: u64,
     checkers_ns: u64,
-    /// By name of task; empty without the profiler.
+    /// CPU time by task name; empty without the profiler.
     tasks_ns: BTreeMap<String, u64>,
 }
 
@@ -157,7 +158,8 @@ pub fn bench(arguments: &Bench) -> anyhow::Result<Exit> {
     Ok(Exit::HELD)
 }
 
-/// Returns the settings to measure, each size at each rate, with the number of members unless it is the scenario's own.
+/// Returns the settings to measure: each cluster size at each rate. The member count is `None` for the scenario's
+/// default.
 fn settings(arguments: &Bench) -> Vec<(Setting, Option<u32>)> {
     let rates = rates(arguments);
     let of_size = |members, nodes, pods| {
@@ -173,7 +175,7 @@ fn settings(arguments: &Bench) -> Vec<(Setting, Option<u32>)> {
     arguments.hosts.iter().flat_map(|(members, nodes)| of_size(Some(*members), Some(*nodes), pods(*nodes))).collect()
 }
 
-/// Clusters of up to this many nodes have the scenario's own pods.
+/// Clusters of up to this many nodes keep the scenario's pod count.
 const SMALL_CLUSTER_NODES: u32 = 10;
 /// Pods per node in larger clusters.
 const PODS_PER_NODE: u32 = 5;
@@ -194,20 +196,20 @@ fn rates(arguments: &Bench) -> Vec<Option<u32>> {
     if orchestrates || trial::is_file(&arguments.scenario) { vec![None] } else { STORE_RATES.map(Some).to_vec() }
 }
 
-/// Changes the length of a trial to `seconds` simulated seconds, with faults and calm in the same proportion.
+/// Scales a trial to `seconds` simulated seconds, keeping the ratio of the fault phase to the recovery phase.
 fn of_length(mut config: Config, seconds: Option<u64>) -> Config {
     if let Some(seconds) = seconds {
         let (total_ns, wanted_ns) = (config.faults_ns + config.calm_ns, seconds * 1_000_000_000);
         let faults_ns = u128::from(config.faults_ns) * u128::from(wanted_ns) / u128::from(total_ns.max(1));
-        // It is a part of `wanted_ns`, so it fits.
+        // `faults_ns` is at most `wanted_ns`, so it fits in a `u64`.
         config.faults_ns = u64::try_from(faults_ns).unwrap_or(wanted_ns);
         config.calm_ns = wanted_ns - config.faults_ns;
     }
     config
 }
 
-/// Lets users work until shortly before the end, and write twice as much. Otherwise a trial of an orchestrator ends
-/// with minutes of calm, in which they do nothing.
+/// Doubles the users' write rate and keeps them active until shortly before the end. Otherwise an orchestrator trial
+/// ends with minutes in which they are idle.
 fn without_a_quiet_tail(mut config: Config) -> Config {
     if let Some(cluster) = &mut config.cluster {
         cluster.writes_per_ks = BUSY_WRITES_PER_KS;
@@ -308,7 +310,7 @@ fn asked_most(cost: &TrialCost) -> Vec<(String, f64)> {
     asked
 }
 
-/// Number of request kinds to show. They explain most of what API servers do.
+/// Number of request kinds to show. These account for most of the API servers' load.
 const SHOWN_REQUESTS: usize = 20;
 
 /// Returns the shares of CPU time over all seeds: those of tasks by name, of the checkers, and of everything else.
@@ -329,7 +331,7 @@ fn shares_of(mut spent: BTreeMap<String, u64>, total_ns: u64) -> Vec<(String, f6
     parts_of(spent, total_ns.max(known_ns))
 }
 
-/// Returns the share of each count, the largest first; equal ones are in order of name.
+/// Returns each count as a share of `whole`, largest first. Ties are ordered by name.
 fn parts_of(counts: BTreeMap<String, u64>, whole: u64) -> Vec<(String, f64)> {
     let whole = whole.max(1) as f64;
     let mut parts: Vec<(String, f64)> = counts.into_iter().map(|(name, count)| (name, count as f64 / whole)).collect();

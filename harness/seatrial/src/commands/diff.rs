@@ -122,7 +122,7 @@ fn log_of(name: &str, setting: &Setting) -> anyhow::Result<Vec<u8>> {
     text
 }
 
-/// Formats a difference for people: its place, and both sides.
+/// Formats a difference for display: its position, and the lines of both logs.
 fn describe(left: &str, right: &str, difference: &Difference) -> String {
     let firsts = [difference.first_left(), difference.first_right()];
     let instants: Vec<String> = firsts

@@ -4,7 +4,7 @@ use crate::trial::MARKS;
 use anstream::println;
 use campaign::Exit;
 
-/// Prints each mark with its place.
+/// Prints each mark with its source location.
 pub fn marks() -> Exit {
     for (text, place) in MARKS {
         println!("{text:<48} {place}");

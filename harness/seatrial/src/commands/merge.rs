@@ -38,7 +38,7 @@ pub struct Arguments {
 /// Merges the shards, and prints and writes the report.
 ///
 /// # Errors
-/// Fails if the shards are not those of one campaign, or if files cannot be copied or written.
+/// Fails if the shards belong to different campaigns, or if files cannot be copied or written.
 pub fn merge(Arguments { shards, out, jobs, json, verbose }: &Arguments) -> anyhow::Result<Exit> {
     let flags = Flags { out: out.clone(), jobs: *jobs, json: *json, verbose: *verbose, ..Flags::default() };
     let shards = Shards::read(shards, flags, BUILD)?;

@@ -1,4 +1,4 @@
-//! A module for each command, with its flags. Those of `mutants` are in the crate of that name.
+//! One module per command, with its flags. The flags of `mutants` are in the `mutants` crate.
 
 pub mod bench;
 pub mod build_hash;

@@ -68,7 +68,7 @@ pub fn compare(options: &Options) -> anyhow::Result<Exit> {
 /// Returns the paths of the saved runs.
 fn run_rounds(options: &Options, directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let kubernetes = System::Kubernetes { programs: kubernetes_programs(options.programs.as_deref())? };
-    // Before the build, which takes minutes.
+    // Checks the hosts before the build, which takes minutes.
     Plan::new(&order(&kubernetes, options.fast, 1, directory))?;
     let program = match &options.program {
         Some(path) => fs::canonicalize(path)

@@ -112,7 +112,7 @@ pub fn given(path: &Path) -> Result<(storms::Trial, Option<Record>), String> {
     Ok((trial, Some(recorded)))
 }
 
-/// Returns whether a file has a trial instead of a record, by its name.
+/// Returns whether a file holds a trial description instead of a record, going by its name.
 pub fn is_case(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "toml")
 }

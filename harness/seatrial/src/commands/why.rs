@@ -106,11 +106,11 @@ fn spread(from_ns: Ns, until_ns: Ns, points: u32) -> Vec<Ns> {
     all.filter(|at_ns| *at_ns < until_ns).collect::<BTreeSet<Ns>>().into_iter().collect()
 }
 
-/// Returns the two neighbours between which the chance rises most, or `None` if it never rises.
+/// Returns the adjacent instants between which the failure rate rises most, or `None` if it never rises.
 fn steepest(chances: &BTreeMap<Ns, FailureCount>) -> Option<(Ns, Ns)> {
     let pairs = chances.iter().zip(chances.iter().skip(1));
     let rises = pairs.map(|((from, a), (until, b))| (b.permille().saturating_sub(a.permille()), *from, *until));
-    // Of equal rises the last one counts, because it is nearer to the failure.
+    // On a tie the last rise wins, because it is nearer to the failure.
     rises.filter(|(rise, ..)| *rise > 0).max().map(|(_, from_ns, until_ns)| (from_ns, until_ns))
 }
 
@@ -127,7 +127,7 @@ fn explore(arguments: &Why, case: &Case, points: &[Ns]) -> anyhow::Result<BTreeM
     Ok(chances)
 }
 
-/// Draws a bar per instant, and lists the faults that were active where the failure rate rises most.
+/// Renders a bar per instant, and lists the faults that were active where the failure rate rises most.
 fn describe(chances: &BTreeMap<Ns, FailureCount>, strikes: &[Strike]) -> String {
     let mut lines: Vec<String> = chances
         .iter()
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_moment_is_where_the_chance_rises_most() {
+    fn the_steepest_rise_of_the_failure_rate_is_found() {
         assert_eq!(steepest(&chances(&[1, 2, 2, 9, 10])), Some((3 * SECOND_NS, 4 * SECOND_NS)));
         assert_eq!(steepest(&chances(&[0, 5, 10])), Some((2 * SECOND_NS, 3 * SECOND_NS)), "the later of equal ones");
         assert_eq!(steepest(&chances(&[10, 10, 9])), None);

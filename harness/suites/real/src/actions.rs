@@ -1,4 +1,4 @@
-//! Translates a fault of a schedule into actions of machines. Pure.
+//! Translates a scheduled fault into actions on machines. Does no I/O.
 
 use crate::placement::Placement;
 use faults::aim::{Host, cut_links, links_of};
@@ -7,7 +7,7 @@ use hosts::{Fault, Victim};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// One machine's share of a fault.
+/// The part of a fault that one machine carries out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Lease(Fault),
@@ -33,8 +33,8 @@ pub(crate) fn is_supported(what: &FaultAction) -> bool {
 }
 
 impl Victims {
-    /// Returns the actions of a fault of these hosts in order, each with its machine, or `None` if it has no
-    /// equivalent.
+    /// Returns the actions that inject a fault into these hosts, in order and each with its machine. Returns `None` if
+    /// real hosts have no equivalent of the fault.
     pub(crate) fn actions(&self, what: &FaultAction, hosts: &[Host]) -> Option<Vec<(usize, Action)>> {
         let topology = self.placement.topology();
         let on_each = |action: Action| hosts.iter().map(|it| (self.placement.machine(*it), action.clone())).collect();
@@ -46,7 +46,8 @@ impl Victims {
             FaultAction::Loss { permille, .. } => {
                 self.on_links(links_of(hosts, topology), |from| Fault::Loss { from, permille })
             }
-            // These links come in both directions, so a machine's senders are also its receivers.
+            // The links are listed in both directions, so the peers that a machine receives from are also those that it
+            // sends to.
             FaultAction::Delay { delay_ns, jitter_ns, .. } => {
                 let [delay, jitter] = [delay_ns, jitter_ns].map(Duration::from_nanos);
                 self.on_links(links_of(hosts, topology), |to| Fault::Delay { to, delay, jitter })
@@ -69,12 +70,13 @@ impl Victims {
                 on_each(Action::Lease(Fault::Clock { offset_ns: step_ns, every: Some(Duration::from_nanos(every_ns)) }))
             }
             FaultAction::PowerLoss { .. } => on_each(Action::Reboot),
-            // The table of kinds determines the cases above: see `a_schedule_has_the_chosen_kinds_and_no_others`.
+            // The cases above must match the table of fault kinds; `a_schedule_has_the_chosen_kinds_and_no_others`
+            // checks that.
             _ => return None,
         })
     }
 
-    /// Gives the machine at the receiving end of each link a fault with the names of its senders.
+    /// Returns a fault for the receiving machine of each link, built from the names of the sending machines.
     fn on_links(
         &self,
         links: impl IntoIterator<Item = (Host, Host)>,

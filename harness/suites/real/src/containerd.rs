@@ -1,4 +1,4 @@
-//! Finds the socket of a node's containerd and stops it, because it outlives the node's agent.
+//! Finds a node's containerd socket, and stops that containerd, which outlives the node's agent.
 
 use crate::process::Error;
 use std::fs::{self, File};
@@ -47,7 +47,7 @@ pub(crate) fn clean_up(program: &Path, agents: &[(String, PathBuf)]) -> Result<(
             let ended = reset.and_then(|mut reset| reset.wait());
             let ended = ended.map_err(Error::machine(format!("{} cannot be run", program.display())))?;
             if ended.success() {
-                // The next boot would remove it.
+                // Errors are ignored, because the next boot removes the directory anyway.
                 let _ = fs::remove_dir_all(run_dir);
             } else if begun.elapsed() > CLEANUP_TIMEOUT {
                 let stderr = fs::read_to_string(&log).unwrap_or_default();

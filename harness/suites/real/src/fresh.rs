@@ -121,7 +121,7 @@ impl Drop for FreshCluster {
     fn drop(&mut self) {
         if !self.directory.as_os_str().is_empty() {
             self.end();
-            // Any leftovers are in the target directory.
+            // Errors are ignored: any leftovers are inside the target directory.
             let _ = fs::remove_dir_all(&self.directory);
         }
     }

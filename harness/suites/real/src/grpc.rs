@@ -1,5 +1,5 @@
-//! A minimal gRPC client for observing a container runtime. The trial does not use the product's client, because it
-//! judges it.
+//! A minimal gRPC client for observing a container runtime. The product's own client is under test, so the trial does
+//! not use it.
 //!
 //! Source: the gRPC project's document "gRPC over HTTP2".
 

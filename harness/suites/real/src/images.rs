@@ -31,8 +31,8 @@ pub(crate) const RECEIVED_SIGTERM: &str = "asked to end";
 /// Busybox applets that the scripts use.
 const APPLETS: [&str; 6] = ["sh", "cat", "dd", "hexdump", "nc", "sleep"];
 
-/// The first process of every container. The kernel does not deliver signals to it that it has no handler for, so the
-/// script begins by setting the handler.
+/// The script that runs as PID 1 of every container. The kernel delivers only signals that PID 1 has a handler for, so
+/// the script installs its handler first.
 const PROGRAM: &str = r#"#!/bin/sh
 code=0
 [ -z "$HOLLOW_RUN_MS" ] || code=143
@@ -97,8 +97,8 @@ fn healthy() -> Vec<u8> {
     .concat()
 }
 
-/// Writes an archive in the format of `docker save`. One image in it has the tags of all versions up to `versions`; the
-/// others differ from it in an environment variable. The files that it is made of stay in a directory next to it.
+/// Writes an archive in the format of `docker save`. One image is tagged with all versions up to `versions`; the others
+/// differ from it only in an environment variable. The source files are left in a directory next to the archive.
 ///
 /// # Errors
 /// Fails if a file cannot be written or `tar` fails.

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for reading a Lease, after which another server is asked.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Each attempt waits for up to two seconds.
+/// Maximum number of attempts to read the member list. Each waits for up to two seconds.
 const ROSTER_ATTEMPTS: u32 = 5;
 
 /// The last known leaders and voters. Polls until it is dropped.

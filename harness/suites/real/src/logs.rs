@@ -1,4 +1,4 @@
-//! Parses the events of crate `mark` from the logs of processes, in which each is a JSON object on a line of its own.
+//! Parses the events of crate `mark` from process logs, which have one JSON object per line.
 //!
 //! ```text
 //! product --mark, lead, effect, container--> stderr --> lines --parse--> LogEntry { at, what }
@@ -31,7 +31,7 @@ pub(crate) enum LogEvent {
     Commits { term: u64, index: u64, entry_term: u64 },
     /// A process started or stopped believing that it holds a Lease.
     Elected { lease: String, epoch: i64, leads: bool },
-    /// A controller is about to perform a write of a plan.
+    /// A controller is about to perform one of its planned writes.
     Effect { controller: String, key: String },
     /// The API server refused a component's write as invalid.
     InvalidWrite(String),

@@ -15,7 +15,7 @@ use hosts::Inventory;
 use record::{Cluster, Config, Vantage};
 use std::path::PathBuf;
 
-/// Quiet time after the faults: longer than convergence may take, with time to observe it.
+/// Time without faults at the end: the time limit for convergence, plus time to observe it.
 const CALM_NS: Ns = 110 * SECOND;
 
 /// The system, hosts, workload and faults of a trial.
@@ -84,7 +84,7 @@ impl Order {
         .with_kinds(&kinds())
     }
 
-    /// Draws the schedule from these kinds: of each at least one attack, and at most one per minute.
+    /// Generates the schedule from these kinds. Each kind gets at least one attack, and at most one per minute.
     #[must_use]
     pub fn with_kinds(self, chosen: &[Kind]) -> Self {
         let kinds: Vec<Kind> = kinds().into_iter().filter(|kind| chosen.contains(kind)).collect();
@@ -98,7 +98,7 @@ impl Order {
         if self.runtime == Runtime::Containerd && kinds.contains(&Kind::NodeKill) {
             schedule::kill_agents_alone(&mut schedule, nodes, faults_ns);
         }
-        // An attack may bring faults of other kinds.
+        // An attack may include faults of kinds that were not chosen.
         schedule.faults.retain(|fault| kinds.contains(&fault.kind) && is_supported(&fault.what));
         schedule.faults.sort_by_key(|fault| fault.when.earliest());
         Self { kinds, schedule, ..self }
@@ -119,19 +119,19 @@ impl Order {
         self.config.cluster.clone().unwrap_or_else(|| self.runtime.cluster())
     }
 
-    /// Returns the path, on the testbed, of the archive with the images that pods use.
+    /// Returns the path of the pods' image archive on the testbed machine.
     pub(crate) fn images(&self) -> PathBuf {
         self.directory.join("images.tar")
     }
 }
 
-/// Returns the kinds of faults that can strike real hosts.
+/// Returns the kinds of faults that can be injected into real hosts.
 pub fn kinds() -> Vec<Kind> {
     Kind::all().chain(Kind::only_real()).filter(|kind| kind.row().real != Real::Never).collect()
 }
 
-/// Returns hosts on this machine, one for each server and node. They are namespaces, unless the nodes are hollow and
-/// this machine or user cannot make any.
+/// Returns hosts on this machine, one for each server and node. They are Linux namespaces, unless the nodes are hollow
+/// and this machine or user cannot create namespaces.
 pub fn local_hosts(runtime: Runtime) -> Inventory {
     let servers = (0..LOCAL_SERVERS).map(|server| name("s", server));
     let names: Vec<String> = servers.chain((0..runtime.cluster().nodes).map(|node| name("n", node))).collect();
@@ -147,7 +147,7 @@ pub(crate) mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// Returns ten minutes on three servers and two hollow nodes.
+    /// Returns a trial of ten minutes with three servers and two hollow nodes.
     pub(crate) fn order(inventory: fn(Vec<String>) -> Inventory, seed: u64) -> Order {
         let inventory = inventory(["s1", "s2", "s3", "n1", "n2"].map(str::to_owned).into());
         Order::new(

@@ -6,7 +6,7 @@ use hosts::Host;
 use rt::time::Timestamp;
 use rt::tls::{CertificateRequest, ClientTls, Pair, TlsError, Usage, Validity};
 
-/// Time before and after their creation for which certificates are valid: a year, longer than any trial or clock step.
+/// Certificates are valid for this long before and after their creation: a year, longer than any trial or clock step.
 const VALID_NS: i64 = 365 * 24 * 3600 * 1_000_000_000;
 
 /// A certificate authority.
@@ -49,7 +49,7 @@ impl Authority {
         })
     }
 
-    /// Returns the configuration of a client on the testbed for a port of these hosts.
+    /// Returns the configuration with which the testbed connects to this port on these hosts.
     pub(crate) fn client(&self, hosts: &[Host], port: u16, identity: Identity<'_>) -> Result<ClientConfig, Error> {
         let tls = ClientTls::new(&self.pair.certificate, Some(&self.issue(identity)?)).map_err(failed)?;
         let endpoints = hosts.iter().map(|host| format!("{}:{port}", host.address())).collect();

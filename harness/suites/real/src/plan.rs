@@ -1,4 +1,4 @@
-//! Checks the hosts of an order, and decides which of its faults they and the system support. Changes nothing.
+//! Checks the hosts of an [`Order`], and selects the faults that the hosts and the system support. Changes nothing.
 
 use crate::order::Order;
 use crate::placement::Placement;
@@ -16,7 +16,7 @@ const MAX_SERVERS: usize = 7;
 /// With fewer servers, the remaining ones have no majority that a wiped server could rejoin.
 const MIN_SERVERS_TO_WIPE: usize = 3;
 
-/// A trial whose hosts are fit for it. It displays as the list of its hosts and faults.
+/// A trial whose hosts have passed their checks. Displays as the list of its hosts and faults.
 pub struct Plan {
     /// The order's schedule without the faults that are left out.
     pub schedule: Schedule,

@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn ports_are_distinct_and_none_is_taken() {
-        // Another process may take it in between.
+        // Retries, because another process may take the port before it is bound.
         let listener = (0..100).find_map(|_| {
             let taken = free(1, 77).expect("a port")[0];
             TcpListener::bind((Ipv4Addr::LOCALHOST, taken)).ok()

@@ -26,11 +26,11 @@ const NODE_PORT: u16 = 30080;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a request to the API: more than two elections of a store. It also bounds the requests in progress.
 const API_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout of a request to the Service. It ends before TCP repeats a lost SYN.
+/// Timeout of a request to the Service. It expires before TCP retransmits a lost SYN.
 const SERVICE_TIMEOUT: Duration = Duration::from_millis(900);
-/// The default of 300 s would add five minutes of waiting to each round, on either system.
+/// The pods' toleration of a lost node. The default of 300 s would add five minutes to each round, on either system.
 const TOLERATION_SECONDS: u32 = 5;
-/// Number of successes in a row which shows that the Service has no unreachable backend.
+/// Number of consecutive successes after which the Service is assumed to have no unreachable backend.
 const WARM_UP_REQUESTS: usize = 20;
 
 /// The probes of one cluster. Clones share their results.
@@ -71,7 +71,7 @@ impl Probes {
             .until("the probes' pods on their nodes", async || {
                 let pods = api.list::<Pod>(NAMESPACE, &ListOptions::default()).await.ok()?.items;
                 for pod in &pods {
-                    // A node that has just become ready may still have had its taint.
+                    // Deletes a pod on the wrong node: its own node may still have been tainted when it was scheduled.
                     if *pod.spec.as_ref()?.node_name.as_ref()? != name("n", ready(pod)?.app.node()) {
                         api.delete::<Pod>(NAMESPACE, pod.name(), &DeleteOptions::default()).await.ok()?;
                         return None;

@@ -17,8 +17,8 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub struct Program {
     /// Path of the `seaworthy` binary.
     pub path: PathBuf,
-    /// An optional wrapper that execs the command appended to it. With it, a caller ensures that no process outlives
-    /// its own.
+    /// An optional wrapper that execs the command appended to it. Callers use it to ensure that no child process
+    /// outlives them.
     pub before: Vec<OsString>,
 }
 

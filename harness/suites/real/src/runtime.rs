@@ -15,7 +15,7 @@ pub enum Runtime {
     Containerd,
 }
 
-/// Size and workload of a hollow cluster: as much as two cores can run in unoptimised builds.
+/// Size and workload of a hollow cluster: the most that two cores can run in unoptimised builds.
 const HOLLOW: Cluster = Cluster {
     nodes: 5,
     zones: 1,
@@ -74,7 +74,7 @@ impl Runtime {
         }
     }
 
-    /// Returns the cluster with this number of nodes, and no more pods on each than usual.
+    /// Returns the cluster with this number of nodes, and at most the default number of pods per node.
     pub(crate) fn cluster_of(self, nodes: u32) -> Cluster {
         let usual = self.cluster();
         Cluster { nodes, pods: usual.pods * nodes.min(usual.nodes) / usual.nodes, ..usual }

@@ -25,10 +25,10 @@ use std::time::Duration;
 /// Timeout of a request. A paused server never responds.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Interval between samples of the queues. A key that waits too long does so for minutes.
+/// Interval between samples of the queues. It can be long, because a stuck key stays queued for minutes.
 const QUEUE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Largest tolerance, however late changes were seen: with more, checkers would excuse real failures.
+/// Maximum tolerance, however late changes were observed. A larger one would hide real failures from the checkers.
 pub(crate) const MAX_SLACK_NS: Ns = 10 * SECOND;
 
 /// Samples all servers until it is finished or dropped.
@@ -60,14 +60,14 @@ pub(crate) struct Samples {
     queues: BTreeMap<String, (u64, Ns)>,
     /// The longest time that may have passed between a change and its observation.
     longest_delay_ns: Ns,
-    /// The time of the last request that showed no revision beyond the last reported one.
+    /// The time of the last request whose response had no new revision.
     complete_ns: Ns,
     /// The last revision that was reported.
     revision: i64,
     /// Per member, the last Raft index that it was seen to have applied, and the time at which that index was first
     /// seen.
     applied: BTreeMap<u32, (u64, Ns)>,
-    /// The time of the request for each state, by member and time of the response.
+    /// The time at which each state was requested, keyed by member and response time.
     requested: BTreeMap<(u32, Ns), Ns>,
     /// The caches at the end, by server and component.
     caches: BTreeMap<String, Cached>,
@@ -178,7 +178,7 @@ impl Sampler {
             let caches = server.caches().await.unwrap_or_default();
             shared.seen().caches.extend(caches);
         }
-        // After the caches, so that the history includes everything that they contain.
+        // Samples the history after the caches, so that it includes every revision that they contain.
         for server in &servers {
             if !shared.sample(server).await {
                 shared.seen().silent.push(server.member);
@@ -247,7 +247,7 @@ impl Samples {
         report_silent(record, &self.silent);
     }
 
-    /// Drops the states during whose request the server exited or started, because either process may have responded.
+    /// Drops each state whose request overlapped an exit or a start of the server: either process may have responded.
     fn drop_ambiguous_states(&mut self, others: &[Observation]) {
         let change = |it: &Observation| {
             if let Observation::Process { at_ns, member, .. } = *it { Some((member, at_ns)) } else { None }
@@ -259,8 +259,8 @@ impl Samples {
         });
     }
 
-    /// Adds a server's response to a request that took the time `asked`. Returns whether the server has more revisions
-    /// to show.
+    /// Adds a server's response. `asked` is the time from the request to the response. Returns whether the server has
+    /// more revisions.
     fn take(&mut self, asked: Range<Ns>, member: u32, History { store, changes }: History) -> bool {
         let at_ns = asked.end;
         let before = self.applied.get(&member).map_or(0, |(applied, _)| *applied);
@@ -380,7 +380,7 @@ mod tests {
         seen.take(1..2, 0, history(8, 3, 2..=3));
         seen.take(10..11, 1, history(8, 3, 3..=3));
         assert_eq!(seen.longest_delay_ns, 2, "nothing changed meanwhile");
-        // A member that lags behind proves nothing.
+        // A response from a lagging member does not prove that no change had happened.
         seen.take(20..21, 2, history(7, 2, 2..=2));
         seen.take(22..30, 0, history(9, 4, 4..=4));
         assert_eq!(seen.longest_delay_ns, 20);

@@ -1,4 +1,4 @@
-//! Schedules of kills, drawn from a seed.
+//! Schedules of kills, generated from a seed.
 
 use faults::{Fault, FaultAction, Kind, Ns, Schedule, Target, Trigger};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -31,7 +31,7 @@ pub(crate) fn kill_agents_alone(schedule: &mut Schedule, nodes: u32, faults_ns: 
     schedule.faults.push(Fault { id, kind: Kind::NodeKill, when: Trigger::At(at_ns), for_ns: AGENT_DOWNTIME_NS, what });
 }
 
-/// Draws `kills` kills of random members, one in each of `kills` equal parts of `during_ns`.
+/// Generates `kills` kills of random members, one in each of `kills` equal parts of `during_ns`.
 pub fn schedule(seed: u64, kills: u32, members: u32, during_ns: Ns) -> Schedule {
     let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
     let mut below = |bound: Ns| random.next_u64() % bound.max(1);

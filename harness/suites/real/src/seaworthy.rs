@@ -40,7 +40,7 @@ const AGENT_TOKEN: &str = "agent-token";
 const SERVER_CONFIG: &str = "server.toml";
 
 pub(crate) fn needs(program: &Path, etcd: Option<&Path>) -> Result<Needs, Error> {
-    // The hosts are also checked before the program is built.
+    // The program may not exist yet, because the hosts are also checked before it is built.
     let binaries = program.exists().then(|| program.to_owned()).into_iter().collect();
     let mut needs = Needs { binaries, ports: vec![PEER_PORT, API_PORT], ..Needs::default() };
     if let Some(etcd) = etcd {
@@ -186,7 +186,7 @@ impl<'a> Setup<'a> {
         Daemon { name: own, owner: Member(member), command, role: Role::Main, may_exit: false }
     }
 
-    /// Prepares a host for an agent. Each agent prefers another server, as far as possible.
+    /// Prepares a host for an agent. The agents' preferred servers are spread over all servers.
     fn agent(&self, node: u32, host: &Host) -> Result<Daemon, Error> {
         let own = name("n", node);
         let mut command = self.command(host, "agent", &agent_dir(host));

@@ -14,7 +14,7 @@ use faults::{Fault, Kind, Ns, Schedule, Scope, Strike};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-/// Shortest lease of a wipe. The server must not start again before its host has received the request to wipe.
+/// Minimum lease duration of a wipe. The server must not restart before its host has received the wipe request.
 const MIN_WIPE_NS: Ns = SECOND;
 
 /// The faults of a trial.
@@ -57,7 +57,7 @@ impl Storm {
         }
     }
 
-    /// Ends the strikes that are healed, and returns the faults that are due.
+    /// Ends the faults that are healed, and returns those that are due.
     pub(crate) fn advance(&mut self, now_ns: Ns, state: &State<'_>) -> Vec<Injection> {
         let turns =
             self.faults.advance(now_ns, &Machines { state, victims: &self.victims, wiped_among: &self.wiped_among });
@@ -76,7 +76,7 @@ impl Storm {
         !self.faults.active().is_empty()
     }
 
-    /// Returns all strikes in order of time. A fault of a server's machine has a second strike for the node on it.
+    /// Returns all injected faults in order of time. A fault of a server's machine is listed again for the node on it.
     pub(crate) fn into_strikes(self) -> Vec<Strike> {
         let placement = &self.victims.placement;
         let of_nodes = |strike: &Strike| {
@@ -141,7 +141,7 @@ mod tests {
     use crate::actions::tests::victims;
     use faults::{FaultAction, MembershipFault, Target, Trigger};
 
-    /// Returns a storm with a fault of 5 ns at each of the triggers.
+    /// Returns a schedule with a fault of 5 ns at each of the triggers.
     fn storm(kind: Kind, what: &FaultAction, triggers: &[Trigger]) -> Storm {
         let fault = |(id, when): (u32, &Trigger)| Fault { id, kind, when: when.clone(), for_ns: 5, what: what.clone() };
         Storm::new(&Schedule { faults: (0..).zip(triggers).map(fault).collect() }, victims(), 100)
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reboot_lasts_until_the_machine_is_back_and_strikes_its_node() {
+    fn a_reboot_lasts_until_the_machine_is_back_and_affects_its_node() {
         let what = FaultAction::PowerLoss { target: Target::Member(0) };
         let mut storm = storm(Kind::PowerLoss, &what, &[10, 20].map(Trigger::At));
         assert_eq!(storm.advance(10, &calm())[0].actions, [(0, Action::Reboot)]);

@@ -35,7 +35,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before a process that exited is restarted, as an init system would do.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Timeout for each step of a start, on a machine that is emulated or compiles at the same time.
+/// Timeout for each startup step. Long enough for a machine that is emulated or is compiling at the same time.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Interval between checks while the cluster starts or stops.
@@ -53,7 +53,7 @@ pub(crate) struct Supervisor {
     directory: PathBuf,
     clock: Clock,
     daemons: BTreeMap<String, Supervised>,
-    /// The leases that are not healed yet, by machine, each with the id of its fault.
+    /// The faults that hosts have not healed yet, by machine and lease, each with its id in the schedule.
     leases: BTreeMap<(usize, Lease), (u32, Fault)>,
     /// The machines that are down, each with the id of its fault.
     reboots: BTreeMap<usize, u32>,
@@ -308,7 +308,7 @@ impl Supervisor {
             if self.leases.values().any(|(_, fault)| *fault == Fault::Pause(Victim::Process(name.clone()))) {
                 *deadline = now + STOP_TIMEOUT;
             } else if *deadline <= now {
-                // Unlike a signal, a lease lets the host start the process again.
+                // Kills it through a zero-length fault lease instead of a signal, so that the host restarts it.
                 host.lease(&Fault::Kill(Victim::Process(name.clone())), Duration::ZERO);
                 it.stopping = None;
                 hung.push(name.clone());
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn only_signals_of_the_trial_and_full_disks_excuse_an_exit() {
+    fn an_exit_is_tolerated_only_after_a_signal_or_a_full_disk() {
         // The exit codes 0, 1 and 3, SIGKILL and SIGSEGV.
         let statuses = [0, 1 << 8, 3 << 8, 9, 11].map(ExitStatus::from_raw);
         let excused = |expected, is_disk_full| statuses.map(|it| exit_failure(it, expected, is_disk_full).is_none());

@@ -1,4 +1,4 @@
-//! The system under test. Each has a module that says what it needs of the hosts, and starts its daemons on them.
+//! The systems under test. Each has a module that declares its host requirements and starts its daemons.
 
 use crate::kubernetes;
 use crate::order::Order;

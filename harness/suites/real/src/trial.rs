@@ -62,13 +62,13 @@ const HEAL_TIMEOUT_NS: Ns = 600 * SECOND;
 /// A member counts as busy if it applied something within this time before a fault.
 const BUSY_NS: Ns = SECOND;
 
-/// The number of versions of an app that have images: [`MIN_VERSIONS`], and one more per [`WRITES_PER_VERSION`]
-/// writes of users. At most a third of the writes concerns the same app and asks for a new version.
+/// Images exist for [`MIN_VERSIONS`] versions of an app, plus one per [`WRITES_PER_VERSION`] user writes. That is
+/// enough, because at most a third of the writes request a new version of the same app.
 const MIN_VERSIONS: u32 = 20;
 const WRITES_PER_VERSION: u64 = 3;
 
-/// Runs a trial. The record has no verdicts and names no build. However this ends, the hosts heal all faults and end
-/// all processes.
+/// Runs a trial. The returned record has no verdicts and no build hash. Whatever the outcome, the hosts heal all faults
+/// and stop all processes.
 ///
 /// # Errors
 /// Fails on a problem of a host, or if the cluster does not become ready.
@@ -106,7 +106,7 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
     Ok(record)
 }
 
-/// Runs the faults of an order under the probes of [`recovery`], without users and without a record.
+/// Injects the faults of an [`Order`] while the probes of [`recovery`] run. There are no users and no record.
 ///
 /// # Errors
 /// As [`run`]. Also fails if the probes' Service does not work before the faults, or an API server after them.
@@ -128,7 +128,7 @@ pub async fn probe(order: &Order, plan: Plan) -> Result<(Vec<Strike>, recovery::
     Ok((strikes, probes.finish(&mut supervisor).await?))
 }
 
-/// The observers of a trial. The history of objects is that of the sampler, if there is one.
+/// The observers of a trial. The object history comes from the sampler if there is one, and otherwise from the API.
 struct Observers {
     sampler: Option<Sampler>,
     api: Observer,
@@ -149,7 +149,7 @@ impl Observers {
 
     /// Reads the final state, and returns a function that adds all observations to a record.
     async fn finish(self) -> Box<dyn FnOnce(&mut Record)> {
-        // First, so that the samples include every revision that a list or a watch has shown.
+        // Finishes the API observer first, so that the samples include every revision that a list or a watch returned.
         let mut seen = self.api.finish().await;
         let Some(sampler) = self.sampler else { return Box::new(|record| seen.fill(record)) };
         let samples = sampler.finish().await;
@@ -208,7 +208,7 @@ fn users(order: &Order, recorder: &Recorder, api: ClientConfig) -> Vec<AbortOnDr
     hosts.map(|host| rt::task::spawn("client host", cluster::run_host(setting.clone(), host)).abort_on_drop()).collect()
 }
 
-/// Runs the storm until its time is over and all its faults are healed.
+/// Injects faults until the fault phase is over and all of them are healed.
 async fn inject_faults(
     order: &Order,
     mut storm: Storm,
@@ -242,7 +242,7 @@ async fn inject_faults(
     Ok(storm.into_strikes())
 }
 
-/// Returns a failure if the last server that was wiped has not taken its place again.
+/// Returns a failure if the last server that was wiped has not rejoined the cluster.
 async fn check_rejoined(admin: &ClientConfig, strikes: &[Strike], clock: Clock) -> Option<Panic> {
     let wiped = *strikes.iter().rfind(|strike| strike.kind == Kind::DiskWipe)?.members.first()?;
     let message = "its disk was wiped, and the servers do not agree that all of them vote again".to_owned();

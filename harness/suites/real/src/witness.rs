@@ -33,7 +33,7 @@ const LIST_INTERVAL: Duration = Duration::from_secs(5);
 const LOG_DELAY: Duration = Duration::from_secs(2);
 /// Longest delay of a SIGKILL after the end of a grace period, on a busy machine.
 const KILL_DELAY: Duration = Duration::from_secs(5);
-/// Annotation of a container with the grace period of its pod in seconds, and the default of that.
+/// The container annotation that holds the pod's grace period in seconds, and its default value.
 const GRACE_PERIOD: &str = "io.kubernetes.pod.terminationGracePeriod";
 const DEFAULT_GRACE_S: u64 = 30;
 /// Exit code after SIGKILL: 128 and the number of the signal.
@@ -41,7 +41,7 @@ const KILLED: i32 = 137;
 /// Exit code of a container that no longer exists, so that its real exit code is unknown.
 const UNKNOWN: i32 = 255;
 
-/// containerd's own events, because CRI has some only since containerd 1.7.
+/// The method for containerd's own events. CRI has an event stream only since containerd 1.7.
 const SUBSCRIBE: &str = "containerd.services.events.v1.Events/Subscribe";
 const LIST: &str = "runtime.v1.RuntimeService/ListContainers";
 const STATUS: &str = "runtime.v1.RuntimeService/ContainerStatus";
@@ -78,7 +78,7 @@ impl Witness {
 /// The host whose containerd is observed.
 struct Node {
     host: Host,
-    /// A socket on the testbed that leads to containerd.
+    /// A socket on the testbed machine that forwards to containerd.
     socket: String,
     clock: Clock,
 }
@@ -190,7 +190,7 @@ struct Known {
     /// Opened at the start, because the agent may remove the log as soon as the container has ended.
     log: Option<HeldFile>,
     started_ns: Option<u64>,
-    /// The instant at which the end was reported, its time, and the exit code.
+    /// When the exit was reported, when it happened, and the exit code.
     ended: Option<(Instant, u64, i32)>,
 }
 
@@ -271,15 +271,15 @@ impl Containers {
     }
 }
 
-/// Returns the signals that a container received, each with its time and whether it was SIGKILL, from its log and exit
-/// code.
+/// Derives the signals that a container received from its log and exit code. Returns the time of each, and whether it
+/// was SIGKILL.
 fn signals(log: &str, time_of: impl Fn(u64) -> Ns, ended_ns: u64, code: i32, grace: Duration) -> Vec<(u64, bool)> {
     let when = |text: &str| {
         let line = log.lines().find(|line| line.ends_with(text))?;
         logs::wall_ns(line.split(' ').next()?).map(&time_of)
     };
     let asked = when(RECEIVED_SIGTERM).map(|at_ns| (at_ns.min(ended_ns), false));
-    // The kernel does not deliver SIGTERM before a program handles it, so it is unknown whether one was sent.
+    // The kernel drops a SIGTERM that arrives before the handler is installed, so the log may lack one that was sent.
     let listened = when(HANDLES_SIGTERM).map(|at_ns| Duration::from_nanos(ended_ns.saturating_sub(at_ns)));
     let would_know = asked.is_some() || listened.is_some_and(|listened| listened > grace + KILL_DELAY);
     asked.into_iter().chain((code == KILLED && would_know).then_some((ended_ns, true))).collect()

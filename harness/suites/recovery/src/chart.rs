@@ -1,4 +1,4 @@
-//! The comparison as an SVG image: a panel for each time, with a bar for each median and a dot for each sample.
+//! The comparison as an SVG image: a panel for each measured duration, with bars for medians and dots for samples.
 
 use crate::Comparison;
 use crate::comparison::median;
@@ -86,7 +86,7 @@ fn rectangle(x: f64, y: f64, width: f64, height: f64, color: &str) -> Markup {
     html! { rect x=(pixels(x)) y=(pixels(y)) width=(pixels(width)) height=(pixels(height)) fill=(color) {} }
 }
 
-/// Returns a label. It ends a line of the file, so that a diff of two charts can be read.
+/// Returns a label, followed by a newline so that a diff of two charts is readable.
 fn text(x: f64, top: f64, anchor: &str, content: &str) -> Markup {
     html! { text x=(pixels(x)) y=(pixels(top + LINE * 0.8)) text-anchor=(anchor) { (content) } "\n" }
 }
@@ -101,7 +101,7 @@ mod tests {
     use crate::{Comparison, Run};
 
     #[test]
-    fn bars_are_to_scale_and_names_are_no_markup() {
+    fn bars_are_to_scale_and_names_are_escaped() {
         let chart = Comparison::of(&[Run { system: "<b>".to_owned(), ..run("..xx........xxxx....") }]).chart();
         assert!(chart.contains(r#"width="88.5""#) && chart.contains(r#"width="177.0""#), "{chart}");
         assert_eq!(chart.matches("<circle").count(), 2);

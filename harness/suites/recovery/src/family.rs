@@ -8,12 +8,12 @@ use faults::{Cut, DiskFault, Fault, FaultAction, Kind, Ns, Schedule, Trigger};
 /// A family of faults.
 pub(crate) struct Family {
     pub(crate) name: &'static str,
-    /// The app that needs a new pod.
+    /// The app whose pod must be replaced after this fault.
     pub(crate) replaces: App,
     kind: Kind,
     action: fn() -> FaultAction,
     slot: Slot,
-    /// Its slot with [`Timeouts::Short`], if it is injected with those.
+    /// Its slot with [`Timeouts::Short`], or `None` if such rounds skip it.
     short_slot: Option<Slot>,
 }
 
@@ -28,7 +28,7 @@ struct Slot {
 /// The latest time at which the first fault of a round starts.
 const LATEST_START_SECONDS: u64 = 15;
 
-/// Returns a fault of servers. It outlasts the slowest regular handover of a Lease: 15 s and two polls of 4.4 s.
+/// Returns a family of server faults. They outlast the slowest normal Lease handover: 15 s plus two polls of 4.4 s.
 const fn of_server(name: &'static str, kind: Kind, action: fn() -> FaultAction) -> Family {
     Family {
         name,
@@ -78,7 +78,8 @@ pub(crate) const FAMILIES: [Family; 10] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timeouts {
     Default,
-    /// Leases of 3 s, and nodes that are lost after 10 s. A round has only the faults that show their benefit and cost.
+    /// Leases last 3 s, and a node counts as lost after 10 s. A round has only the faults that show the benefit and the
+    /// cost of these settings.
     Short,
 }
 

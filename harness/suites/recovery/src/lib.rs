@@ -1,5 +1,5 @@
-//! Measures how clusters recover from faults, and compares them. Pure: the crate `real` runs the clusters and the
-//! probes.
+//! Measures how clusters recover from faults, and compares them. Does no I/O: the crate `real` runs the clusters and
+//! the probes.
 //!
 //! ```text
 //! schedule(round) ─▶ a cluster, with probes ─▶ Run { strikes, probes } ─▶ Comparison ─▶ table, JSON, chart

@@ -79,8 +79,8 @@ impl<'a> Window<'a> {
     }
 }
 
-/// Counts acknowledged writes that are missing at the end. A crash loses earlier writes, so each counts for the first
-/// fault that ended after it, or else for the last.
+/// Counts acknowledged writes that are missing at the end. A crash loses writes made before it, so each lost write is
+/// attributed to the first fault that ended after it, or else to the last fault.
 fn writes_lost(window: &Window<'_>) -> Option<Sample> {
     let Run { strikes, probes, .. } = window.run;
     let blamed = |at_ns: Ns| strikes.iter().find(|strike| at_ns <= strike.until_ns).or(strikes.last());

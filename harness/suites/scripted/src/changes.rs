@@ -1,4 +1,4 @@
-//! Another build as the model: lists what a script does differently in this one.
+//! Runs a script in a baseline build and in this build, and lists the differences in behavior.
 //!
 //! ```text
 //! trace of the baseline ─┬─▶ differences ─▶ more seeds in both builds ─▶ change
@@ -17,12 +17,12 @@ use std::sync::Arc;
 /// The cause of a difference between two builds.
 pub const CHANGE: &str = "change";
 
-/// With this many more seeds, chance alone passes the comparison less than once in 60,000 times.
+/// Number of extra seeds that must confirm a difference. A random difference passes less than once in 60,000 times.
 const CONFIRMATIONS: u64 = 7;
 /// Maximum number of differences that a change shows.
 const MAX_SHOWN: usize = 8;
 
-/// The summary of each step that came to rest, with the step's course.
+/// The summary of each step after which the cluster settled, including its intermediate states.
 pub type Trace = Vec<Summary>;
 
 /// One of the builds that are compared.
@@ -32,7 +32,7 @@ pub enum Build {
     This,
 }
 
-/// Runs one simulation of a script with real agents. A failure gives an empty trace: the laws of rest report it.
+/// Runs one simulation of a script with real agents. Returns an empty trace on failure, which the `laws` checks report.
 pub fn trace(script: &Script, seed: u64) -> Trace {
     let (setup, script) =
         (Setup { seed, nodes: script.nodes, keep_log: false, hooks: Arc::new(NoHooks) }, script.clone());
@@ -52,11 +52,11 @@ pub fn trace(script: &Script, seed: u64) -> Trace {
     played.flatten().unwrap_or_default()
 }
 
-/// Returns the first step that ends differently in two builds. `play` performs [`trace`], or returns `None` to stop.
+/// Returns the first step whose result differs between two builds. `play` calls [`trace`], or returns `None` to stop.
 pub fn check(seed: u64, play: &mut dyn FnMut(Build, u64) -> Option<Trace>) -> Option<Failure> {
     let expected = play(Build::Baseline, seed)?;
     let mut left = differences(&expected, &play(Build::This, seed)?);
-    // The baseline comes first, because most differences are random, and it reveals those soonest.
+    // The baseline runs first: most differences are random, and its reruns rule those out soonest.
     for build in [Build::Baseline, Build::This] {
         for number in 1..=CONFIRMATIONS {
             left.first()?;
@@ -76,7 +76,7 @@ fn differences(expected: &Trace, found: &Trace) -> Vec<Difference> {
     expected.iter().zip(found).flat_map(|(expected, found)| expected.differences(found, Model::Seaworthy)).collect()
 }
 
-/// Returns whether a difference is about the field of another, or about the existence of its object.
+/// Returns whether a difference concerns the same field as another, or the existence of that field's object.
 fn covers(one: &Difference, other: &Difference) -> bool {
     (one.step, &one.object) == (other.step, &other.object) && (one.field == other.field || one.field == "exists")
 }

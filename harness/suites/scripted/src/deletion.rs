@@ -12,13 +12,14 @@ use store::mvcc::Span;
 
 /// Interval at which the user checks for more objects to delete.
 const ROUND_INTERVAL: Duration = Duration::from_secs(4);
-/// Enough for the slowest periodic cleanup, and less than the grace period of a lingering pod.
+/// Maximum number of deletion rounds: longer than the slowest periodic cleanup, shorter than a lingering pod's grace
+/// period.
 const MAX_ROUNDS: u32 = 50;
 
 /// Lists the keys of the store and the state of the nodes.
 pub(crate) fn inventory(cluster: &Cluster, player: &Player) -> BTreeSet<String> {
     let (tree, all) = (cluster.store.latest(), Span::new("/".into(), "0".into()));
-    // Events expire by themselves, and each leader has one key for its rounds.
+    // Skips Events, which expire by themselves, and the `/round/` key that each leader keeps.
     let keys = tree
         .latest(&all)
         .map(|it| key_of(&it.kv))
@@ -89,7 +90,7 @@ pub(crate) async fn check(
     Err(Failure::new(Guarantee::C85, format!("{seconds} s after deleting {what}: {}", wrong.join("; "))))
 }
 
-/// Returns true if the object has no owner, or if the script has created it: those may own each other.
+/// Returns true if the object has no owner, or if the script created it. A script's objects may own each other.
 fn is_root(script: &Script, object: &Value) -> bool {
     let mut actions = script.steps.iter().flat_map(|step| &step.actions);
     object["metadata"]["ownerReferences"][0].is_null()

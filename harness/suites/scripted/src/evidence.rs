@@ -1,4 +1,4 @@
-//! Collects the evidence of a script's run in the form of a trial's record, so that the same checkers can judge it.
+//! Collects the evidence of a script's run in the form of a trial's record, so that the same checkers apply to it.
 
 use crate::{EVENTS, key_of, object_of, text};
 use apiserver::{MemoryStore, Store};
@@ -117,7 +117,7 @@ impl Evidence {
         lock(&self.state).audits.push(audit);
     }
 
-    /// Records a request of the script, once in full and once under each name by which checkers know its effects.
+    /// Records a request of the script: once in full, and once for each effect that checkers look up by name.
     pub(crate) fn answered(&self, action: &Action, name: &str, took: Duration, code: u16, body: &[u8]) {
         let Ok(kind) = scripts::kinds::get(&action.kind) else { return };
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
@@ -195,7 +195,7 @@ fn leaves(path: &str, value: &Value) -> String {
     }
 }
 
-/// Converts a change for the record, unless it is of a kind that is costly and never judged.
+/// Converts a change for the record, unless it is of a kind that is costly and never checked.
 fn event(change: &Change) -> Option<WatchEvent> {
     let key = key_of(&change.version.kv);
     if key.starts_with(EVENTS) || key.starts_with("/registry/rbac.") || key.starts_with("/registry/flowcontrol.") {

@@ -1,4 +1,5 @@
-//! The laws of rest: restarts change nothing and move no deadline (C84), and deleting everything leaves nothing (C85).
+//! Checks a cluster at rest: restarts change nothing and move no deadline (C84), and deleting everything leaves nothing
+//! (C85).
 //!
 //! ```text
 //! calm run       steps 1..k ─┬──────────── pause ── steps k+1.. ── delete everything
@@ -6,7 +7,7 @@
 //! ```
 //!
 //! Both runs have the same seed, so they are identical up to the restarts. During the pause each object must first
-//! change at the same time in both, or in neither. The checkers judge both runs.
+//! change at the same time in both, or in neither. The checkers are applied to both runs.
 
 use crate::{Cluster, Component, EVENTS, Failure, LEASES, Setup, deletion, key_of, object_of, simulate, text};
 use apiserver::Store;
@@ -21,11 +22,11 @@ use std::sync::Arc;
 use store::mvcc::Span;
 use storms::SECOND;
 
-/// Allowed shift of a change: more than the period of a probe, and less than the rest before a restart.
+/// Allowed time shift of a change: more than a probe's period, and less than the idle time before a restart.
 const TOLERANCE_S: u64 = 11;
 /// A restart also changes later random choices, so a difference counts only if it shows with this many more seeds.
 const CONFIRMATIONS: u64 = 6;
-/// Limit on the writes of one step: several times those of a rollout, or of a rest of 20 minutes.
+/// Maximum number of writes in one step: several times those of a rollout, or of 20 idle minutes.
 const MAX_WRITES: i64 = 1500;
 /// Fields whose changes do not count.
 const INCIDENTAL: &[&str] = &[
@@ -40,12 +41,12 @@ const INCIDENTAL: &[&str] = &[
 /// pods at once.
 const LAST_ATTEMPT: &[&str] = &["message", "observedGeneration"];
 
-/// State that controllers keep only in memory, as in Kubernetes. They are not restarted after steps that contain all
-/// words of a row.
+/// State that controllers keep only in memory, as in Kubernetes. Each row lists keywords, and controllers are not
+/// restarted after steps that contain all keywords of a row.
 const CONTROLLERS_FORGET: &[&[&str]] = &[
     // Stabilisation windows, and the periods of policies.
     &["HorizontalPodAutoscaler"],
-    // The time of the edit, before which no tick was due.
+    // The time at which the schedule was edited. No tick was due before it.
     &["patch CronJob", "schedule"],
     &["patch CronJob", "timeZone"],
     // The age of a user's taint, which has no `timeAdded`.
@@ -55,7 +56,8 @@ const CONTROLLERS_FORGET: &[&[&str]] = &[
     &["delete Node", "olumeClaim"],
 ];
 
-/// The same for agents: the timers and counts of probes, and running hooks. A new agent also registers a deleted Node.
+/// Like [`CONTROLLERS_FORGET`], for agents: probe timers and counts, and running hooks. A restarted agent also
+/// registers a deleted Node again.
 const AGENTS_FORGET: &[&[&str]] = &[
     &["livenessProbe"],
     &["startupProbe"],
@@ -73,7 +75,7 @@ pub(crate) const NEVER_PULLS: &str = r#""imagePullPolicy":"Never""#;
 /// The description of one simulation of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Seed of the pause's place and length, and of the way of deleting.
+    /// Seed for the position and length of the pause, and for the deletion method.
     pub seed: u64,
     /// Changes all other random choices. Unless it is 0, the run only confirms a difference, and ends with the pause.
     pub variation: u64,
@@ -99,7 +101,8 @@ struct Pause {
     length_s: u64,
     /// The components to which C84 applies.
     components: Vec<Component>,
-    /// The first change of each key, and the first creation of each kind: its second and a description.
+    /// The first change of each key and the first creation of each kind, each with its time in seconds and a
+    /// description.
     changes: BTreeMap<String, (u64, String)>,
     /// The reasons of all Events up to the end.
     reasons: BTreeSet<String>,
@@ -107,7 +110,7 @@ struct Pause {
     machines: BTreeSet<String>,
 }
 
-/// Judges a script by the laws of rest and the checkers. `play` performs [`play`], or returns `None` to stop.
+/// Checks a script against C84, C85 and the other guarantees. `play` calls [`play`], or returns `None` to stop.
 pub fn check(seed: u64, play: &mut dyn FnMut(&Run) -> Option<Outcome>) -> Vec<Failure> {
     let mut play = |variation, restarts: &[Component]| {
         play(&Run { seed, variation, restarts: restarts.to_vec(), keep_log: false })
@@ -192,7 +195,7 @@ async fn perform(
             if !is_calm {
                 break;
             }
-            // Guarantees of convergence need a record that ends after a long rest.
+            // Convergence guarantees need a record that ends after a long idle time.
             records.push(cluster.record());
         }
     }
@@ -229,7 +232,7 @@ fn may_forget(component: Component, steps: &[Step]) -> bool {
 }
 
 impl Pause {
-    /// Chooses the pause by the text of the steps, so that it stays in place while a script shrinks.
+    /// Chooses the pause by hashing the text of the steps, so that it follows the same step while a script shrinks.
     fn of(script: &Script, seed: u64) -> Self {
         let draw = |text: String| rt::random::Random::from_seed(seed ^ rt::hash::fnv64(text)).next_u64();
         let step = (1..)
@@ -250,7 +253,7 @@ impl Pause {
             self.components.retain(|it| *it != Component::Controllers);
         }
         for node in (0..).take(cluster.agents.hosts().len()) {
-            // Like the kubelet, an agent that starts grants a whole grace period again.
+            // Like the kubelet, a restarted agent gives terminating pods their full grace period again.
             if cluster.agents.is_lost(node) {
                 // Its pods are evicted after five minutes.
                 self.length_s = self.length_s.max(330);
@@ -288,7 +291,7 @@ impl Pause {
             let field = fact.split([' ', ':']).nth(1).unwrap_or_default();
             return Some((scripts::subject("Machine", field), format!("{fact} only {side} it")));
         };
-        // A restart ends the backoff of a failed attempt, and makes a failing probe count from 0.
+        // A restart ends the backoff of a failed attempt, and resets the failure count of a probe.
         let excuses = |reason: &String| match reason.as_str() {
             "Unhealthy" => restarted_s > calm_s,
             "FailedScheduling" => false,

@@ -1,12 +1,12 @@
 //! The suite of scripts: each runs on a small simulated cluster without background load.
 //!
 //! ```text
-//! Player ──requests──▶ API server ◀── controllers, scheduler, agents or the player's stand-in
+//! Player ──requests──▶ API server ◀── controllers, scheduler, agents or imitated agents
 //!    ▲                     │
 //!    └───── changes ── MemoryStore ── history ──▶ Record ──▶ checkers
 //! ```
 //!
-//! The player follows the store itself, so observing costs no requests and cannot be disturbed.
+//! The script runner (`Player`) reads the store directly, so observing costs no requests and cannot be disturbed.
 
 pub mod changes;
 mod deletion;
@@ -52,7 +52,7 @@ pub struct Failure {
 /// The settings of one simulation.
 pub(crate) struct Setup {
     pub(crate) seed: u64,
-    /// Number of agents. Without any, the player stands in for them.
+    /// Number of agents. If it is 0, the script runner imitates them.
     pub(crate) nodes: usize,
     pub(crate) keep_log: bool,
     pub(crate) hooks: Arc<dyn Hooks>,
@@ -70,13 +70,13 @@ pub(crate) struct Cluster {
 /// Replays a recording of Kubernetes, and returns the differences of the first step that has any.
 ///
 /// # Errors
-/// A component panicked, or the script could not be played to its end.
+/// A component panicked, or the script could not be run to its end.
 pub fn replay(seed: u64, recording: &Recording) -> Result<Vec<Difference>, Failure> {
     let (setup, recording) = (Setup { seed, nodes: 0, keep_log: false, hooks: Arc::new(NoHooks) }, recording.clone());
     Ok(simulate(setup, |cluster| async move { recording.replay(&cluster.player()).await })??)
 }
 
-/// Starts a cluster, and runs `main` on the user's host. Nodes register during the first rest.
+/// Starts a cluster, and runs `main` on the user's host. Nodes register while the cluster first settles.
 pub(crate) fn simulate<T, F>(setup: Setup, main: impl FnOnce(Arc<Cluster>) -> F + Send + 'static) -> Result<T, Failure>
 where
     T: Send + 'static,
@@ -119,7 +119,7 @@ impl Cluster {
         Self { world: world.clone(), store: control.store.clone(), control, agents, evidence }
     }
 
-    /// Returns the player of this cluster. Call it once, on the user's host.
+    /// Returns the script runner of this cluster. Call it once, on the user's host.
     pub(crate) fn player(&self) -> Player {
         let client = self.control.client(ADMINISTRATOR);
         let stands_in = self.agents.hosts().is_empty();
@@ -137,7 +137,7 @@ impl Cluster {
         }
     }
 
-    /// Starts a component that was stopped, except the agent of a node that the script has turned `lost`.
+    /// Starts a component that was stopped, unless it is the agent of a node that the script has marked `lost`.
     pub(crate) fn start(&self, component: Component) {
         match component {
             Component::ApiServer | Component::Controllers | Component::Scheduler => self.control.restart(component),
@@ -151,7 +151,7 @@ impl Cluster {
     }
 
     /// Records that a call of this node, or else of the control plane, is held while `during` runs. Checkers then
-    /// expect no current knowledge of its caller.
+    /// tolerate that the caller acts on stale state.
     pub(crate) async fn holding<T>(&self, node: Option<u32>, during: impl Future<Output = T>) -> T {
         self.evidence.strike("hold", faults::Kind::KindLag, node);
         let result = during.await;
@@ -172,7 +172,7 @@ impl Cluster {
     }
 }
 
-/// Reports the changes of the script's objects to the player.
+/// Reports the changes of the script's objects to the script runner.
 async fn feed(store: Arc<MemoryStore>, feed: Feed, with_events: bool) {
     let mut seen = 1;
     while store.newer(seen).await.is_ok() {

@@ -1,4 +1,4 @@
-//! Real node agents on hollow containers, which behave as the modes of a script say.
+//! Real node agents with hollow containers, whose behavior a script controls through these modes.
 //!
 //! | mode | effect |
 //! |---|---|
@@ -211,7 +211,7 @@ impl Programs for Scripted {
         if let Some(code) = exit_code(mode) {
             program.ends = Some(End { after: EXIT_DELAY, code, out_of_memory: false });
         }
-        // A fault, and not a property of the program, so that a later step can end it.
+        // The mode is injected as a fault instead of being part of the program, so that a later step can end it.
         let target = Target { pod_uid: container.pod_uid.clone(), container: container.name.clone() };
         for runtime in &self.agents.runtimes {
             if mode == "unready" {

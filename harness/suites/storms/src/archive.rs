@@ -28,14 +28,14 @@ pub(crate) struct Archives {
 }
 
 impl Archives {
-    /// Moves them into the record, in order of time.
+    /// Moves the archived items into the record, in order of time.
     pub(crate) fn back_to(mut self, record: &mut Record) {
-        // Few trials fill a pack with these. Packing them anyway makes every trial detect an event that cannot be
-        // decoded.
+        // Few trials have enough cluster events to fill a pack. Packing them anyway makes every trial test that its
+        // events can be decoded.
         self.sights.pack();
         record.cluster.sights = self.sights.all();
         record.observations = self.observations.all();
-        // The ends of processes are observed a moment later, but with their exact times.
+        // Process exits are observed a moment late but carry their exact times, so the list must be sorted.
         record.observations.sort_by_key(Observation::at_ns);
     }
 }

@@ -15,8 +15,8 @@ use workloads::cluster;
 #[derive(Clone, Debug)]
 pub struct Credentials {
     users: Arc<PeerAuthenticator>,
-    /// Per address with credentials that expire or expired: the time of expiry, and the number of requests refused
-    /// because of it.
+    /// For each address whose credentials have an expiry: the expiry time, and the number of requests refused because
+    /// of it.
     expiries: Arc<Mutex<BTreeMap<IpAddr, Expiry>>>,
 }
 
@@ -61,12 +61,12 @@ pub fn control_plane() -> User {
     known("system:kube-controller-manager", &[])
 }
 
-/// Returns the user of everyone who uses the cluster.
+/// Returns the identity that all of the cluster's simulated users share.
 pub(crate) fn tenant() -> User {
     known("tenant", &[cluster::TENANTS])
 }
 
-/// Returns the user of one component of a host, from that of the host.
+/// Derives the user of a component from the user of its host.
 fn component(host: User, component: &str) -> User {
     match component {
         "kube-scheduler" => known("system:kube-scheduler", &[]),

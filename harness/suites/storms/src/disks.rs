@@ -33,9 +33,9 @@ const FINALIZER: &str = "external-attacher/disks";
 const MAX_CALL_DURATION: Duration = Duration::from_millis(600);
 /// Maximum duration of a detach. As in clouds, it can take longer than the attach that follows it.
 const MAX_DETACH_DURATION: Duration = Duration::from_secs(3);
-/// Loss rates of calls and of responses while faults are active, in thousandths. Each start of an agent draws one.
+/// Loss rates of calls and responses during the fault phase, in thousandths. An agent picks one at random at startup.
 const LOST_PERMILLE: [u32; 3] = [0, 80, 300];
-/// Probability that a node's disks are busy while faults last and cannot be unstaged, in thousandths.
+/// Probability that a node's disks are busy during the fault phase, and so cannot be unstaged, in thousandths.
 const BUSY_PERMILLE: u32 = 100;
 /// Pause of the sidecars while they have unfinished work.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -181,8 +181,8 @@ impl Disks {
         }
     }
 
-    /// Like CSI's attacher, it does not trust the status alone: a restore may bring back the status of a disk that has
-    /// been detached.
+    /// Returns whether an attachment needs work. Like CSI's attacher, it does not trust the status alone: a restore may
+    /// bring back the status of a disk that has since been detached.
     fn needs_reconcile(&self, attachment: &VolumeAttachment) -> bool {
         let (state, node) = (lock(&self.state), simcluster::node_number(&attachment.spec.node_name));
         let disk = attachment.spec.source.persistent_volume_name.as_ref().and_then(|name| state.disks.get(name));
@@ -210,7 +210,7 @@ fn is_held(attachment: &VolumeAttachment) -> bool {
 /// Returns the volume for a claim that waits for this driver.
 fn new_volume(claim: &PersistentVolumeClaim) -> Option<PersistentVolume> {
     claim.annotations().get("volume.kubernetes.io/storage-provisioner").filter(|name| *name == DISK_DRIVER)?;
-    // A script's player knows its objects by their prefix, and masks generated names.
+    // The script runner recognises its objects by their name prefix, and masks generated names.
     let generate_name = (claim.namespace() == scripts::ID).then(|| format!("{}-pvc-", scripts::ID));
     let name = match &generate_name {
         Some(prefix) => format!("{prefix}{:.5}", claim.uid()),

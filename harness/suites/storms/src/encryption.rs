@@ -39,7 +39,8 @@ impl StoredSecrets {
                 continue;
             }
             let upgraded = store.local().format() >= Format::ROSTER;
-            // After an upgrade either form is legal, because the write may have been decided before it.
+            // Skips writes after an upgrade during the trial: they may have been prepared before it, so either form is
+            // valid.
             if upgraded == (self.first_format >= Format::ROSTER) {
                 let [key, value] = [&kv.key, &kv.value].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
                 lock(&self.seen).push(StoredSecret { at_ns, key, readable: value.contains("\"metadata\""), upgraded });

@@ -10,14 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::roster::MemberAddress;
 
-/// Short enough that a server which was cut off has to list again.
+/// Interval between compactions: short enough that a server which was cut off has to list again.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) fn is_used(config: &Config) -> bool {
     config.habits.as_ref().is_some_and(|habits| habits.contains(&Habit::Etcd))
 }
 
-/// Returns whether a kind of fault applies. Store formats do not, and servers stop if the data in etcd is replaced.
+/// Returns whether a kind of fault applies. Store format upgrades do not apply to etcd, and servers stop if its data is
+/// replaced.
 pub(crate) fn allows(kind: Kind) -> bool {
     !matches!(kind, Kind::RollingUpgrade | Kind::Restore | Kind::WrongDirectory)
 }

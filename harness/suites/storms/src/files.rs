@@ -35,7 +35,7 @@ struct State {
     last: BTreeMap<(String, Source), MapData>,
 }
 
-/// Programs that record the files that a reader finds when it starts.
+/// A wrapper of a node's programs that records the files which a reader container sees when it starts.
 struct Observed {
     files: Arc<Files>,
     node: usize,
@@ -62,7 +62,7 @@ impl Files {
     pub fn equip(self: &Arc<Self>, node: usize, config: &mut AgentConfig) {
         config.kernel = Some(self.nodes[node].1.agent());
         config.programs = Arc::new(Observed { files: self.clone(), node, programs: config.programs.clone() });
-        // Only the memory of pods counts: a full disk would evict any pod, which no guarantee allows for.
+        // Evicts only for pod memory: disk pressure could evict any pod, which no guarantee tolerates.
         let upkeep = &mut config.runtime.upkeep;
         upkeep.thresholds = upkeep.all_thresholds().into_iter().filter(|it| it.signal == Signal::PodMemory).collect();
         upkeep.pressure_transition = PRESSURE_TRANSITION;

@@ -1,9 +1,9 @@
-//! The simulated world of a trial: hosts that run the product, the faults injected into them, and the record of events.
+//! The simulation of a trial: hosts that run the product, the faults injected into them, and the record of events.
 //!
 //! ```text
 //! Trial { config, seeds, schedule } -> run -> simulator --+-- s1..sN: members of the store      (product code)
 //!                                                      +-- c1..cM: workloads::store           -> Recorder
-//!                                                      +-- storm: faults at their time        -> World
+//!                                                      +-- injector: faults at their time     -> World
 //!                                                      +-- sampler: views of running members
 //!                                                      +-- supervisors: restart what exits
 //!                                                      +-- administrator: disks, members, restores
@@ -55,7 +55,7 @@ use workloads::themes::Theme;
 
 pub use simulator::{DiskLies, TaskCost};
 
-/// The parts of a storm from which other suites build a record for the same checkers.
+/// The parts of this crate with which other suites build a record for the same checkers.
 pub mod parts {
     pub use crate::audits::recorded;
     pub use crate::credentials::{Credentials, SIDECARS, control_plane, node_agent};
@@ -80,7 +80,7 @@ pub struct Trial {
     pub keep_log: bool,
     /// True to measure the cost of each kind of task. Does not change the trial.
     pub profile: bool,
-    /// Guarantees that the disks violate, for a trial that must fail. None in records and in all other trials.
+    /// Deliberate misbehavior of the disks, for a trial that must fail. Disabled in all other trials, and not recorded.
     pub disk_lies: DiskLies,
     /// A change of the trial's course from some instant on; `None` to follow the seeds.
     pub swerve: Option<Swerve>,
@@ -149,7 +149,8 @@ fn run_on_stage(config: simulator::Config, trial: Trial) -> Result<Outcome, simu
     simulator::run(config, move |world| stage::run(world, trial, foreign)).map(
         |(Outcome { record, log, mut cost }, archives)| {
             let begun_ns = stage::thread_cpu_ns();
-            // The record is scattered between blocks that the simulation has freed by now; a copy of it is not.
+            // Cloning compacts the record, whose allocations are scattered between blocks that the simulation has
+            // freed.
             let mut record = record.clone();
             archives.back_to(&mut record);
             cost.cpu_ns += stage::thread_cpu_ns() - begun_ns;
@@ -178,7 +179,7 @@ pub fn trial(config: Config, seed: u64) -> Trial {
     }
 }
 
-/// Returns the faults of a trial: those that are drawn and those that a scenario prescribes, without those that the
+/// Returns the faults of a trial: the randomly generated ones and the scenario's fixed ones, except those that the
 /// backend does not support.
 fn schedule(config: &Config, seed: u64) -> Schedule {
     if !config.faults || config.steps.is_some() {
@@ -199,7 +200,7 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
     Schedule { faults }
 }
 
-/// Draws the faults of a scenario that has no rules of its own.
+/// Generates the faults of a scenario that has no rules of its own.
 fn usual_faults(config: &Config, seed: u64) -> Schedule {
     let (hosts, faults_ns) = (hosts(config), config.faults_ns);
     let usual = if is_short(config) { swarm(config).narrowed(seed) } else { swarm(config) };
@@ -216,7 +217,7 @@ pub fn hosts(config: &Config) -> Hosts {
     Hosts { members: config.members, client_hosts: config.client_hosts, nodes, zones }
 }
 
-/// Returns the swarm from which faults are drawn unless a scenario has its own.
+/// Returns the default swarm, from which faults are generated unless a scenario has its own.
 pub fn swarm(config: &Config) -> Swarm {
     if config.cluster.is_none() {
         return Swarm::default();
@@ -228,7 +229,7 @@ pub fn swarm(config: &Config) -> Swarm {
     let (on_permille, quiet_on_permille) = (CLUSTER_ON_PERMILLE, CLUSTER_QUIET_ON_PERMILLE);
     let mut swarm = Swarm { kinds, on_permille, quiet_on_permille, ..Swarm::default() };
     if is_short(config) {
-        // There is no time for a failover, so a lost node would only be missing.
+        // A short trial has no time for a failover, so losing a node would test nothing.
         swarm.own_permille.remove(&Kind::NodeLost);
     }
     swarm
@@ -302,7 +303,7 @@ pub fn scenario(name: &str) -> Option<Config> {
     }
 }
 
-/// Returns a trial of an orchestrator that takes seconds of CPU time, for every change of the source.
+/// Returns an orchestrator trial that takes only seconds of CPU time, so that it can run after every source change.
 fn squall(store: Config) -> Config {
     let cluster = Cluster {
         nodes: 4,
@@ -361,13 +362,13 @@ fn suite(store: Config, tests: u32) -> Config {
     }
 }
 
-/// Time in which all conformance tests end if nothing happens. Those that run alone take most of it.
+/// Time in which all conformance tests finish without faults. Those that must run alone take most of it.
 const SUITE_NS: Ns = 900 * SECOND;
 
-/// Conformance tests in a trial with faults: enough to disturb each other, few enough for all to end.
+/// Number of conformance tests in a trial with faults: enough to disturb each other, few enough for all to finish.
 const TESTS_PER_STORM: u32 = 16;
 
-/// Returns the standard trial of an orchestrator: ten simulated minutes. The eight with faults are long enough for a
+/// Returns the standard orchestrator trial: ten simulated minutes, eight of them with faults. That is long enough for a
 /// node to be considered lost, and for its pods to be evicted and started elsewhere while it is away.
 fn deployments(store: Config) -> Config {
     let cluster = Cluster {
@@ -391,8 +392,8 @@ fn deployments(store: Config) -> Config {
     }
 }
 
-/// Share of trials of the small scenarios in which a minority is never healed, in thousandths: often enough that the
-/// runs for a change include some, seldom enough that most still check the recovery of all members.
+/// Share of small-scenario trials in which a minority is never healed, in thousandths. It is high enough that the runs
+/// for a source change include some, and low enough that most trials still check the recovery of all members.
 const FREEZE_PERMILLE: u32 = 150;
 
 /// Nanoseconds in a second.

@@ -26,8 +26,8 @@ pub struct Listener {
     pub(crate) observer: Arc<Mutex<Observer>>,
     /// Notified when a member is about to propose a compaction.
     pub(crate) compaction: Arc<Notify>,
-    /// Notifies the storm of a host's event. Faults that wait for an effect are injected before this returns, and so
-    /// before the process that triggered them continues.
+    /// Notifies the fault injector of a host's event. Faults that wait for an effect are injected before this returns,
+    /// and so before the process that triggered them continues.
     pub(crate) notify_storm: Box<NotifyStorm>,
 }
 

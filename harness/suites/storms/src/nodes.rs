@@ -47,7 +47,7 @@ pub(crate) struct Nodes {
     /// In trials of an orchestrator, the host that floods API servers and runs the sidecars of `disks`. It has no
     /// faults.
     pub(crate) crowd: Option<HostId>,
-    /// The storage system, in trials whose users have that habit.
+    /// The storage system, in trials whose users create volumes.
     pub(crate) disks: Option<Arc<Disks>>,
     pub(crate) cloud: Option<Cloud>,
     /// The files of the nodes, in trials whose pods read configuration or fill the memory.
@@ -109,7 +109,7 @@ impl Nodes {
         }
     }
 
-    /// Returns a function that restarts an agent. A stopped agent needs none: it registers its node when it starts.
+    /// Returns a function that restarts an agent. It ignores a stopped agent, which registers its node when it starts.
     fn restarter(&self) -> Arc<cluster::RestartAgent> {
         let restarted = self.restarted.clone();
         Arc::new(move |node| {
@@ -383,14 +383,14 @@ impl Stage {
     }
 }
 
-/// Interval between samples of the queues, in seconds. A key that waits too long does so for minutes.
+/// Interval between samples of the queues, in seconds. It can be long, because a stuck key stays queued for minutes.
 const QUEUE_SAMPLE_INTERVAL_S: usize = 5;
 
 /// Interval at which a flapping container changes between ready and unready.
 const FLAP_INTERVAL: Duration = Duration::from_secs(7);
 
-/// Runs everything on a client host of a trial of an orchestrator: clients of the store, users, callers, and the proxy
-/// for the callers' connections.
+/// Runs everything on a client host in an orchestrator trial: store clients, users, Service callers, and the proxy for
+/// the callers' connections.
 pub(crate) async fn run_client_host(
     store: impl Future<Output = ()> + Send + 'static,
     users: cluster::Setting,

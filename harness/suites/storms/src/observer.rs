@@ -4,7 +4,7 @@
 //! ```text
 //! product --tracing (mark, lead, warnings)--> Listener --+
 //! recorder --happenings------------------------------------+--> Observer { log, observations, marks, leaders, ... }
-//! sampler, supervisors, storm -------------------------------+
+//! sampler, supervisors, injector ----------------------------+
 //! ```
 //!
 //! Everything runs on the trial's one thread. Some callers run product code, but the methods never do: a locked
@@ -207,7 +207,8 @@ impl Observer {
         self.archives.sights.push(sight);
     }
 
-    /// Returns whether an event only repeats what the end of its process implied. Tasks are dropped a moment later.
+    /// Returns whether an event reports the loss of a Lease that the process's exit already implied. Such events come a
+    /// moment later, when the process's tasks are dropped.
     fn is_known(&self, sight: &ClusterEvent) -> bool {
         let ClusterEvent::Elected { member, lease, epoch, leads: false, .. } = sight else { return false };
         self.elected[*member as usize].get(lease) != Some(epoch)

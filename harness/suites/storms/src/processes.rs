@@ -39,7 +39,8 @@ impl Stage {
                 self.refused(member, refusal);
                 format!("is refused: {refusal:?}")
             }
-            // A copy from before the first roster does not know that a member has moved since, so it rejects the list.
+            // A directory copied before the first roster does not know that a member has moved since, so the member
+            // rejects its peer list.
             Err(error @ ServerError::Store(StartError::Config(_)))
                 if lock(&self.administrator).has_old_copy(member) =>
             {
@@ -104,7 +105,7 @@ impl Stage {
                 ExitReason::Ended => {}
                 ExitReason::Panicked(panicked) => lock(&self.observer).panicked(&panic_record(&panicked)),
             }
-            // The end of a fault may start the process earlier, and that one may end at once too.
+            // The end of a fault may restart the process during the delay, and that process may exit at once too.
             tokio::select! {
                 biased;
                 () = self.until_running(host) => continue,

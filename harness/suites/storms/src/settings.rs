@@ -29,14 +29,14 @@ const CLUSTER_STORE: StoreSetting =
 const HISTORY: Duration = Duration::from_secs(60);
 const EVENT_TTL: Duration = Duration::from_secs(60);
 
-/// A tenth of the default, so that a flood, or a store without a leader, exhausts the share of some requests.
+/// A tenth of the default, so that a flood or a leaderless store uses up the limit for some classes of requests.
 const MAX_REQUESTS_IN_FLIGHT: usize = 60;
 
-/// With tiny batches, larger clusters would be overloaded.
+/// Maximum number of pods in a trial with extreme tunables. Tiny batch sizes would overload larger clusters.
 const MAX_PODS_WITH_KNOBS: u32 = 100;
 
-/// Returns whether a trial sets some [knobs](rt::knob) to their extremes. Conformance tests expect the usual values,
-/// and so does a scenario that times its faults.
+/// Returns whether a trial sets some [tunables](rt::knob) to their extremes. Conformance tests and scenarios with fixed
+/// faults expect the default values.
 pub(crate) fn draws_knobs(trial: &crate::Trial) -> bool {
     let config = &trial.config;
     let is_storm = config.faults && config.rules.as_ref().is_none_or(|rules| rules.strikes.is_empty());
@@ -44,7 +44,7 @@ pub(crate) fn draws_knobs(trial: &crate::Trial) -> bool {
     is_storm && is_small && config.tests.is_none() && rt::random::Random::from_seed(trial.seed).chance(500)
 }
 
-/// Number of a configuration of members. It multiplies each value by a half, one or two; 0 is the usual configuration.
+/// Identifies a member configuration. Each base-3 digit scales one value by 1, 1/2 or 2, so 0 is the default.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings(pub(crate) u32);
 
@@ -74,7 +74,7 @@ impl Settings {
         config
     }
 
-    /// Returns the value at this position: a half, one or two times the usual one.
+    /// Scales a default value by 1, 1/2 or 2, according to the base-3 digit at position `place`.
     fn of(self, place: u32, usual: u64) -> u64 {
         match self.0 / 3_u32.pow(place) % 3 {
             0 => usual,

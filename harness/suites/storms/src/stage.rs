@@ -1,4 +1,4 @@
-//! Sets up the simulated world of a trial, runs it, and collects the results.
+//! Sets up the simulation of a trial, runs it, and collects the results.
 
 use crate::administrator::{Administrator, Files};
 use crate::archive::Archives;
@@ -70,7 +70,7 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
     stage.collect(&trial)
 }
 
-/// The world of a trial and everything that controls it.
+/// The simulation of a trial and everything that controls it.
 pub(crate) struct Stage {
     pub(crate) world: World,
     pub(crate) config: Config,
@@ -176,7 +176,8 @@ impl Stage {
                 if begun.swap(true, Ordering::Relaxed) {
                     return Box::pin(std::future::pending());
                 }
-                // Not beside the store's own clients, which compact what watches of tests have yet to see.
+                // Tests run instead of the store clients, which would compact revisions that the tests' watches still
+                // need.
                 if let Some(suite) = suite.clone() {
                     return Box::pin(suite::run(suite));
                 }
@@ -211,8 +212,8 @@ impl Stage {
         }
     }
 
-    /// Notifies the storm of a host's event. Faults that waited for exactly this effect are injected within the step of
-    /// the process that triggered them. All other faults that are due follow afterwards.
+    /// Notifies the fault injector of a host's event. Faults that waited for exactly this effect are injected within
+    /// the step of the process that triggered them. All other faults that are due follow afterwards.
     fn notify_storm(self: &Arc<Self>, now_ns: Ns, host: Host, sign: Sign<'_>) {
         match sign {
             Sign::Mark(text) => {
@@ -232,7 +233,7 @@ impl Stage {
         }
     }
 
-    /// Applies to the world the actions that `take` gets from the storm.
+    /// Applies the actions that `take` gets from the fault injector to the simulation.
     fn turn(self: &Arc<Self>, now_ns: Ns, take: impl FnOnce(&mut Storm, &HostStates<'_>) -> (Vec<Action>, Vec<Turn>)) {
         let (leader, leading, elected, (members, clients)) = {
             let observer = lock(&self.observer);
@@ -476,8 +477,8 @@ impl Stage {
 
 pub(crate) type Process = BoxFuture<'static, ()>;
 
-/// Makes the executor poll this task `times` more times. For each poll the executor draws the next task and its
-/// duration, which shifts all its later draws and none before.
+/// Makes the executor poll this task `times` more times. Each poll consumes random numbers for the next task and its
+/// duration, which changes all later scheduling choices and no earlier ones.
 async fn swerve(times: u32) {
     let mut left = times;
     poll_fn(|context| {
@@ -491,7 +492,7 @@ async fn swerve(times: u32) {
     .await;
 }
 
-/// Replaces the number that a client derived from the Raft ID in a response by that of the host.
+/// Replaces the member number in a response, which the client derived from the Raft ID, with the host's number.
 fn name_host(membership: &Membership, outcome: &mut record::Outcome) {
     let record::Outcome::Ok { revision, member, .. } = outcome else { return };
     let cluster = membership.cluster_with(*revision);

@@ -1,7 +1,7 @@
-//! Applies a schedule of faults to the simulated world.
+//! The fault injector: applies a schedule of faults to the simulation.
 //!
 //! ```text
-//! faults::Storm: strikes and ends --> Storm::advance(now) --> actions on the world
+//! faults::Storm: injections and heals --> Storm::advance(now) --> actions on the simulation
 //! ```
 //!
 //! Does no I/O: the caller applies the actions.
@@ -15,8 +15,8 @@ use faults::{Fault, FaultAction, Ns, Schedule, Strike};
 
 #[derive(Debug)]
 pub(crate) struct Storm {
-    /// The schedule. The effect of a fault is the number of times that its kind had affected its hosts before, if that
-    /// is counted.
+    /// The schedule. Each active fault stores the hit count of its kind on its hosts at the time of injection, if hits
+    /// of that kind are counted.
     pub(crate) faults: faults::Storm<u64>,
     topology: Topology,
     is: Wanted,
@@ -33,7 +33,7 @@ pub(crate) struct HostStates<'a> {
     /// Returns whether a host has work in progress.
     pub(crate) busy: &'a dyn Fn(Host) -> bool,
     /// Returns how many times faults of this kind have affected a host so far. `None` if that is not counted; a host
-    /// then counts as affected if it was busy when the fault struck.
+    /// then counts as affected if it was busy when the fault was injected.
     pub(crate) hit_count: &'a dyn Fn(&FaultAction, Host) -> Option<u64>,
     /// Notifies the administrator of a fault that is due. Returns false if it must not be injected.
     pub(crate) admit: &'a dyn Fn(&Fault, &[Host]) -> bool,
@@ -45,7 +45,7 @@ impl Storm {
         Self { faults: faults::Storm::new(schedule, topology, faults_ns), topology, is: Wanted::default() }
     }
 
-    /// Returns a storm without faults.
+    /// Returns an injector without faults.
     pub(crate) fn over() -> Self {
         Self::new(&Schedule::default(), Topology { members: 0, client_hosts: 0, nodes: 0 }, 0)
     }
@@ -56,13 +56,13 @@ impl Storm {
         self.faults.next_ns().into_iter().chain(step).min()
     }
 
-    /// Begins or ends all faults that are due. Returns the actions on the world.
+    /// Begins or ends all faults that are due. Returns the actions to apply to the simulation.
     pub(crate) fn advance(&mut self, now_ns: Ns, states: &HostStates<'_>) -> (Vec<Action>, Vec<Turn>) {
         let turns = self.faults.advance(now_ns, states);
         (self.actions(now_ns), turns)
     }
 
-    /// Injects these faults, which waited for this instant. Returns the actions on the world.
+    /// Injects these faults, which waited for this instant. Returns the actions to apply to the simulation.
     pub(crate) fn inject_now(
         &mut self,
         now_ns: Ns,
@@ -80,7 +80,7 @@ impl Storm {
         actions
     }
 
-    /// Returns the state of the world that results from the active faults.
+    /// Returns the state of the simulation that results from the active faults.
     pub(crate) fn is(&self) -> &Wanted {
         &self.is
     }
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fuse_was_busy_if_it_blew() {
+    fn a_byte_limit_counts_as_busy_if_it_broke_a_connection() {
         let fuse = |id, at_ns, member| {
             let what = FaultAction::Fuse { target: Target::Member(member), bytes: 0 };
             Fault { kind: Kind::ResponseDrop, what, ..kill(id, Trigger::At(at_ns), Target::Leader) }

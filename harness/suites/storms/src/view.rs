@@ -14,7 +14,8 @@ use std::time::Duration;
 use store::mvcc::Tree;
 use store::{ClientError, RefusedKind, TxnRequest, TxnResponse};
 
-/// Maximum delay of a slow or late write: less than users wait for a request of unknown outcome before they clean up.
+/// Maximum delay of a slow or late write. Users wait longer than this before they clean up after a request with an
+/// unknown outcome.
 const MAX_DELAY: Duration = Duration::from_millis(800);
 
 /// The fault of a member's view. Shared by all its processes.

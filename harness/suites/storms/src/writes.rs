@@ -33,7 +33,7 @@ impl WriteFaults {
         lock(&self.0).failed
     }
 
-    /// Draws how a transaction fails, if it does.
+    /// Chooses at random whether and how a transaction fails.
     pub(crate) fn draw(&self, txn: &TxnRequest, random: &mut Random) -> Option<WriteFailure> {
         let mut state = lock(&self.0);
         let struck = |fault: &&FailingWrites| changes(txn, fault.resource) && random.chance(fault.permille);
@@ -42,7 +42,8 @@ impl WriteFaults {
         Some(failure)
     }
 
-    /// Draws how a consistent read fails, if it does. It is rare enough for leaders to keep their Leases.
+    /// Chooses at random whether and how a consistent read fails. Failures are rare enough for leaders to keep their
+    /// Leases.
     pub(crate) fn draw_for_read(&self, random: &mut Random) -> Option<WriteFailure> {
         let struck =
             |fault: &&FailingWrites| fault.resource == WrittenResource::Any && random.chance(fault.permille / 5);

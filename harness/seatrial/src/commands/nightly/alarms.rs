@@ -1,4 +1,4 @@
-//! Collects the alarms of a night, and shrinks them.
+//! Collects the alarms of a nightly run, and shrinks their cases.
 
 use super::known::Known;
 use super::subdirectory;
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// Number of cases among which the remaining time for shrinking is divided. Later cases get any time that is left.
 const TIME_SHARES: usize = 3;
 
-/// The seeds that failed in the earlier night.
+/// The seeds that failed in the previous nightly run.
 #[derive(Default)]
 pub struct Retried(pub Vec<Known>);
 
@@ -47,7 +47,7 @@ impl Retried {
         }
     }
 
-    /// Adds the failures and leads of scripts.
+    /// Adds the failures and unconfirmed differences that scripts found.
     pub fn add_scripts(&self, alarms: &mut Alarms, report: &scripts::Report) {
         for (failure, standing) in report.alarms() {
             let (seed, case) = (failure.case.seed, failure.case.to_string());

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// Seeds to try. In each, all members lose their files and start from scratch.
+/// Seeds to try. With each of them, all members lose their files and start from scratch.
 const SEEDS: Range<u64> = 1..4;
 
 /// Runs the canary. Returns the line that reports its failure, or else the reason why none was reported.
@@ -24,7 +24,7 @@ pub fn run(runner: &Runner) -> anyhow::Result<Result<String, String>> {
     crate::report::move_earlier_records(&out)?;
     let mut runner = runner.clone();
     runner.output = Output::Quiet;
-    // Each shard checks its own testbed.
+    // Every shard runs the whole canary, to verify the testbed on its own machine.
     runner.campaign.shard = None;
     let mut suite = Storms::new(canary::config(), SEEDS, &out);
     runner.run(&mut suite)?;
@@ -39,7 +39,7 @@ pub fn run(runner: &Runner) -> anyhow::Result<Result<String, String>> {
     Ok(check_reported(&suite.results, report.exit, &out))
 }
 
-/// Checks that every part of the testbed has reported the failure, and returns the line for people.
+/// Checks that every part of the testbed has reported the failure, and returns the printed failure line.
 fn check_reported(results: &BTreeMap<u64, TrialResult>, exit: Exit, out: &Path) -> Result<String, String> {
     let mut failed = results.iter().filter(|(_, result)| result.failed.iter().any(|name| is_safety(name)));
     let (seed, result) = failed.next().ok_or("no checker detected that acknowledged writes were lost")?;

@@ -1,4 +1,4 @@
-//! Seeds that have failed before: the built-in list, and the file that one night leaves for the next.
+//! Seeds that have failed before: the built-in list, and the file that each nightly run writes for the next.
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use std::path::Path;
 
 const BUILT_IN: &str = include_str!("../../../regressions.toml");
 
-/// The name of the file with a night's failing seeds.
+/// Name of the file that lists the failing seeds of a nightly run.
 pub const FILE: &str = "failing.toml";
 
 /// A seed that has failed.
@@ -15,14 +15,14 @@ pub const FILE: &str = "failing.toml";
 pub struct Known {
     pub scenario: String,
     pub seed: u64,
-    /// The failure or the bug behind it, for people.
+    /// A description of the failure, or of the bug behind it.
     pub reason: String,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
-    // Without `known = []`, files can be concatenated.
+    // An empty list is omitted instead of written as `known = []`, so that files can be concatenated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     known: Vec<Known>,
 }
@@ -39,7 +39,7 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<Known>> {
     known.with_context(|| format!("cannot read {} as the {FILE} of a night", path.display()))
 }
 
-/// Returns these seeds and the built-in ones of the scenarios that `runs` accepts, each once.
+/// Adds the built-in seeds of the scenarios that `runs` accepts to `known`, and removes duplicates.
 pub fn with_built_in(known: Vec<Known>, runs: impl Fn(&str) -> bool) -> Vec<Known> {
     let built_in = parse(BUILT_IN).expect("a test reads regressions.toml");
     distinct(built_in.into_iter().filter(|it| runs(&it.scenario)).chain(known).collect())
@@ -57,7 +57,7 @@ pub fn write(out: &Path, known: &[Known]) -> anyhow::Result<()> {
     campaign::write_file(&out.join(FILE), &toml::to_string(&File { known: known.to_vec() })?)
 }
 
-/// Sorts the seeds, and keeps each once.
+/// Sorts the seeds and removes duplicates.
 pub fn distinct(mut known: Vec<Known>) -> Vec<Known> {
     known.sort();
     known.dedup_by(|one, other| (&one.scenario, one.seed) == (&other.scenario, other.seed));

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! the canary, which must fail ─▶ if it passes, nothing else runs        in DIR/canary
-//! recorded and generated scripts ─▶ failures and leads                  in DIR/scripts
+//! recorded and generated scripts ─▶ failures, unconfirmed differences   in DIR/scripts
 //! known seeds, then fresh ones of each scenario ─▶ failures             in DIR/SCENARIO
-//! shrinking, and a sample of the mutants ─▶ the report of the night     in DIR
+//! shrinking, and a sample of the mutants ─▶ the nightly report          in DIR
 //! ```
 
 mod alarms;
@@ -34,10 +34,10 @@ use trials::{NightTrials, SEEDS_PER_NIGHT};
 /// The name of the suite.
 const NAME: &str = "nightly";
 
-/// Minimum time for shrinking, which otherwise gets a tenth of the night. One short trial needs about a CPU minute.
+/// Minimum time for shrinking, which otherwise gets a tenth of the run time. A short trial needs about a CPU minute.
 const MIN_SHRINKING_TIME: Duration = Duration::from_secs(180);
 
-/// Minimum time for starting another mutant, which takes minutes to build.
+/// Minimum remaining time to start another mutant, which takes minutes to build.
 const MIN_MUTANT_TIME: Duration = Duration::from_secs(240);
 
 #[derive(Debug, Args)]
@@ -83,7 +83,7 @@ pub struct Nightly {
     pub flags: Flags,
 }
 
-/// Limit for the number of a night. It keeps all seeds small enough for readers of JSON to represent them exactly.
+/// Upper bound of a nightly run's seed. It keeps all derived seeds small enough for JSON parsers to represent exactly.
 pub const NIGHTS: u64 = 1 << 32;
 
 impl Nightly {
@@ -123,7 +123,7 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let program = crate::invocation::command();
     runner.output.line(&format!("seed {seed}; repeat this run with: {program} {command}{}", options(arguments)));
     remove_earlier(&runner.out)?;
-    // If something ends this command early, the report on disk is that of a failed night.
+    // The report shows a failure until the run completes, in case this command is terminated early.
     let write =
         |report: &Report| report.publish(&runner.out, &runner.campaign)?.write(&runner.out, NAME, &runner.campaign);
     write(&Report::new(seed))?;
@@ -138,7 +138,7 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     };
     runner.output.line("the canary, a trial that loses data on purpose, failed as it must");
 
-    // A night is long, so its log gets each failure at once.
+    // A nightly run is long, so each failure is printed as soon as it is found.
     let output = runner.output;
     runner.output = if output == Output::Brief { Output::Verbose } else { output };
     run_parts(arguments, &scripts, trials, &mut night, &mut runner)?;
@@ -167,10 +167,10 @@ fn run_parts(
     }
     let has_failed = night.scripts.as_ref().is_some_and(|it| it.exit() != Exit::HELD);
     if !(runner.until_failure && has_failed) {
-        // Scripts that run over their time take none from the trials.
+        // If the scripts exceed their share of the time, the trials still get their full share.
         trials.run(runner, whole - for_mutants - begun.elapsed().min(for_scripts.unwrap_or_default()))?;
     }
-    // Ctrl-C after this point only skips work that changes no result.
+    // From here on, Ctrl-C only skips shrinking and mutants, which change no result.
     trials.add_to(night, &runner.campaign);
     let for_shrinking = MIN_SHRINKING_TIME.max(whole / 10);
     alarms::shrink_all(&mut night.alarms, scripts, night.scripts.as_ref(), for_shrinking, runner);
@@ -181,7 +181,7 @@ fn run_parts(
     Ok(())
 }
 
-/// Returns the other options that decide what a night runs, each with a space in front.
+/// Returns the other options that determine what a nightly run does, each with a leading space.
 fn options(Nightly { scenario, flags, baseline, recordings, mutants, .. }: &Nightly) -> String {
     let path = |it: &Option<PathBuf>| it.as_ref().map(|it| it.display().to_string());
     let options = [
@@ -195,7 +195,7 @@ fn options(Nightly { scenario, flags, baseline, recordings, mutants, .. }: &Nigh
     options.into_iter().filter_map(|(flag, value)| Some(format!(" --{flag} {}", reports::quoted(&value?)))).collect()
 }
 
-/// Returns a random number.
+/// Returns a random seed for a nightly run.
 fn random_night() -> anyhow::Result<u64> {
     use std::io::Read;
     let mut bytes = [0; 8];
@@ -209,7 +209,7 @@ fn subdirectory(scenario: &str) -> String {
     scenario.replace(['/', '\\'], "_")
 }
 
-/// Tries mutants for as long as there is time, in an order that is derived from the night's number.
+/// Tries mutants until the deadline, in an order derived from the nightly run's seed.
 fn sample(jobs: Option<u16>, shard: Shard, night: u64, until: Instant) -> anyhow::Result<Vec<mutants::Row>> {
     let mut rows = Vec::new();
     for (_, name) in (0..).zip(shuffled(mutants::names()?, night)).filter(|(at, _)| shard.has(*at)) {
@@ -220,7 +220,7 @@ fn sample(jobs: Option<u16>, shard: Shard, night: u64, until: Instant) -> anyhow
         let budget_s = (left.as_secs() * campaign::jobs(jobs) as u64).min(MUTANT_BUDGET_S);
         let effort = SearchLimits { budget_s, ..SearchLimits::default() };
         let row = mutants::one(&name, effort, jobs)?;
-        // A miss is meaningless if the search was cut short by the end of the night.
+        // A missed mutant is not reported if the deadline cut its search short.
         if !(row.is_missed() && budget_s < MUTANT_BUDGET_S) {
             rows.push(row);
         }

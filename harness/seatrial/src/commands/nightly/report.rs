@@ -1,4 +1,4 @@
-//! The report of a night: as JSON for machines, and as the input of the summary and the page.
+//! The nightly report. It is written as JSON, and is the input of the Markdown summary and the HTML page.
 
 use crate::commands::scripts::{self, Baseline};
 use crate::report::move_earlier_records;
@@ -11,10 +11,10 @@ use reports::{Alarms, Finding, Group, Standing, Summary, Triage};
 use serde::Serialize;
 use std::path::Path;
 
-/// The report of a night.
+/// The report of a nightly run.
 #[derive(Debug, Serialize)]
 pub struct Report {
-    /// Number from which its seeds are derived.
+    /// The seed from which the seeds of all cases are derived.
     pub seed: u64,
     /// The failure that the canary has reported, or the reason why it reported none.
     #[serde(serialize_with = "either")]
@@ -41,7 +41,7 @@ pub struct Scenario {
     crashed: u64,
     cpu_s: f64,
     simulated_s: f64,
-    /// The first failure of each failed trial, for those with the lowest seeds.
+    /// The first failure of each failed trial, for the lowest seeds only.
     failures: Vec<String>,
     /// Seeds whose process died or hung, or that gave two different runs.
     lost_seeds: Vec<u64>,
@@ -68,7 +68,7 @@ impl Scenario {
 }
 
 impl Report {
-    /// Returns the report of a night that has not begun. It shows a failure until the night is over.
+    /// Returns the initial report of a nightly run. It shows a failure until the run completes.
     pub fn new(seed: u64) -> Self {
         let canary = Err("it has not run yet".to_owned());
         Self {
@@ -102,7 +102,7 @@ impl Report {
         })
     }
 
-    /// Returns a test case for the night's exit code, and one for each group of failures.
+    /// Returns a test case for the run's exit code, and one for each group of failures.
     fn tests(&self) -> Vec<Case> {
         let verdict = match self.exit {
             Exit::HELD => Verdict::Passed,
@@ -123,7 +123,7 @@ impl Report {
         [Case { class: "night", name: "all guarantees hold".to_owned(), verdict }].into_iter().chain(failures).collect()
     }
 
-    /// Returns the report for people.
+    /// Returns the human-readable report.
     fn triage(&self, out: &Path) -> Triage<'_> {
         let with_pages = self.scenarios.iter().filter(|it| it.trials > 0);
         Triage {
@@ -183,8 +183,8 @@ impl Report {
     }
 }
 
-/// Removes the reports that the last night in a directory wrote for its scenarios, so that none passes for a result of
-/// the next. Records and logs are moved aside, and the data for the comparison of runs stays.
+/// Removes the scenario reports of the previous nightly run from a directory, so that none is mistaken for a new
+/// result. Records and logs are moved aside, and the data for comparing runs is kept.
 ///
 /// # Errors
 /// Returns errors of the file system.

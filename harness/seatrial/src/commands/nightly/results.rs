@@ -1,4 +1,4 @@
-//! The results of a night, of one machine or merged from shards, and its exit code.
+//! The results and the exit code of a nightly run, from one machine or merged from shards.
 
 use super::known::{self, Known};
 use super::report::{Report, Scenario};
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The results of a night whose canary failed, as it must.
+/// The results of a nightly run in which the canary failed as expected.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Night {
     pub(super) seed: u64,
@@ -25,7 +25,7 @@ pub struct Night {
     pub(super) mutants: Option<Vec<Row>>,
     pub(super) baseline: Option<scripts::Baseline>,
     pub(super) alarms: Alarms,
-    /// If the night was interrupted, the seeds of `--retry`, which it may not have reached.
+    /// Set if the run was interrupted: the seeds of `--retry`, some of which may not have been run.
     pub(super) unfinished: Option<Vec<Known>>,
 }
 
@@ -130,7 +130,7 @@ impl Night {
         let merged = self.summary();
         let trials = match exit_of(&merged) {
             _ if interrupted => Exit::of(&merged).or_interrupted(true),
-            // A scenario that had no time for a trial has not held.
+            // A scenario that ran no trial before the deadline counts as untested, not as passed.
             Exit::HELD if self.scenarios.iter().any(|(it, _)| it.summary.trials == 0) => Exit::VACUOUS,
             exit => exit,
         };
@@ -143,8 +143,8 @@ impl Night {
     }
 }
 
-/// Returns the exit code for all trials together. If only few of them had an orchestrator, its own guarantees may
-/// remain untested, however many stores were tried.
+/// Returns the exit code for all trials together. Untested orchestrator guarantees are tolerated if only a few trials
+/// had an orchestrator, however many store trials ran.
 fn exit_of(merged: &Summary) -> Exit {
     let few_clusters = merged.clusters.is_some_and(|clusters| clusters.trials < VACUOUS_FROM);
     let of_a_store = |id: &Guarantee| id.guaranteed().scope == Scope::Store;

@@ -1,4 +1,4 @@
-//! The simulated trials of a night: the known seeds, and then fresh ones of each scenario.
+//! The simulated trials of a nightly run: first the known seeds, and then fresh seeds for each scenario.
 //!
 //! **Invariant:** scenarios get equal shares of the CPU time, whatever their trials cost
 //! (`the_scenario_with_the_least_cpu_time_is_next`).
@@ -18,10 +18,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// Distance between the fresh seeds of two successive nights: more than a night can run.
+/// Size of the seed range of one nightly run: more seeds than it can try.
 pub const SEEDS_PER_NIGHT: u64 = 1 << 20;
 
-/// The position of a scenario, and a seed.
+/// The index of a scenario, and a seed.
 type Case = (usize, u64);
 
 /// The trials of all scenarios, as one suite.
@@ -30,7 +30,7 @@ pub struct NightTrials {
     scenarios: Vec<Storms>,
     /// Number of scenarios that get fresh seeds.
     fresh: usize,
-    /// The share of each scenario. The list of cases depends on them.
+    /// The CPU time used by each scenario. Shared with the case iterator, which picks the next scenario by it.
     shares: Rc<RefCell<Vec<Share>>>,
     running: BTreeMap<Case, Instant>,
     known: Vec<Case>,
@@ -41,7 +41,7 @@ pub struct NightTrials {
     alarms: Alarms,
 }
 
-/// The CPU time that a scenario has had.
+/// The CPU time that a scenario has used.
 #[derive(Clone, Copy, Default)]
 struct Share {
     last_seed: u64,
@@ -51,8 +51,8 @@ struct Share {
 }
 
 impl Share {
-    /// Returns the time spent, with the average cost for each running trial. While that cost is unknown, a second
-    /// trial has to wait.
+    /// Returns the time used, counting each running trial at the average cost. Returns `u64::MAX` while the first trial
+    /// is running, so that no second one starts before the cost is known.
     fn expected_ns(&self) -> u64 {
         match self.spent_ns.checked_div(self.finished) {
             Some(each_ns) => self.spent_ns + each_ns * self.running,
@@ -70,7 +70,8 @@ fn next_case(shares: &mut [Share]) -> Option<Case> {
 }
 
 impl NightTrials {
-    /// Plans the trials of a night with this number. `earlier` are the seeds that failed in the earlier night.
+    /// Plans the trials of the nightly run with the seed `night`. `earlier` lists the seeds that failed in the previous
+    /// run.
     pub fn new(names: &[String], night: u64, earlier: Vec<Known>, flags: &Flags) -> Result<Self, String> {
         let suite = |name: &str| {
             let config = trial::config(&Setting { scenario: name.to_owned(), ..Setting::default() })?;
@@ -96,7 +97,7 @@ impl NightTrials {
                     known.push((position.unwrap_or(scenarios.len()), seed));
                     scenarios.extend(position.is_none().then_some(suite));
                 }
-                // A scenario that was renamed since its seed failed must not stop every later night.
+                // The scenario may have been renamed since its seed failed. That must not abort every later run.
                 Err(why) => eprintln!("warning: skipping seed {seed} of {scenario}: {why}"),
             }
         }
@@ -134,7 +135,7 @@ impl NightTrials {
         runner.run_with(self, known).map(drop)
     }
 
-    /// Adds the results to those of the night.
+    /// Adds the results to those of the nightly run.
     pub fn add_to(self, night: &mut Night, campaign: &Campaign) {
         for (scenario, share) in self.scenarios.iter().zip(self.shares.take()) {
             night.add(scenario.trials(campaign), share.spent_ns);

@@ -96,7 +96,7 @@ pub struct Real {
 }
 
 impl Real {
-    /// Returns the command that selects such trials, without seeds and paths.
+    /// Returns the command that runs trials with these flags, without seeds and paths.
     pub fn command(&self) -> String {
         let Self { kills, rate, seconds, runtime, .. } = self;
         let Some(minutes) = self.minutes else {
@@ -115,7 +115,7 @@ impl Real {
         words.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
-    /// Returns the flags with paths, each with a space in front. They may differ between machines.
+    /// Returns the flags that hold paths, each with a leading space. They may differ between machines.
     pub fn paths(&self) -> String {
         let paths =
             [("program", &self.program), ("programs", &self.programs), ("etcd", &self.etcd), ("hosts", &self.hosts)];

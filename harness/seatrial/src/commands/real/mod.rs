@@ -1,6 +1,6 @@
 //! `real`: trials with real processes, of a store ([`store`]) or of an orchestrator ([`orchestra`]).
 //!
-//! They are judged like simulated trials. A real machine does not repeat a run, so a failure keeps its directory, with
+//! They are checked like simulated trials. A real machine does not repeat a run, so a failure keeps its directory, with
 //! the record, the data and the logs.
 
 mod arguments;
@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Time that a trial may take beyond its faults: to start, heal and be judged, also on emulated machines.
+/// Time allowed beyond the fault phase, for starting, healing and checking. Long enough for emulated machines.
 const OVERHEAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Runs the command.
@@ -41,7 +41,7 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
     if let Some(record) = &arguments.judge {
         return orchestra::judge(record);
     }
-    // Before the build, which takes minutes.
+    // Checks the hosts before the build, which takes minutes.
     if let Some(minutes) = arguments.minutes {
         let (_, plan) = orchestra::plan(arguments, minutes, &arguments.flags.out)?;
         if arguments.dry_run {
@@ -52,7 +52,7 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
     let results = RealTrials::new(arguments.command() + &arguments.paths());
     let mut suite = RealSuite { arguments: Real { program: program(arguments)?, ..arguments.clone() }, results };
     let mut runner = Runner::start(&arguments.flags, BUILD)?;
-    // Trials on the same machines disturb each other's timing, and the hosts of a file serve one at a time.
+    // Trials on the same machines disturb each other's timing, and `--hosts` machines run only one trial at a time.
     if arguments.flags.jobs.is_none() || arguments.hosts.is_some() {
         runner.workers.count = 1;
     }
@@ -173,7 +173,7 @@ impl campaign::Job for Job {
     fn timeout(&self) -> Duration {
         let Real { minutes, seconds, kills, .. } = self.arguments;
         let of_store = seconds.map_or(Duration::from_nanos(real::SLOT_NS) * kills, Duration::from_secs);
-        // Judging takes longer the longer the history is.
+        // The time to check a record grows with the length of its history.
         2 * minutes.map_or(of_store, |minutes| Duration::from_secs(60) * minutes) + OVERHEAD_TIMEOUT
     }
 }

@@ -30,7 +30,7 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 /// Interval between checks of a lease. Each is a request that the leader has to confirm.
 const LEASE_INTERVAL_NS: Ns = 5 * SAMPLE_NS;
 
-/// Start and end of the range that has every key.
+/// Used as both the start and the end of a range, to select every key.
 const EVERY_KEY: &[u8] = &[0];
 
 /// An observer of all members of a cluster. Dropping it stops it.
@@ -55,13 +55,13 @@ struct MemberState {
 /// The observed state of a member.
 #[derive(Clone, Debug, Default)]
 struct Member {
-    /// Revision up to which everything has been observed on this member, except for compacted revisions.
+    /// Revision up to which all changes have been observed on this member, except compacted ones.
     seen_up_to: i64,
     /// Time of the last sign of life.
     last_ns: Option<Ns>,
-    /// Term in which it leads, by its last status.
+    /// Term in which it is the leader, according to its last status.
     leads: Option<u64>,
-    /// First revision that remained, by its last status.
+    /// Oldest revision that is not compacted, according to its last status.
     compacted: i64,
     /// Time at which the last status was requested.
     asked_ns: Ns,
@@ -86,7 +86,7 @@ impl Observer {
         Self { seen, clock, any_member, watches, polls }
     }
 
-    /// Returns a listener for a recorder. It adds leases that are granted to those that are observed.
+    /// Returns a listener for a recorder, which starts to observe each lease that a client is granted.
     pub fn listener(&self) -> impl Fn(&RecorderEvent<'_>) + Send + Sync + 'static {
         let seen = Arc::clone(&self.seen);
         move |happening| {
@@ -109,13 +109,13 @@ impl Observer {
         seen.observations.push(Observation::Process { at_ns, member, up });
     }
 
-    /// Returns whether the member has shown anything within the last `ns`.
+    /// Returns whether the member has responded within the last `ns` nanoseconds.
     pub fn is_active(&self, member: u32, ns: Ns) -> bool {
         let last_ns = lock(&self.seen).members[member as usize].last_ns;
         last_ns.is_some_and(|last_ns| last_ns + ns >= self.clock.now_ns())
     }
 
-    /// Returns the newest revision that every member has shown.
+    /// Returns the newest revision that has been observed on every member.
     pub fn common_revision(&self) -> i64 {
         lock(&self.seen).members.iter().map(|member| member.seen_up_to).min().unwrap_or(0)
     }
@@ -123,7 +123,7 @@ impl Observer {
     /// Stops observing. Returns all observations in order of time, and the compactions.
     pub async fn finish(self) -> (Vec<Observation>, Vec<ClusterEvent>) {
         drop((self.watches, self.polls));
-        // If a watch has shown the changes at the end of a lease, the lease is observed to be gone, too.
+        // A watch may have reported the deletions of an expired lease. This last check records the expiry too.
         check_leases(&self.seen, &self.any_member, self.clock).await;
         let mut seen = lock(&self.seen);
         (std::mem::take(&mut seen.observations), std::mem::take(&mut seen.compactions))
@@ -179,7 +179,7 @@ impl View {
         let number = self.member as u32;
         let leads = (status.leader != 0 && status.leader == status.header.member).then_some(status.header.term);
         let member = &mut seen.members[self.member];
-        // Any of these may have been the first revision at some time since the last status.
+        // Since the last status request, the member may have compacted up to any of these revisions.
         let since_ns = std::mem::replace(&mut member.asked_ns, asked_ns);
         let compacted = member.compacted + 1..=status.compacted_revision;
         seen.compactions.extend(compacted.map(|revision| ClusterEvent::Compacts { at_ns: since_ns, revision }));

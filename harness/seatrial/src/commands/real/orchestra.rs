@@ -1,4 +1,4 @@
-//! `real --minutes`: runs a whole orchestrator on real hosts, and judges it.
+//! `real --minutes`: runs a whole orchestrator on real hosts, and checks it.
 //!
 //! ```text
 //! Order ──▶ Plan ──▶ real::run: servers, nodes, users, faults ──▶ Record ──▶ checkers ──▶ reports
@@ -21,10 +21,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Scenario from which the simulated store gets its clients' load, since the trial itself has none.
+/// Scenario that provides the store clients' load for the simulated rerun. The real trial has no store clients.
 const LOAD_SCENARIO: &str = "squall";
 
-/// Checks the hosts, and returns the trial that the flags ask for with its plan. Changes nothing.
+/// Checks the hosts, and returns the requested trial and its plan. Changes nothing.
 ///
 /// # Errors
 /// Fails if the flags conflict, a host is unfit, or no fault is planned outside a dry run.
@@ -42,7 +42,7 @@ pub fn left_out(plan: &Plan) -> String {
     Summary { left_out: plan.left_out.clone(), ..Summary::default() }.left_out_lines().join("\n")
 }
 
-/// Runs and judges a trial. Keeps its directory, with the record and a page, if it fails here or in the simulator.
+/// Runs and checks a trial. Keeps its directory, with the record and a page, if it fails here or in the simulator.
 ///
 /// # Errors
 /// Fails if a host does not work, if the cluster does not become ready, or after a signal.
@@ -72,7 +72,7 @@ pub fn run(job: &Job, minutes: u32) -> anyhow::Result<Judged> {
     Ok(judged)
 }
 
-/// Judges a saved record with the present checkers, because a real trial cannot be repeated.
+/// Checks a saved record with the present checkers, because a real trial cannot be repeated.
 ///
 /// # Errors
 /// Fails if the record cannot be read.
@@ -94,7 +94,7 @@ pub fn judge(path: &Path) -> anyhow::Result<Exit> {
     Ok(Exit::of(&summary))
 }
 
-/// Removes the leftovers of earlier runs from the machines of a hosts file.
+/// Removes the leftovers of earlier runs from the machines listed in a hosts file.
 ///
 /// # Errors
 /// Fails if the file is invalid, or a machine cannot be reached or is in use.
@@ -168,7 +168,7 @@ fn given_program(path: &Path, mutants: &[String]) -> anyhow::Result<PathBuf> {
 
 /// Runs the same trial in the simulator, and returns the result of both.
 fn with_simulator(record: &Record, summary: Summary, repeat: &str) -> anyhow::Result<Judged> {
-    // The verdict cuts long descriptions, and a real trial does not repeat.
+    // Keeps the full failure line: the verdict truncates it, and a real trial cannot be repeated.
     let mut notes = Vec::from_iter(reports::failure_line(record, repeat));
     let mut exit = Exit::of(&summary);
     // The simulator runs only Seaworthy.
@@ -188,24 +188,23 @@ fn with_simulator(record: &Record, summary: Summary, repeat: &str) -> anyhow::Re
     Ok(Judged { summary, exit, notes })
 }
 
-/// Judges a trial with real processes, without the guarantees that cannot be judged there.
+/// Checks the record of a real trial, and drops the guarantees that cannot be checked with real processes.
 fn assess(record: &mut Record) {
     checkers::assess(record);
     let left_out = not_judged(record);
     record.verdicts.retain(|verdict| !left_out.iter().any(|(guarantees, _)| guarantees.contains(&verdict.guarantee)));
-    // Records of earlier releases lack the lists by which C2 is judged.
+    // Records of earlier releases lack the list responses that are needed to check C2.
     if record.cluster.vantage.is_inside() {
         record.verdicts.retain(|verdict| verdict.guarantee != Guarantee::C2);
     }
 }
 
-/// Returns the guarantees that the checkers do not leave out by themselves, as they do from outside.
+/// Returns the guarantees to exclude. For a trial observed only through the API, the checkers exclude them already.
 fn not_judged(record: &Record) -> &'static [(&'static [Guarantee], &'static str)] {
     if record.cluster.vantage.sees_store() { &NOT_JUDGED } else { &[] }
 }
 
-/// Runs the same trial in the simulator, with the same users, cluster and faults, and with clients of the store in
-/// addition.
+/// Runs the same trial in the simulator, with the same users, cluster and faults. Adds clients of the store.
 fn simulated(real: &Record) -> anyhow::Result<JudgedTrial> {
     let like =
         storms::scenario(LOAD_SCENARIO).with_context(|| format!("the built-in scenario {LOAD_SCENARIO} is missing"))?;
@@ -214,7 +213,7 @@ fn simulated(real: &Record) -> anyhow::Result<JudgedTrial> {
     Ok(trial::judged(storms::Trial { config, schedule: real.schedule.clone(), ..trial }))
 }
 
-/// Describes whether the simulator agrees on each guarantee that both runs have put to the test.
+/// Describes whether the simulator agrees with the real trial on each guarantee that both have tested.
 fn compare(real: &[Verdict], simulated: &[Verdict]) -> String {
     let simulated: BTreeMap<Guarantee, &Verdict> =
         simulated.iter().map(|verdict| (verdict.guarantee, verdict)).collect();

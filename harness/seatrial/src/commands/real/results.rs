@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 pub struct Judged {
     /// Empty if the trial could not run.
     pub summary: Summary,
-    /// It also covers failures that the summary lacks, such as those of the same trial in the simulator.
+    /// The exit code. It also covers failures that are not in the summary, such as those of the simulated rerun.
     pub exit: Exit,
-    /// Lines for people, failures first.
+    /// Lines to print, failures first.
     pub notes: Vec<String>,
 }
 
@@ -87,7 +87,7 @@ impl Results for RealTrials {
         self.trials.values().for_each(|(judged, _)| summary.merge(&judged.summary));
         let exits = self.trials.iter().map(|(seed, (judged, _))| (*seed, judged.exit));
         let failed: BTreeMap<u64, Exit> = exits.filter(|(_, exit)| *exit != Exit::HELD).collect();
-        // A violation counts more than a trial that could not run.
+        // A violation takes precedence over a trial that could not run.
         let exit = failed.values().copied().min_by_key(|exit| (*exit == Exit::FAILED, exit.code()));
         let headline = if failed.len() as u64 == summary.trials - summary.held {
             summary.headline()

@@ -28,13 +28,13 @@ use workloads::store::Setting;
 /// Timeout for a cluster of processes to accept connections and elect a leader, on a machine that may be compiling.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Time without kills at the end: longer than a write may take to commit, so that this is tested.
+/// Time without kills at the end. It exceeds the time limit for committing a write, so that this limit is tested.
 const CALM_NS: Ns = 30_000_000_000;
 
 /// Interval between checks whether a member has exited.
 const POLL_INTERVAL_NS: Ns = 50_000_000;
 
-/// Timeout for a member to stop, for which it hands over leadership and syncs. If it takes longer, it hangs.
+/// Timeout for a member to hand over leadership, sync and exit. A member that takes longer counts as hung.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for observers to catch up when the trial is over.
@@ -43,10 +43,10 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 /// A member counts as busy if it was active within this time before a fault.
 const BUSY_NS: Ns = 1_000_000_000;
 
-/// Runs and judges a trial. Keeps its directory, with the record, if it fails.
+/// Runs and checks a trial. Keeps its directory, with the record, if it fails.
 ///
 /// # Errors
-/// Fails if the machine does not work, if a member exits before there is anything to judge, or after a signal.
+/// Fails if the machine does not work, if a member exits before there is anything to check, or after a signal.
 pub fn run(job: &Job) -> anyhow::Result<Judged> {
     let Job { arguments, directory, repeat } = job;
     let path = arguments.program.clone().context("the program was not built")?;
@@ -69,7 +69,7 @@ pub fn run(job: &Job) -> anyhow::Result<Judged> {
     Ok(Judged { summary, exit, notes })
 }
 
-/// Runs the trial. Returns the judged record, and whether every member stopped properly when it was asked to.
+/// Runs the trial. Returns the checked record, and whether every member stopped properly when it was asked to.
 async fn trial(arguments: &Real, program: Program, directory: &Path) -> anyhow::Result<(Record, bool)> {
     let config = config(arguments)?;
     let schedule = real::schedule(arguments.seed, arguments.kills, config.members, config.faults_ns);
@@ -215,7 +215,7 @@ async fn until(cluster: &mut Cluster, clock: Clock, at_ns: Ns) -> anyhow::Result
     }
 }
 
-/// Waits until every member has shown all revisions that clients know of, so that the record has the whole history.
+/// Waits until all revisions known to clients were observed on every member, so that the record has the whole history.
 async fn catch_up(observer: &Observer, revision: i64) -> anyhow::Result<()> {
     let caught_up = async {
         while observer.common_revision() < revision {

@@ -11,7 +11,7 @@ use campaign::{Exit, Flags, is_interrupted, usage};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Runs the trials in each simulator, and prints the results and the disagreements. Returns the exit code of the first
-/// simulator in which something is wrong.
+/// simulator whose run did not pass.
 ///
 /// # Errors
 /// Fails if the machine cannot start workers or write files.

@@ -1,4 +1,4 @@
-//! `run`: runs and judges a simulated trial for each seed. A trial that fails runs again, for its record and log.
+//! `run`: runs and checks a simulated trial for each seed. A trial that fails runs again, for its record and log.
 //!
 //! **Invariant:** the summary does not depend on the order in which workers respond: results are added by seed.
 
@@ -74,8 +74,8 @@ pub struct Job {
     pub config: Config,
     /// Directory for the record and the log, if the trial fails.
     pub out: PathBuf,
-    /// True for the board of mutants, which counts situations and expects failures. The log is then kept from the
-    /// start, so that a failed trial need not run again.
+    /// True in a mutation run, which counts situations and expects failures. The log is then kept from the start, so
+    /// that a failed trial need not run again.
     pub for_board: bool,
     /// True for a trial that has failed and is run again, for its record and log.
     pub again: bool,
@@ -109,11 +109,11 @@ pub struct TrialResult {
     pub summary: Summary,
     /// Names of the failures.
     pub failed: BTreeSet<String>,
-    /// The line for people, if the trial failed.
+    /// The failure line to print, if the trial failed.
     pub headline: Option<String>,
     /// Hash of the log.
     pub log_hash: u64,
-    /// The situations that it reached, if the job is for the board of mutants.
+    /// The situations that the trial reached, if the job is part of a mutation run.
     pub situations: BTreeSet<String>,
     /// The timeline, if the job asked for it and the trial held.
     pub sample: Option<Timeline>,
@@ -205,7 +205,7 @@ impl Storms {
         Trials { run, summary, sample: self.results.values().find_map(|result| result.sample.clone()) }
     }
 
-    /// Returns the short result for the board of mutants.
+    /// Returns the short result that the `mutants` command reads.
     fn brief(&self, cpu: Duration) -> RunSummary {
         let first = self.results.iter().find(|(_, result)| !result.failed.is_empty());
         let situations: BTreeSet<&String> = self.results.values().flat_map(|result| &result.situations).collect();
@@ -250,7 +250,7 @@ impl Suite for Storms {
     }
 }
 
-/// Runs a trial, and writes its record and log if it fails. If the log was not kept, `repeat` runs it again for that.
+/// Runs a trial, and writes its record and log if it fails. If the log was not kept, `repeat` reruns it to get one.
 fn attempt(job: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) -> anyhow::Result<TrialResult> {
     let begun_ns = machine::cpu_ns();
     let trial = storms::Trial { keep_log: job.for_board || job.again, ..storms::trial(job.config.clone(), job.seed) };
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failing_trial_of_the_board_runs_only_once() {
+    fn a_failing_trial_of_a_mutation_run_runs_only_once() {
         check_failure(&Job { for_board: true, ..job("board") }, never);
     }
 

@@ -1,7 +1,7 @@
-//! An earlier build of the testbed, which plays the scripts of this one.
+//! The baseline: an earlier build of the testbed, which runs the same scripts as this build for comparison.
 //!
-//! It is called by its public command line, which later releases keep. It gets each script as text, because a seed
-//! gives another script once the generator has changed.
+//! It is called through its public command line, which is stable across releases. Scripts are passed as text, because
+//! the same seed gives a different script once the generator has changed.
 
 use super::case::{Case, Oracle};
 use anyhow::{Context, bail, ensure};
@@ -28,7 +28,7 @@ pub struct Baseline {
 }
 
 impl Baseline {
-    /// Checks that a file is a `seatrial` that plays scripts.
+    /// Checks that a file is a `seatrial` that runs scripts.
     ///
     /// # Errors
     /// Fails with the reason why the file cannot be used.
@@ -56,10 +56,10 @@ impl Baseline {
         Self::open(&self.program).is_ok_and(|it| it.build == self.build)
     }
 
-    /// Returns whether a case fails for this cause in the baseline too.
+    /// Returns whether the case also fails in the baseline, with the same cause.
     ///
     /// # Errors
-    /// Fails if the baseline cannot play the script.
+    /// Fails if the baseline cannot run the script.
     pub fn raises(&self, cause: &str, case: &Case, source: &Source<'_>) -> anyhow::Result<bool> {
         /// The parts of a report that every release has.
         #[derive(Deserialize)]
@@ -75,7 +75,7 @@ impl Baseline {
             let out = std::env::temp_dir().join(format!("seatrial-baseline-{}", std::process::id()));
             let words = ["--case", &case, "--jobs", "1", "--no-shrink", "--json", "--out"].map(OsStr::new);
             let report = self.scripts(source, &[&words[..], &[out.as_os_str()]].concat());
-            // It may not exist.
+            // The directory may not exist.
             let _ = std::fs::remove_dir_all(out);
             let Report { failures } = report?;
             if failures.iter().any(|it| it.cause == cause) {
@@ -88,7 +88,7 @@ impl Baseline {
     /// Returns the trace of a script.
     ///
     /// # Errors
-    /// Fails if the baseline cannot play the script.
+    /// Fails if the baseline cannot run the script.
     pub fn trace(&self, script: &Script, seed: u64) -> anyhow::Result<Trace> {
         let words = ["--oracle", "rest", "--seed", &seed.to_string(), "--print", "trace"];
         self.scripts(&Source::Script(script), &words.map(OsStr::new))
@@ -109,7 +109,7 @@ impl Baseline {
             }
         };
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-        // If it ends before it has read the script, its message says more than the broken pipe.
+        // Ignores a broken pipe: if the child exits before reading the script, its own error is more useful.
         let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
         let Output { status, stdout, stderr } = child.wait_with_output()?;
         match serde_json::from_slice(&stdout) {

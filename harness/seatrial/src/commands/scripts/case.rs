@@ -18,13 +18,13 @@ use std::time::Duration;
 /// The cause of a failure in which code panicked, or a worker died or hung.
 pub const PANIC: &str = "panic";
 
-/// A case takes seconds, or minutes with all its disturbances.
+/// Timeout of a case. A case takes seconds, or minutes with all its disturbances.
 const TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Seeds to try for a recording, because chance breaks ties.
+/// Number of seeds to try when replaying a recording. Ties are broken at random, so only some seeds may match it.
 const REPLAYS: u64 = 8;
 
-/// A way to judge a script.
+/// A way to check a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Oracle {
@@ -60,24 +60,24 @@ pub struct Case {
 }
 
 impl Case {
-    /// Returns its script among those of a file, which the seeds from 1 on take in turns.
+    /// Returns this case's script from a file. Seeds cycle through the file's scripts, starting with seed 1.
     pub fn of_file<'a>(&self, file: &'a [Script]) -> Option<&'a Script> {
         file.get(self.seed.saturating_sub(1).checked_rem(file.len() as u64)? as usize)
     }
 
-    /// Returns its script: one of the file if that has any, or else a generated one.
+    /// Returns this case's script: one from the file, or a generated one if the file has none.
     pub fn script(&self, file: &[Script]) -> Script {
         self.of_file(file).cloned().unwrap_or_else(|| scripts::generate(self.seed, Target::Simulator))
     }
 
-    /// Returns its recording, from a file or from those of this program.
+    /// Returns this case's recording, from a file or from the built-in recordings.
     pub fn recording(&self, file: Option<&Path>) -> anyhow::Result<Recording> {
         let bytes = file.map(std::fs::read).transpose()?;
         let all = bytes.as_deref().map_or_else(|| Ok(Packed::built_in()), Packed::split)?;
         Ok(all.get(self.seed.wrapping_sub(1) as usize).context("no such recording")?.unpack()?)
     }
 
-    /// Returns the case for a script that lacks a step, unless that is the disturbed one.
+    /// Adjusts the case to a script from which a step was removed. Returns `None` if that was the disturbed step.
     pub fn without_step(&self, removed: Option<usize>) -> Option<Self> {
         let mut case = self.clone();
         if let Some((disturbance, removed)) = case.disturbance.as_mut().zip(removed) {
@@ -139,10 +139,10 @@ pub struct Failure {
     /// The kind and field that differ, if a comparison failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// The result of the same case in the baseline, if that was asked.
+    /// The result of the same case in the baseline, if it was run there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub baseline: Option<InBaseline>,
-    /// The smallest script that fails for the same cause, if it was searched for.
+    /// The smallest script that fails for the same cause, if the case was shrunk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<Shrunk>,
 }
@@ -162,7 +162,7 @@ pub struct Shrunk {
 pub enum InBaseline {
     Fails,
     Holds,
-    /// It could not play the script, for this reason.
+    /// The baseline could not run the script, for this reason.
     Unknown(String),
 }
 
@@ -171,8 +171,8 @@ impl Failure {
         Self { case: case.clone(), cause, detail, subject, baseline: None, shrunk: None }
     }
 
-    /// Returns whether it comes from a comparison that also raises harmless alarms. The built-in recordings do not:
-    /// their differences have been read, and are listed.
+    /// Returns whether the failure comes from a comparison that can give false positives. The built-in recordings give
+    /// none, because their known differences have been reviewed and listed.
     pub fn may_be_harmless(&self, has_fresh_recordings: bool) -> bool {
         match Guarantee::find(&self.cause) {
             Some(Guarantee::C82) => has_fresh_recordings,
@@ -180,12 +180,13 @@ impl Failure {
         }
     }
 
-    /// Returns whether a night only lists it: a change, or a possibly harmless alarm that is not known to be new.
+    /// Returns whether a nightly run only lists this failure instead of failing. That applies to a change from the
+    /// baseline, and to a possible false positive that is not known to be a regression.
     pub fn is_lead(&self, has_fresh_recordings: bool) -> bool {
         self.cause == changes::CHANGE || (self.may_be_harmless(has_fresh_recordings) && !self.is_regression())
     }
 
-    /// Returns whether the baseline is known not to raise it.
+    /// Returns whether the baseline is known not to have this failure.
     pub fn is_regression(&self) -> bool {
         self.baseline == Some(InBaseline::Holds)
     }
@@ -213,11 +214,11 @@ impl Failure {
 #[derive(Serialize, Deserialize)]
 pub struct Check {
     pub case: Case,
-    /// The script, unless it follows from the case.
+    /// The script, or `None` to derive it from the case.
     pub script: Option<Script>,
     /// The file of recordings, unless they are built in.
     pub recordings: Option<PathBuf>,
-    /// Limit on the disturbances.
+    /// Maximum number of disturbances to try.
     pub disturbances: usize,
     pub baseline: Option<Baseline>,
 }
@@ -228,12 +229,12 @@ pub struct Checked {
     /// Number of simulations.
     pub runs: u64,
     pub failures: Vec<Failure>,
-    /// The reason why the baseline could not play the script, if it could not.
+    /// The reason why the baseline could not run the script, if it could not.
     pub not_compared: Option<String>,
 }
 
 impl Checked {
-    /// Returns the result of a check. If its worker did not respond, that is its failure.
+    /// Returns the result of a check. A worker that did not respond counts as a failure.
     pub fn of(case: &Case, outcome: campaign::Outcome<Job>) -> anyhow::Result<Self> {
         let detail = match outcome {
             Ok(checked) => return Ok(serde_json::from_value(checked)?),

@@ -1,4 +1,4 @@
-//! `scripts`: plays scripts in the simulator under several oracles, and shrinks those that fail.
+//! `scripts`: runs scripts in the simulator under several oracles, and shrinks those that fail.
 //!
 //! ```text
 //! seeds ─▶ cases ─▶ runner ─▶ worker: one case ─▶ a process for each of its simulations
@@ -23,9 +23,9 @@ use case::{Case, Oracle};
 use search::Search;
 use std::path::PathBuf;
 
-/// The name under which `nightly` and `determinism` take scripts in place of a scenario.
+/// The scenario name that selects scripts in `nightly` and `determinism`.
 pub const NAME: &str = "scripts";
-/// More seeds than a night can run.
+/// Maximum number of seeds: more than a nightly run can try.
 const MAX_COUNT: u64 = 10_000_000;
 
 const EXAMPLES: &str = "\

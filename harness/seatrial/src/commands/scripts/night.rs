@@ -1,4 +1,4 @@
-//! The scripts of a night: each oracle gets a share of the time, and comparisons give leads.
+//! The scripts of a nightly run. Each oracle gets a share of the time, and unconfirmed differences are only listed.
 
 use super::case::{Case, Failure, Oracle};
 use super::{Baseline, NAME, Report, Scripts, Search};
@@ -8,14 +8,14 @@ use reports::Reduction;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// The oracles in their order, each with the share of the remaining time that it may take. Disturbances get a quarter:
-/// one of their scripts costs as much as a dozen at rest, and they find no more.
+/// The oracles in running order, each with a divisor: it may use the remaining time divided by that. `Disturbance` gets
+/// a quarter, because a script costs a dozen times as much as under `Rest` and finds no more bugs.
 const SHARES: [(Oracle, u32); 4] =
     [(Oracle::Disturbance, 4), (Oracle::Kubernetes, 3), (Oracle::Baseline, 2), (Oracle::Rest, 1)];
 
-/// The scripts of one night.
+/// The scripts of one nightly run.
 pub struct NightScripts<'a> {
-    /// The directory of the night.
+    /// The output directory of the nightly run.
     pub out: &'a Path,
     pub recordings: Option<&'a PathBuf>,
     /// The path of the baseline, as it was given.
@@ -32,8 +32,8 @@ impl NightScripts<'_> {
         Search::new(self.arguments(), None).map(drop)
     }
 
-    /// Plays the scripts of `known` seeds. If a time is given, also plays the recordings, and the scripts from `seed`
-    /// on.
+    /// Runs the scripts of the `known` seeds. If `time` is given, also replays the recordings and runs generated
+    /// scripts, starting at `seed`.
     ///
     /// # Errors
     /// Fails if the machine cannot start workers.
@@ -46,7 +46,7 @@ impl NightScripts<'_> {
             let share = time.map(|it| it.saturating_sub(begun.elapsed()) / divisor);
             let mut arguments = Scripts { oracle: vec![oracle], ..self.arguments() };
             let is_recorded = oracle == Oracle::Kubernetes;
-            // Fresh recordings took far longer to make than to replay.
+            // Fresh recordings are all replayed without a time limit: making them took far longer than replaying.
             let plays_all = is_recorded && arguments.recordings.is_some();
             arguments.seconds = share.filter(|_| !plays_all).map(|it| it.as_secs());
             let mut search = Search::new(arguments, self.baseline)?;
@@ -69,7 +69,7 @@ impl NightScripts<'_> {
         Ok(report)
     }
 
-    /// Shrinks a failure or a lead, and writes its files. Returns `None` for a recording, which cannot be shrunk.
+    /// Shrinks the script of an alarm, and writes its files. Returns `None` for a recording, which cannot be shrunk.
     ///
     /// # Errors
     /// Fails if the machine cannot start workers or write files.
@@ -93,7 +93,7 @@ impl NightScripts<'_> {
             disturbances: scripted::disturb::DEFAULT_LIMIT,
             recordings: self.recordings.cloned(),
             baseline: self.baseline_program.cloned(),
-            // The night shrinks all its alarms at the end.
+            // The nightly run shrinks all its alarms at the end.
             no_shrink: true,
             flags: Flags { out: self.out.join(NAME), ..Flags::default() },
             ..Scripts::default()

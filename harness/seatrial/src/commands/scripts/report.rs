@@ -1,4 +1,4 @@
-//! The results of a search with scripts: for people, as JSON and JUnit, and for the board of mutants.
+//! The results of a script search: as text, JSON and JUnit, and as the short result for `mutants`.
 
 use super::Scripts;
 use super::case::{Case, Checked, Failure, Oracle, PANIC, Shrunk};
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// Number of further cases that the verdict names for a cause. The JSON has all.
 const MAX_NAMED: usize = 5;
 
-/// Limit on the failures that are shrunk. More causes than this usually have one bug in common.
+/// Maximum number of failures to shrink. If there are more causes than this, they usually share one bug.
 const MAX_SHRUNK: usize = 3;
 
 /// The results of a search.
@@ -37,7 +37,7 @@ pub struct Report {
     pub(super) cpu_s: f64,
     pub(super) interrupted: bool,
     pub(super) failures: Vec<Failure>,
-    /// The alarms that do not fail a night. Outside a night, all are failures.
+    /// Unconfirmed differences, which do not fail a nightly run. In other runs, every alarm is a failure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     leads: Vec<Failure>,
     /// Number of scripts that the baseline could not play, and the reason for one of them.
@@ -55,13 +55,13 @@ impl Report {
         Self { file, recordings, baseline, ..Self::default() }
     }
 
-    /// Moves the leads out of the failures.
+    /// Moves the unconfirmed differences from `failures` to `leads`.
     pub(super) fn set_leads_apart(&mut self) {
         self.leads.extend(self.failures.extract_if(.., |it| it.is_lead(self.recordings.is_some())));
         self.sort();
     }
 
-    /// Returns the failures, and then the leads with their standing.
+    /// Returns the failures, and then the unconfirmed differences with their [`Standing`].
     pub fn alarms(&self) -> impl Iterator<Item = (&Failure, Option<Standing>)> {
         let standing = |it: &Failure| if it.cause == CHANGE { Standing::Change } else { Standing::Lead };
         self.failures.iter().map(|it| (it, None)).chain(self.leads.iter().map(move |it| (it, Some(standing(it)))))
@@ -152,7 +152,7 @@ impl Report {
         format!("scripts{sources} --case {}", reports::quoted(&case.to_string()))
     }
 
-    /// Returns the exit code. A failure counts more than an interruption.
+    /// Returns the exit code. A failure takes precedence over an interruption.
     pub fn exit(&self) -> Exit {
         match self.failures.as_slice() {
             [] if self.interrupted => Exit::INTERRUPTED,
@@ -286,7 +286,7 @@ mod tests {
     use super::super::case::InBaseline;
     use super::*;
 
-    /// Returns the exit code of a night with one alarm.
+    /// Returns the exit code of a nightly run with one alarm.
     fn exit(cause: &str, baseline: Option<InBaseline>, recordings: Option<&str>) -> u8 {
         let (case, cause) = ("rest/1".parse().unwrap(), cause.to_owned());
         let failures = vec![Failure { case, cause, detail: String::new(), subject: None, baseline, shrunk: None }];

@@ -10,9 +10,9 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-/// Seeds without `--count`: about a minute's work.
+/// Default of `--count`: about a minute's work.
 const DEFAULT_COUNT: u64 = 20;
-/// Limit on the candidates for one failure. A generated script needs about 40.
+/// Maximum number of smaller scripts to try for one failure. A generated script needs about 40.
 const MAX_CANDIDATES: usize = 200;
 
 /// The cases that the arguments ask for, and their results so far.
@@ -25,7 +25,7 @@ pub struct Search {
     pub seeds: Range<u64>,
     /// The number of recordings to choose from.
     pub recordings: u64,
-    /// True in a night, where some alarms are only leads.
+    /// True in a nightly run, where unconfirmed differences are listed but are not failures.
     pub has_leads: bool,
     report: Report,
 }
@@ -152,7 +152,7 @@ impl Search {
         Ok(Shrunk { text: format!("{script}{}", failure.detail), case: failure.case })
     }
 
-    /// Returns the failure of a smaller script, if it has the cause of the original one.
+    /// Returns the failure of a smaller script, if it has the same cause as the original failure.
     fn same_failure(
         &self,
         original: &Failure,
@@ -184,7 +184,7 @@ impl Suite for Search {
     }
 
     fn job(&mut self, case: &Case) -> Option<Job> {
-        // A case of an earlier run may need an input that this run lacks.
+        // A case retried from an earlier run may need a recording or a baseline that this run lacks.
         let has_input = match case.oracle {
             Oracle::Kubernetes => (1..=self.recordings).contains(&case.seed),
             Oracle::Baseline => self.baseline.as_ref().is_some_and(|it| it.has_traces),

@@ -1,12 +1,12 @@
-//! `shrink`: reduces a failing trial to the smallest one that still fails, in a file that repeats it.
+//! `shrink`: reduces a failing trial to the smallest one that still fails, and writes that to a file for `replay`.
 //!
 //! ```text
 //! record -> Case -> reduce: smaller cases, one after the other -> workers: each under several orders of ready tasks
 //!                     ^------ the same guarantee fails: it is the best so far, and on disk at once ------v
 //! ```
 //!
-//! Shrinking edits the trial and keeps the seed. Random streams have names, so leaving something out changes nothing
-//! else but the order of ready tasks.
+//! Shrinking edits the trial and keeps the seed. Random streams are keyed by name, so removing one part of the trial
+//! changes no other random choice, except the order of ready tasks.
 
 mod reduce;
 
@@ -84,8 +84,8 @@ pub fn shrink(arguments: &Shrink) -> anyhow::Result<Exit> {
     Ok(Exit::HELD)
 }
 
-/// Shrinks the trial `STEM.json` of a night's directory to `STEM.toml`. Returns `None` if it left no record, or does
-/// not fail again.
+/// Shrinks the trial `STEM.json` in a nightly run's directory to `STEM.toml`. Returns `None` if the trial left no
+/// record, or does not fail again.
 ///
 /// # Errors
 /// Fails if the machine cannot start workers or write files.
@@ -120,15 +120,15 @@ impl Deadline {
         is_interrupted() || self.0.is_some_and(|at| Instant::now() >= at)
     }
 
-    /// Returns the end of the first of several equal parts of the remaining time.
+    /// Splits the remaining time into `parts` equal parts, and returns the deadline of the first.
     pub fn share(self, parts: u32) -> Self {
         let now = Instant::now();
         Self(self.0.map(|at| now + at.saturating_duration_since(now) / parts))
     }
 }
 
-/// Reads a failing trial from a file. Returns it with the requested or else the most severe failure, and with the time
-/// at which that first occurred, if the file has it. The error is one sentence.
+/// Reads a failing trial from a file. The case names the requested failure, or else the most severe one. Also returns
+/// the time at which that failure first occurred, if the file has it. The error is one sentence.
 pub fn failing(path: &Path, asked: Option<&String>) -> Result<(Case, Option<Ns>), String> {
     if replay::is_case(path) {
         let case = Case::read(path).map_err(|error| error.to_string())?;
@@ -157,7 +157,7 @@ pub fn failing(path: &Path, asked: Option<&String>) -> Result<(Case, Option<Ns>)
         seed: record.seed,
         executor_seed: record.executor_seed,
         twin: false,
-        // The rules of a scenario's file have already become faults.
+        // Drops the scenario's fault rules, because the schedule already has the faults that they generated.
         config: Config { rules: None, ..record.config },
         faults: record.schedule.faults,
     };
@@ -221,14 +221,14 @@ impl Shrinking {
     }
 }
 
-/// Orders of ready tasks for each smaller trial of a night. With less time than `shrink`, it gains more from more
-/// trials.
+/// Number of task orders to try for each smaller trial in a nightly run. It has less time than `shrink`, and that time
+/// is better spent on more candidates than on more orders.
 const NIGHT_ORDERS: u64 = 2;
 
 fn bar() -> ProgressBar {
     let bar = ProgressBar::new_spinner();
     let style = ProgressStyle::with_template("{spinner} {elapsed} elapsed, {msg}");
-    // The template is a literal, in which a mistake would show on any terminal.
+    // The template is a literal, so an error in it would be noticed on the first run in a terminal.
     let bar = if let Ok(style) = style { bar.with_style(style) } else { bar };
     if std::io::stderr().is_terminal() {
         bar.enable_steady_tick(Duration::from_millis(200));

@@ -1,8 +1,8 @@
 //! Chooses smaller trials to try, beginning with those that are likely to remove a lot.
 //!
 //! First the time after the failure is removed, then kinds of fault, then single faults (delta debugging: Zeller and
-//! Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). Then the trial becomes shorter, its users do
-//! less, and its faults last less long, until nothing more can be removed.
+//! Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). Then the trial's length, its workload and
+//! the durations of its faults are reduced, until nothing more can be removed.
 //!
 //! **Invariant:** every case that is kept failed when it was tried (`only_failing_cases_are_kept`).
 
@@ -29,8 +29,8 @@ pub enum StopReason {
     Failed(anyhow::Error),
 }
 
-/// Reduces a failing case as far as possible; the result fails, too. After an early end, returns the best case so far
-/// with the reason. `failed_ns` is the time of the failure, if known.
+/// Reduces a failing case as far as possible; the result also fails. If it stops early, returns the best case so far
+/// and the reason. `failed_ns` is the time of the failure, if known.
 pub fn reduce(case: Case, failed_ns: Option<Ns>, attempt: &mut impl Attempt) -> (Case, Result<(), StopReason>) {
     let mut reduction = Reduction { best: case, attempt };
     let stopped = match reduction.best.config.steps {
@@ -44,8 +44,8 @@ pub fn reduce(case: Case, failed_ns: Option<Ns>, attempt: &mut impl Attempt) -> 
 const MIN_FAULT_NS: Ns = 1_000_000;
 /// Trials are shortened by whole seconds.
 const SECOND_NS: Ns = 1_000_000_000;
-/// Maximum number of rounds over all passes. Each pass can make room for the others, and a round without progress is
-/// the last one anyway.
+/// Maximum number of rounds over all passes. Each pass can enable further reductions by the others. Shrinking also
+/// stops after a round without progress.
 const MAX_ROUNDS: u32 = 10;
 
 struct Reduction<'a, A> {
@@ -70,7 +70,7 @@ impl<A: Attempt> Reduction<'_, A> {
         Ok(())
     }
 
-    /// Removes an administrator's steps from the last to the second, and then their faults and mistakes.
+    /// Removes the administrator's steps, last first and never the first step. Then removes their faults and mistakes.
     fn steps(&mut self) -> Result<(), StopReason> {
         type Edit = fn(&mut Vec<Step>, usize);
         let edits: [(&str, Edit); 3] = [
@@ -92,9 +92,8 @@ impl<A: Attempt> Reduction<'_, A> {
         Ok(())
     }
 
-    /// Ends the trial soon after its failure, which makes all further attempts shorter. If it does not fail then,
-    /// removes at least the faults after the failure. Faults that would last longer are healed at the end of the
-    /// faults.
+    /// Ends the trial soon after its failure, which makes all further attempts shorter. Faults that would outlast the
+    /// shortened fault phase are healed at its end. If that trial passes, only removes the faults after the failure.
     fn until(&mut self, failed_ns: Option<Ns>) -> Result<(), StopReason> {
         let Some(failed_ns) = failed_ns else { return Ok(()) };
         let earlier = self.without(|fault| fault.when.earliest() > failed_ns);
@@ -129,7 +128,7 @@ impl<A: Attempt> Reduction<'_, A> {
         Case { faults, ..self.best.clone() }
     }
 
-    /// Removes kinds of fault: all of them, then one after the other, the most frequent first.
+    /// Tries to remove all faults, and then one kind of fault at a time, the most frequent first.
     fn kinds(&mut self) -> Result<(), StopReason> {
         if self.best.faults.is_empty() || self.keep_if_fails(self.without(|_| true), "no faults")? {
             return Ok(());
@@ -163,7 +162,7 @@ impl<A: Attempt> Reduction<'_, A> {
         Ok(())
     }
 
-    /// Ends the trial sooner: first right after the last fault, then by halving what is left of either part.
+    /// Shortens the trial: first to just after the last fault, then by halving the fault and recovery phases.
     fn length(&mut self) -> Result<(), StopReason> {
         let last_ns = |case: &Case| {
             let ends = case.faults.iter().map(|fault| fault.when.earliest() + fault.for_ns);

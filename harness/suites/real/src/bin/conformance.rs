@@ -51,8 +51,8 @@ Examples:
 /// Number of hollow nodes of a fresh cluster: some tests need two, and spread pods over more.
 const NODES: u32 = 3;
 
-/// The API server's own limit. A busy Kubernetes takes longer to build its OpenAPI document than our components would
-/// wait.
+/// Request timeout, equal to the API server's own. The client's default is too short for a busy Kubernetes to build its
+/// OpenAPI document.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// First argument that makes this program exec another one, which is killed when its parent exits.
@@ -104,7 +104,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         (file.clone(), Vec::new())
     } else {
         cluster = fresh(arguments.runtime)?;
-        // Another cluster may have had the same address, and another API.
+        // Uses a new kubectl cache, because an earlier cluster at this address may have served different APIs.
         (cluster.kubeconfig(), vec![("KUBECACHEDIR", cluster.kubeconfig().with_extension("cache"))])
     };
     let api = ClientConfig { request_timeout: REQUEST_TIMEOUT, ..real::client_config(&kubeconfig)? };
@@ -194,10 +194,10 @@ fn fresh(runtime: Runtime) -> anyhow::Result<FreshCluster> {
     Ok(FreshCluster::start(&program, &directory, nodes)?)
 }
 
-/// Returns the directory of the archives with the images that tests use. They are made once, from Debian's packages.
+/// Returns the directory with the image archives that tests use. They are built once, from Debian packages.
 fn images(own: &Path) -> anyhow::Result<PathBuf> {
     let target = own.parent().and_then(Path::parent).context("this program is not in a target directory")?;
-    // The tests of real containers keep their images here too. Directories of older versions lack the newest image.
+    // The tests of real containers share this directory. If an older version wrote it, it lacks the newest image.
     let directory = target.join("tmp/images");
     if !directory.join("nautilus.tar").exists() {
         let unfinished = directory.with_extension(format!("new-{}", std::process::id()));

@@ -1,5 +1,5 @@
-//! Upstream Kubernetes on local hosts, with kubeadm's stacked topology and the default timings, unless the
-//! order asks for a fast failover.
+//! Upstream Kubernetes on local hosts, with kubeadm's stacked topology. It has the default timings, unless the
+//! [`Order`] asks for a fast failover.
 //!
 //! ```text
 //! server:  kube-controller-manager, kube-scheduler ──▶ kube-apiserver ──▶ etcd
@@ -34,13 +34,13 @@ const API_PORT: u16 = 6443;
 /// The class of the workloads' claims. Kubernetes has no provisioner, so its volumes are created in advance.
 const STORAGE_CLASS: &str = "local-path";
 
-/// A class that a user creates, for one claim at a time. Every tenth volume has it.
+/// A storage class that users create during the trial, for one claim at a time. Every tenth volume has this class.
 const LATE_CLASS: &str = "late";
 
-/// Each node gets one volume per this much time with faults. Users create claims less often.
+/// Each node gets one volume per interval of the fault phase. That is enough, because users create claims less often.
 const VOLUME_INTERVAL_NS: u64 = 6_000_000_000;
 
-/// Returns the needs of the hosts.
+/// Returns the requirements that the hosts must meet.
 ///
 /// # Errors
 /// Fails if the directory lacks a program.
@@ -64,7 +64,7 @@ pub(crate) fn needs(programs: &Path) -> Result<Needs, Error> {
     })
 }
 
-/// Returns the HAProxy among the programs, or else the system's.
+/// Returns the HAProxy in the `programs` directory, or else the system's.
 fn haproxy(programs: &Path) -> PathBuf {
     Some(programs.join("haproxy")).filter(|path| path.is_file()).unwrap_or_else(|| "haproxy".into())
 }
@@ -90,7 +90,7 @@ pub(crate) async fn start(programs: &Path, order: &Order, supervisor: &mut Super
         };
         supervisor.until("persistent volumes", create).await?;
     }
-    // Pods are refused until the controller manager has created their account.
+    // Pods are rejected until the controller manager has created the default service account.
     until_served(supervisor, admin.clone(), "/api/v1/namespaces/default/serviceaccounts/default").await?;
     Ok(Installation { admin, runtimes, store_leader: Some(etcd.leader_query()) })
 }
@@ -106,7 +106,7 @@ struct Setup<'a> {
 }
 
 impl Setup<'_> {
-    /// Returns the command of a client of the API, with a kubeconfig for the API server or load balancer of its host.
+    /// Returns the command of an API client, with a kubeconfig for the API server or load balancer on its host.
     fn client(&self, host: &Host, program: &str, credentials: &Credentials) -> Result<Command, Error> {
         let server = format!("https://127.0.0.1:{API_PORT}");
         let user = json!({"client-certificate": credentials.certificate, "client-key": credentials.key});
@@ -132,8 +132,8 @@ impl Setup<'_> {
     }
 }
 
-/// Returns a daemon that may exit: components of Kubernetes do when they lose their Lease, or start without a
-/// dependency.
+/// Returns a daemon that is allowed to exit. Kubernetes components exit when they lose their Lease, or when a
+/// dependency is unavailable at startup.
 fn daemon(owner: aim::Host, program: &str, role: Role, command: Command) -> Daemon {
     let host = match owner {
         aim::Host::Member(index) => name("s", index),

@@ -14,7 +14,7 @@ use std::path::Path;
 /// The default of containerd, `ctr` and the kubelet. Each local host has its own `/run`.
 const SOCKET: &str = "/run/containerd/containerd.sock";
 
-/// The first half of every pod's address.
+/// The first two octets of every pod's address.
 const POD_NETWORK: &str = "10.244";
 
 pub(super) async fn start(
@@ -38,7 +38,7 @@ pub(super) async fn start(
     let proxy = setup
         .component(host, "kube-proxy")?
         .args(["--hostname-override", &name, "--proxy-mode=nftables", &format!("--cluster-cidr={POD_NETWORK}.0.0/16")])
-        // The size of the connection table belongs to the whole machine.
+        // The conntrack table size is a setting of the whole machine, so kube-proxy must not change it.
         .args(["--conntrack-max-per-core=0", "--oom-score-adj=0"]);
     supervisor.start(daemon(owner, "kube-proxy", Role::Companion, proxy));
     Ok(NodeRuntime { socket: SOCKET.into(), victim })
@@ -72,8 +72,8 @@ registry = {{ config_path = "{dir}/registries" }}
     Ok(Command::new("containerd").args(["--config", &write(host, "containerd.toml", &config)?]))
 }
 
-/// Returns HAProxy with its default health checks: a server is down after three failures, 2 s apart. Its connections
-/// are then closed, or watches would stay at a server that has lost etcd.
+/// Returns the HAProxy command, with default health checks: a server is down after three failures, 2 s apart. Its
+/// connections are then closed; otherwise watches would stay on a server that has lost etcd.
 fn balancer(setup: &Setup<'_>, host: &Host) -> Result<Command, Error> {
     let servers = setup.servers.iter().map(|it| format!("  server {} {}:{API_PORT}\n", it.name(), it.address()));
     let config = format!(
@@ -107,9 +107,9 @@ fn kubelet(setup: &Setup<'_>, host: &Host, name: &str) -> Result<Command, Error>
         "clusterDNS": ["10.96.0.10"],
         "clusterDomain": "cluster.local",
         "resolvConf": "",
-        // The Lease is renewed four times in its duration.
+        // The kubelet renews its Lease four times per lease duration.
         "nodeLeaseDurationSeconds": if setup.fast_failover { 8 } else { 40 },
-        // The rest keeps the kubelet from changing the machine, and from reacting to its other users.
+        // The remaining settings keep the kubelet from changing the machine or reacting to its other workloads.
         "protectKernelDefaults": true,
         "oomScoreAdj": 0,
         "evictionHard": {"memory.available": "0%"},

@@ -10,7 +10,7 @@ use client::ClientConfig;
 use faults::aim;
 use hosts::{Command, Host};
 
-/// Flags with which a Lease moves about as soon as Seaworthy takes one over.
+/// Leader election flags with which a Lease fails over about as fast as in Seaworthy.
 const FAST_ELECTION: [&str; 3] =
     ["--leader-elect-lease-duration=3s", "--leader-elect-renew-deadline=2s", "--leader-elect-retry-period=500ms"];
 const FAST_NODES: [&str; 2] = ["--node-monitor-grace-period=10s", "--node-monitor-period=1s"];

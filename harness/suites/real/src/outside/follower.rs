@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// Pause before the next attempt. The other servers show the changes meanwhile.
+/// Delay before the next attempt. Meanwhile, the changes are observed on the other servers.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Silence after which a watch counts as dead. Kubernetes sends a bookmark every minute.
@@ -105,7 +105,7 @@ impl Follower {
         opened
     }
 
-    /// Finds the changes that no server's watch has shown, and returns the revision from which to watch.
+    /// Finds the changes that no server's watch has reported, and returns the revision from which to watch.
     ///
     /// A restarted kube-apiserver refuses to watch from before its start, but still lists at earlier revisions. So a
     /// bisection finds each change, except those of an object that was both created and deleted meanwhile.
@@ -186,7 +186,7 @@ impl Follower {
         self.seen().reached.entry(self.prefix()).and_modify(|it| *it = revision.max(*it)).or_insert(revision);
     }
 
-    /// Returns the prefix of the resource's keys, as Seaworthy's store has them and checkers expect them.
+    /// Returns the resource's key prefix in Seaworthy's store, which is the form that checkers expect.
     fn prefix(&self) -> String {
         let group = if self.resource.group.is_empty() { "core" } else { &self.resource.group };
         format!("/registry/{group}/{}/", self.resource.plural)

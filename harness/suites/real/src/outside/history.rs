@@ -54,9 +54,9 @@ impl History {
         versions
     }
 
-    /// Returns the changes in order, and the tolerance for their times. A revision counts as seen as soon as a later
-    /// one was. `acknowledged` has revisions with the times at which clients learned of them, which shows how late
-    /// watches were.
+    /// Returns the changes in order, and the tolerance for their timestamps. A revision counts as observed as soon as
+    /// any later one was. `acknowledged` lists revisions with the times at which clients learned of them; the tolerance
+    /// grows with the longest lag of the watches behind those times.
     pub(super) fn observations(mut self, acknowledged: impl Iterator<Item = (i64, Ns)>) -> (Vec<Observation>, Ns) {
         let mut earliest_ns = Ns::MAX;
         for revision in self.0.values_mut().rev() {

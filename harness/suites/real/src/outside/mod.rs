@@ -1,4 +1,4 @@
-//! Observes a cluster through the Kubernetes API alone, so that the same checkers judge Seaworthy and Kubernetes.
+//! Observes a cluster through the Kubernetes API alone, so that the same checkers apply to Seaworthy and Kubernetes.
 //!
 //! ```text
 //! each resource at each server ── Follower ─┬─ changes, merged by revision ──▶ History ──▶ observations
@@ -30,7 +30,7 @@ use workloads::habits::Habits;
 /// Timeout of a list, and for watches to catch up at the end. Generous, because the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The API groups that the users of real trials affect. Each resource costs a connection to each server.
+/// The API groups that users change in real trials. Limited, because each resource needs a connection to each server.
 const GROUPS: [&str; 11] = [
     "",
     "apps",
@@ -45,10 +45,10 @@ const GROUPS: [&str; 11] = [
     "storage.k8s.io",
 ];
 
-/// Habits that every trial has, because they take the place of the store's own clients.
+/// User behaviors that every trial has. They replace the store clients, which real trials lack.
 const API_HABITS: [Habit; 4] = [Habit::Watchers, Habit::ConditionalWrites, Habit::PagedLists, Habit::CompetingAppliers];
 
-/// Returns the habits that the seed selects, and those that test the consistency of the API.
+/// Returns the user behaviors that the seed selects, plus those that test API consistency.
 pub(crate) fn habits(config: &Config, seed: u64) -> BTreeSet<Habit> {
     Habit::ALL.iter().copied().filter(|habit| Habits::of(config, seed).has(*habit)).chain(API_HABITS).collect()
 }
@@ -150,7 +150,7 @@ impl Observer {
 }
 
 impl Seen {
-    /// Adds the watches and lists to a record, which is all that it needs if its history comes from the stores.
+    /// Adds only the watches and lists to a record. That is enough if its history was sampled from the stores.
     pub(crate) fn fill_exchanges(&mut self, record: &mut Record) {
         report_silent(record, &self.silent);
         let watches = self.watches.drain(..).map(|(at_ns, it)| Exchange { at_ns, content: Exchanged::Watched(it) });
@@ -161,9 +161,9 @@ impl Seen {
     /// Adds all observations, with the history, to a record that has the requests of users.
     pub(crate) fn fill(mut self, record: &mut Record) {
         let cluster = &mut record.cluster;
-        // Only Seaworthy's logs have these.
+        // Drops the events that only Seaworthy logs.
         cluster.sights.retain(|it| !matches!(it, ClusterEvent::Effect { .. } | ClusterEvent::Elected { .. }));
-        // Users may watch from before the history begins, which cannot be checked.
+        // Drops user watches that start before the history does, because they cannot be checked.
         cluster.exchanges.retain(|it| !matches!(&it.content, Exchanged::Watched(watch) if watch.after < self.first));
         self.fill_exchanges(record);
         let acknowledged = record.cluster.writes.iter().filter_map(|write| match write.outcome {

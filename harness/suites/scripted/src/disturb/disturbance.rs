@@ -13,9 +13,9 @@ pub(super) const RUNTIME: &str = "runtime";
 /// The verbs of watch events.
 pub(super) const EVENTS: [&str; 3] = ["ADDED", "MODIFIED", "DELETED"];
 
-/// Factor by which disturbances that nearly every script offers, such as those of runtime calls, are drawn less often.
+/// Factor by which disturbances that nearly every script has, such as those of runtime calls, are chosen less often.
 const ROUTINE_WEIGHT: usize = 12;
-/// The same for long holds, which cost several times as much as other runs.
+/// Factor by which long holds are chosen less often, because they cost several times as much as other runs.
 const LONG_WEIGHT: usize = 100;
 
 /// One change to one call. It names no object, so it still applies after a script has been shrunk.
@@ -115,7 +115,7 @@ impl Call {
     }
 }
 
-/// Returns all disturbances of the calls of each step. The seed draws their order, in favour of rare calls.
+/// Returns all disturbances of each step's calls, in a seeded random order that favours rare calls.
 pub(super) fn rarest_first(steps: &[Vec<Call>], seed: u64) -> Vec<Disturbance> {
     let (mut random, mut all) = (Random::from_seed(seed), Vec::new());
     let totals = tally(steps.iter().flatten());
@@ -155,7 +155,7 @@ fn races(steps: &[Vec<Call>], step: usize, call: &Call, effect: Effect) -> bool 
     match effect {
         Effect::Stale => call.component == USER && step.checked_sub(1).is_some_and(user_writes),
         Effect::HoldCommit => call.component == USER && user_writes(last),
-        // The component acts on one change by the user while it has not seen an earlier one, of another resource.
+        // The component acts on a user's change before it has seen an earlier change to another resource.
         Effect::Hold if call.is_event() => {
             let acts = calls(last).any(|it| it.component == call.component && it.is_api_write());
             acts && user_writes(step) && !user_writes(last)

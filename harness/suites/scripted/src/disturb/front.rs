@@ -1,4 +1,4 @@
-//! Surrounds the API server's handler: a listener in front of it, and a view of the store behind it.
+//! Wraps the API server's handler with a listener in front of it and a view of the store behind it.
 
 use super::disturbance::{Call, EVENTS};
 use super::interceptor::{Interceptor, Obstacle, Treatment, component};
@@ -21,9 +21,9 @@ use std::time::Duration;
 use store::mvcc::Tree;
 use store::{ClientError, TxnRequest, TxnResponse};
 
-/// The same as the API server's own.
+/// Idle timeout of a connection, equal to the API server's own.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Heartbeats and reports, which no summary shows. Storms disturb them.
+/// Resources that are never disturbed, because no summary includes them. Trials with random faults cover them.
 pub(super) const IGNORED: [&str; 2] = ["leases", "events"];
 /// The event that makes a client list again.
 const EXPIRED: &str = "{\"type\":\"ERROR\",\"object\":{\"kind\":\"Status\",\"code\":410,\"reason\":\"Expired\"}}\n";
@@ -167,7 +167,7 @@ fn failure(code: StatusCode) -> Response<Body> {
     response
 }
 
-/// The store as the request that is being polled sees it.
+/// A view of the store that applies the treatment of the request being polled.
 struct View {
     store: Arc<dyn Store>,
     front: Front,
@@ -176,7 +176,7 @@ struct View {
 impl Store for View {
     fn txn(&self, txn: TxnRequest) -> BoxFuture<'_, Result<TxnResponse, ClientError>> {
         let mut treatment = lock(&self.front.polled);
-        // A member has caught up by the time it has applied a transaction.
+        // Ends the stale view, because a member that has applied a transaction has caught up.
         treatment.stale = None;
         let obstacle = std::mem::take(&mut treatment.commit);
         Box::pin(async move {

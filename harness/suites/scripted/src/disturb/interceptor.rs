@@ -12,7 +12,7 @@ use std::time::Duration;
 use store::mvcc::Tree;
 use tokio::sync::SetOnce;
 
-/// Enough for all other calls to overtake one, and less than any timeout.
+/// Delay of a slow call: long enough for all other calls to overtake it, and shorter than any timeout.
 const DELAY: Duration = Duration::from_secs(2);
 /// Longest random delay of a call. A chain of calls still ends within seconds.
 const JITTER: Duration = Duration::from_millis(400);
@@ -21,7 +21,7 @@ const JITTER: Duration = Duration::from_millis(400);
 pub(super) struct Interceptor {
     run: Run,
     state: Mutex<State>,
-    /// Set when the call of the disturbance is made.
+    /// Set when the call to be disturbed is made.
     pub struck: SetOnce<()>,
     /// Set to the component that the run must restart.
     pub crashed: SetOnce<Component>,
@@ -65,7 +65,7 @@ impl Interceptor {
         Self { run, state: state.into(), struck: SetOnce::new(), crashed: SetOnce::new(), released: SetOnce::new() }
     }
 
-    /// Begins the next step. Steps that a hold joins count as one.
+    /// Begins the next step. All steps over which a call is held count as one.
     pub fn begin_step(&self, tree: Tree) {
         let mut state = lock(&self.state);
         state.calls.push(Vec::new());
@@ -90,7 +90,8 @@ impl Interceptor {
         let crash = process.map_or(Obstacle::None, Obstacle::Crash);
         let mut treatment = Treatment::default();
         match self.run.variant {
-            // Delayed events would give calm runs the skewed caches whose effects they must not excuse.
+            // Events are not delayed: calm runs would then have stale caches too, and would hide the bugs that those
+            // cause.
             Variant::Jittered if !call.is_event() && call.component != USER && random.chance(500) => {
                 treatment.before = Obstacle::Delay(random.jitter(JITTER));
             }
@@ -104,7 +105,7 @@ impl Interceptor {
                 Effect::LoseResponse => treatment.after = Obstacle::Fail,
                 Effect::RestartBefore => treatment.before = crash,
                 Effect::RestartAfter => treatment.after = crash,
-                // A user's request begins its step, so only the step before has an older state.
+                // A user's request is the first call of its step, so its stale state must come from the previous step.
                 Effect::Stale => {
                     treatment.stale = Some(trees[step.saturating_sub((call.component == USER).into())].clone())
                 }

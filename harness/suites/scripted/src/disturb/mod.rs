@@ -1,4 +1,4 @@
-//! The calm run as the model (C83): one disturbed call must not change the result of a script.
+//! Compares a disturbed run with a calm (fault-free) one: one disturbed call must not change a script's result (C83).
 //!
 //! ```text
 //! calm run ─▶ its calls ─▶ disturbed run ─▶ differences ─▶ more calm runs ─▶ other seeds ─▶ finding
@@ -27,14 +27,15 @@ use scripts::{Action, Difference, Model, Script, Summary, Verb};
 use serde::{Deserialize, Serialize};
 use simcluster::node_number;
 
-/// Disturbances per script. More of them find fewer bugs than the first ones of another script.
+/// Default number of disturbances per script. Beyond this, moving on to another script finds more bugs.
 pub const DEFAULT_LIMIT: usize = 16;
-/// Steps that are compared after the disturbed one, because damage to a component's memory shows only when it is used.
+/// Number of later steps to compare as well, because a component's corrupted state shows only when it is used.
 const LATER_STEPS: usize = 2;
-/// The extra rest in each round of calm runs that checks a difference. The longest outlasts the retries after one
-/// failure.
+/// Extra idle time in each round of calm runs that verifies a difference, in seconds. The longest outlasts the retries
+/// after one failure.
 const EXTRA_RESTS_S: [u64; 4] = [0, 60, 20, 0];
-/// A difference must repeat under two of six other seeds. Some seeds reorder the calls, so that another is disturbed.
+/// A difference must recur with two of six other seeds. Not all, because some seeds reorder the calls, so that a
+/// different call is disturbed.
 const REPEATS: usize = 2;
 const OTHER_SEEDS: u64 = 6;
 /// Maximum number of differences that a finding shows.
@@ -65,11 +66,11 @@ pub fn check(script: &Script, seed: u64, disturbance: &Disturbance, play: &mut P
     judge(seed, &calm, disturbance, play)?
 }
 
-/// Returns true if the calm run has the call, and calm runs can model its disturbance.
+/// Returns true if the calm run makes the call, and calm runs are a valid reference for its disturbance.
 fn applies(script: &Script, calm: &Outcome, Disturbance { step, call, nth, effect }: &Disturbance) -> bool {
     let joined = *step..=step + effect.held_steps();
     let (Some(calls), Some(steps)) = (calm.calls.get(joined.clone()), script.steps.get(joined)) else { return false };
-    // No calm run puts the next step between two requests of this one.
+    // A user's held commit needs a step with a single request: no calm run starts the next step between two requests.
     let is_atomic = || {
         calls[0].iter().filter(|it| it.component == USER).count() == 1
             && steps.iter().all(|step| matches!(&step.actions[..], [only] if only.verb != Verb::Sleep))
@@ -93,13 +94,13 @@ fn judge(seed: u64, calm: &Outcome, disturbance: &Disturbance, play: &mut Play<'
     let run = Run { disturbance: Some(disturbance.clone()), variant: Variant::Disturbed, ..Run::calm(seed, steps) };
     let disturbed = play(&run)?;
     let finding = |failure| Finding { disturbance: disturbance.clone(), failure };
-    // A difference is only a lead, and must not hide a failure.
+    // Failures are reported first, because a difference is unconfirmed and must not hide them.
     if let Some(failure) =
         disturbed.failures.iter().find(|it| calm.failures.iter().all(|known| known.cause != it.cause))
     {
         return Some(Some(finding(failure.clone())));
     }
-    // Joined steps have one summary, which the first calm run lacks.
+    // The steps of a hold share one summary. The first calm run has no such summary, so another one is needed.
     let model = if held > 0 { &play(&Run { variant: Variant::Calm, ..run.clone() })? } else { calm };
     let first = disturbed.summaries.iter().find_map(|(steps, found)| {
         let expected = model.summaries.get(steps).filter(|it| !differences(it, found).is_empty())?;
@@ -121,7 +122,7 @@ fn unexplained(
     play: &mut Play<'_>,
 ) -> Option<Vec<Difference>> {
     // A late deletion must respect a write that was acknowledged before it, so only runs with the same responses are
-    // models. Pods are exempt: as in Kubernetes, their controllers delete them by UID alone.
+    // comparable. Pods are exempt: as in Kubernetes, their controllers delete them by UID alone.
     let is_strict =
         effect.held_steps() > 0 && call.component != USER && call.verb == "delete" && call.resource != "pods";
     let variants: &[Variant] = match effect.held_steps() {
@@ -129,7 +130,7 @@ fn unexplained(
             &[Variant::Delayed, Variant::Restarted, Variant::Jittered]
         }
         0 => &[Variant::Delayed, Variant::Jittered, Variant::Calm],
-        // With both steps at once the deletion would be late too.
+        // Omits `Together`: with both steps at once, the deletion would be late in the calm run too.
         _ if is_strict => &[Variant::Swapped, Variant::Outage, Variant::Jittered],
         _ => &[Variant::Outage, Variant::Swapped, Variant::Together, Variant::Jittered],
     };
@@ -157,7 +158,7 @@ fn unexplained(
     Some(model.map(|(_, left)| left).unwrap_or_default())
 }
 
-/// Returns the differences that also show under other seeds, after the longest rest.
+/// Returns the differences that also occur with other seeds, after the longest idle time.
 fn repeated(run: &Run, left: Vec<Difference>, found: &Summary, play: &mut Play<'_>) -> Option<Vec<Difference>> {
     let mut counts: Vec<_> = left.into_iter().map(|difference| (difference, 0)).collect();
     for number in 1..=OTHER_SEEDS {

@@ -1,4 +1,4 @@
-//! One simulation of a script: with a disturbance, or calm with the same pace.
+//! One simulation of a script: either with a disturbance, or without one but with the same timing of steps.
 
 use super::disturbance::{Call, Disturbance, Effect, USER};
 use super::front::Front;
@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The title under which a summary has the responses to the script's requests.
+/// The key under which a summary lists the responses to the script's requests.
 pub(super) const RESPONSE: &str = "Response";
-/// Time after each step of a short hold. Three fit into the timeout of a request.
+/// Delay after each step of a short hold. Three such delays are still shorter than the request timeout.
 const GAP: Duration = Duration::from_secs(3);
-/// Longer than the product's timeouts and periods.
+/// Duration of a long hold: longer than the product's timeouts and periods.
 const LONG_HOLD: Duration = Duration::from_secs(20 * 60);
 
 /// The description of one simulation.
@@ -26,14 +26,14 @@ pub struct Run {
     pub(super) seed: u64,
     /// The run ends after this number of steps.
     pub(super) steps: usize,
-    /// Sets the pace of its steps in all variants.
+    /// The disturbance. It determines the timing of the steps in all variants, including the calm ones.
     pub(super) disturbance: Option<Disturbance>,
     pub(super) variant: Variant,
-    /// Added to the rest after the disturbance.
+    /// Extra idle time after the disturbance, in seconds.
     pub(super) extra_rest_s: u64,
 }
 
-/// The disturbed run, or one of its models.
+/// The disturbed run, or one of the reference runs that it is compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Variant {
     Disturbed,
@@ -42,7 +42,7 @@ pub(super) enum Variant {
     Delayed,
     /// Random calls of the step are slow.
     Jittered,
-    /// The component restarts after the step. Any effect of that is the subject of C84.
+    /// The component restarts after the step. C84 checks the effects of such restarts.
     Restarted,
     /// The component is down from the call to the end of the hold.
     Outage,
@@ -95,7 +95,7 @@ pub fn play(script: &Script, run: &Run, judge: fn(&Record) -> Vec<Verdict>) -> O
     });
     match played {
         Ok((mut outcome, record)) => {
-            // A run may end before the bounds of liveness have passed, and a hold may outlast them.
+            // Checks only safety: a run may end before the liveness deadlines, and a hold may outlast them.
             let safety = record.iter().flat_map(judge).filter(|it| it.guarantee.guaranteed().side == Side::Safety);
             outcome.failures.extend(safety.filter_map(Failure::of_verdict));
             outcome
@@ -143,7 +143,7 @@ impl Playback {
         Ok(())
     }
 
-    /// Performs the step of a disturbance and those that its hold joins, and then ends the hold.
+    /// Performs the disturbed step and the later steps over which its call is held, and then ends the hold.
     async fn disturbed_steps(&self, disturbance: &Disturbance, joined: &[Step]) -> Result<(), Error> {
         let (Disturbance { step, call, effect, .. }, variant) = (disturbance, self.run.variant);
         let act = |it| self.player.act(step + 1, it);
@@ -204,7 +204,7 @@ impl Playback {
         }
         let mut summary = self.player.summary();
         counts.iter().for_each(|(field, count)| summary.add("Count", field, &count.to_string()));
-        // The player sends no request for an object that it knows to be gone.
+        // The script runner sends no request for an object that it knows to be gone.
         summary.objects.entry(RESPONSE.to_owned()).or_default().retain(|line| !line.ends_with("\t404"));
         summary
     }

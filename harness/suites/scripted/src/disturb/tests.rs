@@ -6,7 +6,7 @@ fn script() -> Script {
     Script::parse(text).expect("a script").remove(0)
 }
 
-/// Judges made-up runs in which a pod has this phase. Returns the finding and the number of runs.
+/// Checks synthetic runs in which a pod has this phase. Returns the finding and the number of runs.
 fn verdict(effect: &str, phase: fn(&Run) -> &'static str) -> (Option<String>, usize) {
     let disturbance: Disturbance = format!("1:kubelet@n1:update:pods.status:1:{effect}").parse().expect("valid");
     let mut runs = 0;

@@ -1,4 +1,4 @@
-//! The laws of rest. A script of one step has its pause after that step.
+//! Tests of restarts and deletion at rest (C84, C85). In a script of one step, the pause follows that step.
 
 use scripted::Run;
 use scripts::Script;

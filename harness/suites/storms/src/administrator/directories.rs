@@ -55,8 +55,8 @@ fn proven_bytes(segment: &[u8]) -> usize {
     proven
 }
 
-/// Simulates another cluster on the trial's addresses, and returns the directories of its members. Returns none if no
-/// fault needs them.
+/// Simulates another cluster on the trial's addresses, and returns its members' data directories. Returns an empty list
+/// if no fault needs them.
 pub(crate) fn foreign_directories(trial: &Trial) -> Result<Vec<Files>, Panicked> {
     let is_foreign = |what| matches!(what, &FaultAction::Membership { fault: MembershipFault::Foreign, .. });
     if !trial.schedule.faults.iter().any(|fault| is_foreign(&fault.what)) {

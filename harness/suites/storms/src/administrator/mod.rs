@@ -1,5 +1,5 @@
-//! The simulated administrator, who replaces disks, changes the membership, restores backups, and follows the remedies
-//! that refused members print. This file decides and does no I/O; `shell` acts.
+//! The simulated administrator, who replaces disks, changes the membership, restores backups, and follows the remedy
+//! that a member prints when it refuses to run. This file makes the decisions without I/O; `shell` carries them out.
 //!
 //! ```text
 //! a fault is due ─▶ admit ─▶ the host gets another Directory ─▶ launch: the next process prepares and uses it
@@ -27,7 +27,7 @@ use store::state::Pinned;
 /// A member's first peer port. Each change of its address takes the next.
 const PEER_PORT: u32 = 2380;
 
-/// The administrator's knowledge and plans.
+/// The administrator's view of the cluster, and the actions that are pending.
 #[derive(Clone, Default)]
 pub(crate) struct Administrator {
     machines: Vec<Machine>,
@@ -55,7 +55,7 @@ struct Cluster {
     copies: BTreeMap<u32, Arc<Files>>,
 }
 
-/// A snapshot that was taken while the cluster served.
+/// A snapshot that was taken while the cluster was serving requests.
 struct Backup {
     began_ns: Ns,
     state: Pinned,
@@ -73,7 +73,7 @@ struct Machine {
     moves: u32,
 }
 
-/// The number of a directory, and the number of the cluster that its host should belong to.
+/// Identifies a data directory by its number, and by the number of the cluster that its host should belong to.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Place {
     number: u32,
@@ -88,9 +88,9 @@ struct Directory {
     preparation: Option<Preparation>,
     /// The last sample since the member got an ID.
     seen: Option<Sample>,
-    /// It counts as lost until its member has applied more than this index.
+    /// The directory counts as lost until its member has applied more than this index.
     doubted_until: Option<u64>,
-    /// The refusals that faults explain.
+    /// The member's refusals to run that an injected fault explains, and that are therefore tolerated.
     excuses: Vec<Refusal>,
 }
 
@@ -131,7 +131,7 @@ impl Administrator {
     /// Begins a fault of these members. Returns false, and changes nothing, if the cluster might never recover from it.
     fn admit(&mut self, now_ns: Ns, fault: &Fault, members: &[u32]) -> bool {
         let FaultAction::Membership { fault: what, .. } = fault.what else {
-            // The remaining members must be enough if the minority never returns.
+            // The fault takes a minority down permanently, so the remaining members must be enough for a quorum.
             let is_bearable = self.active.is_empty() && self.is_whole();
             self.is_frozen |= is_bearable;
             return is_bearable;
@@ -261,7 +261,7 @@ impl Administrator {
         let at = member as usize;
         let mut preparation = self.machines[at].directory.preparation.take();
         if let Some(Preparation::Restore(..)) = preparation {
-            // A fault may interrupt it, so each attempt has its own directory.
+            // A fault may interrupt the restore, so each attempt has its own directory.
             self.replace(member, Directory { preparation: preparation.clone(), ..Directory::default() });
         }
         if matches!(preparation, Some(Preparation::From(_, MembershipFault::OldCopy))) && self.others_are_ahead(member)
@@ -354,7 +354,8 @@ impl Administrator {
         !configurations.is_empty() && configurations.iter().all(is_whole)
     }
 
-    /// Returns the last sample of a host whose directory is in the newest cluster and has all that its member wrote.
+    /// Returns a host's last sample, if its directory is in the newest cluster and has lost none of its member's
+    /// writes.
     fn intact(&self, member: u32) -> Option<&Sample> {
         let Directory { place, seen, doubted_until, .. } = &self.machines[member as usize].directory;
         seen.as_ref().filter(|_| place.cluster == self.cluster.number && doubted_until.is_none())

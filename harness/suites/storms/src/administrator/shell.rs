@@ -1,4 +1,4 @@
-//! Carries out the administrator's decisions in the simulated world.
+//! Carries out the administrator's decisions in the simulation.
 
 use super::directories::rot;
 use super::{Administrator, Backup, Place, Preparation, Sample, Source};
@@ -26,7 +26,7 @@ const BACKUP_INTERVAL_S: u64 = 3;
 /// Interval between copies of the directories: long enough for a member to be replaced in between.
 const COPY_INTERVAL_S: u64 = 15;
 
-/// More revisions than any trial makes.
+/// A margin larger than the number of revisions in any trial.
 const REVISION_MARGIN: i64 = 1_000_000_000;
 
 impl Administrator {
@@ -70,7 +70,8 @@ impl Stage {
         Ok(MemberConfig { format: if place.number == 0 { format } else { Format::LATEST }, ..config })
     }
 
-    /// Records a sample of a member. Returns the number of its cluster, if that belongs to the trial.
+    /// Records a sample of a member. Returns the number of its cluster, or `None` if it has no ID or is in a foreign
+    /// one.
     pub(crate) fn identify(&self, at_ns: Ns, member: u32, view: &MemberView, local: &Local) -> Option<usize> {
         let MemberView { founding_id: cluster_id, member: id, applied, revision, leader, .. } = *view;
         if id == 0 {
@@ -83,7 +84,7 @@ impl Stage {
         (!is_foreign).then_some(cluster)
     }
 
-    /// Follows the remedy of a refusal.
+    /// Follows the remedy that a member printed when it refused to run.
     ///
     /// # Panics
     /// If no fault explains it. The trial records that as a crash of the member.
@@ -92,7 +93,7 @@ impl Stage {
         assert!(is_explained, "the member stops although no fault explains it: {refusal}");
     }
 
-    /// Returns whether a fault that is due may strike.
+    /// Returns whether a fault that is due may be injected.
     pub(crate) fn admit(&self, fault: &Fault, hosts: &[Host]) -> bool {
         if !matches!(fault.what, FaultAction::Membership { .. }) && !fault.kind.outlasts() {
             return true;
@@ -148,7 +149,7 @@ impl Stage {
         let removals = lock(&self.administrator).removals();
         for id in removals {
             if let Some((member, local)) = self.contact(turn + id) {
-                // Samples of the roster show the outcome.
+                // The response is ignored, because later samples of the roster show the outcome.
                 let request = async move { drop(local.remove_member(id).await) };
                 self.world.spawn_on(self.members[member], "administrator", request);
             }

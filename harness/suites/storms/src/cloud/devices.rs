@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Duration of a program, during which other tasks run.
+/// Time that a program takes to run. Other tasks run meanwhile.
 const RUN_TIME: Duration = Duration::from_millis(30);
 
 pub(crate) struct Devices {

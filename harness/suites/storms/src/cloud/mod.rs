@@ -37,7 +37,7 @@ const STEP_NS: Ns = 200_000_000;
 /// Maximum size of a group.
 const MAX_GROUP_SIZE: u32 = 4;
 
-/// Short enough for a trial of minutes. `settle` exceeds the sum of the longest delay of a request (20 s) and the
+/// Timings that are short enough for a trial of minutes. `settle` exceeds the longest request delay (20 s) plus the
 /// maximum age of a listing (15 s).
 const TIMING: Timing = Timing {
     poll: Duration::from_secs(4),
@@ -51,7 +51,7 @@ const TIMING: Timing = Timing {
     group_backoff: Duration::from_secs(20),
 };
 
-/// Also shortened to fit a trial.
+/// Settings that are shortened to fit a trial, like [`TIMING`].
 const SETTINGS: Settings =
     Settings { max_vcpus: u32::MAX, max_targets: 500, linger_seconds: 8, draining_seconds: 20, group_delay_seconds: 8 };
 
@@ -83,14 +83,14 @@ pub(crate) fn scenario(store: Config) -> Config {
     }
 }
 
-/// Returns a swarm with about four of the cloud's kinds of faults in a trial, and as many of the usual ones.
+/// Returns a swarm that enables about four kinds of cloud fault per trial, and about as many other kinds.
 pub(crate) fn swarm() -> Swarm {
     // A restore leaves volumes behind on purpose, and the cloud has its own ways to lose a machine or a zone.
     let usual = Kind::all().filter(|kind| !matches!(kind, Kind::Restore | Kind::NodeLost | Kind::ZoneLost));
     let mut own_permille: BTreeMap<Kind, u32> = Kind::of_cloud().map(|kind| (kind, 250)).collect();
     own_permille
         .extend([Kind::CloudStale, Kind::CloudResponse, Kind::CloudVolume, Kind::CrashPoint].map(|it| (it, 550)));
-    // Many of these miss, because few of the hosts have an instance. C35 needs them.
+    // More frequent, because C35 needs these kills and many hit a host that has no instance.
     own_permille.insert(Kind::NodeKill, 250);
     let kinds = usual.chain(Kind::of_cloud()).collect();
     Swarm { kinds, on_permille: 60, quiet_on_permille: 10, most: 2, own_permille, ..Swarm::default() }
@@ -110,12 +110,12 @@ pub(crate) struct Cloud {
 #[derive(Default)]
 struct State {
     terminated: BTreeSet<u32>,
-    /// By the ID of the fault: lost zones, and instances with a spot notice.
+    /// The lost zones, by fault ID. The next field has the instances with a spot interruption notice.
     lost_zones: BTreeMap<u32, String>,
     reclaimed: BTreeMap<u32, String>,
-    /// Groups that a fault keeps suspended, by its ID.
+    /// The groups that a fault keeps suspended, by fault ID.
     suspended: BTreeMap<u32, String>,
-    /// By server.
+    /// The problems that each server reports.
     problems: BTreeMap<String, Problems>,
 }
 
@@ -124,7 +124,7 @@ impl Cloud {
     pub(crate) fn new(world: &World, zones: u32, seed: u64) -> Self {
         let now = Timestamp::now();
         let (mut model, mut launched) = (Model::new(CLUSTER, seed, now), 0);
-        // Two nodes behind two ports exceed a quota of 3.
+        // Some seeds get a quota of 3 targets, which two nodes behind two ports exceed.
         model.settings = Settings { max_targets: if seed % 7 < 3 { 3 } else { SETTINGS.max_targets }, ..SETTINGS };
         let mut next_id = move || {
             launched += 1;
@@ -328,7 +328,7 @@ impl Stage {
 
 /// Adds a group that has its zone's name, and two types of one size. A hollow node has 4 CPUs.
 fn add_group(model: &mut Model, zone: u32, cpus: u32, seed: u64) {
-    // With one slot, the two pods that have volumes need a node each.
+    // Some seeds allow one volume per instance, so that the two pods with volumes need a node each.
     let max_volumes = Some(if seed.is_multiple_of(5) { 1 } else { 26 });
     let instance_types = vec![format!("hollow-a.{cpus}"), format!("hollow-b.{cpus}")];
     for name in instance_types.clone() {
@@ -343,7 +343,8 @@ fn add_group(model: &mut Model, zone: u32, cpus: u32, seed: u64) {
         max: MAX_GROUP_SIZE,
         desired: 0,
         launch_suspended: false,
-        // The delay of its own target groups would hide a termination that comes too early for those of Services.
+        // Only some groups have target groups of their own, whose deregistration delay would hide a termination that
+        // comes too early for the target groups of Services.
         balanced: seed % 4 < 2,
         template_version: 1,
         members: Vec::new(),

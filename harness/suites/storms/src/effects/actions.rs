@@ -1,4 +1,4 @@
-//! The actions that bring the simulated world from one state into another.
+//! The actions that bring the simulation from one state into another.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use faults::{Component, FailingWrites, Ns};
 use super::Host;
 use super::wanted::{ComponentTrouble, ContainerTrouble, DiskTrouble, HostTrouble, LinkTrouble, Power, Wanted};
 
-/// A change of the simulated world.
+/// A change to the simulation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Action {
     Cut(Host, Host),
@@ -34,7 +34,7 @@ pub(crate) enum Action {
     Reset(Host),
     /// Makes connections to a host's API server break after this many more bytes.
     Fuse(Host, u64),
-    /// Removes all such limits from a host.
+    /// Removes all byte limits that `Fuse` has set on a host.
     Defuse(Host),
     /// Withholds data that a host's API server sends on a connection: the host, the fault's id and the number of the
     /// connection.
@@ -65,8 +65,8 @@ pub(crate) enum Action {
     Resume(Host),
 }
 
-/// Returns the actions that lead from one state of the world to the other. Starts of processes come last, so that they
-/// find the world in its new state.
+/// Returns the actions that lead from one state of the simulation to another. Processes are started last, so that they
+/// see the new state.
 pub(crate) fn actions(before: &Wanted, after: &Wanted) -> Vec<Action> {
     let mut actions = Vec::new();
     actions.extend(before.cut.difference(&after.cut).map(|(from, to)| Action::Heal(*from, *to)));
@@ -93,14 +93,14 @@ pub(crate) fn actions(before: &Wanted, after: &Wanted) -> Vec<Action> {
         let trouble = |wanted: &Wanted| wanted.hosts.get(&host).copied().unwrap_or_default();
         host_actions(host, trouble(before), trouble(after), &mut actions);
     }
-    // The process of the component must be running.
+    // Component faults come after the starts, because they need a running process.
     let struck = after.components.iter().filter(|(at, trouble)| before.components.get(at) != Some(trouble));
     actions.extend(struck.map(|((host, component), trouble)| Action::Component(*host, *component, Some(*trouble))));
     actions.extend(after.still.difference(&before.still).map(|host| Action::StandStill(*host, true)));
     actions
 }
 
-/// Limits stay on connections until the last such fault of their host is over.
+/// Sets byte limits on connections. A host's limits are removed only when its last such fault is over.
 fn fuse_actions(before: &Wanted, after: &Wanted, actions: &mut Vec<Action>) {
     let hosts = |wanted: &Wanted| -> BTreeSet<Host> { wanted.fuses.keys().map(|(host, _)| *host).collect() };
     actions.extend(hosts(before).difference(&hosts(after)).map(|host| Action::Defuse(*host)));

@@ -1,4 +1,4 @@
-//! The effect of each [`FaultAction`] on the simulated world.
+//! The effect of each [`FaultAction`] on the simulation.
 
 use std::collections::BTreeMap;
 
@@ -138,7 +138,7 @@ impl Wanted {
     }
 }
 
-/// Returns the time of the next step of a clock, which changes the world although no fault begins or ends.
+/// Returns the time of the next clock step. A step changes the simulation although no fault begins or ends.
 pub(crate) fn next_step(active: &BTreeMap<u32, Active>, now_ns: Ns) -> Option<Ns> {
     let next_ns = |active: &Active| match active.fault.what {
         FaultAction::ClockSteps { every_ns, .. } => {

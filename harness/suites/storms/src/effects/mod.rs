@@ -1,11 +1,12 @@
-//! Computes the state of the simulated world from the active faults and the time, as a pure function.
+//! Computes the state of the simulation from the active faults and the time, as a pure function.
 //!
 //! ```text
-//! fault --faults::aim--> hosts --fault_effects--> Wanted --> actions(previous state, new state) --> the world
+//! fault --faults::aim--> hosts --fault_effects--> Wanted --> actions(previous state, new state) --> the simulation
 //! ```
 //!
-//! There are no counters to keep in balance. Faults of all kinds may overlap on one host or link, strike it while it is
-//! down, and end in any order: the wanted state is computed from scratch each time, and only the difference is applied.
+//! There are no counters to keep in balance. Faults of all kinds may overlap on one host or link, begin while it is
+//! down, and end in any order: the desired state is computed from scratch each time, and only the difference is
+//! applied.
 //!
 //! **Invariant:** when no fault is active, no effect of any is left (`no_effect_remains_when_every_fault_is_over`).
 

@@ -56,7 +56,7 @@ fn a_host_that_is_killed_twice_starts_when_both_are_over() {
 }
 
 #[test]
-fn power_lost_while_down_takes_unsynced_writes_and_returns_with_the_process() {
+fn power_loss_while_killed_drops_unsynced_writes_and_lasts_until_the_restart() {
     let done = play(&[kill(), power_loss()], &[1, 2, -2, -1]);
     assert_eq!(done, [vec![Action::Kill(M0)], vec![Action::PowerOff(M0)], vec![], vec![Action::PowerOn(M0)]]);
 }
@@ -108,7 +108,7 @@ fn partitioned_peers_still_reach_clients() {
 }
 
 #[test]
-fn a_thread_leaves_the_target_one_peer() {
+fn a_thread_partition_leaves_the_target_one_peer() {
     let done = play(&[partition(Target::Member(2), Cut::Thread)], &[1]);
     assert_eq!(done[0], [Action::Cut(M1, M2), Action::Cut(M2, M1)]);
 }

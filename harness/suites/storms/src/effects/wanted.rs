@@ -1,4 +1,4 @@
-//! The state of the simulated world that results from all active faults together.
+//! The state of the simulation that results from all active faults together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use faults::{Component, ContainerFault, DiskFault, FailingWrites, Ns};
 
 use super::{Active, Host, Topology};
 
-/// The state that the world should have. Hosts and links that it does not contain are unaffected.
+/// The desired state of the simulation. Hosts and links that it does not contain are unaffected.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Wanted {
     pub(super) cut: BTreeSet<(Host, Host)>,
@@ -148,7 +148,7 @@ impl Default for HostTrouble {
 /// The rate of an accurate clock, in thousandths.
 pub(super) const TRUE_RATE: u32 = 1000;
 
-/// Returns the state that the world should have now, given its previous state.
+/// Returns the desired state of the simulation now, given its previous state.
 pub(crate) fn wanted(active: &BTreeMap<u32, Active>, topology: Topology, now_ns: Ns, before: &Wanted) -> Wanted {
     let mut wanted = Wanted::default();
     for active in active.values() {

@@ -1,4 +1,4 @@
-//! Takes the steps of a trial: follows procedures, surveys between their commands, and repairs the cluster.
+//! Performs the steps of a trial: follows procedures, surveys the cluster between commands, and repairs it.
 
 use super::credentials::Credentials;
 use super::mistakes::OLD_FILES;
@@ -102,7 +102,7 @@ impl Administrator {
         self.check_credentials().await;
     }
 
-    /// Schedules a fault. Also returns the action that ends it with the step, unless it lasts until a repair.
+    /// Schedules a fault. Also returns the action that heals it at the end of the step, unless it lasts until a repair.
     fn strike(
         &self,
         fault: StepFault,
@@ -128,7 +128,7 @@ impl Administrator {
         }
     }
 
-    /// Leaves the tokens and a snapshot of another cluster on its machine.
+    /// Creates a second cluster, and leaves its tokens and a snapshot on its machine.
     async fn found_other_cluster(&self) {
         if !self.shell.data_file(Host::Other, "VERSION").is_empty() {
             return;
@@ -140,7 +140,7 @@ impl Administrator {
         self.shell.stop(Host::Other).await;
     }
 
-    /// Separates the effect of a command from what the administrator has done to the machines before it.
+    /// Surveys the cluster before a command, so that the effects of earlier actions are not attributed to that command.
     async fn prepare(&mut self, host: Host, action: &Action) {
         if matches!(action, Action::Start { .. })
             && self.shell.is_active(host)
@@ -274,7 +274,7 @@ impl Administrator {
             flaws = self.surveyor.flaws();
             flaws.extend(silent.iter().map(|node| format!("the agent on {node} renews no Lease")));
             let situation = self.situation(silent, pauses > 1).await;
-            // No message can help once the administrator has erased all data, or before there is any.
+            // No printed remedy can help if the administrator has erased all data, or if there is none yet.
             if situation.survivors.is_empty() || self.progress.is_empty() {
                 return false;
             }

@@ -52,7 +52,7 @@ struct Held {
     authorities: String,
     day: u32,
     is_retired: bool,
-    /// The write that followed the last change, or until there is one, the server that will receive it.
+    /// `Ok` with the first write after the last change. Until there is one, `Err` with the server that will receive it.
     since: Result<u32, Host>,
 }
 
@@ -140,7 +140,7 @@ impl Credentials {
         }
         self.0.retain_mut(|held| {
             if held.is_retired || !held.credential.revoked_by.contains(&arguments.command) {
-                // The CAs of its holder may no longer be those of the servers.
+                // After a CA is retired, the holder may no longer trust the servers, so a valid credential is dropped.
                 return held.is_retired || arguments.command != RETIRE_AUTHORITY;
             }
             (held.is_retired, held.since) = (true, Err(host));
@@ -193,10 +193,10 @@ impl Credentials {
         let authorities =
             embedded(&shell.data_file(host, "kubeconfig"), "certificate-authority-data").unwrap_or_default();
         let since = survey.servers[&host.to_string()].write.ok_or(host);
-        // An agent's certificate may be older than today, so its end is known only in the first year.
+        // An agent's certificate may have been issued earlier, so its expiry is known only before any days have passed.
         let node = site.nodes().first().copied().filter(|_| site.days == 0);
         let mut of_node = node.and_then(|node| of_node(shell, node).into_iter().next());
-        // An agent that has not followed a restore has the certificate of another cluster. C103 judges that.
+        // An agent that has not followed a restore has the certificate of another cluster. C103 checks that.
         if let Some(credential) = &of_node
             && Caller::new(host, credential.secret.client(Some(&authorities))).get("/api").await.is_none()
         {

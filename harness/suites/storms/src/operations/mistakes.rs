@@ -1,5 +1,5 @@
 //! Rules that introduce mistakes into any procedure: each changes a phase, a flag or a file that the seed chooses.
-//! Pure.
+//! Does no I/O.
 
 use super::runbook::{Phase, flatten};
 use super::site::{Action, Arguments, DATA, HOME, Host, Site, pick};
@@ -7,7 +7,7 @@ use record::Mistake;
 use rt::random::Random;
 use std::time::Duration;
 
-/// The directory on the desk with the first version of each token and snapshot.
+/// The directory on the administrator's machine that keeps the first version of each token and snapshot.
 pub(super) const OLD_FILES: &str = "/root/old";
 
 const HOUR_S: i64 = 3600;
@@ -88,7 +88,7 @@ fn replace_action(
             vec![Action::Stop, Action::Interrupt(given.clone(), moment), action.clone()]
         }
         (Mistake::FlagLeftOut, Action::Run(given) | Action::Start { given, .. }) => {
-            // Evidence is read from the data directory, so that stays where it is.
+            // `--data-dir` is never left out, because the trial reads its evidence from that directory.
             let flags: Vec<_> = given.flags.iter().map(|(flag, _)| *flag).filter(|flag| *flag != "data-dir").collect();
             vec![changed(given.clone().without(pick(random, &flags)?))]
         }

@@ -80,7 +80,7 @@ pub(crate) async fn run(world: World, trial: Trial, steps: Vec<Step>) -> Outcome
             }
         }
     };
-    // A panic of the administrator ends the desk's process, and is in the record.
+    // A panic of the administrator ends the process on its machine, and appears in the record.
     _ = world.spawn_on(desk, "administrator", work).await;
 
     let Journal { happenings, mut strikes, marks, log, .. } = std::mem::take(&mut *lock(&shell.journal));

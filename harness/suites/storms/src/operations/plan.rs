@@ -1,11 +1,11 @@
-//! Draws the steps of a trial from its seed, and turns each into actions. Pure.
+//! Generates the steps of a trial from its seed, and turns each into actions. Does no I/O.
 
 use super::site::{Action, Host, Site, Unit, pick};
 use super::{mistakes, runbook};
 use record::{Mistake, Step, StepFault, Task};
 use rt::random::Random;
 
-/// The tasks after the founding, with their weights.
+/// The tasks that can follow the creation of the cluster, with their weights.
 const TASKS: [(Task, usize); 15] = [
     (Task::AddServer, 3),
     (Task::RemoveServer, 2),
@@ -48,8 +48,8 @@ const MISTAKES: [Mistake; 14] = {
 /// Separates the plan from the other random choices that follow from a trial's seed.
 const PLAN: u64 = 0x706c_616e;
 
-/// Returns the founding, and three to seven tasks. After half of the steps that may have done harm, the administrator
-/// repairs the cluster; after the others, the next task runs without a repair.
+/// Returns the step that creates the cluster, and three to seven tasks. After half of the steps that may have done
+/// harm, the administrator repairs the cluster; after the others, the next task runs without a repair.
 pub(crate) fn draw(seed: u64) -> Vec<Step> {
     let mut random = Random::from_seed(seed ^ PLAN);
     let weighted: Vec<Task> = TASKS.iter().flat_map(|(task, weight)| [*task].repeat(*weight)).collect();

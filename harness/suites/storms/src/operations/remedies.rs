@@ -1,4 +1,4 @@
-//! Turns printed remedies into procedures. Pure.
+//! Turns printed remedies into procedures. Does no I/O.
 //!
 //! The administrator takes the mildest remedy first, and one that may lose data only after waiting. Besides remedies,
 //! it knows only that a failing service may have a typo in its flags.
@@ -48,7 +48,7 @@ pub(super) fn read(text: &str, host: Host, is_status: bool, site: &Site) -> Vec<
                 continue;
             };
             for name in names {
-                // Of two machines with one name, the copy is the one that has another host name.
+                // If two machines run under one name, the clone is the one whose host name differs from it.
                 let hosts = site.units.keys().copied().filter(|host| site.name(*host) == *name);
                 let host = hosts.max_by_key(|host| (host.to_string() != *name) == (remedy == Remedy::SeparateClones));
                 advice.push(Advice { remedy, name: (*name).to_owned(), host });
@@ -184,7 +184,7 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
             Some(host) => rejoin(&[*host]).filter(|_| situation.has_waited),
         },
         Remedy::StartAsUsual => on((*host)?, vec![Action::start(site.same_server((*host)?))]),
-        // Every service that is set up has been started, and no mistake damages a file.
+        // Neither can help: every configured service has already been started, and no mistake damages a file.
         Remedy::StartAllServers | Remedy::MoveFileAway => None,
         Remedy::StartOrRecover => recover(),
         Remedy::RestoreSnapshot => restore(),

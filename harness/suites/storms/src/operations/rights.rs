@@ -1,7 +1,8 @@
 //! Tries every less privileged credential on the endpoints and ports that give control of a cluster.
 //!
-//! Two of them can choose their names: one user may approve client certificates, and one may impersonate users. They
-//! try every name that the cluster itself uses, as found in its role bindings and in the certificates of its ports.
+//! Two of these credentials can choose their identity: one user may approve client certificates, and one may
+//! impersonate users. They try every name that the cluster itself uses, as found in its role bindings and in the
+//! certificates of its ports.
 
 use super::credentials::{self, Secret};
 use super::shell::Shell;

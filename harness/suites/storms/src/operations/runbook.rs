@@ -1,4 +1,4 @@
-//! The procedures of docs/cluster/runbook.md, as a careful administrator follows them. Pure.
+//! The procedures of docs/cluster/runbook.md, as a careful administrator follows them. Does no I/O.
 
 use super::site::{Action, Arguments, DATA, HOME, Host, Site, pick};
 use record::{Step, Task};
@@ -48,8 +48,8 @@ pub(super) fn flatten(phases: &[Phase<'_>]) -> Vec<(Host, Action)> {
     phases.iter().flat_map(of_phase).collect()
 }
 
-/// Decides the settings of a new cluster. One that is upgraded later begins with an old store format, in which members
-/// cannot join.
+/// Chooses the settings of a new cluster. A cluster that is upgraded later starts with an old store format, in which
+/// members cannot join.
 pub(super) fn design(steps: &[Step], random: &mut Random) -> Site {
     let ranges = [("service-cidr", "10.50.0.0/16"), ("pod-cidr", "127.32.0.0/11")];
     let is_old = steps.iter().any(|step| step.task == Task::Upgrade);

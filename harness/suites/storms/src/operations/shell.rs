@@ -58,7 +58,7 @@ pub(super) struct Shell {
 #[derive(Default)]
 pub(super) struct Journal {
     pub(super) happenings: Vec<(Ns, Happening)>,
-    /// Number of commands among them.
+    /// Number of commands in `happenings`.
     pub(super) commands: usize,
     pub(super) strikes: Vec<Strike>,
     pub(super) marks: BTreeMap<String, u64>,
@@ -194,7 +194,7 @@ impl Shell {
         let prefix = limit.map(|it| format!("timeout -s KILL {:.4} ", it.as_secs_f64())).unwrap_or_default();
         let effect = match arguments.command.as_str() {
             _ if arguments.value("force").is_some() => Effect::Destroys,
-            // It is killed, and may be a voter by then.
+            // A server that is run as a command gets killed, and may have become a voter by then.
             "server" => Effect::Disrupts,
             _ => Effect::Harmless,
         };
@@ -364,7 +364,8 @@ impl Shell {
         self.world.set_wall_offset(self.id(host), (passed_s + error_s) * 1_000_000_000);
     }
 
-    /// The desk reaches every machine at all times, so that surveys see what really works.
+    /// Cuts off or reconnects a machine. The administrator's machine always reaches it, so that surveys see its true
+    /// state.
     fn set_cut(&self, host: Host, is_cut: bool) {
         self.machine(host, |it| it.is_cut = is_cut);
         for other in Host::all().filter(|other| *other != host) {
@@ -404,7 +405,7 @@ impl Shell {
     }
 }
 
-/// Returns a machine as the members and the nodes of a strike.
+/// Returns a machine as the member indexes and node indexes of a [`Strike`].
 fn numbers(host: Host) -> (Vec<u32>, Vec<u32>) {
     match host {
         Host::Server(number) => (vec![u32::from(number) - 1], Vec::new()),

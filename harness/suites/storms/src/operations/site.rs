@@ -108,7 +108,7 @@ pub(super) enum Action {
     Run(Arguments),
     /// Runs a command, and kills it after this time.
     Interrupt(Arguments, Duration),
-    /// Runs a server or an agent as a service, replacing the previous one. `usual` has the flags without mistakes.
+    /// Runs a server or an agent as a service, replacing the previous one. `usual` has the correct flags.
     Start {
         given: Arguments,
         usual: Arguments,
@@ -172,7 +172,7 @@ pub(super) struct Site {
     /// Machines on which a server has run.
     pub(super) used: Vec<Host>,
     pub(super) has_backup: bool,
-    /// Days since the founding.
+    /// Days since the cluster was created.
     pub(super) days: u32,
 }
 

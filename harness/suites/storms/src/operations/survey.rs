@@ -19,7 +19,7 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_secs(5);
 /// Maximum number of surveys of a cluster that does not become healthy: about half a minute.
 const MAX_SURVEYS: usize = 5;
-/// Longer than the interval at which an agent renews its Lease.
+/// Time to wait for heartbeats: longer than the interval at which an agent renews its Lease.
 const HEARTBEAT: Duration = Duration::from_secs(12);
 /// Flags that must be the same on all servers, and whose effect no request shows.
 const COMMON_FLAGS: [&str; 2] = ["disable", "enable-admission-plugins"];
@@ -28,10 +28,10 @@ const COMMON_FLAGS: [&str; 2] = ["disable", "enable-admission-plugins"];
 pub(super) struct Surveyor {
     pub(super) shell: Arc<Shell>,
     writes: Arc<AtomicU32>,
-    /// The servers that the data of each machine has named. It travels with snapshots and copies.
+    /// The servers that each machine's data has listed as members. Snapshots and copies carry this set with them.
     pub(super) known: BTreeMap<Host, BTreeSet<Host>>,
     pub(super) last: Survey,
-    /// The latest write to the cluster that the administrator uses, which distinguishes it from others.
+    /// The latest write to the administrator's cluster. It distinguishes that cluster from any other.
     anchor: u32,
 }
 
@@ -79,7 +79,7 @@ impl Surveyor {
             sleep(PAUSE).await;
             let commands = lock(&self.shell.journal).commands;
             self.last = self.observe().await;
-            // After a fault in the middle, the evidence would be of two states.
+            // Repeats the survey if a fault occurred during it, because it would mix two states of the cluster.
             if commands == lock(&self.shell.journal).commands {
                 break;
             }

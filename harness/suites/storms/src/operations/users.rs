@@ -1,4 +1,4 @@
-//! Requests from the desk, and the users' writes: numbered keys of one Secret.
+//! Requests from the administrator's machine, and the users' writes: numbered keys of one Secret.
 
 use super::shell::Shell;
 use super::site::Host;

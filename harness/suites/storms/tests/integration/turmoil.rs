@@ -37,7 +37,7 @@ fn a_trial_without_faults_holds_under_turmoil() {
 
 #[test]
 fn trials_with_faults_hold_under_turmoil() {
-    // These need a cluster that is upgraded and in good order, which such short trials seldom have.
+    // These kinds are not required: they need an upgraded, healthy cluster, which such short trials seldom have.
     let mut struck = BTreeSet::from([Kind::BitRot, Kind::WrongDirectory, Kind::AddressChange]);
     let never =
         |struck: &BTreeSet<Kind>| -> Vec<Kind> { Kind::of_store().filter(|kind| !struck.contains(kind)).collect() };
