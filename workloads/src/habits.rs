@@ -1,34 +1,37 @@
-//! Chooses the habits (client behaviours) of a trial. Unless its scenario names them, each trial has a random subset,
-//! so that one does not mask another. A [`Theme`] makes some likely and the others rare.
+//! Chooses the user behaviors (`Habit`) of a trial. Unless its scenario lists them, each trial has a random subset, so
+//! that one behavior does not mask another. A [`Theme`] makes some likely and the others rare.
 //!
-//! An idle cluster has no busy habits, so that no unrelated change wakes a component that has overlooked some work.
+//! Behaviors that keep the cluster busy are disabled in an idle cluster, so that no unrelated change wakes a component
+//! that has missed some work.
 
 use crate::random::stream;
 use crate::themes::Theme;
 use record::{Config, Habit, Odds};
 
-/// The habits of a trial.
+/// The user behaviors that are enabled in a trial.
 #[derive(Clone, Copy, Debug)]
 pub struct Habits<'a> {
     config: &'a Config,
     seed: u64,
 }
 
-/// Share of nodes that join late in trials with this habit, in thousandths, and the time until they do.
+/// Share of nodes that join late, in thousandths, and their delay. Applies only to trials with late nodes.
 const LATE_PERMILLE: u32 = 400;
 const LATE_MS: std::ops::Range<u64> = 2_000..45_000;
 
-/// Probability of a habit that a trial's theme often has, and of one that it does not name, in thousandths.
+/// Probability of a behavior that the trial's theme lists under `often`, and of one that it does not list, in
+/// thousandths.
 const OFTEN_PERMILLE: u32 = 450;
 const OFF_THEME_PERMILLE: u32 = 25;
 
 impl<'a> Habits<'a> {
-    /// Returns the habits of the trial with this configuration and seed.
+    /// Returns the user behaviors of the trial with this configuration and seed.
     pub fn of(config: &'a Config, seed: u64) -> Self {
         Self { config, seed }
     }
 
-    /// Returns whether the clients have a habit. An idle cluster has a busy habit only if the scenario requests it.
+    /// Returns whether a user behavior is enabled. In an idle cluster, a busy behavior is enabled only if the scenario
+    /// requests it.
     pub fn has(self, habit: Habit) -> bool {
         if let Some(named) = &self.config.habits {
             return named.contains(&habit);
@@ -67,7 +70,7 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    /// Returns the seeds below 400 whose trials have a habit.
+    /// Returns the seeds below 400 whose trials enable `habit`.
     fn seeds_with(habit: Habit, extensions_permille: u32, named: Value) -> Vec<u64> {
         seeds_of(&config(extensions_permille, named), habit)
     }

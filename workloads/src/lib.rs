@@ -1,4 +1,4 @@
-//! The workloads of a trial: what clients do, drawn from a seed.
+//! The workloads of a trial: the clients' requests, generated from a seed.
 //!
 //! A workload chooses its requests as a pure function ([`store::plan`]), sends them with the product's own client over
 //! `rt`, and reports the requests and their outcomes to a [`Recorder`]. It depends neither on the simulator nor on real

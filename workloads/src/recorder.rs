@@ -66,7 +66,7 @@ pub enum RecorderEvent<'a> {
     Called(&'a Call),
     /// A conformance test finished.
     Tested(&'a TestRun),
-    /// A client that extends the API observed something.
+    /// A client that tests API extensions made an observation.
     Exchanged(&'a Exchanged),
 }
 
@@ -213,7 +213,7 @@ impl Recorder {
         self.collected().tests.push(test);
     }
 
-    /// Records an observation of a client that extends the API.
+    /// Records an observation by a client that tests API extensions.
     pub fn exchanged(&self, content: Exchanged) {
         (self.shared.listen)(&RecorderEvent::Exchanged(&content));
         let at_ns = self.now_ns();
@@ -233,14 +233,14 @@ impl Recorder {
             watch.ended_ns = at_ns;
         }
         let (mut writes, mut calls) = (collected.writes, collected.calls);
-        // They were recorded on completion. The sort is stable, so writes that began at the same time stay in order of
+        // Writes are recorded on completion. The sort is stable, so writes that began at the same time stay in order of
         // completion.
         writes.sort_by_key(|write| write.invoked_ns);
         calls.sort_by_key(|call| call.invoked_ns);
         RecordedHistory { operations, watches, writes, calls, tests: collected.tests, exchanges: collected.exchanges }
     }
 
-    /// Locks the history. A client that panics leaves only complete entries in it.
+    /// Locks the history. Poisoning is harmless, because a client that panics leaves only complete entries.
     fn collected(&self) -> MutexGuard<'_, History> {
         rt::lock(&self.shared.history)
     }

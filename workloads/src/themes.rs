@@ -1,23 +1,23 @@
-//! Themes: the habits and faults that concern one part of the product.
+//! Themes: the user behaviors and faults that concern one part of the product.
 //!
-//! Most bugs need two habits and a fault at once. Drawn independently from dozens, they seldom coincide, and every
-//! other active habit costs time and wakes components that have missed some work. So a short trial has a theme, and
-//! only occasionally a habit or fault of another.
+//! Most bugs need two user behaviors and a fault at once. If these are chosen independently from dozens, they seldom
+//! coincide, and every additional behavior costs time and can hide a bug by waking a component that has missed some
+//! work. A short trial therefore has a theme, and only occasionally uses a behavior or fault from another theme.
 //!
 //! **Invariant:** consecutive seeds go through all themes (`consecutive_seeds_go_through_all_themes`).
 
 use record::{Config, Habit, Kind};
 
-/// The habits and faults that concern one part of the product.
+/// The user behaviors and faults that concern one part of the product.
 #[derive(Debug)]
 pub struct Theme {
     pub name: &'static str,
-    /// True if users keep changing their Deployments, which costs as much as ten habits. Otherwise the Deployments are
-    /// small and mostly unchanged.
+    /// True if users keep changing their Deployments, which takes as much time as ten other behaviors. Otherwise the
+    /// Deployments are small and mostly unchanged.
     pub(crate) has_rollouts: bool,
-    /// The habits of every trial.
+    /// The behaviors that are enabled in every trial of this theme.
     pub(crate) always: &'static [Habit],
-    /// The habits of about half of the trials.
+    /// The behaviors that are enabled in about half of this theme's trials.
     pub(crate) often: &'static [Habit],
     /// The kinds of faults that are injected more often than others, in groups.
     faults: &'static [&'static [Kind]],
@@ -29,7 +29,7 @@ impl Theme {
         (config.themed && config.habits.is_none()).then(|| Self::of_seed(seed))
     }
 
-    /// Returns whether a habit belongs to some theme. Other habits have their own odds in every trial.
+    /// Returns whether a behavior belongs to some theme. Other behaviors have their own probability in every trial.
     pub(crate) fn any_has(habit: Habit) -> bool {
         THEMES.iter().any(|theme| theme.always.contains(&habit) || theme.often.contains(&habit))
     }
@@ -51,7 +51,7 @@ const CONTAINERS: &[Kind] = &[Kind::ContainerCrash, Kind::ContainerRuntime, Kind
 const SERVERS: &[Kind] = &[Kind::ApiStale, Kind::ApiLag, Kind::ApiWrites, Kind::PartitionOne];
 const WATCHES: &[Kind] = &[Kind::WatchCut, Kind::EventsWithheld, Kind::ApiWatches, Kind::Informers];
 
-/// The number of themes is prime, so that each theme also coincides with settings that apply to every nth seed.
+/// All themes. Their number is prime, so that each theme also coincides with settings that apply to every nth seed.
 static THEMES: [Theme; 13] = {
     use Habit::*;
     [

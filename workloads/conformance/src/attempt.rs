@@ -1,7 +1,7 @@
 //! Writes whose response depends on configuration: webhooks, policies and schemas.
 //!
-//! Each API server observes such configuration independently. Under faults, a request may reach one that lags, so these
-//! checks retry until they get the expected response. A write that must be refused is then a dry run.
+//! Each API server observes such configuration independently. Under faults, a request may reach a server that lags, so
+//! these checks retry until they get the expected response. Writes that must be refused are then sent as dry runs.
 
 use crate::containers::name_of;
 use crate::context::Context;

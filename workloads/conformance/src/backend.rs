@@ -22,7 +22,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A test's server, in the form in which the API server refers to it.
+/// A server run by a test, described as the API server's configuration refers to it.
 pub struct Backend {
     /// A reference to its Service: namespace, name and port.
     pub service: Value,
@@ -53,7 +53,8 @@ const SERVICE_PORT: u16 = 8443;
 /// The EndpointSlices of the API servers.
 const SERVER_SLICES: &str =
     "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices?labelSelector=kubernetes.io/service-name=kubernetes";
-/// Address of this machine if the API server runs on it, because endpoints may not be in 127.0.0.0/16.
+/// Address to use if the API server runs on this machine. It is not 127.0.0.1, because endpoints in 127.0.0.0/16 are
+/// refused.
 const LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);
 /// Timeout for connecting to an API server, before the next one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -131,8 +132,8 @@ impl Context {
         }
     }
 
-    /// Returns an address of this machine for an API server that runs on it. Clusters with real pods refuse endpoints
-    /// on loopback, but their server gives its pods another address.
+    /// Returns an address of this machine for an API server that also runs on it. Clusters with real pods refuse
+    /// loopback endpoints, so this prefers the address that the API server advertises to pods.
     async fn local_server_ip(&self) -> Outcome<IpAddr> {
         let slices = self.read(SERVER_SLICES).await?;
         let endpoints = list(&slices["items"]).iter().flat_map(|slice| list(&slice["endpoints"]));

@@ -14,12 +14,12 @@ pub type Test = for<'a> fn(&'a Context) -> BoxFuture<'a, Outcome>;
 pub struct Behaviour {
     /// The special interest group that is responsible for it, such as `sig-apps`.
     pub group: &'static str,
-    /// The file that tests it upstream, from `test/e2e`.
+    /// The upstream file that tests it, relative to `test/e2e`.
     pub source: &'static str,
     pub needs: Needs,
     /// The release of Kubernetes that made it part of the suite.
     pub release: &'static str,
-    /// Upstream's name, without that of the group.
+    /// Upstream's test name, without the group's name.
     pub name: &'static str,
     /// `None` if its test is not written yet.
     pub test: Option<Test>,

@@ -98,7 +98,7 @@ pub async fn exists_already(objects: &Objects<'_>, created: &Value, new: &Value)
     }
 }
 
-/// Fails unless the three discovery documents that lead to a resource name it.
+/// Fails unless a resource can be discovered through `/apis`, its group's document and its version's document.
 ///
 /// # Errors
 /// Fails if a document lacks the resource, or cannot be read.
@@ -134,8 +134,8 @@ pub async fn is_annotated(objects: &Objects<'_>, created: &Value) -> Outcome<Val
     Ok(updated)
 }
 
-/// Fails unless a watch that began after the creation of objects delivers only modifications, up to that of
-/// [`is_annotated`].
+/// Fails unless a watch that was opened after the objects were created delivers only modifications, until the one made
+/// by [`is_annotated`].
 ///
 /// # Errors
 /// Fails if another event arrives, or none in time.

@@ -135,11 +135,11 @@ impl Context {
         pods.wait_for(name_of(&created), "is ready", POD_START, is_ready).await
     }
 
-    /// Creates a pod whose containers exit, waits until all have succeeded, and returns the log of `container`, which
-    /// is empty if there is only one. Then deletes the pod and waits until it is gone.
+    /// Creates a pod whose containers exit, waits until all have succeeded, and returns the log of `container`. The
+    /// name may be empty if there is only one container. Then deletes the pod and waits until it is gone.
     ///
     /// # Errors
-    /// A container fails, or takes too long.
+    /// Fails if a container fails or takes too long.
     #[track_caller]
     pub fn output_of(&self, pod: &Value, container: &str) -> impl Future<Output = Outcome<String>> + Send {
         let at = Location::caller();
@@ -164,7 +164,7 @@ impl Context {
     /// Like `output_of`, but fails unless the log contains each of `texts`.
     ///
     /// # Errors
-    /// A container fails, or does not write them.
+    /// Fails if a container fails, or the log lacks one of the texts.
     #[track_caller]
     pub fn expect_output(&self, pod: &Value, container: &str, texts: &[&str]) -> impl Future<Output = Outcome> + Send {
         let at = Location::caller();

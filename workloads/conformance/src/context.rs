@@ -12,16 +12,16 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// The cluster under test, and how to judge it.
+/// The cluster under test, and the conditions under which it is tested.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Administrator of the cluster.
+    /// Client configuration with administrator credentials.
     pub api: ClientConfig,
-    /// Text that makes the names of this run unique in the cluster.
+    /// Identifier that makes this run's object names unique in the cluster.
     pub run: String,
     /// The faults that are injected during the run, if any.
     pub storm: Option<Storm>,
-    /// Runs programs for the tests of kubectl, which fail without it.
+    /// Runs external programs. The kubectl tests fail without it.
     pub programs: Option<Programs>,
 }
 
@@ -31,7 +31,7 @@ pub struct Settings {
 pub struct Storm {
     /// Time at which the last fault ends.
     pub ends: Instant,
-    /// Time in which a cluster recovers from everything.
+    /// Time that a cluster needs to recover from any fault.
     pub settles: Duration,
 }
 
@@ -41,9 +41,9 @@ pub struct Context {
     pub(crate) settings: Settings,
     namespace: String,
     names: AtomicU32,
-    /// Objects outside the namespace that are deleted after the test: the path of each one's collection, and its name.
+    /// Objects outside the namespace to delete after the test, as (collection path, name).
     leftovers: Mutex<Vec<(String, String)>>,
-    /// Servers of the test. They outlive its objects, whose deletion may need them.
+    /// Servers that the test runs. They outlive its objects, because deleting those may call a webhook.
     backends: Mutex<Vec<AbortOnDrop<()>>>,
 }
 
@@ -140,8 +140,8 @@ impl Context {
         format!("{prefix}-{own}-{number}")
     }
 
-    /// Returns metadata with `generateName`. Under faults it has a fixed name instead, because a create of unknown
-    /// outcome can only be retried with one.
+    /// Returns metadata with `generateName`. Under faults it has a fixed name instead, because a create with an unknown
+    /// outcome can only be retried safely with a fixed name.
     pub fn generated_name(&self, prefix: &str) -> Value {
         if self.is_stormy() { json!({"name": self.name(prefix)}) } else { json!({"generateName": prefix}) }
     }
@@ -161,7 +161,7 @@ impl Context {
         Objects::new(self, api_version, None, plural)
     }
 
-    /// Returns a client that acts as another user, or as a member of the test's cluster with another token.
+    /// Returns a client with a modified configuration, for example to act as another user or to use another token.
     pub fn client(&self, change: impl FnOnce(ClientConfig) -> ClientConfig) -> Client {
         Client::new(change(self.settings.api.clone()))
     }

@@ -4,7 +4,7 @@ use serde_json::Value;
 use std::fmt;
 use std::panic::Location;
 
-/// The reason why a test failed, with the line of the test that noticed.
+/// The reason why a test failed, with the source line that detected it.
 #[derive(Clone, Debug)]
 pub struct Failure {
     why: String,
@@ -63,7 +63,7 @@ impl From<&str> for Failure {
 /// Fails with `why` unless `holds`.
 ///
 /// # Errors
-/// The condition does not hold.
+/// Fails if the condition does not hold.
 #[track_caller]
 pub fn ensure(holds: bool, why: impl Into<String>) -> Outcome {
     if holds { Ok(()) } else { Err(Failure::from(why.into())) }
@@ -72,7 +72,7 @@ pub fn ensure(holds: bool, why: impl Into<String>) -> Outcome {
 /// Fails unless both values are equal. `what` names the value in the message.
 ///
 /// # Errors
-/// The values differ.
+/// Fails if the values differ.
 #[track_caller]
 pub fn equal(what: &str, actual: &Value, expected: impl Into<Value>) -> Outcome {
     let expected = expected.into();

@@ -1,14 +1,14 @@
-//! A reimplementation of Kubernetes' conformance tests: each behaviour that the suite of release 1.35 names, as a
-//! function that uses a [`Context`].
+//! A reimplementation of Kubernetes' conformance tests. Each behaviour in the suite of release 1.35 is tested by a
+//! function that takes a [`Context`].
 //!
 //! ```text
 //! facts/behaviours.tsv ──▶ Behaviour ◀── by name ── tests of a group: apps, auth, network, ...
 //!                              └──▶ run(settings, behaviours) ──▶ Report: passed, failed or not written, with times
 //! ```
 //!
-//! The same functions run against any cluster (`cargo conformance`) and in the simulator, there also while faults are
-//! injected (a "storm"). The context then retries requests of unknown outcome and waits longer, so faults may delay an
-//! expected result but never excuse its absence.
+//! The same functions run against any cluster (`cargo conformance`) and in the simulator, where they also run under
+//! fault injection. The context then retries requests with an unknown outcome and waits longer, so faults may delay an
+//! expected result, but the result is still required.
 //!
 //! Objects are plain JSON here, because the tests check a cluster's responses independently of any client's types.
 //!

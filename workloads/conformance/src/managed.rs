@@ -9,7 +9,7 @@ use crate::watch::Watch;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// A resource whose objects can be managed.
+/// A resource to test with [`can_be_managed`].
 pub struct Managed {
     pub group: &'static str,
     pub kind: &'static str,
@@ -111,7 +111,7 @@ fn ensure_same(context: &Context, managed: &Managed, name: &str, object: &Value)
     has_version(object)
 }
 
-/// Returns a patch of this kind that makes `change` to `object`, and to no later object of its name.
+/// Returns a patch of this kind that applies `change` to `object`, but not to a recreated object with the same name.
 fn patch_of(kind: Patch, change: &Value, object: &Value) -> Value {
     let metadata = &object["metadata"];
     if kind == Patch::Json {
@@ -149,7 +149,7 @@ fn merge(object: &mut Value, change: &Value) {
     }
 }
 
-/// Watches that all show the same object.
+/// Several watches of the same object.
 struct Watches<'a> {
     all: Vec<(Watch<'a>, Option<u128>)>,
 }

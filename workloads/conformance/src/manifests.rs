@@ -14,8 +14,8 @@ pub const AGNHOST_BEFORE: &str = "registry.k8s.io/e2e-test-images/agnhost:2.55";
 pub const NGINX: &str = "registry.k8s.io/e2e-test-images/nginx:1.14-4";
 /// Image of a shell and its commands.
 pub const BUSYBOX: &str = "registry.k8s.io/e2e-test-images/busybox:1.37.0-1";
-/// An image that cannot be pulled. Without a tag its container would get the pull policy `Always`, and keep it for
-/// later images.
+/// An image that cannot be pulled. It has a tag, because otherwise its container would default to the pull policy
+/// `Always` and keep that policy when the image is changed.
 pub const MISSING: &str = "hollow/missing:1";
 
 /// Returns a pod with one container that runs until it is stopped.
@@ -100,7 +100,7 @@ pub fn restarts(pod: &Value) -> u64 {
     all.filter_map(|status| status["restartCount"].as_u64()).sum()
 }
 
-/// Returns the seconds from 1970 to a time such as `2026-01-31T12:00:00Z`, or `None` if it is something else.
+/// Converts a time such as `2026-01-31T12:00:00Z` to Unix seconds. Returns `None` for any other value.
 pub fn seconds(time: &Value) -> Option<i64> {
     let digits = |from: usize, to: usize| time.as_str()?.get(from..to)?.parse::<i64>().ok();
     let (year, month, day) = (digits(0, 4)?, digits(5, 7)?, digits(8, 10)?);

@@ -8,14 +8,14 @@ use crate::values::list;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Timeout for all nodes to become ready, as upstream has it.
+/// Timeout for all nodes to become ready, the same as upstream's.
 const ALL_READY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Timeout for the leftovers of earlier tests to disappear.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(300);
 /// Timeout for an unconstrained pod to run.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Returns whether any pod can be scheduled to a node, whatever it tolerates.
+/// Returns whether a pod without tolerations can be scheduled to a node.
 pub fn is_schedulable(node: &Value) -> bool {
     let taints = list(&node["spec"]["taints"]);
     is_ready(node)
@@ -31,7 +31,7 @@ pub fn is_open_to_daemons(node: &Value) -> bool {
     list(&node["spec"]["taints"]).iter().all(|taint| taint["effect"] == "PreferNoSchedule" || is_condition(taint))
 }
 
-/// Returns the nodes to which any pod can be scheduled, of which there is at least one.
+/// Returns the schedulable nodes. The result is never empty.
 ///
 /// # Errors
 /// Fails if there is none.

@@ -1,4 +1,4 @@
-//! The objects of a resource, as a client sees them: plain JSON.
+//! A client for the objects of one resource, as plain JSON.
 //!
 //! Under faults, a request whose outcome is unknown is retried, and an effect of the first attempt counts as success.
 
@@ -76,7 +76,7 @@ impl<'a> Objects<'a> {
     /// Reads an object.
     ///
     /// # Errors
-    /// `Status` of code 404 if there is none.
+    /// Returns a `Status` error with code 404 if the object does not exist.
     pub async fn get(&self, name: &str) -> Result<Value, Error> {
         self.read(&format!("/{name}")).await
     }
@@ -100,10 +100,10 @@ impl<'a> Objects<'a> {
         }
     }
 
-    /// Replaces an object, which has its name and optionally its resource version.
+    /// Replaces an object. `changed` must have its name, and may have its resource version.
     ///
     /// # Errors
-    /// `Status` of code 409 if it has changed since.
+    /// Returns a `Status` error with code 409 if the object has changed since it was read.
     pub async fn replace(&self, changed: &Value) -> Result<Value, Error> {
         self.replace_below("", changed).await
     }
@@ -111,7 +111,7 @@ impl<'a> Objects<'a> {
     /// Replaces a subresource such as `status`, given as the whole object.
     ///
     /// # Errors
-    /// `Status` of code 409 if it has changed since.
+    /// Returns a `Status` error with code 409 if the object has changed since it was read.
     pub async fn replace_sub(&self, subresource: &str, changed: &Value) -> Result<Value, Error> {
         self.replace_below(&format!("/{subresource}"), changed).await
     }
@@ -173,7 +173,7 @@ impl<'a> Objects<'a> {
     /// Deletes an object with the default options of its kind. Returns the response.
     ///
     /// # Errors
-    /// `Status` of code 404 if there is none.
+    /// Returns a `Status` error with code 404 if the object does not exist.
     pub async fn delete(&self, name: &str) -> Result<Value, Error> {
         self.delete_with(name, &json!({})).await
     }
@@ -181,7 +181,7 @@ impl<'a> Objects<'a> {
     /// Deletes an object with these `DeleteOptions`, or without any if they are null. Returns the response.
     ///
     /// # Errors
-    /// `Status` of code 404 if there is none.
+    /// Returns a `Status` error with code 404 if the object does not exist.
     pub async fn delete_with(&self, name: &str, options: &Value) -> Result<Value, Error> {
         let Sent { answer, again } =
             self.send(Method::DELETE, &format!("{}/{name}", self.path), JSON, &delete_options(options)).await?;
@@ -211,13 +211,13 @@ impl<'a> Objects<'a> {
     /// Watches objects. `query` is empty or a list of parameters, such as `labelSelector=a=b&resourceVersion=7`.
     ///
     /// # Errors
-    /// `Status` of code 410 if the requested version has expired.
+    /// Returns a `Status` error with code 410 if the requested version has expired.
     pub async fn watch(&self, query: &str) -> Result<Watch<'a>, Error> {
         Watch::open(self.context, &self.path, query).await
     }
 
-    /// Watches objects until `is` holds for an event, and returns that. `query` is that of [`Self::watch`], `what`
-    /// completes "timed out waiting for an event that".
+    /// Watches objects until an event satisfies `is`, and returns that event. `query` is as for [`Self::watch`]. `what`
+    /// completes the message "timed out waiting for an event that".
     ///
     /// # Errors
     /// Fails if no such event arrives within `limit`, or the server reports an error.
@@ -279,7 +279,8 @@ impl<'a> Objects<'a> {
         }
     }
 
-    /// Waits until `are` holds for the list that `query` selects. `what` completes "timed out waiting until".
+    /// Waits until the list that `query` selects satisfies the predicate `are`. `what` completes the message "timed out
+    /// waiting until".
     ///
     /// # Errors
     /// Fails after `limit`; the message contains the last observed state.

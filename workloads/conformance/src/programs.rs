@@ -70,7 +70,7 @@ impl Context {
 /// contain the others too.
 ///
 /// # Errors
-/// A row has no such line.
+/// Fails if a row has no matching line.
 #[track_caller]
 pub fn ensure_lines(text: &str, rows: &[&[&str]]) -> Outcome {
     let mut lines = text.lines().peekable();

@@ -77,8 +77,8 @@ impl Context {
     }
 }
 
-/// Returns whether a 404 may come from a server that has not yet seen an API group that a test has added. A 404 for a
-/// missing object names the object.
+/// Returns whether a 404 may come from a server that has not yet seen a newly added API group. A 404 for a missing
+/// object differs in that its message names the object.
 pub(crate) fn is_unknown_group(path: &str, message: &str) -> bool {
     let group = path.strip_prefix("/apis/").and_then(|rest| rest.split('/').next());
     group.is_some_and(|group| group.ends_with(".example.com")) && !message.contains("\" not found")
@@ -87,7 +87,7 @@ pub(crate) fn is_unknown_group(path: &str, message: &str) -> bool {
 /// Returns the JSON body of a response.
 ///
 /// # Errors
-/// `Status` if the server responded with a failure.
+/// Returns a `Status` error if the server responded with a failure.
 pub(crate) fn body(answer: Response) -> Result<Value, Error> {
     let body = answer.success()?;
     serde_json::from_slice(&body).map_err(|error| Error::Malformed(format!("the answer is not JSON: {error}")))

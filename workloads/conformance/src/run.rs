@@ -25,7 +25,7 @@ pub enum Verdict {
     NotWritten,
 }
 
-/// Timeout of a test without faults: the slowest wait for minutes several times.
+/// Timeout of a test without faults. It is long because the slowest tests have several waits of minutes each.
 const TEST_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Runs the tests of `behaviours`, up to `parallel` at the same time, and returns a report for each, in order of

@@ -54,7 +54,7 @@ impl<'a> Watch<'a> {
         async move { timeout(limit, self.event()).await.unwrap_or(Err(timed_out)) }
     }
 
-    /// Skips events until `is` holds for one, and returns that. `what` completes "timed out waiting for an event that".
+    /// Skips events until one satisfies `is`, and returns it. `what` completes "timed out waiting for an event that".
     ///
     /// # Errors
     /// Fails if no such event arrives within `limit`, or the server reports an error.

@@ -1,4 +1,5 @@
-//! Checks the table of behaviours. A unit test that named it would compile every conformance test a second time.
+//! Checks the table of behaviours. This is an integration test, because a unit test that used the table would compile
+//! every conformance test a second time.
 
 use std::collections::BTreeSet;
 

@@ -4,10 +4,10 @@ use crate::{Difference, Summary};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use std::sync::LazyLock;
 
-/// The source of the expected summary, which selects the exceptions.
+/// Where the expected summary comes from. This determines which exceptions apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Model<'a> {
-    /// Real Kubernetes, playing the script of this name.
+    /// Real Kubernetes, running the script with this name.
     Kubernetes(&'a str),
     /// Another run of Seaworthy, or an earlier state of the same run.
     Seaworthy,
@@ -21,7 +21,7 @@ struct Exception {
 
 const LIST: &str = include_str!("../../differences.txt");
 
-/// Prefixes of the rules that other comparisons read.
+/// Prefixes of the rules that belong to other comparisons.
 const OTHER_SCOPES: [&str; 2] = ["pods | ", "cel | "];
 
 static TABLE: LazyLock<Vec<Exception>> = LazyLock::new(|| {
@@ -48,7 +48,8 @@ impl Model<'_> {
     }
 }
 
-/// Returns true if a listed difference from Kubernetes affects other objects and later steps.
+/// Returns true if a known difference from Kubernetes must end the replay, because it affects other objects and later
+/// steps.
 pub(crate) fn ends_replay(difference: &Difference, expected: &Summary) -> bool {
     is_listed(&["ends"], difference, expected)
 }

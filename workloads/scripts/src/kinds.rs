@@ -18,9 +18,9 @@ pub struct Kind {
     pub global: bool,
     /// The path of its pod spec, if it has one.
     pub pod: Option<String>,
-    /// The path of the other fields of the short form, if it is not `spec`.
+    /// The path under which the short form's other fields go, if it is not `spec`.
     pub fields: Option<String>,
-    /// The object that `create` starts from, in the short form.
+    /// The default object that `create` starts from, in the short form.
     pub usual: Value,
 }
 
@@ -45,7 +45,7 @@ pub fn all() -> &'static BTreeMap<String, Kind> {
 /// Returns a kind.
 ///
 /// # Errors
-/// `Invalid` lists the known kinds.
+/// Returns `Invalid`, with a list of the known kinds, if there is no such kind.
 pub fn get(name: &str) -> Result<&'static Kind, Error> {
     let known = || all().keys().cloned().collect::<Vec<_>>().join(", ");
     all().get(name).ok_or_else(|| Error::Invalid(format!("unknown kind {name:?}; kinds are: {}", known())))
@@ -62,7 +62,8 @@ impl Kind {
         TABLE.definitions.iter().find(|it| it["spec"]["names"]["kind"] == self.name)
     }
 
-    /// Returns the URL path of an object. The name is empty for a collection, and the namespace for all namespaces.
+    /// Returns the URL path of an object. An empty name means the collection, and an empty namespace means all
+    /// namespaces.
     pub fn path(&self, namespace: &str, name: &str) -> String {
         let (version, plural) = self.resource();
         let root = if version.contains('/') { "apis" } else { "api" };
@@ -71,7 +72,7 @@ impl Kind {
         format!("/{root}/{version}{scope}/{plural}/{name}").trim_end_matches('/').to_owned()
     }
 
-    /// Returns the name in the cluster. Cluster-scoped names begin with the ID of their play.
+    /// Returns the object's name in the cluster. Cluster-scoped names are prefixed with the run's ID.
     pub fn full_name(&self, id: &str, name: &str) -> String {
         if self.global { format!("{id}-{name}").trim_end_matches('-').to_owned() } else { name.to_owned() }
     }

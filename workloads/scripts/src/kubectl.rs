@@ -5,7 +5,7 @@ use crate::{Action, ID, QUIET, Script, Verb, text};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// The hollow images that behave like the modes of scripts.
+/// The hollow image that emulates each container mode that scripts can set.
 const IMAGES: [(&str, &str); 5] =
     [("missing", "missing"), ("crashing", "crash"), ("unready", "never-ready"), ("exit-0", "job"), ("exit-1", "fail")];
 
@@ -126,7 +126,7 @@ fn substituted(text: &str, literal: impl Fn(&str) -> String, expansion: impl Fn(
     result + &literal(rest)
 }
 
-/// Returns the expansion for the variable with which a text begins, and the text after it.
+/// Returns the shell expansion for the variable at the start of `text`, and the rest of the text.
 fn variable(text: &str) -> Option<(String, &str)> {
     if let Some((target, after)) = text.strip_prefix("$uid(").and_then(|it| it.split_once(')')) {
         let (kind, name) = target.split_once('/')?;

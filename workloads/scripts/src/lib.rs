@@ -1,4 +1,4 @@
-//! Short scripts of user actions, played on any cluster and checked by comparison.
+//! Short scripts of user actions, which run on any cluster and are checked by comparing runs.
 //!
 //! ```text
 //! Script ─▶ Player ──requests──▶ cluster ──changes──▶ Feed ─▶ Summary ─┬─▶ differences
@@ -30,7 +30,7 @@ pub use shrink::shrink;
 pub use stand_in::StandIn;
 pub use summary::{Difference, Summary, subject};
 
-/// The reason why a script could not be read or played.
+/// The reason why a script could not be read or run.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
     /// A script, a recording or the cluster is invalid.

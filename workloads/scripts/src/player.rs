@@ -1,4 +1,4 @@
-//! Plays a script step by step: act, wait for the cluster to settle, summarise.
+//! Runs a script. Each step performs its actions, waits for the cluster to settle, and summarises the state.
 
 use crate::kinds::{self, Kind, merge, without_nulls};
 use crate::view::{Observation, View, name, uid};
@@ -11,18 +11,18 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The ID of a play that has a cluster to itself. An ID is the namespace, and the value of `$story`.
+/// The ID of a run that does not share its cluster. A run's ID is its namespace and the value of `$story`.
 pub const ID: &str = "s0";
-/// The time without changes after which a cluster has settled: more than the first backoff of a Job, and than the
+/// Time without changes after which a cluster counts as settled. It exceeds both a Job's first backoff and the
 /// scheduler's longest backoff.
 pub const QUIET: Duration = Duration::from_secs(12);
 /// A cluster that still changes after this time is reported as not settling.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Precision of the time of the last change.
+/// Interval at which the runner checks for changes.
 const TICK: Duration = Duration::from_millis(500);
 pub(crate) const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json";
 
-/// The nodes of a play: a [`StandIn`](crate::StandIn), or node agents.
+/// The nodes of a run: a [`StandIn`](crate::StandIn), or node agents.
 pub trait Nodes: Send + Sync {
     /// Returns true if the nodes create their own Node objects.
     fn register_themselves(&self) -> bool;
@@ -30,19 +30,20 @@ pub trait Nodes: Send + Sync {
     /// Sets the mode of a Pod or a Node.
     fn turn(&self, object: &Arc<Value>, mode: &str);
 
-    /// Receives each change of an object of the play.
+    /// Receives each change to one of the run's objects.
     fn see(&self, _object: &Arc<Value>, _is_deleted: bool) {}
 
     /// Receives the response to each request of the script, with the name of its target.
     fn answered(&self, _action: &Action, _name: &str, _took: Duration, _code: u16, _body: &[u8]) {}
 
-    /// Returns facts for the summary, such as running containers, as (object, field, value). The player masks each.
+    /// Returns extra facts for the summary, such as running containers, as (object, field, value). The runner masks
+    /// their nondeterministic parts.
     fn facts(&self) -> Vec<(String, String, String)> {
         Vec::new()
     }
 }
 
-/// The handle through which changes of objects reach a player. It reads no clock, so any host may call it.
+/// The handle for reporting object changes to a [`Player`]. It reads no clock, so any host may call it.
 #[derive(Clone)]
 pub struct Feed {
     id: Arc<str>,
@@ -53,14 +54,14 @@ pub struct Feed {
 #[derive(Default)]
 struct State {
     view: View,
-    /// The last object that changed since the player's previous check.
+    /// The last object that changed since the runner's previous check.
     changed: Option<Arc<Value>>,
-    /// All observations as lines of JSON, if the play is recorded.
+    /// All observations as JSON lines, if the run is recorded.
     journal: Option<String>,
 }
 
 impl Feed {
-    /// Reports a change. The object needs its `kind`. Objects of other plays and of unknown kinds are ignored.
+    /// Reports a change. The object must have its `kind` set. Objects of other runs and of unknown kinds are ignored.
     pub fn see(&self, object: Value, is_deleted: bool) {
         if play_of(&object) != &*self.id || !kinds::all().contains_key(text(&object["kind"])) {
             return;
@@ -68,7 +69,8 @@ impl Feed {
         let object = Arc::new(object);
         if object["kind"] != "Event" {
             let mut state = lock(&self.state);
-            // Recorded plays share a cluster, and the scheduler's messages count the nodes of all of them.
+            // Recorded runs share a cluster, so scheduler messages change with other runs' nodes. While recording, only
+            // changes that show in the summary delay settling.
             if is_deleted || state.journal.is_none() || !state.view.has_same_facts(&object) {
                 state.changed = Some(Arc::clone(&object));
             }
@@ -92,27 +94,27 @@ impl Feed {
     }
 }
 
-/// Returns the ID of the play to which an object belongs.
+/// Returns the ID of the run to which an object belongs.
 pub(crate) fn play_of(object: &Value) -> &str {
     let about = object.get("involvedObject").unwrap_or(&object["metadata"]);
     let scope = about["namespace"].as_str().filter(|it| !it.is_empty()).unwrap_or(text(&about["name"]));
     scope.split('-').next().unwrap_or_default()
 }
 
-/// One play of a script on one cluster.
+/// Runs one script on one cluster.
 pub struct Player {
     client: Client,
     feed: Feed,
 }
 
 impl Player {
-    /// Creates a player. The caller reports all changes in the cluster to its [`feed`](Self::feed).
+    /// Creates a runner. The caller must report all changes in the cluster to its [`feed`](Self::feed).
     pub fn new(client: Client, id: &str, nodes: Arc<dyn Nodes>) -> Self {
         let state = Arc::new(Mutex::new(State { view: View::new(id), ..State::default() }));
         Self { client, feed: Feed { id: id.into(), nodes, state } }
     }
 
-    /// Returns the handle for changes.
+    /// Returns the handle for reporting changes.
     pub fn feed(&self) -> Feed {
         self.feed.clone()
     }
@@ -120,7 +122,7 @@ impl Player {
     /// Performs step 0: creates the script's custom kinds, the namespace and the nodes. Call `rest` afterwards.
     ///
     /// # Errors
-    /// `Request` if a request got no response.
+    /// Returns `Request` if a request got no response.
     pub async fn set_up(&self, script: &Script) -> Result<(), Error> {
         define_kinds(&self.client, std::slice::from_ref(script)).await?;
         self.perform(&Action::new(Verb::Create, "Namespace", "", Value::Null)).await?;
@@ -133,10 +135,10 @@ impl Player {
         Ok(())
     }
 
-    /// Begins the step of this number, and performs its actions. Steps in a row with the same number count as one.
+    /// Begins step `number` and performs its actions. Consecutive calls with the same number count as one step.
     ///
     /// # Errors
-    /// `Request` if a request got no response. A refusal is not an error: its code is in the summary.
+    /// Returns `Request` if a request got no response. A refusal is not an error: its code is in the summary.
     pub async fn act(&self, number: usize, step: &Step) -> Result<(), Error> {
         if lock(&self.feed.state).view.step != number {
             self.feed.observe(Observation::Step(number));
@@ -150,9 +152,9 @@ impl Player {
     /// Waits until no object has changed for `quiet`.
     ///
     /// # Errors
-    /// `Restless` if objects still change after two minutes more than that.
+    /// Returns `Restless` if objects are still changing after `quiet` plus two minutes.
     pub async fn rest(&self, quiet: Duration) -> Result<(), Error> {
-        // Counting ticks makes the wait longer on a machine that stalls.
+        // Counts ticks instead of elapsed time, so that a stalled machine extends the wait.
         let (start, mut waited) = (Instant::now(), Duration::ZERO);
         while waited < quiet {
             sleep(TICK).await;
@@ -176,7 +178,7 @@ impl Player {
         summary
     }
 
-    /// Adds the history of each step to later summaries: the values that statuses took, and the times that changed.
+    /// Makes later summaries include each step's history: intermediate status values, and which timestamps changed.
     pub fn keep_course(&self) {
         lock(&self.feed.state).view.course = Some(BTreeSet::new());
     }
@@ -186,7 +188,8 @@ impl Player {
         lock(&self.feed.state).view.find(kind, pattern)
     }
 
-    /// Adds a healthy node of another play, as in a recorded cluster. If all nodes are lost, no pod is evicted.
+    /// Adds a healthy node from another run, like those in the shared cluster used for recording. Without it, losing
+    /// the script's nodes would mean losing all nodes, and then no pod is evicted.
     pub(crate) async fn add_foreign_node(&self) -> Result<(), Error> {
         let kind = kinds::get("Node")?;
         let node = kind.manifest("other", &Value::Null).to_string();
@@ -196,7 +199,7 @@ impl Player {
         Ok(())
     }
 
-    /// Returns the observations since the last call. They are kept from the first call on.
+    /// Returns the observations since the last call. The first call starts collecting them.
     pub(crate) fn take_journal(&self) -> String {
         lock(&self.feed.state).journal.replace(String::new()).unwrap_or_default()
     }
@@ -245,7 +248,7 @@ impl Player {
             && let Some((target, after)) = rest.split_once(')')
         {
             let (kind, pattern) = target.split_once('/').unwrap_or_default();
-            // Kubernetes' garbage collector identifies objects only by UID, so plays must not share one.
+            // Kubernetes' garbage collector identifies objects only by UID, so runs must not share a placeholder UID.
             let absent = format!("{}-no-{kind}-{pattern}", self.feed.id);
             body = [before, self.find(kind, pattern).first().map_or(absent.as_str(), |it| uid(it)), after].concat();
         }
@@ -293,7 +296,7 @@ fn request(action: &Action, kind: &Kind, id: &str, target: &Value) -> Option<Req
         Verb::Resize => (Method::PATCH, path + "/resize", patch, kind.expand(body)),
         Verb::Scale => (Method::PATCH, path + "/scale", MERGE_PATCH, json!({"spec": {"replicas": body}})),
         Verb::Delete => (Method::DELETE, path, JSON, options),
-        // The collection of a global kind has the objects of other plays too.
+        // The collection of a cluster-scoped kind also contains the objects of other runs.
         Verb::Clear if kind.global => return None,
         Verb::Clear => (Method::DELETE, format!("{}?labelSelector={name}", kind.path(id, "")), JSON, options),
         Verb::Evict => {
@@ -318,7 +321,7 @@ fn exported(object: &Value, id: &str) -> Value {
 /// Creates the definitions of the custom kinds that the scripts use. Returns true if there are any.
 ///
 /// # Errors
-/// `Request` if a request got no response.
+/// Returns `Request` if a request got no response.
 pub async fn define_kinds(client: &Client, scripts: &[Script]) -> Result<bool, Error> {
     let used: BTreeSet<_> =
         scripts.iter().flat_map(|it| &it.steps).flat_map(|it| &it.actions).map(|it| &it.kind).collect();

@@ -1,6 +1,7 @@
-//! Plays scripts on real Kubernetes, and makes recordings of the steps on which two plays agree.
+//! Runs each script twice on real Kubernetes, and records the steps on which both runs agree.
 //!
-//! All plays share one cluster, and leave their objects there: deleting a namespace costs more than most scripts.
+//! All runs share one cluster and leave their objects there, because deleting a namespace takes longer than most
+//! scripts.
 
 use crate::kinds::{self, Kind};
 use crate::player::{define_kinds, play_of};
@@ -20,13 +21,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The plays wait for different times, so that they disagree if a timer or a lagging controller decides the result.
+/// The two runs use different quiet periods, so that they disagree if a timer or a lagging controller decides the
+/// result.
 const QUIET_PERIODS: [Duration; 2] = [QUIET, Duration::from_secs(16)];
-/// Time between the starts of plays, which spreads the load.
+/// Delay between the starts of runs, to spread the load.
 const STAGGER: Duration = Duration::from_millis(700);
 /// Kubernetes' controllers discover new kinds every 30 seconds.
 const DISCOVERY_DELAY: Duration = Duration::from_secs(35);
-/// Kubernetes keeps up if each of its queues has been empty within this time.
+/// Kubernetes counts as caught up if each of its work queues has been empty within this time.
 const MAX_LAG: Duration = Duration::from_secs(6);
 /// With more lag than this, recording is aborted.
 const ABORT_LAG: Duration = Duration::from_secs(300);
@@ -35,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1500);
 /// Longer than any recording takes.
 const WATCH_S: u64 = 86_400;
 
-/// Everything that two plays of a script observed.
+/// Everything that the two runs of a script observed.
 #[derive(Serialize, Deserialize)]
 pub struct Journal {
     /// The script.
@@ -50,11 +52,12 @@ struct Play {
     observations: String,
 }
 
-/// Plays each script twice on a throw-away cluster of Kubernetes without nodes, and passes on each journal when it is
+/// Runs each script twice on a disposable Kubernetes cluster without nodes, and reports each journal when it is
 /// complete. `components` serve the metrics of the controller manager and the scheduler.
 ///
 /// # Errors
-/// `Invalid` if the cluster is of another kind or in use, or if a watch broke. `Request` if a request got no response.
+/// Returns `Invalid` if the cluster is of another kind or in use, or if a watch broke, and `Request` if a request got
+/// no response.
 pub async fn play(
     client: &Client,
     components: Vec<Client>,
@@ -69,7 +72,7 @@ pub async fn play(
     let feeds: Arc<BTreeMap<_, _>> = Arc::new(ids.iter().cloned().zip(players.iter().map(Player::feed)).collect());
     let mut watches = Vec::new();
     for kind in kinds::all().values() {
-        // Custom kinds that no script uses have no list.
+        // Custom kinds that no script uses are not defined, so they cannot be listed.
         if get(client, &kind.path("", "")).await?["items"].is_array() {
             watches.push(spawn("watch", follow(client.clone(), kind, Arc::clone(&feeds))).abort_on_drop());
         }
@@ -101,7 +104,8 @@ pub async fn play(
     Ok(())
 }
 
-/// The time since which each work queue of Kubernetes has been empty. It distinguishes lag from a settled state.
+/// The latest time since which every Kubernetes work queue has been empty at least once. Used to tell a lagging cluster
+/// from a settled one.
 #[derive(Clone)]
 struct Queues(Arc<Mutex<Instant>>);
 
@@ -164,7 +168,8 @@ fn check_cluster(version: &Value, nodes: &Value) -> Result<(), Error> {
     Err(Error::Invalid(format!("{problem}; use `cargo compare`, which starts a new one")))
 }
 
-/// Reports the changes of a kind to their plays. Returns only if it cannot continue without a gap.
+/// Watches a kind and reports each change to the run that owns the object. Returns only if the watch cannot resume
+/// without missing events.
 async fn follow(client: Client, kind: &'static Kind, feeds: Arc<BTreeMap<String, Feed>>) -> Option<()> {
     let mut version = "0".to_owned();
     loop {
@@ -195,16 +200,16 @@ async fn play_once(player: Player, script: &Script, quiet: Duration, queues: &Qu
             player.act(number, step).await?;
         }
     }
-    // Controllers that never settle would slow down the other plays.
+    // Deletes the namespace, because controllers that never settle would slow down the other runs.
     player.act(0, &Action::new(Verb::Delete, "Namespace", "", Value::Null).into()).await?;
     Ok(observations)
 }
 
 impl Journal {
-    /// Returns the recording of the steps on which the plays agree, and the difference that ends it early, if any.
+    /// Returns the recording of the steps on which both runs agree, and the difference that ends it early, if any.
     ///
     /// # Errors
-    /// `Invalid` if the journal is damaged.
+    /// Returns `Invalid` if the journal is damaged.
     pub fn recording(&self, with_events: bool) -> Result<(Recording, Option<Difference>), Error> {
         let [first, second] = self.plays.as_slice() else { return Err(damaged("it needs two plays")) };
         let ((summaries, view), (others, other_view)) = (first.summaries()?, second.summaries()?);
@@ -258,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_ignores_generated_names_and_ends_where_the_plays_disagree() {
+    fn a_recording_ignores_generated_names_and_ends_where_the_runs_disagree() {
         let play = |id: &str, name: &str, uid: &str, last: &str| {
             let uid = format!("{uid}-0000-0000-0000-000000000000");
             let metadata = json!({"namespace": id, "name": name, "generateName": "web-", "uid": uid});

@@ -1,4 +1,4 @@
-//! The summaries that real Kubernetes produced for a script, their replay, and their files.
+//! Recordings: the summaries that real Kubernetes produced for a script. This module stores and replays them.
 
 use crate::exceptions::ends_replay;
 use crate::{Difference, Error, Model, Player, QUIET, Script, Summary};
@@ -7,27 +7,28 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use zlib_rs::{DeflateConfig, InflateConfig, compress_bound, compress_slice, decompress_slice};
 
-/// Maximum size of an unpacked recording. The usual size is 100 kB.
+/// Maximum size of an unpacked recording. A typical one has 100 kB.
 const MAX_BYTES: usize = 64 << 20;
 
-/// A script, cut to the steps on which two plays on Kubernetes agreed, with the result of each.
+/// A script, truncated to the steps on which two runs on Kubernetes agreed, with the result of each step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Recording {
     /// The script.
     pub script: Script,
     /// For each step from 0, the objects that changed. A title without facts means a deleted object.
     pub(crate) changes: Vec<Summary>,
-    /// The objects that `restore` creates, so that Seaworthy takes over those of Kubernetes.
+    /// The objects that `restore` creates, so that Seaworthy takes over objects that Kubernetes wrote.
     pub(crate) backup: Vec<Value>,
-    /// The events of both plays, if they are compared.
+    /// The events of both runs, if events are compared.
     pub(crate) events: Option<[BTreeSet<(String, String)>; 2]>,
 }
 
 impl Recording {
-    /// Plays the script with a new player on a [`StandIn`](crate::StandIn). Returns the first difference of each field.
+    /// Runs the script with a new [`Player`] on a [`StandIn`](crate::StandIn). Returns the first difference in each
+    /// field.
     ///
     /// # Errors
-    /// Returns the player's errors.
+    /// Returns the runner's errors.
     pub async fn replay(&self, player: &Player) -> Result<Vec<Difference>, Error> {
         let (model, mut expected) = (Model::Kubernetes(&self.script.name), Summary::default());
         let (mut differences, mut fields) = (Vec::new(), BTreeSet::new());
@@ -56,7 +57,7 @@ impl Recording {
         Ok(differences)
     }
 
-    /// Returns the compressed recording. A file is any number of these in a row.
+    /// Returns the compressed recording. A file is a concatenation of these.
     pub fn pack(&self) -> Vec<u8> {
         let json = json!(self).to_string();
         let mut buffer = vec![0; compress_bound(json.len())];
@@ -76,7 +77,7 @@ pub struct Packed<'a> {
 }
 
 impl<'a> Packed<'a> {
-    /// Returns the recordings that are part of the program: the stories, then generated scripts.
+    /// Returns the recordings that are built into the program: handwritten scripts first, then generated ones.
     pub fn built_in() -> Vec<Packed<'static>> {
         static FILES: [&[u8]; 2] =
             [include_bytes!("../recordings/stories.bin"), include_bytes!("../recordings/generated.bin")];
@@ -86,7 +87,7 @@ impl<'a> Packed<'a> {
     /// Lists the recordings of a file.
     ///
     /// # Errors
-    /// `Invalid` if the file is damaged.
+    /// Returns `Invalid` if the file is damaged.
     pub fn split(mut file: &'a [u8]) -> Result<Vec<Self>, Error> {
         let mut all = Vec::new();
         while !file.is_empty() {
@@ -100,7 +101,7 @@ impl<'a> Packed<'a> {
     /// Decompresses the recording.
     ///
     /// # Errors
-    /// `Invalid` if it is damaged.
+    /// Returns `Invalid` if it is damaged.
     pub fn unpack(&self) -> Result<Recording, Error> {
         let mut buffer = vec![0; self.size.min(MAX_BYTES)];
         match decompress_slice(&mut buffer, self.bytes, InflateConfig::default()) {

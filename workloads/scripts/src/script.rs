@@ -1,4 +1,4 @@
-//! Scripts and their text, which stories/README.md describes.
+//! Scripts and their text format, which is described in stories/README.md.
 
 use crate::{Error, kinds};
 use serde::{Deserialize, Serialize};
@@ -6,17 +6,17 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Size limit of a file of scripts, far above that of any story.
+/// Maximum size of a script file, far above that of any handwritten script.
 const MAX_BYTES: usize = 4 << 20;
-/// Scripts are for small clusters.
+/// Maximum number of nodes. Scripts are meant for small clusters.
 const MAX_NODES: usize = 9;
-/// Longer than every timer of a controller.
+/// Maximum duration of a `sleep`: longer than any controller timer.
 const MAX_SLEEP_S: u64 = 7200;
 
-/// A few nodes, and steps after each of which the cluster settles.
+/// A sequence of steps on a cluster with a few nodes. The cluster settles after each step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Script {
-    /// The title of a story, or the seed of a generated script.
+    /// The title of a handwritten script, or the seed of a generated one.
     pub name: String,
     /// The number of nodes, which are named `$story-n1` and so on.
     pub nodes: usize,
@@ -93,7 +93,7 @@ impl Script {
     /// Parses a file of scripts, and returns them in the order of their names.
     ///
     /// # Errors
-    /// `Invalid` names the script, the step and the mistake.
+    /// Returns `Invalid` with the script, the step and the mistake.
     pub fn parse(text: &str) -> Result<Vec<Script>, Error> {
         let (file, _) = api::yaml::parse(text.as_bytes(), MAX_BYTES).map_err(|it| Error::Invalid(it.to_string()))?;
         let file: BTreeMap<String, Written> = serde_json::from_value(file)

@@ -5,9 +5,10 @@ use serde_json::Value;
 
 /// Returns a script from which no single step, action, field or node can be removed without losing the failure.
 ///
-/// `fails` gets each candidate, with the index of the step that it lacks, if any. A candidate that fails is kept.
+/// `fails` is called with each candidate and the index of the removed step, if any. A candidate that still fails is
+/// kept.
 pub fn shrink(mut script: Script, mut fails: impl FnMut(&Script, Option<usize>) -> bool) -> Script {
-    // The search continues where it succeeded, and stops after a whole round without success.
+    // The search resumes at the position of the last reduction, and stops after a whole round without one.
     let mut position = 0;
     loop {
         let mut all = candidates(&script);
@@ -36,7 +37,7 @@ fn candidates(script: &Script) -> Vec<(Script, Option<usize>)> {
             if actions.len() > 1 {
                 add(None, &|it| drop(it.steps[step].actions.remove(index)));
             }
-            // An empty patch is equivalent to no step, which has been tried.
+            // An empty patch is the same as removing the step, which was already tried.
             let is_useful = |body: &Value| action.verb != Verb::Patch || *body != serde_json::json!({});
             for body in without_a_field(&action.body).into_iter().filter(is_useful) {
                 add(None, &|it| it.steps[step].actions[index].body = body.clone());

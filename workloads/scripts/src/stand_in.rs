@@ -1,4 +1,4 @@
-//! Stands in for the kubelets of a play: it renews leases, reports statuses and completes deletions.
+//! Emulates the kubelets of a script run: renews leases, reports statuses and completes deletions.
 
 use crate::player::{STRATEGIC_PATCH, now};
 use crate::view::{has_ended, name, uid};
@@ -14,14 +14,15 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// Half of the time after which a node counts as lost.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
-/// Controllers finish reacting to a change before the nodes do, as with containers that take time to start and stop.
+/// Delay before nodes react to a change. It lets controllers finish first, as they do when real containers take time to
+/// start and stop.
 const REACTION_DELAY: Duration = Duration::from_millis(1500);
 /// A pod with this grace period stays terminating until the script ends it.
 const LINGERING_S: i64 = 600;
 
 /// Nodes without containers, which behave the same on any control plane.
 pub struct StandIn {
-    /// Holds the changes of one play, and is emptied in every round.
+    /// Queue of this run's changes, which is drained in every round.
     inbox: UnboundedSender<Message>,
     _task: AbortOnDrop<()>,
 }
@@ -58,7 +59,7 @@ impl Nodes for StandIn {
     }
 }
 
-/// The maps are by UID.
+/// The state of the emulated kubelets. The maps are keyed by UID.
 struct Kubelets {
     client: Client,
     objects: BTreeMap<String, Arc<Value>>,
@@ -106,7 +107,7 @@ impl Kubelets {
             Message::Turned(object, mode) => {
                 let was_lost = self.modes.get(uid(&object)).is_some_and(|it| it == "lost");
                 if object["kind"] == "Node" && was_lost != (mode == "lost") {
-                    // A last heartbeat fixes the time at which the loss is noticed.
+                    // Sends a heartbeat now, so that a loss is always detected after the same delay.
                     self.renew_lease(name(&object)).await;
                     if was_lost {
                         self.recover(name(&object)).await;
@@ -167,7 +168,7 @@ impl Kubelets {
     }
 }
 
-/// Returns the status that a kubelet reports of a pod whose containers are in a mode.
+/// Returns the status that a kubelet would report for a pod whose containers are in `mode`.
 fn pod_status(pod: &Value, mode: &str, address: &str) -> Value {
     let now = now();
     let (phase, state) = match (mode, mode.strip_prefix("exit-").and_then(|code| code.parse::<u8>().ok())) {

@@ -1,4 +1,4 @@
-//! The state of a play without its nondeterministic values, and the differences between two such states.
+//! The state of a run without its nondeterministic values, and the differences between two such states.
 
 use crate::Model;
 use serde::{Deserialize, Serialize};
@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-/// The field that every object has. Its value is the step that created the object.
+/// A pseudo-field that every object has. Its value is the step that created the object.
 pub(crate) const EXISTS: &str = "exists";
 
-/// All objects of a play, the responses and creations of its current step, and facts about its nodes.
+/// All objects of a run, the responses and creations in its current step, and facts about its nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
     /// The number of the step.
@@ -18,7 +18,7 @@ pub struct Summary {
     pub objects: BTreeMap<String, Vec<Arc<str>>>,
 }
 
-/// A field whose values differ from those in the model.
+/// A field whose values differ from the expected ones.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Difference {
     /// The number of the step.
@@ -27,7 +27,7 @@ pub struct Difference {
     pub object: String,
     /// A path such as `status.conditions[Ready].status`.
     pub field: String,
-    /// The values in the model, or `nothing`.
+    /// The expected values, or `nothing`.
     pub expected: String,
     /// The values in the run under test, or `nothing`.
     pub found: String,
@@ -44,7 +44,7 @@ impl Summary {
         all.insert(all.partition_point(|it| *it < facts), facts);
     }
 
-    /// Returns the differences of `found` from this summary, without those that are listed for the model.
+    /// Returns how `found` differs from this summary, except for the differences that are accepted for `model`.
     pub fn differences(&self, found: &Summary, model: Model<'_>) -> Vec<Difference> {
         let mut differences = Vec::new();
         let titles: BTreeSet<_> = self.objects.keys().chain(found.objects.keys()).collect();
@@ -56,7 +56,7 @@ impl Summary {
                     fields.entry(field).or_default()[side].push(value);
                 }
             }
-            // A missing object is one difference, and not one for each of its fields.
+            // A missing object counts as one difference, not as one per field.
             if fields.get(EXISTS).is_some_and(|[left, right]| left.len() != right.len()) {
                 fields.retain(|field, _| *field == EXISTS);
             }
@@ -82,7 +82,7 @@ impl Difference {
     }
 }
 
-/// Returns a kind and a field in the form by which differences are grouped: without names and items of lists.
+/// Returns the key by which differences are grouped: the kind and the field, without object names and list items.
 pub fn subject(kind: &str, field: &str) -> String {
     // The fields of responses and creations end in the name of an object.
     let field = if matches!(kind, "Response" | "Created") { field.split('/').next().unwrap_or(field) } else { field };

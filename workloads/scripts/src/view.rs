@@ -1,6 +1,6 @@
-//! The objects of one play, and their summary. An object is summarised again only after it has changed.
+//! The objects of one run, and their summary. An object is summarised again only after it has changed.
 //!
-//! A summary has every field, except those that never repeat: [`UNREPEATABLE`] fields are left out, and times,
+//! A summary has every field except those that differ between runs: [`UNREPEATABLE`] fields are left out, and times,
 //! addresses, UIDs, hashes and generated names are masked.
 
 use crate::summary::EXISTS;
@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 const UNREPEATABLE: [&str; 4] = ["managedFields", "resourceVersion", "message", "ca.crt"];
 const HASH_LABELS: [&str; 3] = ["pod-template-hash", "controller.kubernetes.io/hash", "controller-revision-hash"];
-/// Shorter values of the hash labels come from a script.
+/// Minimum length of a generated hash. Shorter values of the hash labels were set by a script.
 const MIN_HASH_LENGTH: usize = 6;
 const TOKEN_VOLUME: &str = "kube-api-access-";
 
@@ -37,7 +37,7 @@ pub(crate) struct View {
     objects: BTreeMap<String, Entry>,
     /// The step that created each UID.
     created_in: BTreeMap<String, usize>,
-    /// Replacements of the random words in names.
+    /// Placeholders for the random parts of names.
     words: BTreeMap<String, String>,
     /// The steps whose actions selected each UID.
     selected: BTreeMap<String, Vec<usize>>,
@@ -94,7 +94,8 @@ impl View {
         }
     }
 
-    /// Learns the random words of a new object. A hash is named after the step in which it first appears.
+    /// Assigns placeholders to the random parts of a new object's names. A hash's placeholder is named after the step
+    /// in which it first appears.
     fn register(&mut self, object: &Value) {
         let (metadata, name, step) = (&object["metadata"], name(object), self.step);
         let last_word = |name: &str| name.rsplit('-').next().unwrap_or_default().to_owned();
@@ -129,7 +130,7 @@ impl View {
         found.into_iter().take(limit.unwrap_or(usize::MAX)).cloned().collect()
     }
 
-    /// Finds the targets of an action, and remembers them for the order of later searches.
+    /// Finds the targets of an action, and records the selection, which breaks ties in later searches.
     pub fn select(&mut self, kind: &str, pattern: &str) -> Vec<Arc<Value>> {
         let found = self.find(kind, pattern);
         found.iter().for_each(|it| self.selected.entry(uid(it).to_owned()).or_default().push(self.step));
@@ -229,7 +230,7 @@ impl View {
         }
     }
 
-    /// Replaces the parts of a string that differ from play to play.
+    /// Replaces the parts of a string that differ between runs.
     pub fn mask(&self, string: &str) -> String {
         let has = |at: usize, byte: u8| string.as_bytes().get(at) == Some(&byte);
         if string.len() == 36 && [8, 13, 18, 23].iter().all(|at| has(*at, b'-')) {

@@ -33,7 +33,7 @@ impl Actor {
         self.servers[self.random.below(self.servers.len() as u64) as usize].clone()
     }
 
-    /// Waits for a random time. Returns whether the faults continue.
+    /// Waits for a random time. Returns whether the fault phase is still running.
     pub(crate) async fn pause_during_faults(&mut self, ms: std::ops::Range<u64>) -> bool {
         super::user::pause_during_faults(&self.setting, self.random.range(ms)).await
     }

@@ -26,7 +26,7 @@ fn replicated(name: &str, replicas: u32, cpu: &str) -> Value {
     json!({"replicas": replicas, "selector": {"matchLabels": labels}, "template": template})
 }
 
-/// A Deployment with a budget. A node holds two of its pods.
+/// A Deployment with a disruption budget. Two of its pods fit on a node.
 fn scaling() -> Routine {
     let budget = json!({"maxUnavailable": 1, "selector": {"matchLabels": {ELASTIC_LABEL: "shop"}}});
     Routine {

@@ -1,18 +1,19 @@
-//! The workload of an orchestrator: users who change Deployments, callers of their Services, and habits by subject.
+//! The cluster workload: users who change Deployments, clients that call their Services, and optional user behaviors
+//! (`Habit`), which are grouped into submodules by subject.
 //!
 //! ```text
-//! run_host --+-- users: Planner -> ApiWrite -> API -> Recorder           until the faults end; then they clean up
-//!            +-- operator of the network: labels, types of Services, NetworkPolicies    the same
-//!            +-- habits of this trial: people who drain nodes, use names again, fill namespaces, ...    the same
-//!            +-- callers: names and cluster IPs -> HTTP -> Recorder   until shortly before the end
-//!            +-- visitors: addresses of pods -> HTTP -> Recorder      the same
+//! run_host --+-- users: Planner -> ApiWrite -> API -> Recorder               until the faults end, then clean up
+//!            +-- network operator: labels, Service types, NetworkPolicies    until the faults end, then clean up
+//!            +-- user behaviors: drain nodes, reuse names, ...               until the faults end, then clean up
+//!            +-- callers: names and cluster IPs -> HTTP -> Recorder          until shortly before the end
+//!            +-- visitors: pod IPs -> HTTP -> Recorder                       until shortly before the end
 //! ```
 //!
-//! An app is a Deployment with its Service and maybe a disruption budget. Each app belongs to one user, so the user's
-//! last requests define its desired state. Operators handle all pods and nodes.
+//! An app is a Deployment with its Service and optionally a disruption budget. Each app belongs to one user, so that
+//! user's last requests define its desired state. Operators may act on any pod or node.
 //!
-//! Users never change every third app, because slow reactions, such as eviction from a lost node, show only on objects
-//! that stay unchanged meanwhile.
+//! Every third app is never changed, because slow reactions, such as eviction from a lost node, are only visible on
+//! objects that stay unchanged long enough.
 
 mod actor;
 mod apiserver;
@@ -71,14 +72,14 @@ pub struct Setting {
     /// Domain of the cluster's DNS names.
     pub domain: String,
     pub seed: u64,
-    /// Restarts agents of nodes. Without it, no user removes a node.
+    /// Restarts a node's agent. If it is `None`, users never remove nodes.
     pub restart_agent: Option<Arc<RestartAgent>>,
     /// True if the cluster has the driver [`DISK_DRIVER`].
     pub has_disks: bool,
 }
 
 impl Setting {
-    /// Returns whether the clients of this trial have a habit.
+    /// Returns whether a user behavior is enabled in this trial.
     fn has(&self, habit: Habit) -> bool {
         Habits::of(&self.config, self.seed).has(habit)
     }
@@ -102,10 +103,10 @@ impl Setting {
     }
 }
 
-/// Starts the users of a client host, and on the first host also the operator of the network.
+/// Starts the users of a client host, and on the first host also the network operator.
 fn start_users(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
     let mut tasks = tasks::start_habits(setting, host);
-    // The usual users expect a fixed set of nodes.
+    // The default users expect a fixed set of nodes, so they do not run in a cloud.
     if !setting.has(Habit::Cloud) {
         let here = (0..setting.users()).filter(|user| user % setting.config.client_hosts.max(1) == host);
         tasks.extend(here.map(|user| rt::task::spawn("user", user::user(setting.clone(), user, setting.client(host)))));
@@ -127,7 +128,7 @@ pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
         }
         let tasks: Vec<_> = tasks.into_iter().map(JoinHandle::abort_on_drop).collect();
         for task in tasks {
-            // The trial records panics.
+            // Join errors are ignored, because the trial records panics.
             let _ = task.await;
         }
     })

@@ -96,7 +96,7 @@ impl Planner {
         }
         let app = changing[self.random.below(changing.len() as u64) as usize].clone();
         let number = app.number;
-        // People soon repair a broken or paused app.
+        // Users tend to repair a broken or paused app soon.
         if app.broken && self.random.chance(500) {
             return Some(Action::Roll { app: number, version: app.good, broken: false });
         }
@@ -147,8 +147,8 @@ impl Planner {
         actions
     }
 
-    /// Updates the state from the combined response to all requests of `action`. Assumes that an action of unknown
-    /// outcome took effect; the next action corrects that.
+    /// Updates the state from the combined response to all requests of `action`. Assumes that an action with an unknown
+    /// outcome took effect; if it did not, the next response corrects the state.
     pub fn learn(&mut self, action: &Action, answer: &Answer) {
         let happened = !matches!(answer, Answer::Refused { .. });
         let Some(app) = self.apps.iter_mut().find(|app| app.number == action.app()) else { return };
@@ -188,7 +188,7 @@ impl Planner {
         }
     }
 
-    /// Draws a number of replicas: mostly a few, sometimes zero or the maximum.
+    /// Chooses a random replica count: usually a few, sometimes zero or the maximum.
     fn replicas(&mut self) -> u32 {
         match self.random.below(20) {
             0 => 0,

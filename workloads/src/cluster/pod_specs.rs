@@ -1,4 +1,4 @@
-//! Pods as people write them: with several containers, init containers, sidecars, hooks, host ports and priorities.
+//! Realistic pod specs, with several containers, init containers, sidecars, hooks, host ports and priorities.
 
 use super::requests::ApiWrite;
 use rt::random::Random;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 /// Host ports that pods request. There are few, so that pods compete for them.
 const HOST_PORTS: std::ops::Range<u64> = 9_001..9_004;
 
-/// The priority class of pods that may preempt others, and that of pods that never do.
+/// Two priority classes: one whose pods may preempt others, and one whose pods never do.
 const CLASSES: [(&str, i32, &str); 2] = [("urgent", 1_000, "PreemptLowerPriority"), ("patient", 500, "Never")];
 
 /// Returns the requests that create the priority classes.
@@ -25,9 +25,9 @@ pub(crate) fn rank(spec: &mut Value, random: &mut Random) {
     }
 }
 
-/// Draws the spec of a pod.
+/// Generates a random pod spec.
 pub(crate) fn draw(random: &mut Random) -> Value {
-    // A program that exits, in a pod that restarts it never or only after a failure.
+    // Pods with the restart policy `Never` or `OnFailure` get programs that exit.
     let policy = ["Always", "Always", "Always", "OnFailure", "Never"][random.below(5) as usize];
     let mut containers = vec![if policy == "Always" { server(random) } else { job("main", random) }];
     for number in 0..random.below(3) {
@@ -56,7 +56,7 @@ pub(crate) fn draw(random: &mut Random) -> Value {
         "initContainers": initial,
     });
     if random.chance(150) {
-        // Such a pod stays where others are evicted.
+        // Tolerates every taint, so the pod stays on a node from which others are evicted.
         spec["tolerations"] = json!([{"operator": "Exists"}]);
     } else if random.chance(400) {
         let seconds = random.range(1..20);
@@ -97,7 +97,7 @@ fn program(name: &str, image: &str, env: Value) -> Value {
     json!({"name": name, "image": image, "env": env, "resources": {"requests": {"cpu": "20m", "memory": "16Mi"}}})
 }
 
-/// Draws a requirement of a label selector, with any of the four operators.
+/// Generates a label selector requirement with any of the four operators.
 pub(crate) fn requirement(random: &mut Random, key: &str, value: &str) -> Value {
     match random.below(8) {
         0 => json!({"key": key, "operator": "Exists"}),

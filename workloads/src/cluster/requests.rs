@@ -16,8 +16,8 @@ const STRATEGIC: &str = "application/strategic-merge-patch+json";
 /// An image that does not exist. The nodes of a trial must not be able to pull it.
 pub const MISSING_IMAGE: &str = "hollow/missing";
 
-/// Alternating `progressDeadlineSeconds` of Deployments. With the shorter one, even a `squall` lasts long enough for
-/// C21 to check a stuck rollout.
+/// The `progressDeadlineSeconds` values that Deployments alternate between. With the shorter one, even the short
+/// `squall` scenario lasts long enough for guarantee C21 to check a stuck rollout.
 const PROGRESS_DEADLINES_S: [u32; 2] = [20, 60];
 
 /// `minReadySeconds` of every fourth app.
@@ -33,7 +33,7 @@ pub(crate) struct ApiWrite {
     /// Path and query.
     pub path: String,
     pub content_type: &'static str,
-    /// Empty for none.
+    /// Empty if the request has no body.
     pub body: String,
 }
 
@@ -53,8 +53,8 @@ fn request(what: &'static str, object: String, method: Method, path: String, bod
     ApiWrite { what, object, method, path, content_type, body: body.map(|body| body.to_string()).unwrap_or_default() }
 }
 
-/// Returns the API path of a collection in a namespace, or in none if that is empty. Supports the resources that users
-/// write.
+/// Returns the API path of a collection in a namespace, or at cluster scope if `namespace` is empty. Supports only the
+/// resources that users write.
 pub(crate) fn collection(resource: &str, namespace: &str) -> String {
     let group = match resource {
         "controllerrevisions" | "deployments" | "daemonsets" | "replicasets" | "statefulsets" => "/apis/apps/v1",
@@ -76,7 +76,7 @@ pub(crate) fn collection(resource: &str, namespace: &str) -> String {
     }
 }
 
-/// Returns an object as the record names it.
+/// Returns the name by which the record refers to an object.
 fn object(resource: &str, namespace: &str, name: &str) -> String {
     if namespace.is_empty() { format!("{resource} {name}") } else { format!("{resource} {namespace}/{name}") }
 }
@@ -90,9 +90,9 @@ fn containers(app: u32, version: u32, broken: bool) -> Value {
     let ready = if app % 4 == 3 { probe("grpc", json!({"port": 8080})) } else { http() };
     let mut env = vec![json!({"name": "VERSION", "value": version.to_string()})];
     match app % 4 {
-        // Longer than the minimum grace period, and shorter than its own.
+        // Shutdown takes longer than the minimum grace period, but less than the pod's own grace period.
         0 => env.push(json!({"name": "HOLLOW_DRAIN_MS", "value": "3000"})),
-        // Faults occur while its probes and calls are in flight.
+        // Responds slowly, so that faults occur while probes and calls are in flight.
         1 => env.push(json!({"name": "HOLLOW_SLOW_MS", "value": "100"})),
         _ => {}
     }
@@ -167,13 +167,13 @@ fn has_external_service(app: u32) -> bool {
     app % 4 == 2
 }
 
-/// Returns the name of that Service and its Endpoints.
+/// Returns the name of an app's external Service and its Endpoints.
 fn external_service_name(app: u32) -> String {
     format!("{}-outside", app_name(app))
 }
 
-/// Returns the subsets of these Endpoints: the address for this version of the app, and the next one as not ready. Both
-/// are from a range reserved for documentation, so they are unused.
+/// Returns the subsets of an external Service's Endpoints: a ready address for this version of the app, and the next
+/// address as not ready. Both are from a range reserved for documentation, so they are unused.
 pub(crate) fn outside(version: u32) -> Value {
     let address = |version: u32| json!([{"ip": format!("192.0.2.{}", version % 250 + 1)}]);
     json!([{
@@ -376,7 +376,7 @@ impl ApiWrite {
         request("delete", format!("networkpolicies {namespace}/{name}"), Method::DELETE, path, None)
     }
 
-    /// Returns a request that creates the Service of the single pods, which selects the label `side: front`.
+    /// Returns a request that creates the standalone pods' Service, which selects the label `side: front`.
     pub(crate) fn create_single_service(name: &str) -> Self {
         let spec = json!({
             "selector": {"app": name, "side": "front"},
@@ -412,7 +412,7 @@ impl ApiWrite {
         request("create", format!("pods default/{name}"), Method::POST, collection("pods", "default"), Some(body))
     }
 
-    /// Returns a request that moves a single pod to another side.
+    /// Returns a request that changes a standalone pod's `side` label.
     pub(crate) fn relabel(name: &str, side: &str) -> Self {
         let patch = json!({"metadata": {"labels": {"side": side}}});
         Self::patch_object("relabel", "pods", name, "default", patch)

@@ -1,4 +1,4 @@
-//! Users defined as data: first requests, random actions and last requests. The same loop runs every [`Routine`].
+//! Users defined as data: setup requests, random actions and cleanup requests. The same loop runs every [`Routine`].
 
 use super::Setting;
 use super::requests::{ApiWrite, MISSING_IMAGE};
@@ -10,26 +10,26 @@ use std::ops::Range;
 
 pub(crate) const NAMESPACE: &str = record::READERS_NAMESPACE;
 
-/// Value of the external metric that the autoscaler follows. Its owner changes the target instead.
+/// Constant value of the external metric that the autoscaler follows. The user changes the autoscaler's target instead.
 pub const QUEUE_LENGTH: u32 = 12;
 
 /// Name of the CSI driver that simulated clusters have for [`record::Habit::Disks`].
 pub const DISK_DRIVER: &str = "disks.example.com";
 
-/// Share of owners who stop before the faults do, in thousandths, so that no later change masks the effect of a fault.
+/// Share of users who stop before the faults end, in thousandths, so that no later change masks the effect of a fault.
 const STOPS_EARLY_PERMILLE: u32 = 300;
 
-/// The ways to delete an owner.
+/// The deletion propagation policies.
 pub(crate) const POLICIES: [&str; 3] = ["Background", "Foreground", "Orphan"];
 
-/// The requests of an owner.
+/// The requests of one user.
 pub(crate) struct Routine {
     pub(crate) first: Vec<ApiWrite>,
-    /// Draws the requests of an action. They are sent once, whatever the response.
+    /// Generates the requests of a random action. They are sent once, whatever the response.
     pub(crate) action: fn(&mut Random) -> Vec<ApiWrite>,
     /// Time between two actions.
     pub(crate) pause_ms: Range<u64>,
-    /// Requests that let the workload settle when its owner stops.
+    /// Requests that let the workload settle when the user stops.
     pub(crate) last: Vec<ApiWrite>,
 }
 

@@ -1,4 +1,4 @@
-//! Starts the tasks of a trial's habits, from the rows of [`record::habit_table`].
+//! Starts the tasks for a trial's user behaviors, from the rows of [`record::habit_table`].
 
 use super::actor::Actor;
 use super::routine::{Routine, follow};
@@ -19,7 +19,7 @@ macro_rules! starts {
 
 record::habit_table!(starts);
 
-/// Starts a client host's share of the trial's habits.
+/// Starts the tasks that a client host runs for the trial's user behaviors.
 pub(crate) fn start_habits(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
     let start = |(habit, start): &(Habit, Start)| {
         let mut tasks = Tasks { setting: setting.clone(), host, name: habit.row().name, handles: Vec::new() };
@@ -29,7 +29,8 @@ pub(crate) fn start_habits(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> 
     STARTS.iter().filter(|(habit, _)| setting.has(*habit)).flat_map(start).collect()
 }
 
-/// The tasks of one habit on one client host. Users, actors and routines run only on the first host.
+/// The tasks of one user behavior on one client host. Tasks added with `user`, `actor` or `routine` run only on the
+/// first host.
 pub(crate) struct Tasks {
     pub(crate) setting: Setting,
     host: u32,

@@ -1,4 +1,4 @@
-//! Users: they send requests, learn from the responses, and continue.
+//! The request loop of a user, who plans each action from the responses so far.
 
 use super::Setting;
 use super::plan::{Action, Planner, namespaces};
@@ -21,8 +21,8 @@ const RESCALES: std::ops::Range<u64> = 1..5;
 /// Pause of a user who recreates a deleted app immediately.
 const RECREATE_DELAY_MS: std::ops::Range<u64> = 1..100;
 
-/// In a trial without rollouts: the maximum size of an app, and the factor by which its user slows down. That leaves
-/// about one change.
+/// The maximum app size and the user's slowdown factor in a trial without rollouts. At that pace, a user makes about
+/// one change per trial.
 const RESTING_REPLICAS: u32 = 2;
 const RESTING_SLOWDOWN: u64 = 12;
 
@@ -105,7 +105,7 @@ async fn act(setting: &Setting, api: &Client, action: &Action) -> Answer {
 
 /// Repeats a request until it succeeds or is refused permanently.
 pub(crate) async fn retry_write(setting: &Setting, api: &Client, write: &ApiWrite) {
-    // An earlier write that arrives late would undo this one.
+    // Waits first if a recent write has an unknown outcome, because it could arrive late and undo this one.
     let since_ns = setting.recorder.now_ns().saturating_sub(RETRY_DELAY.as_nanos() as u64);
     if setting.recorder.has_unknown_write(&write.object, since_ns) {
         rt::time::sleep(RETRY_DELAY).await;
@@ -187,8 +187,8 @@ pub(crate) async fn wait_for_end_of_faults(setting: &Setting) {
     pause_during_faults(setting, u64::MAX).await;
 }
 
-/// Waits, but not beyond the end of the faults, because users must then clean up immediately. Returns whether the
-/// faults continue.
+/// Waits, but not beyond the end of the faults, because users must then clean up immediately. Returns whether the fault
+/// phase is still running.
 pub(crate) async fn pause_during_faults(setting: &Setting, ms: u64) -> bool {
     let left_ns = setting.config.faults_ns.saturating_sub(setting.recorder.now_ns());
     rt::time::sleep(Duration::from_millis(ms).min(Duration::from_nanos(left_ns))).await;

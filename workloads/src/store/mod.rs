@@ -1,12 +1,12 @@
 //! Workload `store`: concurrent clients, watchers and a prober that use a replicated store.
 //!
 //! ```text
-//! run_host --+-- clients: Planner -> perform -> Recorder      until Timeline::clients_until_ns
-//!            +-- prober: a put every half second              until the same
-//!            +-- holders: a lease at each member alone        until the same
-//!            +-- watchers: always resumed, interrupted on purpose until Timeline::watchers_until_ns
+//! run_host --+-- clients: Planner -> perform -> Recorder              until Timeline::clients_until_ns
+//!            +-- prober: a put every half second                      until Timeline::clients_until_ns
+//!            +-- holders: leases, each through a single member        until Timeline::clients_until_ns
+//!            +-- watchers: interrupted on purpose, always resumed     until Timeline::watchers_until_ns
 //!            +-- visitors: short watches that start in the past or the future
-//!            +-- readers: read everything from each member alone, from Timeline::reads_from_ns
+//!            +-- readers: read all keys from each member separately   from Timeline::reads_from_ns
 //! ```
 //!
 //! The number of a client determines its role: see [`client_count`], [`PROBER`], [`HOLDERS`], [`WATCHERS`],
@@ -39,20 +39,20 @@ pub const VISITORS: u32 = 10_000;
 /// First client number of the readers of the final state, one per member.
 pub const READERS: u32 = 3000;
 
-/// Operations per second and client: low enough that a client seldom falls behind after a timeout.
+/// Operations per second for each client: low enough that a client seldom falls behind after a timeout.
 const RATE_PER_CLIENT: u32 = 2;
 /// With fewer clients, there would hardly be any conflicts.
 const MIN_CLIENTS: u32 = 6;
-/// More clients would cost more than they contribute.
+/// More clients would slow the trial down without adding much coverage.
 const MAX_CLIENTS: u32 = 60;
 
 /// Maximum number of operations that a delayed client catches up on at once: two timeouts' worth.
 const MAX_MISSED: Ns = 10;
 
-/// Interval between probes. Each shows whether a write commits, so outages are known to half a second.
+/// Interval between probes. Each probe shows whether a write commits, so outages are measured to within half a second.
 const PROBE_INTERVAL_NS: Ns = 500_000_000;
 
-/// TTL of the leases of holders: shorter than many partitions.
+/// TTL of the leases that are kept alive through a single member: shorter than many partitions.
 const HELD_TTL_S: i64 = 3;
 
 /// TTL of a lease that is only queried: longer than most faults.
@@ -92,8 +92,8 @@ pub struct Timeline {
     pub ended_ns: Ns,
 }
 
-/// Returns the timeline of a trial with this configuration. Clients stop for the last sixth of the calm time, or its
-/// last six seconds if that is shorter, and the final state is read.
+/// Returns the timeline of a trial with this configuration. Clients stop for the last sixth of the fault-free period,
+/// but at most six seconds, and the final state is read in that time.
 pub fn timeline(config: &Config) -> Timeline {
     let ended_ns = config.faults_ns + config.calm_ns;
     let still_ns = (config.calm_ns / 6).min(6 * SECOND);
@@ -116,7 +116,7 @@ pub struct Setting {
 }
 
 impl Setting {
-    /// Returns whether the clients of this trial have a habit.
+    /// Returns whether a user behavior is enabled in this trial.
     fn has(&self, habit: Habit) -> bool {
         Habits::of(&self.config, self.seed).has(habit)
     }
@@ -161,7 +161,7 @@ pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
         tasks.push(rt::task::spawn("visitor", watch::visitor(setting.clone(), host, until.watchers_until_ns)));
         let tasks: Vec<_> = tasks.into_iter().map(JoinHandle::abort_on_drop).collect();
         for task in tasks {
-            // The trial records panics.
+            // Join errors are ignored, because the trial records panics.
             let _ = task.await;
         }
     })
@@ -207,8 +207,8 @@ async fn prober(setting: Setting, until_ns: Ns) {
     }
 }
 
-/// Keeps a lease alive and queries another, through a single member. Other clients leave a deposed leader as soon as a
-/// write fails there.
+/// Keeps one lease alive and queries another, always through the same member. This exercises a deposed leader, which
+/// other clients leave as soon as a write fails there.
 async fn holder(setting: Setting, member: u32, until_ns: Ns) {
     let (keeper, inquirer) = (HOLDERS + member, HOLDERS + setting.config.members + member);
     let keeps = use_leases(&setting, (keeper, member), HELD_TTL_S, |lease| Request::LeaseKeepAlive { lease }, until_ns);
@@ -217,7 +217,7 @@ async fn holder(setting: Setting, member: u32, until_ns: Ns) {
     futures::future::join(keeps, requests).await;
 }
 
-/// Sends a request about a lease once a second, and grants the next lease when that one is gone.
+/// Sends a request about a lease once a second, and grants a new lease when the current one is gone.
 async fn use_leases(
     setting: &Setting,
     (client, member): (u32, u32),
@@ -247,7 +247,7 @@ async fn final_reads(setting: Setting) {
         .map(|member| rt::task::spawn("reader", final_read(setting.clone(), member, until.ended_ns)).abort_on_drop())
         .collect();
     for task in tasks {
-        // The trial records panics.
+        // Join errors are ignored, because the trial records panics.
         let _ = task.await;
     }
 }

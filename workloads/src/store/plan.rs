@@ -5,8 +5,8 @@
 //! Planner::next(now) -> Request -> (the store) -> Outcome -> Planner::learn -> Planner::next ...
 //! ```
 //!
-//! The mixture of requests aims at conflicts: half of them use a few hot keys, and most compares use the result of a
-//! recent read. Leases are kept alive for a while and then expire with their keys.
+//! The request mix is designed to cause conflicts: half of the requests use a few hot keys, and most compares use the
+//! result of a recent read. Leases are kept alive for a while and then expire with their keys.
 //!
 //! **Invariant:** no value is written twice (`no_value_is_written_twice`).
 //! **Invariant:** no branch of a transaction changes a key twice, which the store would refuse
@@ -27,7 +27,7 @@ pub struct Planner {
     /// Longest TTL of a lease: the duration of the fault phase.
     longest_ttl_s: u64,
     random: Random,
-    /// The keys that the client saw last, without duplicates, the latest at the end.
+    /// The keys that the client saw most recently, without duplicates, newest last.
     seen: Vec<KnownKey>,
     /// Newest revision that the client has seen.
     revision: i64,
@@ -174,7 +174,8 @@ impl Planner {
                 }
             }
             (Request::LeaseRevoke { .. }, Reply::Done) => self.lease = None,
-            // Historical reads and compactions say nothing about the present; other pairs do not occur.
+            // Historical reads and compactions reveal nothing about the current state. Other combinations of request
+            // and reply do not occur.
             (
                 Request::Read { .. }
                 | Request::Txn { .. }

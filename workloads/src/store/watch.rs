@@ -15,7 +15,7 @@ use std::time::Duration;
 use store::client::{Client, ResumingWatch, Watcher};
 use store::types::{ClientError, WatchRequest, WatchResponse};
 
-/// Number of watchers that follow the store all the time: two of all keys, one of a range, one of a hot key.
+/// Number of continuous watchers: two watch all keys, one a key range, and one a hot key.
 pub(super) const WATCHER_COUNT: u32 = 4;
 /// The watcher that reads slowly.
 const SLOW_WATCHER: u32 = 1;
@@ -32,7 +32,8 @@ const SHORT_AWAY_NS: std::ops::Range<Ns> = SECOND / 50..SECOND / 2;
 const REST_NS: std::ops::Range<Ns> = SECOND / 10..3 * SECOND;
 const REST_ONE_IN: u64 = 10;
 
-/// Duration of a short watch, the pause before the next one, and its largest distance from the newest revision.
+/// Duration of a short watch, the pause before the next one, and how many revisions before or after the newest it may
+/// start.
 const VISIT_NS: std::ops::Range<Ns> = SECOND..4 * SECOND;
 const BETWEEN_VISITS_NS: std::ops::Range<Ns> = SECOND..8 * SECOND;
 const VISITED_PAST: u64 = 60;

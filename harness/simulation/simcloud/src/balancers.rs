@@ -9,7 +9,7 @@ use std::time::Duration;
 const NO_BALANCER: &str = "LoadBalancerNotFound";
 const NO_TARGET_GROUP: &str = "TargetGroupNotFound";
 
-/// The default quotas of balancers in a region and of listeners in a balancer.
+/// AWS's default quotas: load balancers per region, and listeners per load balancer.
 const MAX_BALANCERS: usize = 50;
 const MAX_LISTENERS: usize = 50;
 
@@ -162,13 +162,13 @@ impl Model {
         Ok(())
     }
 
-    /// Records the deregistration of an instance, which gets new connections for a while longer.
+    /// Records that an instance was deregistered. It still receives new connections for a while.
     pub(crate) fn linger(&mut self, sender: &str, instance: &str) {
         let until = later(self.now, Duration::from_secs(self.settings.linger_seconds));
         self.hidden.lingering.insert((sender.to_owned(), instance.to_owned()), until);
     }
 
-    /// Returns the target groups of Services, and the Auto Scaling group, that still send to an instance.
+    /// Returns the Service target groups and the Auto Scaling group that still route traffic to an instance.
     pub(crate) fn senders(&self, instance: &str) -> Vec<String> {
         let lingers = |sender: &str| {
             self.hidden.lingering.get(&(sender.to_owned(), instance.to_owned())).is_some_and(|until| *until > self.now)

@@ -1,6 +1,6 @@
-//! The path of every request: credentials, rate limits, stale reads and lost responses.
+//! Request handling common to all calls: credentials, rate limits, stale reads and lost responses.
 //!
-//! The public functions are the synchronous forms of those of [`cloud::Cloud`].
+//! The public functions are synchronous versions of the [`cloud::Cloud`] methods.
 
 use crate::{Event, Fault, MAX_LAG, Model, Refusal, Resources, find, later, require};
 use cloud::{Balancer, Change, Error, Group, Instance, InstanceType, LaunchFailure, Modification, SecurityGroup};
@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A token bucket for the reads and one for the changes of each service, stored as the time at which it is full.
+/// Each service's token buckets, one for reads and one for changes. A bucket is stored as the time when it will be
+/// full.
 #[derive(Default)]
 pub(crate) struct Limits(BTreeMap<(&'static str, Rate), Timestamp>);
 
@@ -148,7 +149,7 @@ impl Model {
         require(rate == READS || !self.has(&Fault::Denied), denied, "no policy allows the action")
     }
 
-    /// Returns the state that one of the cloud's replicas has.
+    /// Returns the possibly stale state that one of the cloud's replicas would serve.
     fn view(&mut self) -> Arc<Resources> {
         let lag = match self.lag() {
             Some(lag) if self.random.chance(750) => self.random.jitter(lag.min(MAX_LAG)),
@@ -167,7 +168,8 @@ impl Model {
         result
     }
 
-    /// Records the foreign resources that a change names, and refuses those that a stale replica does not know yet.
+    /// Records any resources of other clusters that a change refers to. Refuses the change if a stale replica does not
+    /// know one of its resources yet.
     fn check_subjects(&mut self, change: &Change) -> Result<(), Refusal> {
         let (truth, view) = (self.resources.clone(), self.lag().map(|_| self.view()));
         for id in subjects(change) {
@@ -213,7 +215,7 @@ impl Model {
         done.map(|()| None)
     }
 
-    /// Validates the tags of a new resource, and adds the cluster's as the real client does.
+    /// Validates the tags of a new resource and adds the cluster tag, as the real client does.
     pub(crate) fn tagged(&self, tags: &Tags) -> Result<Tags, Refusal> {
         let fits =
             |(key, value): (&String, &String)| key.len() <= 128 && value.len() <= 256 && !key.starts_with("aws:");

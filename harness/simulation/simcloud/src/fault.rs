@@ -3,7 +3,7 @@
 use crate::Model;
 use std::time::Duration;
 
-/// A condition of the cloud between [`Model::begin`] and [`Model::end`].
+/// A cloud fault, active from [`Model::begin`] until [`Model::end`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// Each read shows the state of up to `lag` ago, at most [`MAX_LAG`](crate::MAX_LAG). Changes of resources that are
@@ -13,9 +13,9 @@ pub enum Fault {
     LostResponses,
     /// Half of the changes get no response, and are carried out up to 20 seconds later.
     LateRequests,
-    /// Other clients use up the account's rate, so most requests are refused.
+    /// Other clients exhaust the account's rate limit, so most requests are refused.
     Throttling,
-    /// Listings have many empty pages. Each is a request that counts towards the rate and can fail.
+    /// Listings have many empty pages. Each page is a request that counts towards the rate limit and can fail.
     EmptyPages,
     /// Some pages fail, which fails the whole listing.
     BrokenListings,

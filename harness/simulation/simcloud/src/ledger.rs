@@ -3,7 +3,7 @@
 use cloud::{Change, Tags};
 use rt::time::Timestamp;
 
-/// An event with its true time.
+/// An event and the true time at which it happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub at: Timestamp,
@@ -41,7 +41,8 @@ pub enum Event {
     SpotNotice {
         instance: String,
     },
-    /// A machine began to shut down, on request or after a spot notice, while a load balancer sent it new connections.
+    /// A machine began to shut down, on request or after a spot notice, while a load balancer was still routing new
+    /// connections to it.
     ConnectionsLost {
         instance: String,
         /// The target group, or the Auto Scaling group if the target group is attached to it.

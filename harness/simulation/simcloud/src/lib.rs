@@ -6,9 +6,9 @@
 //!                               time and faults
 //! ```
 //!
-//! The [`Model`] is a state machine without tasks or a clock. It refuses what AWS documents that it refuses, with the
-//! same codes, and changes take time. It has no IAM policy: a change of another cluster's resource succeeds and is
-//! recorded, so that checkers judge the controllers and not the policy.
+//! The [`Model`] is a state machine without tasks or a clock. It refuses requests as AWS documents, with the same error
+//! codes, and changes take time. It has no IAM policy: a change to another cluster's resource succeeds and is recorded,
+//! so that checkers test the controllers and not the policy.
 
 mod balancers;
 mod calls;
@@ -60,20 +60,22 @@ pub struct Model {
 /// The quotas of the account, and the delays of its load balancers.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// The vCPUs of all instances that are not terminated, in whichever group.
+    /// Maximum total vCPUs of all non-terminated instances, across all groups.
     pub max_vcpus: u32,
-    /// The targets of one load balancer, draining ones included.
+    /// Maximum number of targets per load balancer, including draining ones.
     pub max_targets: usize,
     /// Time for which a deregistered target still gets new connections.
     pub linger_seconds: u64,
     /// Time for which a deregistered target of a Service is listed.
     pub draining_seconds: u64,
-    /// Deregistration delay of a group's own target groups, for which it postpones a termination.
+    /// Deregistration delay of the target groups attached to an Auto Scaling group. The group postpones terminating an
+    /// instance for this long.
     pub group_delay_seconds: u64,
 }
 
 impl Default for Settings {
-    /// AWS's defaults, the two minutes that users have measured, and the module's delay.
+    /// Uses AWS's defaults, the two-minute linger time that AWS users have measured, and the Terraform module's
+    /// deregistration delay.
     fn default() -> Self {
         Self {
             max_vcpus: u32::MAX,
@@ -93,10 +95,10 @@ type Naming = Box<dyn FnMut(&Group) -> String + Send>;
 pub struct Resources {
     pub instances: BTreeMap<String, Instance>,
     pub groups: BTreeMap<String, Group>,
-    /// By group.
+    /// Launch failures by group name.
     pub launch_failures: BTreeMap<String, LaunchFailure>,
     pub volumes: BTreeMap<String, Volume>,
-    /// By volume.
+    /// Modifications by volume ID.
     pub modifications: BTreeMap<String, Modification>,
     pub balancers: BTreeMap<String, Balancer>,
     pub target_groups: BTreeMap<String, TargetGroup>,
@@ -108,7 +110,7 @@ pub struct Resources {
 struct Hidden {
     instance_types: BTreeMap<String, InstanceType>,
     spot_notices: BTreeMap<String, Timestamp>,
-    /// The start of each group's present series of failed launches.
+    /// The time at which each group's current run of failed launches began.
     failing: BTreeMap<String, Timestamp>,
     /// Time at which new connections stop, by target group or Auto Scaling group and by deregistered instance.
     lingering: BTreeMap<(String, String), Timestamp>,
@@ -116,11 +118,11 @@ struct Hidden {
     scaling: BTreeSet<String>,
     /// The request and the volume of each idempotency token.
     tokens: BTreeMap<String, (NewVolume, String)>,
-    /// The number of each volume's latest request to attach or detach. Transitions of earlier ones do nothing.
+    /// Sequence number of each volume's latest attach or detach request. Transitions of earlier requests are ignored.
     attachment_requests: BTreeMap<String, u64>,
     /// Instances and device names of stuck attachments. The names stay unusable.
     lost_devices: BTreeSet<(String, String)>,
-    /// Each volume's modifications in the last 24 hours.
+    /// Number of modifications of each volume in the last 24 hours.
     recent_modifications: BTreeMap<String, usize>,
     /// The settings of each balancer, until its network interfaces are released.
     interfaces: BTreeMap<String, NewBalancer>,
@@ -168,7 +170,7 @@ impl Model {
         }
     }
 
-    /// Applies every transition that is due by `now`, which is true time and not that of a host.
+    /// Applies every transition that is due by `now`. Pass the true time, not a host's clock reading.
     pub fn advance(&mut self, now: Timestamp) {
         while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= now) {
             let ((at, _), transition) = timer.remove_entry();
@@ -196,7 +198,7 @@ impl Model {
         &self.ledger
     }
 
-    /// Returns the resources for a change, and keeps the earlier state for stale responses.
+    /// Returns mutable access to the resources, and saves their previous state for stale responses.
     fn edit(&mut self) -> &mut Resources {
         if self.history.back().is_none_or(|(until, _)| *until < self.now) {
             self.history.push_back((self.now, self.resources.clone()));
@@ -211,7 +213,7 @@ impl Model {
         self.timers.insert(key, Box::new(transition));
     }
 
-    /// Schedules a transition that also waits for its zone to work.
+    /// Schedules a transition that is postponed for as long as its zone is down.
     fn in_zone_after(&mut self, zone: String, seconds: Range<u64>, transition: Transition) {
         self.after(seconds, |model| {
             if model.is_lost(&zone) { model.in_zone_after(zone, 2..5, transition) } else { transition(model) }

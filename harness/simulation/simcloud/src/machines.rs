@@ -17,7 +17,7 @@ impl Model {
         self.hidden.instance_types.insert(instance_type.name.clone(), instance_type);
     }
 
-    /// Lets `naming` choose the IDs of the instances that groups launch. It must not repeat one.
+    /// Sets the function that chooses the IDs of launched instances. It must never return the same ID twice.
     pub fn name_instances(&mut self, naming: impl FnMut(&Group) -> String + Send + 'static) {
         self.naming = Some(Box::new(naming));
     }
@@ -76,7 +76,8 @@ impl Model {
             return;
         }
         let (zone, id) = (instance.zone.clone(), id.to_owned());
-        // A spot notice is no longer than the linger time, so a controller can do no more than deregister.
+        // A spot notice is no longer than the linger time, so a controller cannot drain the instance in time. Only a
+        // failure to deregister it from its group counts.
         let senders = match self.spot_notice(&id) {
             Some(_) => self.balancing_group(&id).into_iter().collect(),
             None if is_requested => self.senders(&id),
@@ -110,7 +111,8 @@ impl Model {
         Ok(())
     }
 
-    /// A repeated request lowers the size again while the instance is still a member. AWS does not promise otherwise.
+    /// A repeated request lowers the desired size again if the instance is still a member, because AWS does not promise
+    /// that this call is idempotent.
     pub(crate) fn terminate_member(&mut self, id: &str, decrement: bool) -> Result<(), Refusal> {
         let group = self.group_of(id).ok_or_else(|| Refusal("ValidationError", format!("'{id}' not found")))?;
         require(!decrement || group.desired > group.min, "ValidationError", "the group has its minimum size")?;
@@ -125,7 +127,7 @@ impl Model {
         self.resources.groups.values().find(|group| group.members.iter().any(|member| member.id == id))
     }
 
-    /// Returns the group that has an instance registered with its own target groups.
+    /// Returns the instance's Auto Scaling group if the instance is registered with that group's target groups.
     fn balancing_group(&self, id: &str) -> Option<String> {
         let serves =
             |group: &&Group| group.members.iter().any(|it| it.id == id && it.lifecycle == Lifecycle::InService);
@@ -143,7 +145,7 @@ impl Model {
         self.hidden.scaling.remove(name);
         let group = self.resources.groups[name].clone();
         let (staying, desired) = (staying(&group), group.desired as usize);
-        // The module protects instances from scale-in, so a group keeps those beyond its desired size.
+        // The Terraform module protects instances from scale-in, so a group keeps instances beyond its desired size.
         if staying.len() >= desired || group.launch_suspended {
             return;
         }
@@ -161,7 +163,7 @@ impl Model {
         }
     }
 
-    /// Returns the message of the activity if a launch fails.
+    /// Returns the scaling activity's error message if a launch would fail.
     fn launch_error(&self, group: &Group, instance_type: &str) -> Option<&'static str> {
         let Some(size) = self.hidden.instance_types.get(instance_type) else {
             return Some("The instance type is not supported in your requested Availability Zone");
@@ -191,7 +193,7 @@ impl Model {
     }
 
     fn create_instance(&mut self, group: &Group, instance_type: &str, id: &str) {
-        // The lowest free address, because AWS reuses them too.
+        // Picks the lowest free address, because AWS also reuses addresses.
         let mut addresses = (0x0a00_0004..0x0a00_ffff).map(|bits| Ipv4Addr::from_bits(bits).into());
         let instance = Instance {
             id: id.to_owned(),

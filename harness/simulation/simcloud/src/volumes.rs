@@ -110,7 +110,7 @@ impl Model {
         }
     }
 
-    /// Schedules the end of attaching or detaching, and cancels that of the volume's previous request.
+    /// Schedules the completion of an attach or detach request, and cancels the volume's previous request.
     fn finish_request(&mut self, id: &str, finish: impl FnOnce(&mut Self, &str) + Send + 'static) {
         let (request, zone, id) = (self.next_serial(), self.resources.volumes[id].zone.clone(), id.to_owned());
         self.hidden.attachment_requests.insert(id.clone(), request);

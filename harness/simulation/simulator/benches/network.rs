@@ -1,4 +1,4 @@
-//! Speed of the simulated network: simulated seconds per CPU second under several loads, with nothing else to do.
+//! Benchmarks the simulated network in isolation: simulated seconds per CPU second under several loads.
 //!
 //! Run it with `cargo bench -p simulator`.
 

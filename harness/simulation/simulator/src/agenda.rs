@@ -1,4 +1,4 @@
-//! Future events in order of time, and the one task that they wake.
+//! A time-ordered queue of future events, and the driver task that handles them.
 //!
 //! ```text
 //! at(time, event) -> heap -> earliest: one madsim timer -> driver task -> next_due(), until none is left
@@ -29,13 +29,13 @@ pub(crate) struct Agenda<E> {
     /// madsim's instant at time 0.
     origin: Instant,
     heap: BinaryHeap<Entry<E>>,
-    /// Number of the last entry.
+    /// Sequence number of the last entry added.
     sequence: u64,
     /// Times with a pending madsim timer, the earliest on top.
     armed: BinaryHeap<Reverse<Ns>>,
     /// Waker of the driver task, once that runs.
     driver: Option<Waker>,
-    /// True while the driver handles events: it sets the timer once, at the end.
+    /// True while the driver is handling events. The timer is then set only once, when it has finished.
     driving: bool,
 }
 
@@ -74,7 +74,7 @@ impl<E> Agenda<E> {
         }
     }
 
-    /// Begins a round of the driver. `waker` wakes it for the next one.
+    /// Begins a round of event handling. `waker` wakes the driver for the next round.
     pub(crate) fn begin(&mut self, waker: &Waker) {
         if !self.driver.as_ref().is_some_and(|driver| driver.will_wake(waker)) {
             self.driver = Some(waker.clone());
@@ -94,7 +94,7 @@ impl<E> Agenda<E> {
         self.heap.pop().map(|entry| (entry.at, entry.event))
     }
 
-    /// Ends a round of the driver.
+    /// Ends a round of event handling.
     pub(crate) fn end(&mut self) {
         self.driving = false;
         self.arm();

@@ -1,8 +1,8 @@
 //! Child processes: any number on a host, each with environment variables, streams, signals and an exit code.
 //!
-//! They share the disk, the clocks and the addresses of their host. When one exits, its tasks are dropped at once,
-//! which closes its sockets and releases its locks. Do not mix them with [`World::start`] on one host: when that
-//! process exits, the sockets and files of the children are closed too.
+//! Children share their host's disk, clocks and addresses. When a child exits, its tasks are dropped at once, which
+//! closes its sockets and releases its locks. Do not mix children with [`World::start`] on one host: when that process
+//! exits, the children's sockets and files are closed too.
 
 use crate::context::NodeContext;
 use crate::{Executor, ExitReason, HostId, World};
@@ -28,7 +28,7 @@ pub struct Environment {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExitStatus {
     pub reason: ExitReason,
-    /// The result of its program, if that returned.
+    /// The exit code, if the program returned.
     pub code: Option<u8>,
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct NodeContext {
     /// The host's name.
     pub(crate) name: Arc<str>,
     pub(crate) host: HostId,
-    /// Number of processes started on this host, including this one: distinguishes it from its predecessors.
+    /// Number of processes started on this host, including this one. Distinguishes this process from earlier ones.
     pub(crate) process: u64,
     pub(crate) world: World,
     pub(crate) disk: Arc<SimDisk>,
@@ -88,7 +88,7 @@ struct Entered<'a> {
 }
 
 impl<'a> Entered<'a> {
-    /// Swaps instead of cloning, because this happens at each poll of each task.
+    /// Swaps the context instead of cloning it, because this runs on every poll of every task.
     fn new(node: &'a mut Option<Arc<NodeContext>>) -> Self {
         CURRENT.with_borrow_mut(|current| std::mem::swap(current, node));
         Entered { previous: node, _backend: rt::backend::enter(&Simulated) }

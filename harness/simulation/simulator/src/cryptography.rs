@@ -1,7 +1,7 @@
-//! Real cryptography whose randomness comes from the seed, for worlds with [`Config::tls`](crate::Config::tls).
+//! Real cryptography with seeded randomness, for simulations with [`Config::tls`](crate::Config::tls).
 //!
-//! Keys and handshakes draw from the random streams of the running process, and a signature depends only on its key and
-//! message. Every key can be derived from the seed.
+//! Keys and handshakes use the running process's random streams, and a signature depends only on its key and message.
+//! Every key can be derived from the seed.
 //!
 //! ring accepts only its own generators, so this module passes the bytes through ring's test generators. The `p256`
 //! crate needs no such workaround, but a trial makes thousands of signatures, and the `dev` profile does not optimise

@@ -4,12 +4,12 @@
 //! powered off <--power_off/power_on--> idle <--start/exit, kill, panic--> running <--pause/resume--> paused
 //! ```
 //!
-//! Each start of a process gets its own node in the executor. The executor drops the tasks of a killed process a moment
-//! later, when a successor may already run. Everything that they can still reach (sockets, files, locks, timers)
-//! distinguishes them from the successor's tasks.
+//! Each start of a process gets its own node in the executor. The executor drops a killed process's tasks slightly
+//! later, when the next process may already be running. Every resource that the old tasks can still reach (sockets,
+//! files, locks, timers) therefore checks which process is calling.
 //!
-//! Under turmoil, our own network is still notified of every change: it knows the hosts but carries no data. Orders for
-//! turmoil are ignored when turmoil does not run.
+//! Under turmoil, our own network is still notified of every change: it knows the hosts but carries no data. Commands
+//! for turmoil are ignored when it is not in use.
 
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
@@ -29,7 +29,7 @@ use super::turmoil::Order;
 use super::world::{HostId, World};
 use rt::lock;
 
-/// The program of a host: a function that each start calls in the new process.
+/// A host's program: the function that each newly started process runs.
 pub(super) type Program = Arc<Mutex<Box<dyn Fn() -> BoxFuture<'static, ()> + Send>>>;
 
 /// The record of a process's exit.
@@ -166,7 +166,7 @@ impl World {
             entry.powered = false;
             entry.disk.clone()
         };
-        // The network comes first, so that nothing sent while the process dies is delivered.
+        // Powers off the network first, so that nothing sent while the process dies is delivered.
         self.network(|network| network.power_off(host.0));
         self.order(Order::PowerOff(host));
         disk.power_off();

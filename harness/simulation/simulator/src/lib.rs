@@ -1,4 +1,4 @@
-//! The simulated world: hosts, processes, clocks, links and power, under one control handle.
+//! The simulator: hosts, processes, clocks, links and power, all controlled through one handle.
 //!
 //! ```text
 //! run(config, main) -> a fresh thread -> madsim's executor (order of ready tasks: executor seed)
@@ -7,8 +7,8 @@
 //!                                          |- timers' driver, network's driver  agenda.rs
 //! ```
 //!
-//! A process sees everything outside its memory through its `NodeContext`. Future events are in one of two agendas, for
-//! timers and for the network. Nothing polls, so a world in which nothing happens costs nothing.
+//! A process accesses everything outside its memory through its `NodeContext`. Future events are kept in two agendas,
+//! one for timers and one for the network. Nothing polls, so an idle simulation uses no CPU time.
 //!
 //! All randomness comes from named streams of [`Config::seed`], with two exceptions that come from
 //! [`Config::executor_seed`]: the order in which ready tasks run, and the 50 to 100 nanoseconds that madsim lets pass
@@ -21,12 +21,12 @@
 //! | executor, timers | madsim | tokio, a paused runtime for each host, under turmoil |
 //! | network | our own | turmoil's |
 //! | faults that it lacks | none | loss, rates, resets |
-//! | used for | every trial | a second opinion on the store; operators, which call tokio themselves |
+//! | used for | every trial | cross-checking the store; operators, which call tokio directly |
 //!
-//! Both have the same [`World`], clocks, disks and random streams. madsim explores the order of ready tasks from a
-//! seed, and intercepts the clocks and randomness of libc. Its network is not used, because there a partition refuses
-//! connections at once and lets a close through. B exists because a simulator can be wrong. Each of its steps visits
-//! every host and link, so it suits small clusters, and it runs no agents, whose pods need their own addresses.
+//! Both have the same [`World`], clocks, disks and random streams. madsim chooses the order of ready tasks from a seed,
+//! and intercepts libc's clocks and randomness. Its network is not used, because its partitions refuse connections at
+//! once and let a close through. Simulator B exists to catch errors in A. Each of its steps visits every host and link,
+//! so it only suits small clusters. It cannot run agents, because their pods need their own addresses.
 //!
 //! **Invariant:** the same seeds give the same run, event for event, in any process (`the_same_seeds_give_the_same_run`
 //! and `another_process_gives_the_same_run` in tests/integration/determinism.rs).
@@ -90,9 +90,9 @@ pub enum Backend {
     /// Simulator A: madsim, and our own network.
     #[default]
     Madsim,
-    /// Simulator B, for a second opinion on small worlds: real tokio under turmoil. It does not support
-    /// [`World::reset`], [`World::fuse`] or packet loss, and kernel settings ([`rt::net::set_redirects`] and
-    /// similar) have no effect.
+    /// Simulator B, for cross-checking small simulations: real tokio under turmoil. It does not support
+    /// [`World::reset`], [`World::fuse`] or packet loss, and kernel settings ([`rt::net::set_redirects`] and similar)
+    /// have no effect.
     Turmoil,
 }
 
@@ -117,7 +117,7 @@ pub struct Config {
     pub tls: bool,
     /// True to measure the cost of each kind of task. Does not influence the simulation.
     pub profile: bool,
-    /// Statements of the network model to break, for testing the checks that rely on them.
+    /// Deliberate misbehavior of the network to enable, for testing checks.
     pub lies: Lies,
 }
 

@@ -1,8 +1,8 @@
-//! Deliberate errors of a simulation model, called lies. There is one switch for each statement that the model makes,
-//! so that a test can show that a check notices when the statement no longer holds.
+//! Deliberate misbehavior of the simulator. Each property of a model has a switch that breaks it, so that a test can
+//! show that a check detects the violation.
 
-/// Declares the `Lies` of a model: a `bool` for each statement. `NONE` has all off, and `EACH` lists every lie switched
-/// on alone.
+/// Declares a model's `Lies` struct, with one `bool` switch per property. `NONE` has all switches off, and `EACH` lists
+/// every configuration with exactly one switch on.
 macro_rules! lies {
     ($(#[$about:meta])* pub struct Lies { $($(#[$doc:meta])* $name:ident,)* }) => {
         $(#[$about])*
@@ -12,10 +12,10 @@ macro_rules! lies {
         }
 
         impl Lies {
-            /// No lies: everything behaves as the model says.
+            /// All switches off: the model behaves correctly.
             pub const NONE: Lies = Lies { $($name: false,)* };
 
-            /// Every lie with its name, switched on alone.
+            /// Every configuration with exactly one switch on, with that switch's name.
             pub const EACH: &[(&str, Lies)] = &[
                 $((stringify!($name), Lies { $name: true, ..Lies::NONE }),)*
             ];

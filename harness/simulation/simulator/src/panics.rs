@@ -1,7 +1,8 @@
 //! Panics in a simulation, caught and recorded with their time and location.
 //!
-//! The panic hook belongs to the whole program. Ours records message and location if the thread runs a simulation, and
-//! calls the previous hook for all other threads. If `RUST_BACKTRACE` is set, it calls the previous hook in both cases.
+//! The panic hook is global to the program. This module's hook records the message and location on simulation threads,
+//! and calls the previous hook on all other threads. If `RUST_BACKTRACE` is set, it calls the previous hook in both
+//! cases.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -16,7 +17,7 @@ use super::agenda::Ns;
 pub struct Panicked {
     /// True time since the simulation began.
     pub at_ns: Ns,
-    /// Name of the host, or `harness` for the harness's own.
+    /// Name of the host, or `harness` for a task of the harness.
     pub host: String,
     pub task: String,
     /// Message of the panic.

@@ -1,5 +1,5 @@
-//! The executor of a simulated process, and its tasks: polled and dropped under its context, with panics caught and
-//! cost measured.
+//! The executor and tasks of a simulated process. Tasks are polled and dropped in the process's context, their panics
+//! are caught, and their cost is measured.
 
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -99,7 +99,7 @@ struct Task {
 }
 
 impl Task {
-    /// Applies the faults that match this task. Returns the result of the poll if there is no step now.
+    /// Applies the faults that match this task. Returns `Some` with the poll result if the task must not run now.
     fn apply_faults<T>(&mut self, cx: &mut Context<'_>) -> Option<Poll<Option<T>>> {
         let subject = self.supervision.as_ref().and_then(|supervision| supervision.subject.as_deref());
         if self.supervision.is_some() && self.registration.is_none() {

@@ -1,7 +1,8 @@
 //! Cost of each kind of task: polls and CPU time, if [`Config::profile`](super::Config::profile) is set.
 //!
-//! Inside a simulation every clock of the system shows simulated time. This module therefore reads the processor's own
-//! counter, which it calibrates against the real clock before the simulation starts. The simulation sees none of it.
+//! Inside a simulation, every system clock shows simulated time. This module therefore reads the processor's cycle
+//! counter, which it calibrates against the real clock before the simulation starts. Profiling does not affect the
+//! simulation.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

@@ -1,5 +1,5 @@
-//! Seeds of named random streams. Each is derived from the trial's seed and a name, so that changing the draws from one
-//! stream does not affect the others.
+//! Seeds of named random streams. Each is derived from the trial's seed and a name, so that using more or fewer values
+//! from one stream does not affect the others.
 
 /// Returns the seed of the stream that `parts` name, for the trial's seed. The hash covers the boundaries between
 /// parts, so that ("ab", "c") and ("a", "bc") differ.

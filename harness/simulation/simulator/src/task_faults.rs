@@ -12,11 +12,11 @@ use rt::lock;
 /// The fault of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TaskFault {
-    /// The task stops where it waits next, as in a deadlock or an endless call. It keeps everything that it holds.
+    /// The task hangs at its next await point, as in a deadlock or an endless call. It keeps all its resources.
     Hang,
-    /// Each step of the task, from one wait to the next, begins this much later.
+    /// Each step of the task, from one await point to the next, is delayed by this long.
     Slow(Duration),
-    /// The task ends where it waits next, as after a panic on a real machine, and so does every new one.
+    /// The task ends at its next await point, as after a panic on a real machine. So does every new matching task.
     Die,
 }
 
@@ -59,7 +59,7 @@ impl TaskFaults {
         Self { fault_hits, ..Self::default() }
     }
 
-    /// Returns the fault of the task that is being polled. If it hangs, it is woken when it may continue.
+    /// Returns the fault of the task being polled. A hung task is woken when its fault is lifted.
     pub(super) fn of(&self, name: &str, subject: Option<&str>, cx: &Context<'_>) -> Option<TaskFault> {
         if !self.any.load(Ordering::Relaxed) {
             return None;
@@ -114,9 +114,9 @@ fn selectors(name: &str, subject: Option<&str>) -> [String; 2] {
 }
 
 impl World {
-    /// Sets the fault of every task that was or will be spawned with the name `task` in the process on `host`, until it
-    /// is set to `None` or the process ends. Of tasks that share a name, `"NAME SUBJECT"` selects those with that
-    /// subject. Does nothing if no process runs there.
+    /// Sets the fault of every current and future task named `task` in the process on `host`, until it is set to `None`
+    /// or the process exits. Pass `"NAME SUBJECT"` to select only the tasks with that name and subject. Does nothing if
+    /// no process runs there.
     pub fn set_task_fault(&self, host: HostId, task: &str, fault: Option<TaskFault>) {
         let node = self.host(host).running.clone();
         node.inspect(|node| node.task_faults.set(task, fault));

@@ -8,8 +8,8 @@
 //! Timer::poll -> slot {deadline by its clock, waker} -> agenda (true time) -> driver -> waker
 //! ```
 //!
-//! Dropping a sleep frees its slot and leaves a stale entry in the agenda. Stale entries are skipped when they come to
-//! the top, and removed when they outnumber the others: most timeouts never expire.
+//! Dropping a sleep frees its slot and leaves a stale entry in the agenda. Because most timeouts never expire, stale
+//! entries are common. They are skipped when they reach the front, and purged when they outnumber the live ones.
 //!
 //! **Invariant:** a sleep never ends before its clock has reached its deadline, nor more than a few microseconds of
 //! true time after (`sleeps_follow_their_hosts_clock` in tests/integration/clocks.rs).
@@ -26,7 +26,7 @@ use rt::lock;
 pub(crate) const TRUE_RATE: u32 = 1000;
 /// Initial reading of every correct wall clock: an ordinary time of day in 2023.
 const EPOCH_NS: i64 = 1_700_000_000_000_000_000;
-/// Number of stale entries below which removing them is not worth the work.
+/// Minimum number of stale entries for a purge to be worth the work.
 const SWEEP_MIN: usize = 1024;
 
 /// Readings and settings of a host's clocks.
@@ -88,7 +88,7 @@ struct Wakeup {
 
 struct Slot {
     clock: u32,
-    /// Reading of the clock, counted from the simulation's beginning, not from boot.
+    /// The clock reading at which the sleep ends, counted from the start of the simulation and not from boot.
     deadline: Ns,
     waker: Option<Waker>,
     /// Ticket of its entry in the agenda; 0 without an entry.
@@ -142,7 +142,7 @@ impl Timers {
         }
     }
 
-    /// Converts `deadline`, counted from the host's last boot, into a reading that the next boot does not move.
+    /// Converts `deadline`, counted from the host's last boot, into a clock reading that stays valid across reboots.
     pub(crate) fn across_boots(&self, clock: u32, deadline: Ns) -> Ns {
         deadline.saturating_add(self.clocks[clock as usize].boot)
     }

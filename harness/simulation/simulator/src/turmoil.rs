@@ -10,12 +10,13 @@
 //! simulator A. Disks, host clocks and random streams are the same code. The harness stays on madsim, which also
 //! intercepts libc's calls for the time and for random numbers and returns values derived from the seed.
 //!
-//! - A step covers one millisecond and runs when the harness's clock reaches its end, so all that the harness sees has
-//!   already happened. A message takes at least one step. A host therefore receives in one step only what was sent in
-//!   an earlier one, whichever host runs first.
-//! - Orders are carried out before the next step. A killed process does nothing in the meantime.
-//! - Cutting and holding a link do the same: messages wait, and arrive once the link is restored. turmoil's own
-//!   partition would lose them, and since its TCP never retransmits, streams would be dead for good without an error.
+//! - A step covers one millisecond and runs when the harness's clock reaches its end, so the harness only sees events
+//!   that have already happened. A message takes at least one step. A host therefore only receives messages sent in
+//!   earlier steps, whichever host runs first.
+//! - Each `Order` (a command from the harness) is executed before the next step. A killed process does nothing in the
+//!   meantime.
+//! - Cutting a link is the same as holding it: messages wait, and arrive once the link is restored. turmoil's own
+//!   partition would lose them, and since its TCP never retransmits, streams would hang forever without an error.
 //! - Delay and jitter apply to both directions, in whole milliseconds, and there is always some jitter.
 //! - The kernel of a killed process's host stays up, closes its connections and refuses new ones. A host without power
 //!   is a crashed host behind a partition; messages to it wait until its kernel boots.
@@ -59,7 +60,7 @@ const CAPACITY: usize = 4_096;
 /// Limit after which turmoil ends a simulation. Practically infinite, because the harness decides when a trial ends.
 const FOREVER: Duration = Duration::from_secs(1 << 32);
 
-/// A change to turmoil's world, carried out before its next step.
+/// A command that changes turmoil's state. It is executed before the next step.
 pub(super) enum Order {
     AddHost(HostId, IpAddr),
     /// Restarts the host's kernel, which closes all connections of the previous process, and begins a new process.
@@ -76,7 +77,7 @@ pub(super) enum Order {
 type Begin = Box<dyn FnOnce() + Send>;
 
 impl Order {
-    /// Returns the order that begins the process `node` on `host` with `main`.
+    /// Returns the command that starts the process `node` on `host` with `main`.
     pub(super) fn begin(
         host: HostId,
         node: Arc<NodeContext>,
@@ -94,7 +95,7 @@ impl Order {
     }
 }
 
-/// The part of turmoil that a world shares: everything except turmoil's own state, which [`Machine`] holds.
+/// The turmoil state that is shared with the [`World`]. turmoil's own simulation is held by [`Machine`].
 #[derive(Default)]
 pub(super) struct Turmoil {
     orders: Mutex<Vec<Order>>,
@@ -122,7 +123,7 @@ impl Turmoil {
         running.map_or_else(|| self.steps.load(Ordering::Relaxed) * STEP_NS, |elapsed| elapsed.as_nanos() as Ns)
     }
 
-    /// Removes and returns the orders that were not carried out, for the caller to drop.
+    /// Removes and returns the commands that were not executed, for the caller to drop.
     pub(super) fn close(&self) -> Vec<Order> {
         std::mem::take(&mut lock(&self.orders))
     }
@@ -188,9 +189,9 @@ impl Process {
     }
 }
 
-/// A task as tokio sees it. tokio drops a runtime's tasks in an order that depends on their ids, which count up over
-/// all simulations of a program. To keep the order repeatable, the first task dropped also drops the others of its
-/// process, in order of spawning.
+/// A task as spawned on tokio. tokio drops a runtime's tasks in an order that depends on their IDs, which keep
+/// increasing across all simulations in a program. To make the order deterministic, the first task to be dropped also
+/// drops the other tasks of its process, in spawn order.
 struct Owned<F> {
     process: Arc<Mutex<State>>,
     number: u64,
@@ -272,7 +273,7 @@ pub(crate) fn timer(world: &World, host: HostId, deadline: Ns) -> Timer {
     })
 }
 
-/// turmoil's world, which is bound to one thread.
+/// turmoil's simulation, which is bound to one thread.
 pub(super) struct Machine {
     world: World,
     sim: Sim<'static>,
@@ -290,7 +291,7 @@ struct Host {
 }
 
 impl Machine {
-    /// Creates the machine for `world`, or returns `None` if the world does not use turmoil.
+    /// Creates the machine for `world`, or returns `None` if the simulation does not use turmoil.
     pub(super) fn of(world: &World) -> Option<Machine> {
         world.turmoil()?;
         let (shortest, longest) = latency_range([world.default_link(); 2]);

@@ -1,4 +1,4 @@
-//! The control handle through which a harness observes and changes a simulated world.
+//! The handle through which a harness observes and controls a simulation.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -32,11 +32,11 @@ const HARNESS: HostId = HostId(0);
 /// Address of the harness's host, from the block reserved for documentation so that it does not collide with the hosts
 /// of a test.
 const HARNESS_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
-/// Number of spawned tasks after which madsim's metrics are read. madsim keeps a few hundred bytes for each task ever
-/// spawned until then.
+/// Number of spawned tasks between two reads of madsim's metrics. madsim keeps a few hundred bytes for each spawned
+/// task until its metrics are read.
 const TASKS_PER_METRICS_FLUSH: u64 = 4096;
 
-/// Id of a host in a world.
+/// ID of a simulated host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(pub(crate) u32);
 
@@ -50,7 +50,7 @@ pub struct Withheld {
 /// Handle to the simulation, for the harness and the simulated code. All times are true time, whatever the clocks show.
 /// Cheap to clone.
 ///
-/// Methods that take a [`HostId`] panic if it is from another world.
+/// Methods that take a [`HostId`] panic if it is from another simulation.
 #[derive(Clone)]
 pub struct World(Arc<Inner>);
 
@@ -84,7 +84,7 @@ pub struct Stats {
 }
 
 impl World {
-    /// Creates a world that has only the harness's host. Must be called inside of madsim's runtime.
+    /// Creates a simulation that has only the harness's host. Must be called inside madsim's runtime.
     pub(super) fn new(config: Config) -> World {
         let (madsim, time) = (Handle::current(), TimeHandle::current());
         let world = World(Arc::new(Inner {
@@ -270,19 +270,21 @@ impl World {
         self.network(|network| network.fuses_blown(host.0))
     }
 
-    /// Withholds the data that the acceptor sends on one connection, as a stuck proxy would. Candidates are the open
-    /// connections accepted on `host` at `port` on which the acceptor last wrote at least a second after the other end
-    /// did, which indicates a push and not a response. `nth`, modulo their number, selects one of them, counted from
-    /// the most recent push. Connections on which data is already withheld are not candidates. Data that left the
-    /// acceptor earlier still arrives.
+    /// Withholds the data that the acceptor sends on one connection, as a stuck proxy would. Data that was sent earlier
+    /// still arrives.
+    ///
+    /// Candidates are the open connections accepted on `host` at `port` on which the acceptor last wrote at least a
+    /// second after the client did, which indicates a push and not a response. Connections whose data is already
+    /// withheld are excluded. `nth` indexes the candidates, most recent push first, and wraps around.
     ///
     /// Returns `None` if there is no candidate.
     pub fn withhold(&self, host: HostId, port: u16, nth: u32) -> Option<Withheld> {
         self.network(|network| network.withhold(host.0, port, nth))
     }
 
-    /// Delivers all withheld data of the connection at once, a reset last, and stops withholding. Does nothing if the
-    /// connection is gone. The withheld data is lost if the acceptor's end was reset or lost its power in the meantime.
+    /// Delivers all of the connection's withheld data at once, followed by any withheld reset, and stops withholding.
+    /// Does nothing if the connection is gone. The data is lost if the acceptor's end was reset or lost power in the
+    /// meantime.
     pub fn deliver(&self, withheld: Withheld) {
         self.network(|network| network.deliver(withheld));
     }
@@ -305,8 +307,8 @@ impl World {
         entries.into_iter().map(|entry| entry.name).collect()
     }
 
-    /// Returns the true time since the simulation began, in nanoseconds. Under turmoil a process reads the time within
-    /// the current step, which ends at the harness's present.
+    /// Returns the true time since the simulation began, in nanoseconds. Under turmoil, a process gets a time within
+    /// the current step, which ends at the harness's current time.
     pub fn now_ns(&self) -> Ns {
         let in_step = self.0.turmoil.as_ref().and_then(Turmoil::step_now_ns);
         in_step.unwrap_or_else(|| self.0.time.elapsed().as_nanos() as Ns)
@@ -411,7 +413,7 @@ impl World {
         self.0.config.link
     }
 
-    /// Returns the seed of turmoil's own choices of order and delay.
+    /// Returns the seed that turmoil uses to choose orderings and delays.
     pub(super) fn executor_seed(&self) -> u64 {
         self.0.config.executor_seed
     }

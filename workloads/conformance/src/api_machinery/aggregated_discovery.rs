@@ -46,7 +46,7 @@ fn lists(groups: &[Value], group: &str, version: &str, resource: &str) -> bool {
     versions.any(|version| list(&version["resources"]).iter().any(|found| found["resource"] == resource))
 }
 
-/// Fails unless the groups have every resource that all clusters have, among those under `/api` or those under `/apis`.
+/// Fails unless the groups list every built-in resource under `/api` if `legacy` is set, or under `/apis` otherwise.
 fn ensure_all(groups: &[Value], legacy: bool) -> Outcome {
     for (group, version, resource) in RESOURCES.iter().filter(|(group, ..)| group.is_empty() == legacy) {
         ensure(lists(groups, group, version, resource), format!("{group}/{version} does not list {resource}"))?;

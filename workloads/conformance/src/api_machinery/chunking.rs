@@ -38,8 +38,8 @@ fn name(number: usize) -> String {
     format!("template-{number:04}")
 }
 
-/// Reads the page that follows `seen` objects, and checks everything but its resource version. Returns its metadata and
-/// the number of objects seen so far.
+/// Reads the page after the first `seen` objects, and checks everything but its resource version. Returns the page's
+/// metadata and the number of objects seen so far.
 async fn page(templates: &Objects<'_>, limit: usize, token: &str, seen: usize) -> Outcome<(Value, usize)> {
     let mut page = templates.read(&format!("?limit={limit}&continue={token}")).await?;
     let items = list(&page["items"]);

@@ -17,7 +17,7 @@ table! {
         => lists_and_watches_select_by_custom_fields,
 }
 
-/// Versions and selectors, each with the objects that it selects at first.
+/// API versions and field selectors, each with the objects that match initially.
 const SELECTED: [(&str, &str, &[&str]); 4] = [
     ("v2", "host=host1", &["a", "b"]),
     ("v2", "host=host1,port=80", &["a"]),

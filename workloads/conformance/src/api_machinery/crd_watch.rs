@@ -32,7 +32,7 @@ async fn a_watch_shows_only_the_object_that_it_names(context: &Context) -> Outco
     for name in ["first", "second"] {
         watches.push((name, objects.watch(&format!("fieldSelector=metadata.name={name}{from}")).await?));
     }
-    // Each step expects the very next event, so one about the other object fails it.
+    // Each step expects the very next event, so an event about the other object fails the step.
     for (name, watch) in &mut watches {
         let new =
             definition.object("v1beta1", name, json!({"content": {"key": "value"}, "number": 9007199254740993_i64}));

@@ -101,7 +101,7 @@ impl<'a> Definition<'a> {
         for version in list(&self.manifest["spec"]["versions"]).iter().filter_map(|version| version["name"].as_str()) {
             let path = format!("/apis/{}/{version}", self.group);
             loop {
-                // Bypasses the context, which under faults attributes an unknown group to a lagging server and retries.
+                // Bypasses the context, which under faults would blame a lagging server for an unknown group and retry.
                 let answer = self.context.api.request(client::Method::GET, &path, client::JSON, "".into()).await;
                 let last = answer.and_then(crate::request::body);
                 let shown = match &last {
@@ -117,7 +117,7 @@ impl<'a> Definition<'a> {
         Ok(())
     }
 
-    /// Returns the custom resources in a version: those of the test's namespace, if they have one.
+    /// Returns the custom resources at this version, in the test's namespace if they are namespaced.
     pub(super) fn objects(&self, version: &str) -> Objects<'a> {
         let api_version = format!("{}/{version}", self.group);
         if self.manifest["spec"]["scope"] == "Cluster" {

@@ -109,7 +109,8 @@ async fn defined<'a>(context: &'a Context, schema: &Value) -> Outcome<Definition
     Ok(definition)
 }
 
-/// Returns a strict server-side apply of YAML whose first four lines end with the object's name, followed by `rest`.
+/// Returns a strict server-side apply request. Its YAML is four header lines, the last with the object's name, followed
+/// by `rest`.
 fn apply(definition: &Definition<'_>, rest: &str) -> Attempt {
     let Definition { group, kind, .. } = definition;
     let objects = definition.objects("v1beta1");

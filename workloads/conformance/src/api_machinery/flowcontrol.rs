@@ -19,7 +19,7 @@ const API_VERSION: &str = "flowcontrol.apiserver.k8s.io/v1";
 
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A kind whose objects are managed, and a field of its spec that is changed.
+/// A kind to test, and the spec field that the test changes.
 struct Managed {
     kind: &'static str,
     plural: &'static str,
@@ -146,7 +146,7 @@ async fn can_be_managed(context: &Context, managed: &Managed) -> Outcome {
         ensure(left == 0, format!("{left} objects are left, not 0"))
     };
     let outcome = outcome.await;
-    // They are cluster-scoped, so deleting the test's namespace does not remove them.
+    // The objects are cluster-scoped, so deleting the test's namespace does not remove them.
     objects.delete_all(&selected).await?;
     outcome
 }

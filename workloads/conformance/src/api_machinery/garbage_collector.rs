@@ -26,7 +26,7 @@ table! {
     "Garbage collector should not be blocked by dependency circle" => an_ownership_cycle_is_deleted,
 }
 
-/// Timeouts for collecting a few objects, and many.
+/// Timeouts for garbage collecting a few objects and many objects.
 const FEW_OBJECTS_TIMEOUT: Duration = Duration::from_secs(120);
 const MANY_OBJECTS_TIMEOUT: Duration = Duration::from_secs(180);
 /// Timeout for a foreground deletion.
@@ -68,7 +68,7 @@ fn template(labels: &Value) -> Value {
     })
 }
 
-/// Returns how many pods a test may create: half of what the nodes hold, from 10 to 100.
+/// Returns how many pods a test may create: half of the nodes' pod capacity, clamped to between 10 and 100.
 async fn max_pods(context: &Context) -> Outcome<usize> {
     /// Pod capacity reserved for pods that belong to no test.
     const RESERVED: i128 = 10;

@@ -1,4 +1,4 @@
-//! The API itself: a module for each of upstream's files.
+//! Tests of the API machinery, with one module per upstream file.
 
 use crate::behaviour::Test;
 
@@ -23,7 +23,7 @@ mod validatingadmissionpolicy;
 mod watch;
 mod webhook;
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[
     aggregated_discovery::TESTS,
     aggregator::TESTS,

@@ -121,7 +121,7 @@ async fn finalizers_are_added_and_removed(context: &Context) -> Outcome {
     let namespaces = context.cluster("v1", "namespaces");
     let name = context.name("finalized");
     context.create_namespace(&name, &json!({})).await?;
-    // A namespace is read as a whole, and written as its subresource.
+    // Reads the whole namespace, and writes it back through the `finalize` subresource.
     let set = async |change: &(dyn Fn(&mut Vec<Value>) + Sync)| {
         loop {
             let mut namespace = namespaces.get(&name).await?;

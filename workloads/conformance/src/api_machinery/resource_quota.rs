@@ -29,7 +29,7 @@ table! {
     "ResourceQuota should apply changes to a resourcequota status" => a_changed_status_is_restored,
 }
 
-/// Time in which a number of objects must not change to count as settled.
+/// Time for which an object count must stay unchanged to count as settled.
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
 /// The quiet period for ConfigMaps, which controllers add to new namespaces.
 const CONFIG_MAP_QUIET_PERIOD: Duration = Duration::from_secs(15);
@@ -57,7 +57,7 @@ async fn settled(context: &Context, objects: &Objects<'_>, quiet: Duration) -> O
     Ok(number)
 }
 
-/// Returns a quota for objects of many kinds, which allows a single quota.
+/// Returns a quota that limits many kinds of objects, and allows only one ResourceQuota.
 fn broad_quota() -> Value {
     quota(
         "quota",
@@ -87,7 +87,7 @@ fn quota(name: &str, hard: &Value) -> Value {
     json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": name}, "spec": {"hard": hard}})
 }
 
-/// Returns a pod that counts and that no node runs.
+/// Returns a pod that counts towards quotas but that no node runs.
 fn idle_pod(name: &str, requests: &Value, limits: &Value) -> Value {
     let mut pod = pod(name, &json!({}));
     pod["spec"]["nodeSelector"] = json!({"conformance": "no-node-has-this"});
@@ -147,7 +147,7 @@ async fn services_count(context: &Context) -> Outcome {
     wait_used(context, "quota", &used).await
 }
 
-/// Creates an object where only one more is allowed, deletes it, and checks that it counts just as long as it exists.
+/// Creates an object under a quota with room for one more, deletes it, and checks that it counts only while it exists.
 async fn one_more_counts(context: &Context, plural: &str, new: &Value, quiet: Duration) -> Outcome {
     let objects = context.objects("v1", plural);
     let before = settled(context, &objects, quiet).await?;
@@ -211,7 +211,7 @@ async fn pods_count(context: &Context) -> Outcome {
     wait_used(context, "quota", &used).await
 }
 
-/// Creates a controller without pods, deletes it, and checks that it counts just as long as it exists.
+/// Creates a controller without pods, deletes it, and checks that it counts only while it exists.
 async fn owner_counts(context: &Context, api_version: &str, kind: &str, plural: &str, counted: &str) -> Outcome {
     start(context, &broad_quota(), &json!({counted: "0"})).await?;
     let owners = context.objects(api_version, plural);
@@ -312,7 +312,7 @@ async fn pods_without_requests_count_separately(context: &Context) -> Outcome {
     Ok(())
 }
 
-/// Returns whether these are the quantities of `cpu` and `memory`.
+/// Returns whether `hard` has these quantities of `cpu` and `memory`.
 fn is_hard(hard: &Value, cpu: &str, memory: &str) -> bool {
     thousandths(&hard["cpu"]) == thousandths(&cpu.into()) && thousandths(&hard["memory"]) == thousandths(&memory.into())
 }
@@ -359,7 +359,7 @@ async fn a_changed_status_is_restored(context: &Context) -> Outcome {
     let quotas = context.objects("v1", "resourcequotas");
     let name = context.name("quota");
     let selector = format!("labelSelector=conformance={name}");
-    // Opened before the change, so that it reports the change.
+    // The watch is opened before the change, so that it reports the change.
     let watch = async || -> Outcome<_> {
         let listed = context.cluster("v1", "resourcequotas").read(&format!("?{selector}")).await?;
         Ok(quotas.watch(&format!("{selector}&resourceVersion={}", version(&listed))).await?)

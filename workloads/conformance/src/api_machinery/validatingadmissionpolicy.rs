@@ -54,7 +54,8 @@ async fn expressions_refer_to_variables(context: &Context) -> Outcome {
     enforces(context, spec, &denied, 3).await
 }
 
-/// Binds a policy for the test's Deployments, and checks which numbers of replicas it denies, why, and which it allows.
+/// Binds a policy to the test's Deployments. Checks that it denies each replica count in `denied` with the given
+/// message, and accepts `allowed`.
 async fn enforces(context: &Context, mut spec: Value, denied: &[(u32, &str)], allowed: u32) -> Outcome {
     let name = format!("{}.example.com", context.name("policy"));
     spec["matchConstraints"] = own_deployments(context);

@@ -114,7 +114,7 @@ async fn an_unselected_object_is_reported_as_deleted(context: &Context) -> Outco
     watch.expect("DELETED", None).await
 }
 
-/// Number of watches that are opened one after the other, each at the last event.
+/// Number of watches that are opened in sequence, each starting from the latest event.
 const WATCHES: usize = 100;
 
 async fn all_watches_have_the_same_order(context: &Context) -> Outcome {
@@ -123,7 +123,7 @@ async fn all_watches_have_the_same_order(context: &Context) -> Outcome {
     let produce = async {
         let mut number = 0;
         loop {
-            // Creates, changes and deletes ConfigMaps, two of which are always in use.
+            // Each round creates a ConfigMap, changes the previous one and deletes the one before that.
             let name = |number: usize| format!("map-{number}");
             maps.create(&config_map(&name(number), &json!({}), &json!({}))).await?;
             if let Some(before) = number.checked_sub(1) {

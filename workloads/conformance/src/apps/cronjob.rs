@@ -19,7 +19,7 @@ table! {
 }
 
 const MINUTELY: &str = "minutely";
-/// Time in which a Job has to start, or must not.
+/// Time to wait for a Job to start, or to confirm that none does.
 const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn cron_job(name: &str, labels: &Value) -> Value {

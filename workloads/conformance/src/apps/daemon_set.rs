@@ -54,7 +54,7 @@ async fn runs_everywhere(context: &Context, wanted: &str) -> Outcome<Vec<Value>>
     runs_on(context, &names(&nodes), wanted).await
 }
 
-/// Waits until exactly these nodes have a ready pod of an image, and the status agrees.
+/// Waits until exactly these nodes have a ready pod with the image `wanted`, and the DaemonSet's status agrees.
 async fn runs_on(context: &Context, nodes: &[&str], wanted: &str) -> Outcome<Vec<Value>> {
     let serves = |pod: &Value, node: &str| {
         pod["spec"]["nodeName"] == node && stays(pod) && is_ready(pod) && image(pod) == wanted

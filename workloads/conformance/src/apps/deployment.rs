@@ -142,7 +142,7 @@ fn is_hashed(set: &Value) -> bool {
 
 /// The ReplicaSets that a deployment controls.
 struct Sets {
-    /// The one with the deployment's template.
+    /// The ReplicaSet with the Deployment's current template.
     new: Option<Value>,
     old: Vec<Value>,
 }
@@ -151,7 +151,7 @@ async fn sets_of(context: &Context, name: &str) -> Outcome<(Value, Sets)> {
     let deployment = context.objects("apps/v1", "deployments").get(name).await?;
     let mut old = context.objects("apps/v1", "replicasets").list("").await?;
     old.retain(|set| is_controlled_by(set, &deployment));
-    // If two have the template, the oldest counts.
+    // If several ReplicaSets have the current template, the oldest one is the new set.
     old.sort_by_key(|set| (set["metadata"]["creationTimestamp"].to_string(), set["metadata"]["name"].to_string()));
     let is_new = |set: &Value| {
         let mut template = set["spec"]["template"].clone();

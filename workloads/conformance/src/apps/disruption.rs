@@ -117,7 +117,7 @@ async fn the_controller_allows_disruptions(context: &Context) -> Outcome {
 async fn the_status_can_be_changed(context: &Context) -> Outcome {
     let budgets = context.objects("policy/v1", "poddisruptionbudgets");
     create(&budgets, NAME, 1, &json!({"foo": "bar"})).await?;
-    // The controller keeps this field while the pod exists, for as long as an eviction may take.
+    // The controller keeps an entry of `disruptedPods` only while its pod exists and the eviction has not timed out.
     create_pods(context, 1).await?;
     let now = timestamp();
     let disrupt = |budget: &mut Value| budget["status"]["disruptedPods"] = json!({"pod-0": now});

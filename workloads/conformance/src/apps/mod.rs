@@ -1,4 +1,4 @@
-//! Workloads and their controllers: a module for each of upstream's files.
+//! Workloads and their controllers, with one module per upstream file.
 
 use crate::behaviour::Test;
 
@@ -16,7 +16,7 @@ mod statefulset;
 
 pub(crate) use replicas::{deployment, is_rolled_out};
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[
     controller_revision::TESTS,
     cronjob::TESTS,

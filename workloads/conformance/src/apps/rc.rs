@@ -120,7 +120,7 @@ async fn controller_lifecycle(context: &Context) -> Outcome {
     if context.is_stormy() {
         controllers.change_sub(NAME, "status", change).await?;
     } else {
-        // No other client has pending writes.
+        // Without faults, no other client has pending writes, so the update cannot conflict.
         change(&mut owner);
         controllers.replace_sub("status", &owner).await?;
     }

@@ -56,7 +56,7 @@ async fn a_set_is_replaced_and_patched(context: &Context) -> Outcome {
     pods_run(context, "name=sample-pod", 1).await?;
     sets.change(SET, |set| set["spec"]["replicas"] = 2.into()).await?;
 
-    // The container's name differs from that in the set, so it is added, as the first.
+    // The container's name is not in the set's template, so the patch adds it as the first container.
     let patch = json!({
         "metadata": {"labels": {"test-rs": value}},
         "spec": {"replicas": 3, "template": {"spec": {

@@ -65,7 +65,7 @@ pub fn stays(object: &Value) -> bool {
     object["metadata"]["deletionTimestamp"].is_null()
 }
 
-/// Waits until exactly `replicas` pods exist that `labels` select, such as `name=a`, and returns them.
+/// Waits until exactly `replicas` pods match the selector `labels`, such as `name=a`, and returns them.
 ///
 /// # Errors
 /// Fails on timeout.
@@ -80,7 +80,7 @@ pub async fn pods_exist(context: &Context, labels: &str, replicas: usize) -> Out
     Ok(pods)
 }
 
-/// Waits until exactly `replicas` pods exist that `labels` select, and then until they run.
+/// Waits until exactly `replicas` pods match the selector `labels`, and then until they are running.
 ///
 /// # Errors
 /// Fails on timeout.
@@ -104,7 +104,7 @@ pub async fn has_scale(objects: &Objects<'_>, name: &str) -> Outcome {
     equal("spec.replicas of the scale", &scale["spec"]["replicas"], 1)?;
     equal("status.replicas of the scale", &scale["status"]["replicas"], 1)?;
 
-    // Without a version, a change is unconditional.
+    // Without a resource version, the update is unconditional.
     scale["metadata"]["resourceVersion"].take();
     scale["spec"]["replicas"] = 2.into();
     let answer = objects.replace_sub("scale", &scale).await?;
@@ -184,8 +184,8 @@ pub async fn releases(context: &Context, owner: &Value, labels: &str) -> Outcome
     pods.wait_for(name, "is released", SOON, |pod| !is_controlled_by(pod, owner)).await.map(drop)
 }
 
-/// Creates `owner`, which has 3 replicas, and fails unless it reports a condition while its pods exceed a quota, and
-/// clears it when it needs fewer.
+/// Creates `owner`, which has 3 replicas. Fails unless it reports a condition while its pods exceed a quota, and clears
+/// the condition after it is scaled down.
 ///
 /// # Errors
 /// Fails if the condition is not set or cleared in time.
@@ -268,8 +268,8 @@ pub async fn set_image(objects: &Objects<'_>, name: &str, image: &str) -> Outcom
     objects.wait_for(name, "is observed", ROLLOUT_TIMEOUT, |object| is_observed(object, &changed)).await
 }
 
-/// Fails unless the only object of a resource of `apps/v1` that `query` selects is listed, and then deleted as a
-/// collection.
+/// Checks that `query` lists exactly one object of the `apps/v1` resource `plural`, and that deleting the collection
+/// removes it.
 ///
 /// # Errors
 /// Fails if the lists have other objects.

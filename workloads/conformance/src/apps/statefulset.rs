@@ -70,8 +70,8 @@ async fn change(context: &Context, spec: Value) -> Outcome {
     Ok(())
 }
 
-/// Waits until the three pods are ready: those from `partition` on with the template of `new`, the others with that of
-/// `old`.
+/// Waits until all three pods are ready. Ordinals from `partition` up must have the template of `new`, and lower ones
+/// that of `old`.
 async fn are_split(context: &Context, partition: usize, old: &Value, new: &Value) -> Outcome {
     let fits = |(ordinal, pod): (usize, &Value)| {
         let set = if ordinal < partition { old } else { new };
@@ -128,7 +128,8 @@ async fn a_partition_holds_back_lower_ordinals(context: &Context) -> Outcome {
     Ok(())
 }
 
-/// Starts a set of one pod whose readiness [`set_ready`] decides, makes it unready, and scales the set to three.
+/// Starts a set with one pod whose readiness is controlled by [`set_ready`], makes it unready, and scales the set to
+/// three.
 async fn scale_up_while_unready(context: &Context, policy: &str) -> Outcome {
     let (mut set, mut container) = (stateful_set(1), shell(CONTAINER, "sleep 3600"));
     container["readinessProbe"] =

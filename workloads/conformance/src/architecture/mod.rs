@@ -1,8 +1,8 @@
-//! Cluster-wide requirements: a module for each of upstream's files.
+//! Cluster-wide requirements, with one module per upstream file.
 
 use crate::behaviour::Test;
 
 mod conformance;
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[conformance::TESTS];

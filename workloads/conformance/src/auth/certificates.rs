@@ -33,7 +33,7 @@ async fn certificate_requests_can_be_managed(context: &Context) -> Outcome {
     let selected = format!("?fieldSelector=spec.signerName={signer}");
     let requests = context.cluster(API_VERSION, PLURAL);
     let outcome = manage(context, &signer, &selected).await;
-    // They are cluster-scoped, so deleting the test's namespace does not remove them.
+    // The requests are cluster-scoped, so deleting the test's namespace does not remove them.
     requests.delete_all(&selected).await?;
     outcome
 }

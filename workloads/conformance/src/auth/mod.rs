@@ -1,4 +1,4 @@
-//! Authentication and authorization: a module for each of upstream's files.
+//! Authentication and authorization, with one module per upstream file.
 
 use crate::behaviour::Test;
 
@@ -6,5 +6,5 @@ mod certificates;
 mod service_accounts;
 mod subjectreviews;
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[certificates::TESTS, service_accounts::TESTS, subjectreviews::TESTS];

@@ -213,7 +213,7 @@ async fn the_issuer_of_a_token_can_be_discovered(context: &Context) -> Outcome {
     outcome
 }
 
-/// Reads a pod's token, and uses it to fetch the documents with which others verify it.
+/// Reads a pod's token, and uses it to fetch the discovery document and the keys that verify the token.
 async fn discover(context: &Context, audience: &str) -> Outcome {
     let mut container = shell("validator", "sleep 1000000");
     container["image"] = json!(SOCAT);

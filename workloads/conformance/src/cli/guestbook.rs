@@ -21,7 +21,7 @@ table! {
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Responds to a request with the variable `body`, which the commands `GET` and `SET` have set.
+/// Server script that responds to each request with the variable `body`, which its `GET` or `SET` command sets.
 const SERVER: &str = r#"
 >/tmp/entry
 cat >/tmp/answer <<'END'

@@ -40,7 +40,7 @@ const RUNNING_TIMEOUT: &str = "--pod-running-timeout=2m";
 
 const SERVICE_START_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Returns a controller of pods with these labels, and with one container of the same name and port.
+/// Returns a ReplicationController whose pods have these labels and one container with this name, image and port.
 fn controller(name: &str, replicas: u32, labels: &Value, container: &str, image: &str, port: u16) -> Value {
     let containers = json!([{"name": container, "image": image, "ports": [{"name": "server", "containerPort": port}]}]);
     json!({
@@ -90,7 +90,7 @@ async fn wait_demo(context: &Context, replicas: usize) -> Outcome {
     loop {
         let template = "--template={{range .items}}{{.metadata.name}} {{end}}";
         let all = context.kubectl(&["get", "pods", "-l", "name=demo", "-o", "template", template], "").await?;
-        // Like upstream, inspect no pod before their number is right: a surplus one can disappear at any moment.
+        // Like upstream, inspects no pod until the count is right, because a surplus pod can disappear at any moment.
         if all.split_whitespace().count() != replicas {
             wait.again_after(&all.into()).await?;
             continue;

@@ -12,7 +12,7 @@ table! {
     "Kubectl logs logs should be able to retrieve and filter logs" => a_log_is_read_in_parts,
 }
 
-/// Time after which lines are older than a second, however they are rounded.
+/// Delay after which existing log lines are more than a second old, even with rounded timestamps.
 const AGING_DELAY: Duration = Duration::from_millis(2500);
 
 async fn a_log_is_read_in_parts(context: &Context) -> Outcome {

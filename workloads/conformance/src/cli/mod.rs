@@ -1,4 +1,4 @@
-//! kubectl: a module for each of upstream's files.
+//! kubectl, with one module per upstream file.
 
 use crate::behaviour::Test;
 
@@ -6,5 +6,5 @@ mod guestbook;
 mod kubectl;
 mod logs;
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[guestbook::TESTS, kubectl::TESTS, logs::TESTS];

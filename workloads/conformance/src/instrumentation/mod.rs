@@ -1,9 +1,9 @@
-//! Events: a module for each of upstream's files.
+//! Events, with one module per upstream file.
 
 use crate::behaviour::Test;
 
 mod core_events;
 mod events;
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[core_events::TESTS, events::TESTS];

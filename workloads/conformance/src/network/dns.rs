@@ -85,7 +85,7 @@ impl<'a> Querier<'a> {
         values(bytes.get(before.len()..).unwrap_or_default(), record)
     }
 
-    /// Resolves a name as resolvers do: with each domain of the search list, too.
+    /// Resolves a name as a stub resolver does, also trying each domain in the search list.
     async fn resolve(&self, name: &str, record: Record, by_tcp: bool) -> Outcome<Vec<String>> {
         let mut names: Vec<String> = self.search.iter().map(|domain| format!("{name}.{domain}")).collect();
         let as_it_is = if name.matches('.').count() >= self.dots { 0 } else { names.len() };
@@ -99,7 +99,7 @@ impl<'a> Querier<'a> {
         Ok(Vec::new())
     }
 
-    /// Waits until a name has records that `are` as expected, by UDP and by TCP.
+    /// Waits until a name's records satisfy the predicate `are`, over both UDP and TCP.
     async fn expect(&self, name: &str, record: Record, are: impl Fn(&[String]) -> bool + Send) -> Outcome {
         for by_tcp in [false, true] {
             let by = if by_tcp { "TCP" } else { "UDP" };
@@ -124,7 +124,7 @@ impl<'a> Querier<'a> {
         Ok(())
     }
 
-    /// Returns the type of addresses in this cluster.
+    /// Returns the address record type for this cluster: A or AAAA.
     fn address(&self) -> Record {
         if self.server.contains(':') { Record::Aaaa } else { Record::A }
     }

@@ -1,4 +1,4 @@
-//! Endpoints as objects.
+//! API operations on Endpoints.
 
 use crate::behaviour::table;
 use crate::checks::{has_version, is_missing, is_newer, version};

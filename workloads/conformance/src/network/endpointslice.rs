@@ -52,7 +52,7 @@ async fn a_service_without_pods_has_an_empty_slice(context: &Context) -> Outcome
     ensure(found["endpoints"].as_array().is_none_or(Vec::is_empty), format!("the slice is not empty: {found}"))?;
 
     services.delete(NAME).await?;
-    // The collector may need a while to see that the owner is gone.
+    // The garbage collector may need a while to see that the owner is gone.
     let limit = Duration::from_secs(90);
     slices.wait_for_list(&of_service(NAME), "no slice is left", limit, <[Value]>::is_empty).await.map(drop)
 }
@@ -178,8 +178,8 @@ async fn the_api_has_all_operations(context: &Context) -> Outcome {
     count("slices are left", &slices.list(&query).await?, 0)
 }
 
-/// Checks that a Service routes to pods through custom slices: its ports 80 and 81, each with the name and port of a
-/// pod.
+/// Checks that a Service routes to pods through custom slices. `expected` has the pod name and pod port that Service
+/// ports 80 and 81 must reach.
 async fn routes_by_custom_slices(context: &Context, pods: &[(&str, &[u16])], expected: [(&str, u16); 2]) -> Outcome {
     let port = |port: u16| json!({"name": format!("port{port}"), "port": port, "protocol": "TCP"});
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "custom"},

@@ -35,7 +35,7 @@ async fn endpoints_are_mirrored(context: &Context) -> Outcome {
             && slice["endpoints"][0]["addresses"] == json!([ip])
     };
     endpoints.create(&new("10.1.2.3")).await?;
-    // There may be two at first, but none that is wrong.
+    // There may briefly be two slices, but each must mirror the Endpoints correctly.
     let found = slices.wait_for_list(&query, "a slice exists", MIRROR_TIMEOUT, |slices| !slices.is_empty()).await?;
     ensure(found.iter().all(|slice| mirrors(slice, "10.1.2.3")), format!("the slices are no mirrors: {found:?}"))?;
 

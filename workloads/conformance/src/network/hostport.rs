@@ -20,7 +20,7 @@ const PORT: u16 = 54323;
 
 const REACH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs a pod on a node that serves its name at a port of an address of that node.
+/// Runs a pod on `node` that serves its name at a host port bound to `address`.
 async fn run(context: &Context, name: &str, node: &Value, address: &str, protocol: &str) -> Outcome {
     let mut container = shell("server", &servers::hostname(8080));
     if protocol == "UDP" {

@@ -1,4 +1,4 @@
-//! Ingresses as objects.
+//! API operations on Ingresses.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_annotated, is_discovered, is_gone_or_held, shows_annotation, version};

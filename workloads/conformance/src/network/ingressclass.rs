@@ -1,4 +1,4 @@
-//! IngressClasses as objects.
+//! API operations on IngressClasses.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_annotated, is_discovered, is_missing, shows_annotation, version};

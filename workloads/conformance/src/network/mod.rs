@@ -1,4 +1,4 @@
-//! Services, DNS and pod connectivity: a module for each of upstream's files.
+//! Services, DNS and pod connectivity, with one module per upstream file.
 
 use crate::behaviour::Test;
 
@@ -18,7 +18,7 @@ mod service;
 mod service_cidrs;
 mod service_latency;
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[
     apiserver::TESTS,
     dns::TESTS,

@@ -54,7 +54,7 @@ pub async fn run_caller(context: &Context, on_node: bool) -> Outcome<Value> {
     context.run_pod(&pod).await
 }
 
-/// Returns an address for a URL.
+/// Formats an IP address as the host part of a URL.
 pub fn host(address: &str) -> String {
     if address.contains(':') { format!("[{address}]") } else { address.to_owned() }
 }

@@ -1,4 +1,4 @@
-//! Services as objects.
+//! Services: their API operations, and how they route traffic to pods.
 
 use crate::behaviour::table;
 use crate::checks::{add_condition, count, has, version};

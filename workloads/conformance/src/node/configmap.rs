@@ -1,4 +1,4 @@
-//! ConfigMaps as objects.
+//! ConfigMaps: their API operations, and their use in environment variables.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_newer};

@@ -1,4 +1,4 @@
-//! The command and arguments of a container: those of its image, or its own.
+//! How a container's command and arguments override those of its image.
 
 use crate::behaviour::table;
 use crate::context::Context;

@@ -21,7 +21,7 @@ table! {
     "Downward API should provide pod UID as env vars [NodeConformance]" => a_container_knows_the_uid_of_its_pod,
 }
 
-/// Returns the variables that a container of a pod has, from these fields of the pod or resources of the container.
+/// Runs a container whose variables refer to these pod fields or container resources, and returns its environment.
 async fn environment(
     context: &Context,
     sources: &[(&str, &str)],

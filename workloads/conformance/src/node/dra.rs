@@ -1,4 +1,4 @@
-//! The objects by which pods claim devices.
+//! The API objects of Dynamic Resource Allocation.
 
 use crate::behaviour::table;
 use crate::context::Context;
@@ -32,7 +32,7 @@ fn claim_spec() -> Value {
     json!({"devices": {"requests": [{"name": "device", "exactly": {"deviceClassName": "dra.example.com"}}]}})
 }
 
-/// Returns the change of an object whose spec is immutable.
+/// Returns a label change, for objects whose spec is immutable.
 fn new_label() -> Value {
     json!({"metadata": {"labels": {"dra.example.com/test": "test"}}})
 }

@@ -31,7 +31,7 @@ table! {
 /// Time to wait for a container to start, or to confirm that it does not.
 const SHORT_START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Returns a pod with a volume that is mounted at `/volume_mount`, and in part at `/subpath_mount`.
+/// Returns a pod with a volume mounted at `/volume_mount`, and its subpath `path` mounted at `/subpath_mount`.
 fn pod(script: &str, variables: Value, path: &str) -> Value {
     let mut container = shell("dapi-container", script);
     container["env"] = variables;
@@ -77,7 +77,7 @@ async fn a_path_has_the_values_of_variables(context: &Context) -> Outcome {
     equal("the output", &json!(context.output_of(&pod, "").await?), "0\n")
 }
 
-/// Checks that no container starts with a path that the variable makes invalid.
+/// Checks that a container does not start if this variable value makes its subpath invalid.
 async fn is_refused(context: &Context, value: &str) -> Outcome {
     let pods = context.objects("v1", "pods");
     pods.create(&pod("true", json!([{"name": "POD_NAME", "value": value}]), "$(POD_NAME)")).await?;
@@ -97,7 +97,7 @@ async fn an_absolute_subpath_is_refused(context: &Context) -> Outcome {
     is_refused(context, "/tmp").await
 }
 
-/// Returns a pod whose path depends on the annotation `mysubpath`.
+/// Returns a pod whose subpath depends on the annotation `mysubpath`.
 fn annotated(annotations: Value) -> Value {
     let annotation = json!({"fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.annotations['mysubpath']"}});
     let variables = json!([{"name": "POD_NAME", "value": "foo"}, {"name": "ANNOTATION", "valueFrom": annotation}]);

@@ -68,7 +68,7 @@ async fn follow(context: &Context, pod: &Value, is_last: impl Fn(&Value) -> Outc
     }
 }
 
-/// Checks that both containers have run.
+/// Checks that both init containers have run.
 fn is_initialized(pod: &Value) -> Outcome {
     equal("the pod is initialized", &json!(has_condition(pod, "Initialized")), true)?;
     let statuses = pod["status"]["initContainerStatuses"].as_array().map(Vec::as_slice).unwrap_or_default();

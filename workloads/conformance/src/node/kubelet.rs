@@ -1,4 +1,4 @@
-//! Simple commands, and the files of their containers.
+//! Containers that run simple commands: their logs, status and files.
 
 use crate::behaviour::table;
 use crate::containers::{escape, has_ended};

@@ -1,4 +1,4 @@
-//! Leases as objects.
+//! API operations on Leases.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_missing, is_newer};

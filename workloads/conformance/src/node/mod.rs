@@ -1,4 +1,4 @@
-//! Pods and their containers: a module for each of upstream's files.
+//! Pods and their containers, with one module per upstream file.
 
 use crate::behaviour::Test;
 
@@ -27,7 +27,7 @@ mod security_context;
 mod sysctl;
 mod taints;
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[
     configmap::TESTS,
     container_probe::TESTS,

@@ -18,7 +18,7 @@ async fn a_node_can_be_managed(context: &Context) -> Outcome {
     let nodes = context.cluster("v1", "nodes");
     let name = context.name("fake");
     let ready = json!({"type": "Ready", "status": "True", "reason": "Test", "message": "Set by a test"});
-    // Nothing is scheduled to it, and no controller deletes it for not being ready.
+    // The node is unschedulable so that it gets no pods, and ready so that no controller deletes it.
     let new = json!({
         "apiVersion": "v1",
         "kind": "Node",

@@ -72,7 +72,7 @@ fn three(of: [(u64, u64); 3]) -> Vec<Resources> {
     (0..).step_by(2).zip(of).map(|(more, (cpu, memory))| Resources::guaranteed(cpu + more, memory + more)).collect()
 }
 
-/// Amounts of CPU and memory. No pod needs more than these.
+/// Base amounts of CPU in millicores and of memory in MiB. They are small because the pods need little.
 const LESS: u64 = 15;
 const FIRST: u64 = 20;
 const MORE: u64 = 25;

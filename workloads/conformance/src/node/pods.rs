@@ -192,7 +192,7 @@ async fn the_status_can_be_patched(context: &Context) -> Outcome {
 }
 
 async fn a_container_has_variables_of_services(context: &Context) -> Outcome {
-    /// A container may start before its node has seen the Service.
+    /// Several attempts are needed, because a container may start before its node has seen the Service.
     const ATTEMPTS: usize = 3;
     let mut server = restricted(one_shot("server", &[shell("server", &servers::hostname(8080))], &[]));
     server["metadata"]["labels"] = json!({"name": "server"});
@@ -223,7 +223,7 @@ async fn a_container_has_variables_of_services(context: &Context) -> Outcome {
 /// Timeout for a container's response through a WebSocket.
 const WEBSOCKET_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs a pod and returns all messages that a path below it sends in this protocol.
+/// Runs a pod, opens a WebSocket to its subresource `path` with this protocol, and returns all messages.
 async fn messages(context: &Context, path: &str, protocol: &str) -> Outcome<Vec<Vec<u8>>> {
     let pod = restricted(one_shot("socket", &[shell("main", "echo container is alive; sleep 600")], &[]));
     context.run_pod(&pod).await?;
@@ -245,7 +245,7 @@ async fn a_command_runs_through_a_websocket(context: &Context) -> Outcome {
     for message in messages(context, path, "channel.k8s.io").await? {
         match message.split_first() {
             Some((1, bytes)) => output.extend_from_slice(bytes),
-            // Other channels are only opened.
+            // An empty message only opens its channel.
             None | Some((_, [])) => {}
             Some((channel, _)) => return Err(format!("a message comes on the channel {channel}: {message:?}").into()),
         }

@@ -1,4 +1,4 @@
-//! PodTemplates as objects.
+//! API operations on PodTemplates.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_newer};

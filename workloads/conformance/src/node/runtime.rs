@@ -25,7 +25,7 @@ table! {
         => the_file_of_a_success_is_the_termination_message,
 }
 
-/// Fails at its first run, succeeds at its second, and keeps running at its third.
+/// A script that fails on its first run, succeeds on its second, and keeps running on its third.
 const THREE_RUNS: &str = "
 f=/restart-count/runs
 echo run >>$f

@@ -1,4 +1,4 @@
-//! Secrets as objects.
+//! Secrets: their API operations, and their use in environment variables.
 
 use crate::behaviour::table;
 use crate::checks::{has_version, is_newer};

@@ -33,7 +33,7 @@ fn tolerant_pod(name: &str, seconds: u32) -> Value {
 }
 
 async fn taint(context: &Context, node: &str) -> Outcome {
-    // Under faults, the controller's clock can be ahead of this one by more than a pod tolerates.
+    // Under faults, the controller's clock can be ahead of the test's by more than the pod's toleration time.
     let added = (!context.is_stormy()).then(timestamp);
     let taint = json!({"key": KEY, "value": "evict", "effect": "NoExecute", "timeAdded": added});
     let add = |node: &mut Value| {

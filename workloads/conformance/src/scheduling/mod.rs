@@ -1,4 +1,4 @@
-//! Scheduling and LimitRanges: a module for each of upstream's files.
+//! Scheduling and LimitRanges, with one module per upstream file.
 
 use crate::behaviour::Test;
 
@@ -6,5 +6,5 @@ mod limit_range;
 mod predicates;
 mod preemption;
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[limit_range::TESTS, predicates::TESTS, preemption::TESTS];

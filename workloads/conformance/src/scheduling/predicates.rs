@@ -50,7 +50,7 @@ async fn ensure_refused(context: &Context, pod: &Value) -> Outcome {
     watch.until("says that no node can run the pod", UNSCHEDULABLE_TIMEOUT, is_refusal).await.map(drop)
 }
 
-/// Fails unless the namespace has this many pods with and without a node.
+/// Fails unless the namespace has `placed` pods with a node and `waiting` pods without one.
 async fn ensure_placed(context: &Context, placed: usize, waiting: usize) -> Outcome {
     let pods = context.objects("v1", "pods").list("").await?;
     let (with, without): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| pod["spec"]["nodeName"].is_string());

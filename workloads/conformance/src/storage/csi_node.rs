@@ -1,4 +1,4 @@
-//! CSINodes as objects.
+//! API operations on CSINodes.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_labelled};

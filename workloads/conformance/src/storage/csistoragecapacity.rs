@@ -1,4 +1,4 @@
-//! CSIStorageCapacities as objects.
+//! API operations on CSIStorageCapacities.
 
 use crate::behaviour::table;
 use crate::checks::{

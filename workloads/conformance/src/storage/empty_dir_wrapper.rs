@@ -1,4 +1,4 @@
-//! Pods with several volumes, and with many.
+//! Pods that mount several volumes at once.
 
 use crate::behaviour::table;
 use crate::containers::POD_END;
@@ -33,7 +33,7 @@ async fn volumes_of_the_same_name_do_not_conflict(context: &Context) -> Outcome 
     Ok(())
 }
 
-/// Volumes of each pod, pods of each controller, and controllers.
+/// Number of volumes per pod, of pods per controller, and of controllers.
 const VOLUMES: usize = 50;
 const PODS: usize = 5;
 const ROUNDS: usize = 3;
@@ -49,7 +49,7 @@ async fn pods_with_many_volumes_start(context: &Context) -> Outcome {
     let mount = |number| json!({"name": format!("map-{number}"), "mountPath": format!("/etc/config-{number}")});
     let mounts: Vec<Value> = (0..VOLUMES).map(mount).collect();
     let nodes = context.cluster("v1", "nodes").list("").await?;
-    // All on one node, where they compete.
+    // All pods run on one node, so that their volume mounts race with each other.
     let can_run = |node: &&Value| crate::manifests::is_ready(node) && node["spec"]["unschedulable"] != true;
     let node = nodes.iter().find(can_run).ok_or_else(|| Failure::from("no node is ready"))?;
     let expression = json!({"key": "kubernetes.io/hostname", "operator": "In",

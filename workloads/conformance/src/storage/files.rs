@@ -34,18 +34,18 @@ impl Kind {
         matches!(self, Kind::ProjectedConfigMap | Kind::ProjectedSecret)
     }
 
-    /// Returns the plural of the objects.
+    /// Returns the plural resource name of the source objects.
     pub fn plural(self) -> &'static str {
         if self.is_secret() { "secrets" } else { "configmaps" }
     }
 
-    /// Returns an object with these texts.
+    /// Returns a ConfigMap or Secret with this data.
     pub fn object(self, name: &str, data: &Value) -> Value {
         let (kind, field) = if self.is_secret() { ("Secret", "stringData") } else { ("ConfigMap", "data") };
         json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, field: data})
     }
 
-    /// Returns a volume of the object `name` with more fields, such as `items`, and a mode for all files.
+    /// Returns a volume backed by the object `name`, with extra `fields` such as `items`, and a default file mode.
     pub fn volume(self, volume: &str, name: &str, fields: &Value, mode: Option<u32>) -> Value {
         let (source, reference) = match self {
             Kind::Secret => ("secret", "secretName"),

@@ -1,4 +1,4 @@
-//! Volumes: a module for each of upstream's files.
+//! Volumes, with one module per upstream file.
 
 use crate::behaviour::Test;
 use std::time::Duration;
@@ -23,7 +23,7 @@ mod subpath;
 mod volume_attachment;
 mod volumeattributesclass;
 
-/// The tables of the modules.
+/// The test tables of all submodules.
 pub(crate) const TESTS: &[&[(&str, Test)]] = &[
     configmap_volume::TESTS,
     csi_inline::TESTS,

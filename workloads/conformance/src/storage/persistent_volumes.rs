@@ -1,4 +1,4 @@
-//! PersistentVolumes and claims as objects.
+//! API operations on PersistentVolumes and claims.
 
 use crate::behaviour::table;
 use crate::checks::{add_condition, count, has_version, is_labelled};
@@ -17,7 +17,7 @@ table! {
 /// Label by which the volumes of a test are found.
 const LABEL: &str = "e2e-pv-pool";
 
-/// Creates a volume of a driver that does not exist, and a claim that fits.
+/// Creates a volume with a nonexistent driver, and a matching claim.
 async fn create(context: &Context) -> Outcome<(Value, Value)> {
     let namespace = context.namespace();
     let mut metadata = context.generated_name(&format!("{namespace}-"));
@@ -50,7 +50,7 @@ async fn create(context: &Context) -> Outcome<(Value, Value)> {
     Ok((volume, claim))
 }
 
-/// Returns the only volume and the only claim of the test, from lists.
+/// Lists the test's volumes and claims, and returns the only one of each.
 async fn list(context: &Context) -> Outcome<(Value, Value)> {
     let query = format!("?labelSelector={LABEL}={}", context.namespace());
     let mut volumes = context.cluster("v1", "persistentvolumes").list(&query).await?;

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 /// Name of the pods and their container.
 const READER: &str = "reader";
 
-/// Returns a volume with the pod's name, more items, and modes for the name alone and for all files.
+/// Returns a volume with a file for the pod's name, plus the items `more`. `item_mode` is the mode of the name's file,
+/// and `all` is the default mode.
 fn volume(projected: bool, more: &[Value], item_mode: Option<u32>, all: Option<u32>) -> Value {
     let resource = |path: &str, resource: &str| {
         json!({

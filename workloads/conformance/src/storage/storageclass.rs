@@ -1,4 +1,4 @@
-//! StorageClasses as objects.
+//! API operations on StorageClasses.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_labelled};

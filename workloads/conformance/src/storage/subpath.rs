@@ -19,7 +19,7 @@ table! {
 
 const POD: &str = "subpath";
 
-/// Creates a Secret and a ConfigMap, and checks that a pod reads `expected` from a part of a volume mounted at `at`.
+/// Creates a Secret and a ConfigMap, and checks that a pod reads `expected` from a volume subpath mounted at `at`.
 async fn reads(context: &Context, path: &str, source: Value, at: &str, expected: &str) -> Outcome {
     let secret = Kind::Secret.object("my-secret", &json!({"secret-key": "secret-value"}));
     context.objects("v1", "secrets").create(&secret).await?;

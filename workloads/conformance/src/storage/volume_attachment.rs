@@ -1,4 +1,4 @@
-//! VolumeAttachments as objects.
+//! API operations on VolumeAttachments.
 
 use crate::behaviour::table;
 use crate::checks::{count, has_version, is_labelled};

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Kubernetes is slow on a busy machine.
+/// Long, because Kubernetes is slow on a busy machine.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Record how real Kubernetes responds to scripts
@@ -80,7 +80,7 @@ fn pack(journals: &[PathBuf], out: &Path) -> anyhow::Result<()> {
     for path in journals {
         let journal: Journal =
             serde_json::from_slice(&read(path)?).with_context(|| format!("{} is not a journal", path.display()))?;
-        // Races decide many events, so they count only in stories, which are written to avoid races.
+        // Many events depend on races, so events are compared only in handwritten scripts, which avoid races.
         let (recording, disagreement) = journal.recording(stories.contains(&journal.script))?;
         let (all, agreed) = (journal.script.steps.len(), recording.script.steps.len());
         if agreed < all {

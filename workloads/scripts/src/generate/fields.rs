@@ -1,4 +1,4 @@
-//! Changes single fields of any object, guided by its schema and the pools of `pools.yml`.
+//! Changes single fields of any object, guided by its schema and the value pools in `pools.yml`.
 
 use super::{Target, pick, table};
 use api::schema::{Field, Kind, Type};
@@ -19,7 +19,7 @@ struct Pools {
 
 #[derive(Deserialize)]
 struct Section {
-    /// Fields that get no values, grouped by reason.
+    /// Fields that are never set, grouped by reason.
     skip: BTreeMap<String, BTreeSet<String>>,
     values: BTreeMap<String, Vec<Value>>,
 }
@@ -32,7 +32,7 @@ pub struct Site {
     pub field: &'static Field,
 }
 
-/// Returns the names by which the tables can refer to a field, the most exact one first.
+/// Returns the names by which the YAML tables can refer to a field, most specific first.
 pub fn names(ty: &Type, field: &Field) -> Vec<String> {
     let mut names = vec![format!("{}.{}", ty.short_name(), field.name), field.name.to_owned()];
     names.extend(field.name.ends_with("Seconds").then(|| "Seconds".to_owned()));
@@ -60,7 +60,7 @@ fn is_always_present(field: &Field) -> bool {
     matches!(field.name, "metadata" | "spec" | "template" | "jobTemplate")
 }
 
-/// Returns whether there are values for a field.
+/// Returns whether values can be generated for a field.
 fn is_settable(target: Target, ty: &Type, field: &Field) -> bool {
     let kind = if let Kind::List(item) = &field.kind { item } else { &field.kind };
     let has_values = || match kind {
@@ -124,7 +124,7 @@ pub fn changed(random: &mut Random, target: Target, object: &Value, site: &Site)
     object
 }
 
-/// Draws a value for a settable field. An object gets its required fields and about two others.
+/// Generates a random value for a settable field. An object gets its required fields and about two others.
 fn drawn(random: &mut Random, target: Target, ty: &Type, field: &Field) -> Value {
     if let Some(values) = pool(target, ty, field) {
         return pick(random, values).clone();
@@ -199,7 +199,7 @@ mod tests {
             }
         }
 
-        /// Inside the value of a pool, only the fields that it spells out are set.
+        /// Records the fields that a pool's value covers: only those that it sets explicitly.
         fn of_value(&mut self, ty: &'static Type, value: &Value) {
             self.want(ty);
             value.as_array().into_iter().flatten().for_each(|item| self.of_value(ty, item));

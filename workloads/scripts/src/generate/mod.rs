@@ -5,8 +5,8 @@
 //!         subjects.yml     └─ fields by the schema, values from pools.yml, checked by the API's validation
 //! ```
 //!
-//! Bugs need objects that interact. So a script has few kinds, names and values (Groce et al., "Swarm Testing", 2012),
-//! and returns to the objects and fields that it has already changed.
+//! Most bugs need objects that interact. A script therefore uses few kinds, names and values (Groce et al., "Swarm
+//! Testing", 2012), and revisits the objects and fields that it has already changed.
 //!
 //! **Invariant:** the pods of a script stay on its own nodes (`scripts_can_share_a_cluster`).
 
@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-/// Steps after the objects are created.
+/// Number of steps after the objects are created.
 const STEPS: usize = 9;
 /// Maximum number of attempts to find a step or a field that fits.
 const ATTEMPTS: usize = 40;
@@ -31,16 +31,16 @@ const ATTEMPTS: usize = 40;
 const VALUES: usize = 4;
 /// Share of the edits that validation is meant to refuse, in thousandths.
 const REFUSED_PERMILLE: u32 = 100;
-/// Time in which controllers notice a lost node, and collect the pods of a deleted one.
+/// Time that controllers need to notice a lost node, or to collect the pods of a deleted one.
 const NODE_WAIT_S: u64 = 80;
-/// Time in which Kubernetes empties a namespace, in several rounds.
+/// Time that Kubernetes needs to empty a namespace, which takes several rounds.
 const NAMESPACE_WAIT_S: u64 = 60;
 
-/// The kind of cluster on which a script is played.
+/// The kind of cluster on which a script runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Target {
-    /// A shared cluster in real time, with the stand-in for nodes.
+    /// A shared real-time cluster, whose kubelets are emulated by [`StandIn`](crate::StandIn).
     Kubernetes,
     /// A simulated cluster with node agents. Scripts also have timers, probes, hooks and long waits.
     Simulator,
@@ -48,7 +48,7 @@ pub enum Target {
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("subjects.yml")));
 
-/// The content of subjects.yml, which explains the fields.
+/// The content of subjects.yml. That file documents the fields.
 #[derive(Deserialize)]
 struct Table {
     subjects: Vec<Subject>,
@@ -90,7 +90,7 @@ struct Sequence {
     actions: Vec<Vec<Value>>,
 }
 
-/// Returns the script of a seed.
+/// Generates the script for a seed.
 pub fn generate(seed: u64, target: Target) -> Script {
     let mut random = Random::from_seed(seed);
     let fitting: Vec<_> = TABLE.subjects.iter().filter(|it| it.only.is_none_or(|only| only == target)).collect();
@@ -117,7 +117,7 @@ struct Generator {
     /// True if pods get a readiness probe, which makes a simulation slower.
     has_probes: bool,
     subjects: Vec<&'static Subject>,
-    /// The fields and verbs of the subjects, and the fields that have changed already.
+    /// Fields and verbs to choose more often: those that the script's subjects list, and the fields already changed.
     favoured: BTreeSet<&'static str>,
     objects: Vec<Object>,
     steps: Vec<Step>,
@@ -140,7 +140,7 @@ impl Generator {
 
     fn add_steps(&mut self) {
         static CREATE: LazyLock<[Vec<Value>; 1]> = LazyLock::new(|| [vec![json!("create")]]);
-        // The objects and the remaining actions of the sequences that have begun.
+        // The sequences in progress, each as its object's index and its remaining actions.
         let mut begun: Vec<(usize, &[Vec<Value>])> = Vec::new();
         let mut last = 0;
         for choices in self.subjects.clone().into_iter().flat_map(|it| &it.objects) {
@@ -283,7 +283,8 @@ impl Generator {
         let mut short = object.short.clone();
         let status = short.as_object_mut().and_then(|it| it.remove("status"));
         self.push(Action::new(Verb::Create, &kind.name, &name, short), 0);
-        // In the same step, it would race with the controller's first write of the status.
+        // The status is set in a separate step, because it would otherwise race with the controller's first status
+        // write.
         if let Some(status) = status {
             self.push(Action::new(Verb::Status, &kind.name, &name, status), 0);
         }
@@ -314,7 +315,7 @@ impl Generator {
             add(subject.with.get(&kind.name).cloned().as_slice());
             add(if kind.pod.is_some() { &subject.pods } else { &[] });
         }
-        // Pods that are slow to terminate make that state last over several steps.
+        // Some pods get a long grace period, so that they stay terminating for several steps.
         if kind.pod.is_some() {
             add(&[json!({}), json!({}), json!({}), json!({"pod": {"terminationGracePeriodSeconds": 600}})]);
         }
@@ -370,7 +371,8 @@ impl Generator {
     }
 }
 
-/// Returns false for a template whose pods may be created and then rejected or evicted forever, in Kubernetes too.
+/// Returns false for a template whose pods could be created and then rejected or evicted in an endless loop, which also
+/// happens in Kubernetes.
 fn can_settle(object: &Object, new: &Value) -> bool {
     let Some(path) = object.kind.pod.as_ref().filter(|_| object.kind.name != "Pod") else { return true };
     let pod = path.split('.').fold(new, |value, key| &value[key]);
@@ -398,7 +400,7 @@ fn pick<'a, T>(random: &mut Random, items: &'a [T]) -> &'a T {
     &items[random.below(items.len() as u64) as usize]
 }
 
-/// Draws an index with a probability in proportion to its weight, unless all are 0.
+/// Chooses a random index with a probability proportional to its weight. Returns `None` if all weights are 0.
 fn weighted(random: &mut Random, mut weights: impl Iterator<Item = u64> + Clone) -> Option<usize> {
     let (point, mut sum) = (random.below(weights.clone().sum::<u64>().max(1)), 0);
     weights.position(|weight| {

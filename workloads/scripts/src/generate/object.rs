@@ -15,11 +15,11 @@ pub struct Object {
     pub kind: &'static Kind,
     /// A name or a pattern.
     pub name: String,
-    /// The index of the object for which a controller creates this one.
+    /// If a controller creates this object, the index of the object that it is created for.
     pub maker: Option<usize>,
     /// The index of the owner that the script gave it last.
     pub owner: Option<usize>,
-    /// The body of its `create`.
+    /// The body of its `create` action, in the short form.
     pub short: Value,
     /// Its state with defaults, or null if that is unknown.
     pub stored: Value,
@@ -52,7 +52,8 @@ impl Object {
         replaced(&self.kind.manifest(&name, short), "$name", &name)
     }
 
-    /// Returns the object as if it had been created with this state, if that is valid and makes a difference.
+    /// Returns this object as if it had been created with the state `new`, or `None` if that is invalid or changes
+    /// nothing.
     pub fn created_as(&self, new: &Value) -> Option<Self> {
         let manifest = self.patched(self.manifest(&self.short), new)?;
         let usual = self.manifest(&Value::Null);
@@ -60,7 +61,8 @@ impl Object {
         Some(Self::new(self.kind, &self.name, short)).filter(|it| !it.stored.is_null() && it.stored != self.stored)
     }
 
-    /// Changes the state, and returns the body of that `patch`, if it is valid and makes a difference.
+    /// Changes the state to `new` and returns the body of the `patch` action, or `None` if that is invalid or changes
+    /// nothing.
     pub fn edit(&mut self, new: &Value) -> Option<Value> {
         let written = self.written(&self.patched(self.stored.clone(), new)?, Some(&self.stored))?;
         (written != self.stored).then(|| {
@@ -70,7 +72,7 @@ impl Object {
         })
     }
 
-    /// Returns the body of the `patch` to this state, if validation refuses it. Another server may accept it.
+    /// Returns the body of a `patch` action to the state `new` if validation refuses it. Another server may accept it.
     pub fn refused_edit(&self, new: &Value) -> Option<Value> {
         let patched = self.patched(self.stored.clone(), new).filter(|it| self.stays_on_own_nodes(it))?;
         self.written(&patched, Some(&self.stored)).is_none().then(|| self.patch_to(new))
@@ -78,7 +80,7 @@ impl Object {
 
     fn patch_to(&self, new: &Value) -> Value {
         let mut patch = strategic_diff(self.ty(), &self.stored, new);
-        // Admission has added these to a pod, and they cannot be removed.
+        // Admission adds these tolerations to every pod, and a patch must not remove them.
         if let Some(Value::Array(tolerations)) = patch.pointer_mut("/spec/tolerations") {
             tolerations.extend(
                 ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"].map(
@@ -94,7 +96,8 @@ impl Object {
         api::patch::apply(PatchKind::Strategic, self.ty(), base, patch, usize::MAX).ok()
     }
 
-    /// Returns the result of a write, unless it is invalid or lets pods onto the nodes of other scripts.
+    /// Returns the object that a write would store, or `None` if it is invalid or lets pods run on other scripts'
+    /// nodes.
     fn written(&self, new: &Value, old: Option<&Value>) -> Option<Value> {
         let decoded = |object| {
             let mut object = replaced(object, "$story", STORY);
@@ -144,7 +147,7 @@ fn shortened(kind: &Kind, mut whole: Value) -> Value {
     whole
 }
 
-/// Removes the value at a path with dots, and the maps that become empty.
+/// Removes the value at a dotted path, and any maps that become empty.
 fn take(value: &mut Value, path: &str) -> Option<Value> {
     let map = value.as_object_mut()?;
     let Some((key, rest)) = path.split_once('.') else { return map.remove(path) };

@@ -1,6 +1,6 @@
 # Values of fields, by `Type.field` or by `field` in any type. A repeated value is more likely.
 # Booleans, enumerations, numbers, lists and objects need no pool: the schema is enough.
-# `Seconds` applies to all fields whose names end so.
+# `Seconds` applies to all fields whose names end in `Seconds`.
 # A field without values needs a reason under `skip` (`every_field_has_values_or_a_reason`).
 both:
   skip:

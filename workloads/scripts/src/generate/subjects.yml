@@ -1,4 +1,4 @@
-# The material of generated scripts. Objects have the short form of scripts.
+# The inputs from which scripts are generated. Objects are written in the short form that scripts use.
 
 # A script has one or two subjects.
 #   objects: it creates one of each list, in this order. The name is `web` unless one is given.
@@ -6,7 +6,7 @@
 #   with:    merged into each object of a kind.
 #   fields:  these fields and verbs are used more often than others.
 #   wait:    seconds to wait after each step, for a controller that polls.
-#   only:    the target for which it is fit.
+#   only:    the only target on which it can run.
 #   nodes:   it has two nodes, and often acts on them.
 subjects:
 - objects: [[Deployment]]

@@ -30,7 +30,7 @@ async fn exercise(mut actor: Actor, rule: AdmissionRule) {
     }
 }
 
-/// Draws a request that adds or removes a rule, or a part of it.
+/// Generates a request that adds or removes a rule, or a part of it.
 fn change(rule: AdmissionRule, random: &mut Random) -> ApiWrite {
     let sets = random.chance(600);
     let (resource, namespace, spec) = match rule {

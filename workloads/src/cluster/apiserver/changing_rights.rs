@@ -13,7 +13,7 @@ use rt::random::Random;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The guests.
+/// User names of the guests.
 const GUESTS: [&str; 2] = ["guest-a", "guest-b"];
 
 /// Namespaces that the guests try to read.
@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Name of the role that is rewritten. The other one, `view`, is upstream's.
+/// Name of the custom role that the administrator rewrites. Guests may also be bound to the built-in role `view`.
 const ROLE: &str = "guests";
 
 /// A change of the guests' permissions.
@@ -46,7 +46,7 @@ enum Change {
         guest: usize,
         namespace: usize,
     },
-    /// Writes the custom role of a namespace, which allows reading either ConfigMaps or another resource.
+    /// Writes a namespace's custom role, so that it allows reading either ConfigMaps or an unrelated resource.
     Write {
         namespace: usize,
         reads: bool,
@@ -103,8 +103,8 @@ impl Planner {
         }
     }
 
-    /// Updates the state from a response. Assumes that a change of unknown outcome took effect; the next one corrects
-    /// that.
+    /// Updates the state from a response. Assumes that a change with an unknown outcome took effect; if it did not, the
+    /// next response corrects the state.
     fn learn(&mut self, change: Change, answer: &Answer) {
         let code = match answer {
             Answer::Refused { code, .. } => Some(*code),
@@ -178,7 +178,7 @@ async fn guests(setting: Setting, host: u32) {
     }
 }
 
-/// One API server, as the guests of a client host reach it.
+/// The guests' connection from one client host to one API server.
 struct Server {
     member: u32,
     host: u32,
@@ -207,7 +207,7 @@ impl Server {
         let answer = match self.clients[guest].request(Method::GET, &path, JSON, Vec::new().into()).await {
             Ok(answer) if answer.code == 200 => Ok(String::new()),
             Ok(answer) if answer.code == 403 => Err("forbidden".to_owned()),
-            // Reveals nothing about permissions.
+            // Any other outcome reveals nothing about permissions.
             Ok(_) | Err(_) => return,
         };
         let to = Callee::Api { guest: GUESTS[guest].to_owned(), namespace: namespace.to_owned(), member: self.member };

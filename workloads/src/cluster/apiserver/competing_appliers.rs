@@ -1,4 +1,5 @@
-//! Managers that compete for the keys of one ConfigMap: two apply, with and without force, and one patches.
+//! Field managers that compete for the keys of one ConfigMap. Two use server-side apply, with and without force, and
+//! one uses patches.
 
 use crate::cluster::actor::{Actor, Collection, items, text};
 use crate::cluster::requests::ApiWrite;

@@ -1,4 +1,4 @@
-//! A chart and an autoscaler that compete for the replicas of one ReplicaSet.
+//! A Helm chart and an autoscaler that compete for the replica count of one ReplicaSet.
 
 use crate::cluster::actor::{Actor, Collection, items, text};
 use crate::cluster::requests::ApiWrite;

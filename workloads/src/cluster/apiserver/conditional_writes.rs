@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 pub(crate) const WRITERS: u32 = 3;
 
-/// Label that updates change, so that objects enter and leave the selections of watchers.
+/// A label that updates modify, so that objects start and stop matching the watchers' selectors.
 pub(crate) const LABEL: &str = "colour";
 
 /// Writers act at multiples of this time, so that their requests overlap.
@@ -38,7 +38,7 @@ async fn write(mut actor: Actor) {
             Some(found) => draw_write(&mut actor, &maps, &name, found),
             None => maps.create(&name, &json!({"metadata": {"name": name}})),
         };
-        // Some writes wait until the object has been deleted and created again.
+        // Sometimes delays the write, so that the object may have been deleted and recreated in the meantime.
         while actor.random.chance(400) && next_tick(&mut actor).await {}
         actor.attempt(&write).await;
     }

@@ -1,5 +1,5 @@
-//! Custom kinds that are created and deleted. The kind Boat has two versions with a conversion webhook, and a schema
-//! that changes. Two other definitions claim the same kind as each other.
+//! Custom kinds that are created and deleted. The kind Boat has two versions with a conversion webhook, and a changing
+//! schema. Two other definitions conflict by claiming the same kind name.
 
 use super::webhook_server;
 use crate::cluster::actor::{Actor, Collection, items, text};
@@ -11,16 +11,16 @@ use rt::random::Random;
 use serde_json::{Value, json};
 use std::ops::Range;
 
-/// Number of clients that write boats.
+/// Number of clients that write Boat objects.
 pub(crate) const BOAT_WRITERS: u32 = 2;
 
-/// Namespace of the boats, which is deleted now and then.
+/// Namespace of the Boat objects. It is deleted occasionally.
 const BOAT_NAMESPACE: &str = "marina";
 
 const VERSIONS: [&str; 2] = ["v1", "v2"];
 const BOATS: u64 = 4;
 
-/// Lengths of boats. The schema allows all of them, or only the short ones.
+/// Values of a Boat's length field. The schema allows either all of them or only those up to `SHORT`.
 const LENGTHS: Range<u64> = 1..100;
 const SHORT: u64 = 40;
 
@@ -41,8 +41,9 @@ pub(crate) fn start(tasks: &mut Tasks) {
     }
 }
 
-/// Creates, changes and deletes the definition of boats and their namespace, until the faults end. Then deletes one of
-/// them, or leaves both, so that only the garbage collector can remove the logbooks of deleted boats.
+/// Creates, changes and deletes the Boat definition and the Boats' namespace until the faults end. Then either deletes
+/// one of the two, or keeps both, in which case only the garbage collector can remove the ConfigMaps that deleted Boats
+/// owned.
 async fn define(mut actor: Actor) {
     let name = format!("boats.{CUSTOM_GROUP}");
     let deletions = [definitions().delete(&name), ApiWrite::delete_object("namespaces", "", BOAT_NAMESPACE, json!({}))];
@@ -66,7 +67,7 @@ async fn define(mut actor: Actor) {
     }
 }
 
-/// Changes or deletes a definition while boats are written through other servers, as when a chart is upgraded.
+/// Changes or deletes a definition while Boats are written through other servers, as during a Helm chart upgrade.
 async fn redefine(actor: &mut Actor, change: &ApiWrite) {
     let definer = actor.server();
     let writes = VERSIONS.map(|version| (actor.server(), draw_write(&boats_of(version), version, &mut actor.random)));
@@ -92,7 +93,7 @@ async fn define_rivals(mut actor: Actor) {
     }
 }
 
-/// Writes and lists boats in either version until the faults end, and records those that the API returns.
+/// Writes and lists Boats in either version until the faults end, and records those that the API returns.
 async fn write_boats(mut actor: Actor) {
     while actor.pause_during_faults(WRITER_INTERVAL_MS).await {
         let version = VERSIONS[actor.random.below(2) as usize];
@@ -114,7 +115,7 @@ async fn write_boats(mut actor: Actor) {
     }
 }
 
-/// Returns the request that creates a ConfigMap which a boat owns, as its operator would.
+/// Returns a request that creates a ConfigMap owned by a Boat, as an operator would.
 fn create_logbook(boat: &Value) -> ApiWrite {
     let (name, uid) = (&boat["metadata"]["name"], text(&boat["metadata"]["uid"]));
     let owner = json!({"apiVersion": boat["apiVersion"], "kind": "Boat", "name": name, "uid": uid});
@@ -138,18 +139,18 @@ fn draw_write(boats: &Collection, version: &str, random: &mut Random) -> ApiWrit
         0..=2 => boats.create(name, &boat),
         3..=5 => boats.apply(name, "sailor", true, &boat),
         6 => boats.patch(name, "sailor", &boat),
-        // The length makes a round trip through this version.
+        // Patches only a label, so the stored length must survive conversion to this version and back.
         7..=8 => boats.patch(name, "painter", &json!({"metadata": {"labels": {"paint": length.to_string()}}})),
         _ => boats.delete(name),
     }
 }
 
-/// Returns the length field of a boat of this version.
+/// Returns the length field of a Boat in this API version.
 pub(crate) fn length_mut<'a>(boat: &'a mut Value, version: &str) -> &'a mut Value {
     length_path(version).iter().fold(boat, |value, field| &mut value[field])
 }
 
-/// Returns the definition of boats, with a random storage version and maximum length.
+/// Returns the Boat definition, with a random storage version and maximum length.
 fn boats(random: &mut Random) -> Value {
     let (storage, maximum) = (VERSIONS[random.below(2) as usize], if random.chance(400) { SHORT } else { LENGTHS.end });
     let versions = VERSIONS.map(|name| {

@@ -12,7 +12,7 @@ const COLLECTIONS: [(&str, &str, Option<&str>); 3] = [
     ("/apis/coordination.k8s.io/v1/leases", "/registry/coordination.k8s.io/leases/", None),
 ];
 
-/// Time before a request.
+/// Pause before each request.
 const PAUSE_MS: Range<u64> = 1..2_500;
 
 pub(crate) fn start(tasks: &mut Tasks) {
@@ -23,7 +23,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
 async fn read(mut actor: Actor) {
     while actor.pause_during_faults(PAUSE_MS).await {
         let (path, prefix, label) = COLLECTIONS[actor.random.below(COLLECTIONS.len() as u64) as usize];
-        // A list has a handful of pages in a cluster of any size.
+        // Scales the page size with the cluster, so that a list always has a handful of pages.
         let limit = 1 + actor.random.range(1..3) * u64::from(actor.setting.cluster.nodes) / 2;
         let query = format!("{path}?limit={limit}&labelSelector={}", label.unwrap_or_default());
         let mut pages = Vec::new();
@@ -45,8 +45,8 @@ async fn follow(actor: &mut Actor, query: &str, pages: &mut Vec<ListPage>) -> Li
                     return ListEnd::Complete;
                 }
             }
-            // Faults explain these: credentials expire, a server has not seen the role binding yet, or it is
-            // overloaded.
+            // Faults can cause these: expired credentials, a server that has not seen the role binding yet, or
+            // overload.
             None | Some((401 | 403 | 429 | 500.., _)) => {}
             Some((code, _)) => return ListEnd::Refused(code),
         }

@@ -10,10 +10,10 @@ use futures::future::join_all;
 use rt::random::Random;
 use serde_json::{Value, json};
 
-/// The namespace with a quota. No app is in it, because an app is expected to get its pods.
+/// The namespace with a quota. It contains no apps, because checkers expect every app to get all its pods.
 const NAMESPACE: &str = "limited";
 
-/// Numbers of pods that the quota allows, one after the other.
+/// Range from which each new pod limit of the quota is chosen.
 const ALLOWED: std::ops::Range<u64> = 2..6;
 
 /// Time between two attempts of a user to get more pods.
@@ -62,7 +62,7 @@ async fn administrator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "rush", u32::MAX);
     retry_write(&setting, &api, &ApiWrite::namespace(NAMESPACE)).await;
     retry_write(&setting, &api, &quota(random.range(ALLOWED), false)).await;
-    // At the users' pace, so that pods are created while a new quota is counted.
+    // Acts at the same times as the users, so that pods are created while a new quota's usage is being computed.
     let mut pace = pace(&setting);
     while pause_during_faults(&setting, pace.range(BURST_INTERVAL_MS)).await {
         if random.chance(100) {
@@ -74,13 +74,13 @@ async fn administrator(setting: Setting, api: Client) {
     }
 }
 
-/// Lets two users of a host compete for the last of the quota, each through another server.
+/// Runs two users on a host who compete for the remaining quota, each through a different server.
 async fn exceed_quota(setting: Setting, host: u32, api: Client) {
     let (first, second) = (2 * host, 2 * host + 1);
     let rival = compete(setting.clone(), second, setting.client(host + 1));
     let rival = rt::task::spawn("rush", rival).abort_on_drop();
     compete(setting, first, api).await;
-    // The trial records panics.
+    // Join errors are ignored, because the trial records panics.
     let _ = rival.await;
 }
 

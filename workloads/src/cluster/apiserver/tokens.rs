@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Namespaces whose pods' tokens robots use.
+/// Namespaces of the pods whose tokens the robots use.
 const NAMESPACES: [&str; 2] = ["default", "team-a"];
 
 /// Time between two uses of a token by a client host.
@@ -20,7 +20,7 @@ const USE_INTERVAL_MS: std::ops::Range<u64> = 200..900;
 /// Timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Number of tokens that a robot keeps: with one every few seconds, the oldest expired long ago.
+/// Number of tokens that a robot keeps. It gets a new one every few seconds, so the oldest have long expired.
 const MAX_TOKENS: usize = 12;
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -49,7 +49,7 @@ pub(crate) async fn robot(setting: Setting, host: u32, api: Client) {
             return;
         }
         let newest = robot.tokens.back().map_or(0, |(token, _)| token.received_ns);
-        // Half the lifetime of the shortest tokens.
+        // Renews after half the lifetime of the shortest-lived tokens.
         if setting.recorder.now_ns() >= newest + u64::from(TOKEN_SECONDS) * SECOND_NS / 2 {
             robot.renew().await;
         }
@@ -78,7 +78,7 @@ impl Robot<'_> {
         let accounts = "/api/v1/namespaces/default/serviceaccounts";
         let name = format!("robot-{}-{}", self.host, self.account);
         if self.has_account && self.random.chance(200) {
-            // Whatever the outcome, the next account has another name.
+            // The next account gets a new name, whether or not this deletion succeeds.
             self.send(Method::DELETE, &format!("{accounts}/{name}"), &Value::Null).await;
             (self.account, self.has_account) = (self.account + 1, false);
             return None;
@@ -137,7 +137,7 @@ impl Robot<'_> {
             // 403 also means that authentication succeeded.
             Ok(answer) if matches!(answer.code, 200 | 403) => Ok(String::new()),
             Ok(answer) if answer.code == 401 => Err("unauthorized".to_owned()),
-            // Reveals nothing about the token.
+            // Any other outcome reveals nothing about the token.
             Ok(_) | Err(_) => return,
         };
         let to = Callee::Known { token: token.clone(), member: u32::try_from(member).unwrap_or_default() };

@@ -19,7 +19,7 @@ pub(crate) const WATCHERS: u32 = 3;
 /// Time between two requests.
 const PAUSE_MS: Range<u64> = 1..1_500;
 
-/// Duration of a watch, and of one that lasts through several bookmarks and faults.
+/// Duration of a normal watch, and of a long one that spans several bookmarks and faults.
 const WATCH_SECONDS: Range<u64> = 1..6;
 const LONG_WATCH_SECONDS: Range<u64> = 15..35;
 
@@ -56,7 +56,7 @@ pub(crate) async fn linger(mut actor: Actor) {
     }
 }
 
-/// Follows one selection after the other until the faults end.
+/// Lists and watches with one selector after another until the faults end.
 async fn follow(mut actor: Actor) {
     let mut known = 0;
     while actor.pause_during_faults(PAUSE_MS).await {
@@ -103,7 +103,8 @@ fn draw(actor: &mut Actor) -> Subject {
         ObjectFilter::Node(node) => format!("fieldSelector=spec.nodeName%3D{node}"),
         ObjectFilter::Phase(phase) => format!("fieldSelector=status.phase%3D{phase}"),
     };
-    // All objects of that name are in this namespace, and a server may treat such a request as one for a single key.
+    // A name selector is scoped to the only namespace with such objects, so that a server may serve it as a single-key
+    // request.
     let scope = if matches!(filter, ObjectFilter::Name(_)) { format!("/namespaces/{COUNTERS}") } else { String::new() };
     let selection = Selection { prefix: format!("/registry/core/{resource}/"), filter };
     Subject { selection, query: format!("/api/v1{scope}/{resource}?{selector}") }

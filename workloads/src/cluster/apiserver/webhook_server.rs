@@ -141,8 +141,8 @@ fn convert(asked: &Value, reverses: bool) -> Value {
     json!({"uid": asked["uid"], "result": {"status": "Success"}, "convertedObjects": converted})
 }
 
-/// Returns the response to an admission request, and the data that it admits. A mutating webhook writes the total load
-/// into the ConfigMap, and a validating one denies a heavy load.
+/// Returns the response to an admission request, and the data that it admits. The mutating webhook writes the sum of
+/// the ConfigMap's values into it, and the validating webhook denies a sum that is too large.
 fn admit(path: &str, asked: &Value) -> (Value, Option<MapData>) {
     let mut data: MapData = serde_json::from_value(asked["object"]["data"].clone()).unwrap_or_default();
     let total: u64 = KEYS.iter().filter_map(|key| data.get(*key)?.parse::<u64>().ok()).sum();

@@ -11,7 +11,7 @@ use std::ops::Range;
 /// The keys of a reviewed ConfigMap. Each has its own writer, so a retried patch produces a different object.
 pub(crate) const KEYS: [&str; 2] = ["port", "starboard"];
 
-/// Values of the keys: so many that two writes seldom give the same data.
+/// Range of the values. It is large, so that two writes seldom have the same data.
 pub(crate) const LOADS: Range<u64> = 0..1_000_000;
 
 /// Name of both configurations and of the ConfigMap.

@@ -22,7 +22,7 @@ const RECREATE_DELAY_MS: std::ops::Range<u64> = 50..4_000;
 /// Number of tenants, each with a namespace.
 pub(crate) const TENANTS: u32 = 2;
 
-/// Finalizer that keeps a namespace: on the namespace itself, or on an object in it.
+/// Finalizer that delays a namespace's deletion. It is set on the namespace itself or on an object in it.
 const FINALIZER: &str = "example.com/keep";
 
 /// Time before the last finalizer of a namespace is removed. The namespace is mostly empty by then.
@@ -64,7 +64,8 @@ async fn tenant(setting: Setting, api: Client, number: u32) {
         pause_during_faults(&setting, random.range(RECREATE_DELAY_MS)).await;
         perform(&setting, &api, &lift_kept).await;
     }
-    // A second delete request would mask a removal that the server has missed.
+    // Skips the request if the namespace is already terminating: a second delete would hide a bug in which the server
+    // fails to finish the first.
     if !api.get::<Namespace>("", namespace).await.is_ok_and(|found| found.is_terminating()) {
         retry_write(&setting, &api, &delete).await;
     }

@@ -16,7 +16,7 @@ use rt::random::Random;
 use serde::Deserialize;
 use serde_json::json;
 
-/// Time between two actions, and for which a finalizer holds an object.
+/// Time between two actions. Also the time for which a finalizer holds an object.
 const ACTION_MS: std::ops::Range<u64> = 1_000..7_000;
 
 const FINALIZER: &str = "example.com/backup";

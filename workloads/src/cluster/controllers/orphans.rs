@@ -10,8 +10,8 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.routine(|_| orphaning());
 }
 
-/// Returns the routine of a ReplicaSet that is deleted without its pods. Its successor adopts them, and also a manually
-/// created pod.
+/// Returns a routine that deletes a ReplicaSet and orphans its pods. The recreated ReplicaSet adopts them, and also a
+/// manually created pod.
 fn orphaning() -> Routine {
     fn set() -> ApiWrite {
         let mut spec = with_image("nomads", IMAGES[0]);
@@ -23,7 +23,7 @@ fn orphaning() -> Routine {
             return vec![set()];
         }
         if random.chance(300) {
-            // The set releases the pod, or adopts it again.
+            // Relabelling makes the ReplicaSet release the pod or adopt it again.
             let labels = json!({"set": one_of(random, &["nomads", "settlers"])});
             return vec![relabel_pod(&format!("nomad-{}", random.below(4)), &labels)];
         }

@@ -43,7 +43,7 @@ async fn operator(setting: Setting, api: Client) {
         match random.below(13) {
             0..=3 => {
                 create(&setting, &api, &mut random, &owner).await;
-                // Before the garbage collector has seen all dependents.
+                // Sometimes deletes the owner at once, before the garbage collector has seen all its dependents.
                 if random.chance(300) {
                     perform(&setting, &api, &delete(&owner, &mut random)).await;
                 }
@@ -85,7 +85,8 @@ async fn create(setting: &Setting, api: &Client, random: &mut Random, owner: &st
     let Ok(found) = api.get::<ConfigMap>(NAMESPACE, owner).await else { return };
     let partner = other_owner(api, owner).await;
     if random.chance(200) {
-        // A copy in another namespace has no owner there. That must not affect the originals.
+        // The owner reference of a copy in another namespace is dangling. Collecting the copy must not affect the
+        // originals.
         let copy = json!({"metadata": {"name": owner, "ownerReferences": [reference(&found, true, random)]}});
         perform(setting, api, &ApiWrite::create_object("configmaps", "kube-public", owner, copy)).await;
     }

@@ -29,7 +29,7 @@ const FINALIZER: &str = "example.com/load-balancer";
 /// The Service that moves into the cluster.
 const MIGRATED: &str = "migrated";
 
-/// Selects the slices that are made from pods, and not from Endpoints.
+/// Selects the slices that are derived from pods, not those mirrored from Endpoints.
 const MANAGED_BY_SELECTOR: &str = "endpointslice.kubernetes.io/managed-by=endpointslice-controller.k8s.io";
 
 /// Name of a pod that these Services select and that is never ready.
@@ -72,8 +72,8 @@ async fn change(setting: Setting, api: Client) {
     }
 }
 
-/// Creates and deletes two Services that request the same node port or address, until the faults end. A finalizer holds
-/// them for a while, as that of a cloud's load balancer does.
+/// Creates and deletes two Services that request the same node port or address, until the faults end. A finalizer
+/// delays their removal, as a cloud load balancer's finalizer does.
 async fn compete_for_port(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "services", 1);
     let remove_finalizer = |name| ApiWrite::remove_finalizer("services", NAMESPACE, name, FINALIZER);

@@ -1,5 +1,5 @@
-//! Visitors: clients that watch the cluster's pods and call them at their pod IPs. They call some as soon as these have
-//! an address, and repeatedly probe some that do not respond, to detect a pod that is briefly reachable.
+//! Visitors: clients that watch the cluster's pods and call them at their pod IPs. They call some pods as soon as those
+//! get an address, and repeatedly probe some unresponsive ones, to detect a pod that is briefly reachable.
 
 use super::policies::SINGLE;
 use super::service_calls::call;
@@ -14,16 +14,16 @@ use rt::time::{Instant, sleep, timeout};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Time between two visits of a client host.
+/// Time between two pod calls from a client host.
 const VISIT_MS: std::ops::Range<u64> = 1_000..3_000;
 
-/// Timeout of a visit: short, because most of those that fail are forbidden.
+/// Timeout of a call. It is short, because most failing calls are blocked by a NetworkPolicy.
 const VISIT_TIMEOUT: Duration = Duration::from_millis(900);
 
-/// Probability that a new pod is visited at once, in thousandths.
+/// Probability that a new pod is called at once, in thousandths.
 const NEW_PERMILLE: u32 = 300;
 
-/// Attempts to reach a new pod, which may have its address some time before it listens, and the time between them.
+/// Number of attempts to reach a new pod, and the interval between them. A pod may get its address before it listens.
 const ATTEMPTS: u32 = 15;
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -31,7 +31,7 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_millis(20);
 const PROBE_DURATION: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
-/// Visits pods from one host until shortly before the end.
+/// Calls pods from one host until shortly before the trial ends.
 pub(crate) async fn visitor(setting: Setting, host: u32, api: Client) {
     let until_ns = (setting.config.faults_ns + setting.config.calm_ns).saturating_sub(QUIET_NS);
     let mut random = stream(setting.seed, "visitor", host);
@@ -52,7 +52,7 @@ pub(crate) async fn visitor(setting: Setting, host: u32, api: Client) {
                 visits.push(rt::task::spawn("visit", visit).abort_on_drop());
             }
         }
-        // A pod that is deleted by force runs for its grace period.
+        // Probes removed pods too, because a force-deleted pod keeps running for its grace period.
         let removed = changes.iter().flatten().filter(|change| change.new::<Pod>().is_none());
         for pod in removed.filter_map(|change| change.old::<Pod>()).filter(|pod| is_single(pod)) {
             let Some(address) = address(&pod) else { continue };

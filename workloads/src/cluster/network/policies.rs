@@ -16,24 +16,24 @@ use serde_json::{Value, json};
 /// Time between two actions.
 const ACTION_MS: std::ops::Range<u64> = 3_000..9_000;
 
-/// Time before the first actions: short, so that most pods of a trial are younger than some policy.
+/// Delay before the first actions. It is short, so that most pods of a trial are created after some policy exists.
 const FIRST_MS: std::ops::Range<u64> = 50..500;
 
-/// Value of the label `app` of the single pods, and the name of their Service.
+/// Value of the standalone pods' `app` label, and the name of their Service.
 pub(crate) const SINGLE: &str = "single";
 
-/// Number of single pods.
+/// Number of standalone pods.
 const SINGLES: u32 = 3;
 
-/// Values of the label `side` of the single pods. Their Service selects `front`.
+/// Values of the standalone pods' `side` label. Their Service selects `front`.
 const SIDES: [&str; 2] = ["front", "back"];
 
-/// The possible policies, by namespace and name. The first selects the single pods, and the others any pods. There are
-/// few, because overlapping policies would mask each other's effects.
+/// The possible policies, by namespace and name. The first selects the standalone pods, and the others any pods. There
+/// are few, because overlapping policies would mask each other's effects.
 const POLICIES: [(&str, &str); 3] = [("default", "first"), ("team-a", "first"), ("default", "second")];
 
-/// Numbers of the ingress rules that a policy can have, and of those that select peers by labels. The latter depend on
-/// every pod's address, so the last policy has one.
+/// Indexes of all ingress rule variants, and of those that select peers by label. Such rules depend on every pod's
+/// address, so the trial's last policy always uses one.
 const ALL_RULES: std::ops::Range<u64> = 0..14;
 const SELECTING_RULES: std::ops::Range<u64> = 8..12;
 
@@ -44,11 +44,11 @@ enum Action {
     Policy { number: usize, spec: Value },
     /// Deletes a policy.
     DeletePolicy { number: usize },
-    /// Creates a single pod.
+    /// Creates a standalone pod.
     Create { pod: u32, side: usize },
-    /// Deletes a single pod. The next one gets the same name.
+    /// Deletes a standalone pod. Its replacement gets the same name.
     Delete { pod: u32 },
-    /// Changes the label `side` of a single pod.
+    /// Changes a standalone pod's `side` label.
     Relabel { pod: u32, side: usize },
     /// Changes the label `side` of a namespace.
     RelabelNamespace { namespace: &'static str, side: usize },
@@ -62,7 +62,7 @@ struct Planner {
     apps: Vec<u32>,
     /// Whether each policy exists.
     policies: [bool; POLICIES.len()],
-    /// Index in [`SIDES`] of each single pod that exists.
+    /// For each standalone pod that exists, the index of its label in [`SIDES`].
     singles: [Option<usize>; SINGLES as usize],
     random: Random,
 }
@@ -73,7 +73,7 @@ impl Planner {
         Self { apps, policies: [false; POLICIES.len()], singles: [None; SINGLES as usize], random }
     }
 
-    /// Returns the first actions: they create the single pods and a policy that selects some of them.
+    /// Returns the first actions, which create the standalone pods and a policy that selects some of them.
     fn first(&mut self) -> Vec<Action> {
         let pods = (0..SINGLES).map(|pod| Action::Create { pod, side: pod as usize % SIDES.len() });
         let spec = json!({"podSelector": {"matchLabels": {"app": SINGLE, "side": SIDES[1]}}});
@@ -83,7 +83,8 @@ impl Planner {
         first
     }
 
-    /// Returns the next actions. A pod is often created together with a policy that selects it, as from one file.
+    /// Returns the next actions. A pod is often created together with a policy that selects it, as if from one
+    /// manifest.
     fn next(&mut self) -> Vec<Action> {
         let pod = self.random.below(SINGLES.into()) as u32;
         let Some(side) = self.singles[pod as usize] else {
@@ -130,7 +131,7 @@ impl Planner {
         Action::RelabelNamespace { namespace, side: self.random.below(SIDES.len() as u64) as usize }
     }
 
-    /// Draws a policy for pods of its namespace: all, those of an app, or the single ones of a side.
+    /// Generates a policy that selects all pods in its namespace, one app's pods, or pods by their `side` label.
     fn policy(&mut self, number: usize) -> Action {
         self.policy_among(number, ALL_RULES)
     }
@@ -163,8 +164,8 @@ impl Planner {
         Action::Policy { number, spec: json!({"podSelector": pods, "policyTypes": ["Ingress"], "ingress": ingress}) }
     }
 
-    /// Updates the state from the response to an action. Assumes that an action of unknown outcome took effect; the
-    /// next action corrects that.
+    /// Updates the state from the response to an action. Assumes that an action with an unknown outcome took effect; if
+    /// it did not, the next response corrects the state.
     fn learn(&mut self, action: &Action, answer: &Answer) {
         let code = match answer {
             Answer::Refused { code, .. } => Some(*code),
@@ -239,8 +240,8 @@ pub(crate) async fn operator(setting: Setting, api: Client) {
     }
 }
 
-/// Creates a terminated pod whose status has the address that a single pod has now. On a real node, an address is
-/// reused only after a few hundred pods.
+/// Creates a terminated pod whose status has the current address of a standalone pod. This simulates address reuse,
+/// which on a real node happens only after a few hundred pods.
 async fn create_former_holder(setting: &Setting, api: &Client, single: u32) {
     let Ok(holder) = api.get::<Pod>("default", &format!("{SINGLE}-{single}")).await else { return };
     let Some(address) = holder.status.and_then(|status| status.pod_ip) else { return };

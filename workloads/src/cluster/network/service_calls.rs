@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Timeout of a call, including the DNS lookup.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Factor by which callers slow down when the faults are over, because most calls should meet a fault.
+/// Factor by which callers slow down after the faults end, so that most calls happen during faults.
 const CALM_SLOWDOWN: u64 = 5;
 
 /// Time for which a caller caches a cluster IP.
@@ -34,7 +34,7 @@ pub(crate) async fn callers(setting: Setting, host: u32, api: Client) {
         })
         .collect();
     for task in tasks {
-        // The trial records panics.
+        // Join errors are ignored, because the trial records panics.
         let _ = task.await;
     }
 }

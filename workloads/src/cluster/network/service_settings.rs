@@ -1,4 +1,4 @@
-//! A Service whose every setting changes, in front of pods that are created, deleted, terminated and relabelled.
+//! A Service whose settings all keep changing, backed by pods that are created, deleted, terminated and relabelled.
 
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::routine::{NAMESPACE, Routine, change, create, create_pod, delete, draining, one_of, relabel_pod};

@@ -17,7 +17,8 @@ use serde_json::json;
 /// Time between two actions.
 const ACTION_MS: std::ops::Range<u64> = 2_000..9_000;
 
-/// Times until a node that was removed is registered again: before its pods are collected, or mostly after that.
+/// Possible delays before a removed node registers again. The short ones end before its pods are garbage collected, and
+/// the longest mostly after.
 const REJOIN_DELAY_MS: [std::ops::Range<u64>; 3] = [200..3_000, 3_000..20_000, 20_000..60_000];
 
 /// Prefix of the keys of this administrator's taints and labels.
@@ -94,8 +95,8 @@ fn draw_taints(random: &mut Random) -> Vec<Taint> {
     effects.map(taint).collect()
 }
 
-/// Replaces the taints of a node whose keys begin with `prefix`, like `kubectl taint`. Returns whether the node has the
-/// wanted ones now, or does not exist.
+/// Replaces a node's taints whose keys begin with `prefix`, like `kubectl taint`. Returns true if the node now has the
+/// wanted taints or does not exist.
 pub(crate) async fn set_taints(setting: &Setting, api: &Client, node: &str, prefix: &str, wanted: &[Taint]) -> bool {
     for _ in 0..ATTEMPTS {
         let found = match api.get::<Node>("", node).await {
@@ -124,7 +125,7 @@ pub(crate) async fn set_taints(setting: &Setting, api: &Client, node: &str, pref
     false
 }
 
-/// Removes a node and re-registers it later. Mostly chooses an unhealthy one, as people do.
+/// Removes a node and re-registers it later. Usually chooses an unhealthy node, as an administrator would.
 async fn remove(setting: &Setting, api: &Client, random: &mut Random, number: usize) {
     let Some(restart) = &setting.restart_agent else { return };
     let node = &setting.nodes[number];

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const PODS: u64 = 4;
 const IMAGES: [&str; 2] = ["hollow/web:1", "hollow/web:2"];
 
-/// Condition that some pods need to be ready, as a load balancer's controller would set it.
+/// Readiness gate of some pods, like one that a load balancer controller sets.
 const GATE: &str = "example.com/registered";
 
 pub(crate) fn start(tasks: &mut Tasks) {
@@ -30,7 +30,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
         0..=2 => draw_pod(&name, random),
         3..=4 => ApiWrite::delete_pod(NAMESPACE, &name),
         5..=6 => main("image", one_of(random, &IMAGES).into()),
-        // Only upwards, because C17 and C70 compare the sizes of a pod by memory alone.
+        // CPU is only ever increased, because guarantees C17 and C70 compare a pod's sizes by memory alone.
         7 => main("resources", json!({"requests": {"cpu": "30m"}})).of_subresource("resize"),
         8 => {
             let debugger = json!({"name": "debugger", "image": "hollow/job:1"});
@@ -71,7 +71,8 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
     match random.below(11) {
         0 => main["image"] = "hollow/crash:1".into(),
         1 => (main["image"], main["livenessProbe"]) = ("hollow/hang:1".into(), probe(2)),
-        // Only the startup probe keeps the liveness probe from killing it, also after it has exited by itself.
+        // This container starts slowly, so without its startup probe the liveness probe would kill it. That also
+        // applies after it exits and restarts.
         2 | 8 => {
             (main["image"], main["startupProbe"], main["livenessProbe"]) =
                 ("hollow/crash:1".into(), probe(10), probe(2));

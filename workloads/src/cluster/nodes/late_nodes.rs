@@ -6,7 +6,7 @@ use crate::cluster::tasks::Tasks;
 use rt::random::Random;
 use serde_json::json;
 
-/// Enough to outnumber the ready nodes of a small zone.
+/// Names of the absent nodes. There are enough to outnumber the ready nodes of a small zone.
 const NODES: [&str; 4] = ["absent-1", "absent-2", "absent-3", "absent-4"];
 
 pub(crate) fn start(tasks: &mut Tasks) {

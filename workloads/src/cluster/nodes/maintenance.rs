@@ -34,7 +34,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.user(pod_operator);
 }
 
-/// Runs the operator of the nodes, who drains one after the other until the faults end, and then uncordons them all.
+/// Runs the node operator, who drains one node after another until the faults end, and then uncordons them all.
 async fn node_operator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "operator", 0);
     while pause_during_faults(&setting, setting.pause_ms(random.range(OPERATOR_MS))).await {
@@ -45,8 +45,8 @@ async fn node_operator(setting: Setting, api: Client) {
     }
 }
 
-/// Runs the pod operator, who evicts and deletes pods, creates run-once pods, and attaches notes to some, until the
-/// faults end. Then deletes the pods of one node, which must be replaced normally.
+/// Runs the pod operator, who evicts and deletes pods, creates run-once pods, and gives some pods a dependent object,
+/// until the faults end. Then deletes the pods of one node, which must be replaced normally.
 async fn pod_operator(setting: Setting, api: Client) {
     let mut random = stream(setting.seed, "operator", 1);
     let (mut runs, mut notes) = (0, 0);
@@ -69,8 +69,7 @@ async fn pod_operator(setting: Setting, api: Client) {
     delete_pods_of_node(&setting, &api, &mut random).await;
 }
 
-/// Deletes the pods of one node, except those of apps that are never changed. Thus several Services change at the same
-/// time.
+/// Deletes the pods of one node, so that several Services change at the same time. Skips apps that are never changed.
 async fn delete_pods_of_node(setting: &Setting, api: &Client, random: &mut Random) {
     let Ok(mut pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
     pods.items.retain(|pod| !app_of(pod).is_some_and(|app| is_never_changed_by_name(app)) && node_of(pod).is_some());
@@ -84,8 +83,8 @@ async fn delete_pods_of_node(setting: &Setting, api: &Client, random: &mut Rando
     }
 }
 
-/// Returns a request for a pod that runs once: a small one, or one that needs most of a node; on any node or on a given
-/// one, even if that is cordoned.
+/// Returns a request for a run-once pod. The pod is either small or needs most of a node, and may be pinned to a node,
+/// even a cordoned one.
 fn run_once(setting: &Setting, number: u32, random: &mut Random) -> ApiWrite {
     let cpu = if random.chance(500) { "50m" } else { "1500m" };
     let node = random.below(2 * setting.nodes.len().max(1) as u64) as usize;
@@ -118,7 +117,7 @@ async fn delete_or_evict(setting: &Setting, api: &Client, random: &mut Random, e
     }
 }
 
-/// Creates a note that a pod owns and that must be garbage collected with it: an object of a kind without a Rust type.
+/// Creates an object that is owned by a pod and must be garbage collected with it. Its kind has no Rust type.
 async fn note(setting: &Setting, api: &Client, random: &mut Random, number: u32) {
     let Ok(pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
     if pods.items.is_empty() {

@@ -21,10 +21,10 @@ const USERS: u32 = 3;
 /// Time for which a pod tolerates the taint, in seconds.
 const TOLERATED_S: std::ops::Range<u64> = 3..10;
 
-/// Time until a user replaces a pod: less than it is tolerated.
+/// Time until a user replaces a pod. It is shorter than the pod's toleration time.
 const REPLACED_MS: std::ops::Range<u64> = 200..2_500;
 
-/// Time for which the node has its taint, and for which it does not.
+/// Durations of the node's tainted and untainted periods.
 const TAINTED_MS: std::ops::Range<u64> = 5_000..30_000;
 const UNTAINTED_MS: std::ops::Range<u64> = 100..3_000;
 

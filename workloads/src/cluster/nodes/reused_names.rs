@@ -25,7 +25,7 @@ const FORCE_PERMILLE: u32 = 250;
 /// Probability that a user first deletes a pod with a grace period that outlasts the trial, in thousandths.
 const LONG_GRACE_PERMILLE: u32 = 200;
 
-/// Number of names.
+/// Number of distinct pod names.
 const NAMES: u64 = 4;
 
 /// Namespaces of the pods.

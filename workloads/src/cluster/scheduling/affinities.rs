@@ -7,15 +7,15 @@ use crate::cluster::tasks::Tasks;
 use rt::random::Random;
 use serde_json::{Value, json};
 
-/// Number of single pods: more than there are nodes, so that some wait.
+/// Number of standalone pods: more than there are nodes, so that some stay pending.
 const PODS: u64 = 8;
 
-/// Few teams, so that pods often share a team.
+/// Values of the `team` label. There are few, so that pods often share one.
 const TEAMS: [&str; 2] = ["red", "green"];
 const TOPOLOGIES: [&str; 2] = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"];
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
-/// Label of the namespace, by which some terms select it.
+/// Namespace label that some affinity terms select by.
 const OPEN: &str = "example.com/open";
 
 /// Priority class below the default. Its pods are preempted by pods whose constraints they violate.
@@ -42,7 +42,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
     let name = format!("choosy-{}", random.below(PODS));
     let labels = json!({"team": one_of(random, &TEAMS)});
     if random.chance(150) {
-        // The scheduler is still busy with the first pod when another has its name.
+        // Recreates the pod under the same name while the scheduler is still processing the first one.
         let [first, second] = [(); 2].map(|()| create_pod(&name, &labels, &draw(random)));
         return vec![ApiWrite::force_pod(NAMESPACE, &name), first, ApiWrite::force_pod(NAMESPACE, &name), second];
     }
@@ -62,7 +62,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
 }
 
 fn plain() -> Value {
-    // A pod that is terminating counts for some rules and not for others.
+    // Terminates slowly, because a terminating pod counts for some scheduling rules and not for others.
     let container = draining("hollow/web:1");
     json!({"terminationGracePeriodSeconds": 3, "containers": [container]})
 }
@@ -83,7 +83,7 @@ fn draw(random: &mut Random) -> Value {
         }
         _ => {}
     }
-    // With a choice of nodes, a pod seldom has to wait for another.
+    // Pins most pods to a node, because pods with a choice of nodes would seldom block each other.
     if random.chance(600) {
         spec["nodeSelector"] = json!({"kubernetes.io/hostname": one_of(random, &["n1", "n1", "n2"])});
     }
@@ -105,7 +105,7 @@ fn add_anti_affinity(spec: &mut Value, team: &str, topology: &str) {
 fn spread(spec: &mut Value, team: &str, topology: &str) {
     let mut constraint = term(team, topology);
     (constraint["maxSkew"], constraint["whenUnsatisfiable"]) = (1.into(), "DoNotSchedule".into());
-    // A pod that selects one node would otherwise see a single domain.
+    // Otherwise a pod with a node selector would see only one topology domain.
     constraint["nodeAffinityPolicy"] = "Ignore".into();
     spec["topologySpreadConstraints"] = json!([constraint]);
 }

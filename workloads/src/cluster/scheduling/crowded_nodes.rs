@@ -16,21 +16,21 @@ const ACTION_MS: std::ops::Range<u64> = 500..3_500;
 /// Pods per node. Together they need twice the available capacity.
 const PER_NODE: u64 = 5;
 
-/// CPU requests. They differ, so that capacity which is too small for one pod, or is reserved for it, fits another.
+/// CPU requests. They vary, so that capacity that is too small for one pod, or is reserved for it, can fit another.
 const SIZES: [&str; 4] = ["500m", "1100m", "1100m", "2600m"];
 
-/// CPU request that fits a node only if the scheduler's cache holds no large pod.
+/// CPU request that fits on a node only if the scheduler's cache has no large pod on that node.
 const MOST_OF_A_NODE: &str = "3000m";
 
-/// Share of the actions that are deletions, in thousandths: so few that some pods always wait.
+/// Share of actions that are deletions, in thousandths. It is low enough that some pods are always pending.
 const DELETE_PERMILLE: u32 = 350;
 
 /// Share of the new pods that are deleted a moment later, in thousandths. Some are still waiting for their preemption
 /// victims to terminate.
 const QUICK_DELETE_PERMILLE: u32 = 250;
 
-/// The priority classes of every other pod, with their values and policies. They are below the default, so only these
-/// pods are preempted, and some of them lose the capacity that they have just freed.
+/// The priority classes that half of the pods use, with their values and policies. They are below the default priority,
+/// so only these pods are preempted, sometimes losing capacity that they have just freed by preempting others.
 const CLASSES: [(&str, i32, &str); 3] =
     [("spare", -10, "PreemptLowerPriority"), ("batch", -5, "PreemptLowerPriority"), ("polite", -7, "Never")];
 
@@ -48,7 +48,7 @@ async fn crowd(setting: Setting, api: Client) {
         retry_write(&setting, &api, &ApiWrite::create_object("priorityclasses", "", name, class)).await;
     }
     if random.chance(500) {
-        // Preemption then has to choose between victims that the budget allows and others.
+        // With this budget, preemption has to choose between victims that violate it and victims that do not.
         let spec = json!({"minAvailable": setting.nodes.len(), "selector": {"matchLabels": {"app": "large"}}});
         let budget = json!({"metadata": {"name": "large"}, "spec": spec});
         perform(&setting, &api, &ApiWrite::create_object("poddisruptionbudgets", "default", "large", budget)).await;

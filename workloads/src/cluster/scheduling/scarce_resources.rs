@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 const RESIZED: [&str; 3] = ["resized-0", "resized-1", "resized-2"];
 const RIVALS: [&str; 4] = ["rival-0", "rival-1", "rival-2", "rival-3"];
 
-/// Requests of the resized pods. No two or three of them come within 1Gi of a node's 16Gi, so small pods do not affect
-/// the outcome.
+/// Memory requests of the resized pods. No sum of two or three is within 1Gi of a node's 16Gi, so other small pods do
+/// not affect whether they fit.
 const SIZES: [&str; 6] = ["1Gi", "1Gi", "5Gi", "9Gi", "9Gi", "64Gi"];
 
 /// An extended resource that users advertise themselves.
@@ -32,7 +32,7 @@ pub(crate) fn start_memory_pressure(tasks: &mut Tasks) {
 
 fn resizes(random: &mut Random) -> Routine {
     let first = RESIZED.map(|name| create_resized(name, random)).into();
-    // A deferred resize closes its node to new pods. The first pod's resize proceeds only once the others are deleted.
+    // A deferred resize blocks new pods on its node. The first pod's resize proceeds only once the others are deleted.
     let last = RESIZED[1..].iter().map(|name| ApiWrite::delete_pod(NAMESPACE, name)).collect();
     Routine { first, action: resize_some, pause_ms: 500..6_000, last }
 }
@@ -99,7 +99,7 @@ fn fill_memory(random: &mut Random) -> Vec<ApiWrite> {
     if random.chance(400) {
         return vec![ApiWrite::delete_pod(NAMESPACE, &name)];
     }
-    // A node holds one of the smaller ones.
+    // A node has enough memory for one pod of the smaller size, and none of the larger.
     let usage = json!({"name": "HOLLOW_MEMORY_MIB", "value": one_of(random, &["9000", "17000"])});
     let env = json!([usage, {"name": "HOLLOW_DRAIN_MS", "value": "60000"}]);
     let main =

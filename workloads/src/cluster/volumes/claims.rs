@@ -14,7 +14,7 @@ const VOLUMES: [&str; 2] = ["disk-a", "disk-b"];
 /// Name of the claim that is deleted before its pod, and of that pod.
 const BRIEF: &str = "brief";
 
-/// Time before a restore, and for which its claim stays.
+/// Delay before a restore. Also the lifetime of the restored claim.
 const RESTORE_MS: std::ops::Range<u64> = 2_000..9_000;
 
 /// Returns the spec of a claim.

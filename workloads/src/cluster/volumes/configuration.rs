@@ -35,7 +35,7 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
     writes
 }
 
-/// Returns the requests that create the sources that are missing.
+/// Returns the requests that create any missing ConfigMaps and the Secret.
 fn create_all(random: &mut Random) -> Vec<ApiWrite> {
     let create = |source: Source| {
         let mut object = content(source, random);
@@ -45,7 +45,8 @@ fn create_all(random: &mut Random) -> Vec<ApiWrite> {
     Source::ALL.map(create).into()
 }
 
-/// Draws a version of a source. All its keys have a value unique to this version, and one key is optional.
+/// Generates a version of a ConfigMap or Secret. All its keys have a value unique to this version, and one key is
+/// optional.
 fn content(source: Source, random: &mut Random) -> Value {
     // Hexadecimal digits are valid base64 as well.
     let value = format!("{:016x}", random.next_u64());

@@ -14,8 +14,8 @@ pub(crate) fn start(tasks: &mut Tasks) {
     }
 }
 
-/// Returns the routine of a StatefulSet whose pods are replaced often, so that their disks move. Another disk serves
-/// two pods that run once on different nodes, and are kept after they complete.
+/// Returns the routine of a StatefulSet whose pods are replaced often, so that their disks move between nodes. Another
+/// disk is used by two run-once pods on different nodes, which are kept after they complete.
 fn on_disks() -> Routine {
     let class = json!({"metadata": {"name": "disks"}, "provisioner": DISK_DRIVER});
     let mut spec = with_image("vault", IMAGES[0]);

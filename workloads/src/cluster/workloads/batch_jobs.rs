@@ -18,7 +18,7 @@ fn routine(random: &mut Random) -> Routine {
         "concurrencyPolicy": one_of(random, &["Allow", "Forbid", "Replace"]),
         "startingDeadlineSeconds": random.chance(400).then_some(10),
         "successfulJobsHistoryLimit": random.below(2),
-        // Two long pods, one after the other, outlast the next tick.
+        // With the long run time, the two sequential pods are still running at the next scheduled time.
         "jobTemplate": {"spec": {"completions": 2, "template": template(one_of(random, &[200, 200, 35_000]), 0)}},
     });
     let resumed = JOBS.iter().map(|name| change("jobs", name, &json!({"suspend": false})));

@@ -37,7 +37,8 @@ async fn evictor(setting: Setting, api: Client) {
     while pause_during_faults(&setting, random.range(ROUND_MS)).await {
         let Ok(pods) = api.list::<Pod>(DRAINED, &ListOptions::default()).await else { continue };
         if random.chance(300) {
-            // The evictions arrive before the controller has considered the change.
+            // Changes the budget right before evicting, so that the evictions arrive before the controller has seen the
+            // change.
             let patch = json!({"spec": {"minAvailable": if random.chance(400) { 4 } else { 2 }}});
             perform(&setting, &api, &ApiWrite::patch_object("edit", "poddisruptionbudgets", DRAINED, DRAINED, patch))
                 .await;

@@ -1,7 +1,8 @@
 //! Users who wait for the result of each change, as `kubectl wait` and `kubectl rollout status` do.
 //!
-//! Other users keep making changes, and each change wakes a component that has missed some work, which hides the bug.
-//! The objects that these users wait for stay unchanged until the end of the trial, when liveness is checked.
+//! Other users keep making changes. That hides bugs in which a component misses some work, because the next change
+//! wakes it again. These users leave an object unchanged while they wait, so missed work is still missing when liveness
+//! is checked at the end of the trial.
 
 use crate::cluster::Setting;
 use crate::cluster::plan::{app_name, namespace_of};
@@ -25,7 +26,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
     tasks.user(large_pods);
 }
 
-/// Waits until an object is gone or `is_done` returns true for it. Returns whether the faults continue.
+/// Waits until an object is gone or satisfies `is_done`. Returns whether the fault phase is still running.
 pub(crate) async fn until<T: Object>(
     setting: &Setting,
     api: &Client,
@@ -54,8 +55,8 @@ fn is_settled(deployment: &Deployment) -> bool {
     is_complete || spec.paused == Some(true) || images.any(|image| image.starts_with(MISSING_IMAGE))
 }
 
-/// Replaces a pod each time that it has been bound, until the faults end. It needs more than half of a certain node, so
-/// it fits only if the scheduler has removed its predecessors from its cache.
+/// Replaces a pod each time it is bound, until the faults end. The pod needs more than half of a specific node, so it
+/// fits only if the scheduler has removed the earlier pods from its cache.
 async fn large_pods(setting: Setting, api: Client) {
     const NAME: &str = "half-a-node";
     let mut random = stream(setting.seed, "patience", 0);

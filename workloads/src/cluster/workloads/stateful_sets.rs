@@ -57,8 +57,8 @@ fn database(random: &mut Random) -> ApiWrite {
     create("statefulsets", "db", &spec)
 }
 
-/// Returns the routine of a StatefulSet whose storage class is created last. Until then its pod is pending, and its
-/// owner deletes the claim to retry with a new one.
+/// Returns the routine of a StatefulSet whose storage class is created last. Until then its pod is pending, and the
+/// user deletes the claim to retry with a new one.
 fn late_storage_class() -> Routine {
     let mut spec = with_image("early", IMAGES[0]);
     spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claims::claim("late")}]);

@@ -34,7 +34,8 @@ async fn create(setting: Setting, api: Client) {
         }
     }
     let labels = json!({"app": NAME});
-    // An empty node outscores any other. A hard constraint would keep the pod of a lost node from running elsewhere.
+    // A soft constraint is enough, because an empty node scores highest. A hard one would keep a lost node's pod from
+    // running elsewhere.
     let spread = json!({
         "maxSkew": 1,
         "topologyKey": "kubernetes.io/hostname",

@@ -1,4 +1,4 @@
-//! Configuration, faults and lies (deliberate model errors) of a simulated disk. Tests use lies to validate checks.
+//! Configuration and faults of a simulated disk, and the deliberate misbehavior that tests use to validate checks.
 
 use crate::lies::lies;
 use std::time::Duration;
@@ -10,7 +10,7 @@ pub struct DiskConfig {
     pub sync_max: Duration,
     /// Capacity in bytes. A file uses as much as its size.
     pub capacity_bytes: u64,
-    /// Statements of the disk's model to break on purpose.
+    /// Deliberate misbehavior to enable, for testing checks.
     pub lies: Lies,
 }
 
@@ -29,7 +29,7 @@ impl Default for DiskConfig {
 /// Current faults of a disk. There are none by default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskFaults {
-    /// Probability that a write or a change of a name fails with EIO, in thousandths.
+    /// Probability that a write or a directory change fails with EIO, in thousandths.
     pub write_error_permille: u32,
     /// Probability that a sync fails with EIO, in thousandths.
     pub sync_error_permille: u32,
@@ -37,14 +37,14 @@ pub struct DiskFaults {
     pub read_error_permille: u32,
     /// True if no operation completes.
     pub stalled: bool,
-    /// Factor by which every operation takes longer; 0 and 1 are the healthy speed.
+    /// Slowdown factor for every operation. 0 and 1 both mean normal speed.
     pub slow: u32,
     /// True if all operations that need new space fail.
     pub full: bool,
 }
 
 lies! {
-    /// Switches that each break one statement of the disk's model, to show that a check notices.
+    /// Switches that each break one property of the disk model on purpose, to show that a check detects it.
     pub struct Lies {
         /// Reads return different bytes than were written.
         reads_are_wrong,
@@ -64,7 +64,7 @@ lies! {
         kill_loses_page_cache,
         /// Operations that a killed process began still take effect.
         dead_processes_go_on,
-        /// Names survive power loss without a sync of their directory.
+        /// Directory entries survive power loss even if the directory was not synced.
         unsynced_names_survive,
         /// No change of a directory survives power loss, even after a successful sync.
         synced_names_are_lost,

@@ -1,4 +1,4 @@
-//! Access of [`fs`](rt::fs) and Unix sockets to the file tree that shares this disk.
+//! Gives [`fs`](rt::fs) and Unix sockets access to the file tree that is stored on this disk.
 
 use super::session::{Cost, Session};
 use super::{SimDisk, State};
@@ -37,7 +37,7 @@ impl SimDisk {
         state.change_files(change)
     }
 
-    /// Calls `act` at once, because the names of sockets are in memory. Passes it the number of the running process.
+    /// Calls `act` with the running process's number. Does not wait for the disk, because socket names are in memory.
     pub(crate) fn sockets<T>(&self, act: impl FnOnce(&mut Files, u64) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.state();
         let process = state.process;

@@ -1,4 +1,4 @@
-//! A simulated file: its content in the page cache and on the platter, and the pending changes. Has no side effects.
+//! A simulated file: its cached content, its durable content, and the pending changes. Has no side effects.
 //!
 //! ```text
 //! write, set_len ─> cached, and pending ──synced(point)───────> durable
@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Content is stored in pages, and an absent page means zeros. A large file of zeros therefore costs almost nothing,
-//! and a sync only moves written data. Cache and platter share the memory of identical pages.
+//! and a sync only moves written data. The cached and the durable copy share identical pages.
 
 use super::Lies;
 use bytes::Bytes;
@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 /// Unit that a disk writes atomically: power loss never tears a sector.
 pub(super) const SECTOR: u64 = 512;
-/// Unit of storage in memory: small enough that a short record costs little, large enough that a file has few pages.
-/// Together with the header of an [`Arc`] it has a size that allocators handle well.
+/// Size of an in-memory page: small enough that a short record is cheap, and large enough that a file has few pages.
+/// With the [`Arc`] header added, it is a size that allocators handle well.
 const PAGE: u64 = 4096 - 16;
 /// Minimum size of a write that is treated as a snapshot: rarely read, never changed, and several times smaller when
 /// compressed.
@@ -28,11 +28,11 @@ const LARGE_WRITE: usize = 64 << 10;
 const PACK: u64 = PACK_PAGES as u64 * PAGE;
 const PACK_PAGES: usize = 16;
 
-/// Number of the first change that a sync does not cover, because it came after the sync began.
+/// Sequence number of the first change made after a sync began. The sync covers only earlier changes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SyncPoint(u64);
 
-/// Content of a file in the cache and on the platter.
+/// The cached and the durable content of a file.
 #[derive(Default)]
 pub(super) struct FileImage {
     cached: Pages,
@@ -185,7 +185,7 @@ impl FileImage {
         self.pending.partition_point(|p| p.number < point.0)
     }
 
-    /// Discards the cache. Of the changes that were not synced, a part drawn from `random` has reached the platter.
+    /// Discards the cache. A random subset of the unsynced changes becomes durable.
     pub(super) fn power_loss(&mut self, random: &mut Random, lies: &Lies) {
         if lies.unsynced_survives {
             self.durable = self.cached.clone();
@@ -203,11 +203,11 @@ impl FileImage {
     }
 }
 
-/// The pending changes that had reached the platter when the power failed.
+/// The pending changes that had reached the disk when the power failed.
 ///
-/// A sector is written as a whole, with everything that the cache holds of it. After a power loss it therefore contains
-/// its content after one of the writes that touched it, or from before all of them. Sectors are independent of each
-/// other, so writes are torn and reordered.
+/// A sector is always written whole, from the cache. After a power loss it therefore has either its original content or
+/// its content after one of the pending writes. Sectors are independent of each other, so writes can be torn and
+/// reordered.
 struct Survival {
     /// Index of the last pending change that reached each sector.
     sectors: BTreeMap<u64, usize>,
@@ -375,8 +375,8 @@ impl Pages {
         }
     }
 
-    /// Compresses completed ranges of [`PACK`] bytes after a write of `len` bytes at `offset`, if they are identical in
-    /// `other`, and stores them once for both. Other ranges will change soon.
+    /// Compresses each range of [`PACK`] bytes that a write of `len` bytes at `offset` has completed, and shares it
+    /// with `other`. Skips ranges that differ in `other`, because they will change again soon.
     fn pack_completed(&mut self, offset: u64, len: usize, other: &mut Pages) {
         for (stretch, within, _) in chunks(PACK, offset, len) {
             if within.end < PACK as usize {
@@ -465,7 +465,7 @@ mod tests {
         String::from_utf8(image.read(0, 1 << 20)).unwrap().replace('\0', ".")
     }
 
-    /// Returns all contents that a power loss can leave after `steps`, found by many draws.
+    /// Returns all contents that a power loss can leave after `steps`, found by repeated random sampling.
     fn after_power_loss(steps: &[&str]) -> Vec<String> {
         let mut found = Vec::new();
         for seed in 0..100 {

@@ -9,8 +9,8 @@
 //! - Writes and reads complete at once, in the page cache; a sync takes the time set in [`DiskConfig`].
 //! - The page cache survives a killed process. Operations that the process began never complete, and its locks are
 //!   released.
-//! - Power loss keeps synced data. Each other 512-byte sector and each file's new size is kept or lost at random, and
-//!   of the changes to a directory's names the first few are kept. This also applies to a sync in progress.
+//! - Power loss keeps synced data. Each unsynced 512-byte sector and file size is kept or lost at random, and a random
+//!   prefix of a directory's unsynced changes is kept. This also applies to a sync in progress.
 //! - A failed sync of a file is final: the data that it covers never becomes durable. After a failed sync of a
 //!   directory, the next one covers its changes too, as in a journal.
 //! - A failed write may have changed the first few sectors that it covers.
@@ -62,7 +62,7 @@ struct State {
     config: DiskConfig,
     faults: DiskFaults,
     random: Random,
-    /// Number of processes that have used this disk: operations of earlier ones have no effect.
+    /// Number of processes that have used this disk. Operations of all but the latest process have no effect.
     process: u64,
     powered: bool,
     /// Directories by absolute path. The root has the empty path.
@@ -83,7 +83,7 @@ enum Node {
 }
 
 impl SimDisk {
-    /// Creates an empty disk. No other component may draw from `random`.
+    /// Creates an empty disk. `random` must not be shared with any other component.
     pub fn new(config: DiskConfig, random: Random) -> SimDisk {
         assert!(config.sync_min <= config.sync_max, "a sync takes at least its shortest time");
         SimDisk(Arc::new(Shared {
@@ -280,7 +280,7 @@ impl State {
             return Err(ErrorKind::AlreadyExists.into());
         }
         self.fail(self.faults.write_error_permille)?;
-        // A name takes hardly any space, but a full disk has none.
+        // A directory entry takes almost no space, but creating one still fails on a full disk.
         self.make_room(1)?;
         let image = Arc::new(Mutex::new(FileImage::linked()));
         self.names(path)?.put(name, Node::File(image.clone()));

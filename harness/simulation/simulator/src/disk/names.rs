@@ -1,7 +1,7 @@
-//! The names in a simulated directory: those in the cache, those on the platter, and the pending changes. Has no side
+//! The entries of a simulated directory: the cached ones, the durable ones, and the pending changes. Has no side
 //! effects.
 //!
-//! Changes reach the platter in order, as in a journaling file system: a power loss leaves the directory as it was
+//! Changes become durable in order, as in a journaling file system: a power loss leaves the directory as it was
 //! after the last synced change or after a later one.
 
 use super::Lies;
@@ -66,8 +66,8 @@ impl<T: Clone> Names<T> {
         NamesPoint(self.next)
     }
 
-    /// Makes the changes before `point` durable, after a successful sync. After a failed one the journal keeps them for
-    /// the next.
+    /// Makes the changes before `point` durable, after a successful sync. After a failed sync they stay pending, as in
+    /// a journal.
     pub(super) fn synced(&mut self, point: NamesPoint) {
         let uncovered = (self.next - point.0) as usize;
         for _ in uncovered..self.pending.len() {
@@ -77,7 +77,7 @@ impl<T: Clone> Names<T> {
         }
     }
 
-    /// Discards the cache. Of the changes that were not synced, the first few have reached the platter.
+    /// Discards the cache. A random prefix of the unsynced changes becomes durable.
     pub(super) fn power_loss(&mut self, random: &mut Random, lies: &Lies) {
         let survivors = match self.pending.len() {
             0 => 0,

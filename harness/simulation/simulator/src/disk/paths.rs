@@ -1,4 +1,4 @@
-//! Access by path to the files of [`rt::disk`]: for [`rt::fs`], which sees them too, and for the harness.
+//! Path-based access to the files of [`rt::disk`], used by [`rt::fs`] and by the harness.
 //!
 //! Changes by path are durable at once.
 
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex};
 
-/// Removes empty parts and dots. The root becomes the empty path.
+/// Removes empty and `.` components from a path. The root becomes the empty path.
 fn normal(path: &str) -> String {
     path.split('/').filter(|name| !name.is_empty() && *name != ".").flat_map(|name| ["/", name]).collect()
 }

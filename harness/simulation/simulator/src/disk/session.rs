@@ -82,7 +82,7 @@ pub(crate) struct Dir {
 }
 
 impl Dir {
-    /// Waits until the disk serves an operation on names, and returns its locked state.
+    /// Waits until the disk can serve a directory operation, and returns the locked disk state.
     async fn operation(&self) -> MutexGuard<'_, State> {
         self.session.take_time(Cost::Cached).await;
         self.session.state()

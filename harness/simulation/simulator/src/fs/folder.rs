@@ -14,7 +14,7 @@ use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-/// Precedes a character that stands for a byte which is not UTF-8. No name can contain it.
+/// Escape character for bytes that are not valid UTF-8. It cannot occur in a file name.
 pub(super) const ESCAPE: char = '\0';
 
 pub(super) struct Folder {

@@ -1,8 +1,8 @@
 //! The simulated file system: one tree per host, in memory, on its simulated disk.
 //!
 //! - It outlives the host's processes. Every process is root.
-//! - A power loss undoes the changes of the last seconds, all of them together, like a journal that is committed every
-//!   [`COMMIT_NS`]. It also empties `/run`.
+//! - A power loss undoes all changes of the last few seconds, as with a journal that is committed every [`COMMIT_NS`].
+//!   It also empties `/run`.
 //! - It shares space, faults and stalls with [`disk`](rt::disk): a full disk refuses new names and content, a
 //!   failing one fails changes and reads, and a stalled one completes nothing.
 //! - A mount hides the previous file or directory and gives its source a second path. Only mounts made with
@@ -33,7 +33,7 @@ use tree::{
 
 /// Interval at which ext4 commits its journal.
 const COMMIT_NS: Ns = 5_000_000_000;
-/// Capacity that a disk without limits reports, because programs may calculate with it.
+/// Capacity reported for an unlimited disk. It is finite because programs may do arithmetic on it.
 const MAX_BYTES: u64 = 1 << 40;
 const MAX_INODES: u64 = 1 << 24;
 /// Space that a file's last block and its inode take.
@@ -131,7 +131,7 @@ impl Files {
     }
 }
 
-/// Returns a function that replaces the error `NotFound` by the result of `find`, if that has one.
+/// Returns an error handler that falls back to `find` on `NotFound`. The error is kept if `find` returns `None`.
 fn if_missing<T>(find: impl FnOnce() -> Option<T>) -> impl FnOnce(io::Error) -> io::Result<T> {
     |error| if error.kind() == io::ErrorKind::NotFound { find().ok_or(error) } else { Err(error) }
 }

@@ -39,7 +39,7 @@ pub(super) struct Tree {
     pub(super) inodes: OrdMap<u64, Inode>,
     last_inode: u64,
     pub(super) bytes: u64,
-    /// Mounts by the inode that each hides. The last one of an inode is visible.
+    /// Mounts, keyed by the inode that they hide. Only the last mount on an inode is visible.
     mounts: BTreeMap<u64, Vec<Mounted>>,
 }
 
@@ -98,7 +98,7 @@ pub(super) fn errno<T>(number: i32) -> io::Result<T> {
 }
 
 impl Default for Tree {
-    /// A root with the directories that every Linux has.
+    /// Returns a root directory with the standard Linux directories.
     fn default() -> Tree {
         let dir = |names| Inode::new(Node::Dir(names), DIR_MODE, Timestamp { unix_ns: 0 });
         let names = ["run", "tmp", "var"].map(str::to_owned).into_iter().zip(ROOT + 1..).collect::<OrdMap<_, _>>();
@@ -133,7 +133,8 @@ impl Inode {
 }
 
 impl Tree {
-    /// Resolves `path`. Follows a link in the last component only if `follow` is set, and none below a handle.
+    /// Resolves `path`. Follows a link in the last component only if `follow` is set. Never follows links below a
+    /// directory handle.
     pub(super) fn find(&self, path: &str, follow: bool) -> io::Result<Place> {
         let handle = path.strip_prefix(HANDLES).map(|rest| rest.split_once('/').unwrap_or((rest, "")));
         match handle.and_then(|(number, rest)| Some((number.parse().ok()?, rest))) {
@@ -289,7 +290,7 @@ impl Tree {
         }
     }
 
-    /// Returns whether the file is mounted. If so, it is removed with its last mount.
+    /// Returns whether the file is mounted. If so, marks it to be removed when its last mount is.
     fn keep_for_mounts(&mut self, number: u64) -> bool {
         let mut is_shown = false;
         for mount in self.mounts.values_mut().flatten().filter(|mount| mount.shown == number) {

@@ -1,7 +1,7 @@
 //! A kernel in memory, one for each simulated host.
 //!
 //! It outlives the agent, which gets access through [`Kernel::agent`] at each start. A reboot, detected through
-//! [`rt::boot_id`], resets it. The harness inspects what the agent did, and stands in for the containers.
+//! [`rt::boot_id`], resets it. The harness inspects the agent's changes and simulates the containers.
 //!
 //! Mounts are visible in [`rt::fs`] of a simulated host. Limits: read-only mounts can be written to, and a file system
 //! in memory has the capacity of the disk.
@@ -136,7 +136,7 @@ impl Kernel {
         }
     }
 
-    /// Starts a process in a group that is not a child of the agent. Returns `None` if there is no such group.
+    /// Starts a process in a group. The process is not a child of the agent. Returns `None` if there is no such group.
     pub fn spawn(&self, group: &str) -> Option<Process> {
         let mut state = self.lock_state();
         state.groups.get(group)?;
@@ -170,7 +170,8 @@ impl Kernel {
         self.lock_state().links.clone()
     }
 
-    /// Locks the state without checking for a reboot: callers from outside run on another host.
+    /// Locks the state without checking for a reboot, because external callers run on another host with another boot
+    /// ID.
     fn lock_state(&self) -> MutexGuard<'_, State> {
         rt::lock(&self.0)
     }

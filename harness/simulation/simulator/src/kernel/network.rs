@@ -1,4 +1,4 @@
-//! Simulated network, which records the settings that it gets.
+//! The simulated kernel's network configuration. Settings are only recorded.
 
 use super::{Agent, errno};
 use linux::network::links::{Change, Entry, Interface, Links, Tunnel};

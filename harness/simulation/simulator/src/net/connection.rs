@@ -32,11 +32,11 @@ pub(super) struct Connection {
     pub(super) in_use: bool,
     /// True once the client has received the SYN-ACK.
     pub(super) established: bool,
-    /// Epoch of the server's host when it sent the SYN-ACK. A later process there knows nothing of the connection.
+    /// Epoch of the server's host when it sent the SYN-ACK. Later processes on that host do not know the connection.
     pub(super) server_epoch: u32,
-    /// Offset in the server's pipe beyond which nothing passes.
+    /// Offset in the server's pipe at which the connection is reset, if a fuse is set.
     pub(super) fuse: Option<u64>,
-    /// Data of the acceptor that is withheld, if [`withhold`](super::withhold) chose this connection.
+    /// The server's withheld data, if [`withhold`](super::withhold) chose this connection.
     pub(super) withheld: Option<Waiting>,
     pub(super) ends: [End; 2],
     pub(super) pipes: [Pipe; 2],
@@ -81,7 +81,7 @@ pub(super) struct End {
     pub(super) open: bool,
     /// True while the kernel has state for it.
     pub(super) alive: bool,
-    /// True if it was closed and the other kernel knows it: late packets get no reset.
+    /// True if this end was closed and the peer's kernel knows that, so late packets cause no reset.
     pub(super) orderly: bool,
     /// True if its process or host died: its program must not observe any further events.
     pub(super) off: bool,
@@ -134,16 +134,17 @@ pub(super) struct Pipe {
     pub(super) wrote_ns: Ns,
     /// True if the writer has ended the stream.
     pub(super) finished: bool,
-    /// Segments on the link: (offset after the segment, arrival), both rising.
+    /// Segments in flight, as (end offset, arrival time). Both values are ascending.
     pub(super) in_flight: VecDeque<(u64, Ns)>,
-    /// Acknowledgements on the link back: (arrival, `read` when sent), both rising. The writer evaluates them when it
-    /// next writes.
+    /// Acknowledgements in flight, as (arrival time, `read` when sent). Both values are ascending. The writer processes
+    /// them at its next write.
     pub(super) acks: VecDeque<(Ns, u64)>,
     /// Offset up to which the writer knows that bytes were read.
     pub(super) credit: u64,
     /// Offset up to which bytes were acknowledged.
     pub(super) acked: u64,
-    /// True while a retransmission timer runs. The simulator knows which packets were lost, so it only runs then.
+    /// True while a retransmission timer runs. The simulator knows which packets were lost, so it starts one only after
+    /// a loss.
     pub(super) retrying: bool,
     /// True if lost data has to be sent again before anything that follows it.
     pub(super) gap: bool,
@@ -151,7 +152,7 @@ pub(super) struct Pipe {
     pub(super) timer: u32,
     /// Duration of the next retransmission timer.
     pub(super) retry_ns: Ns,
-    /// Time of the loss since which nothing was acknowledged.
+    /// Time of the first loss since the last acknowledgement.
     pub(super) stalled: Option<Ns>,
 }
 
@@ -204,8 +205,8 @@ impl Pipe {
         }
     }
 
-    /// Adds bytes from the writing program. `overtaking` puts them ahead of those that have not arrived yet, for the
-    /// lie `bytes_overtake`.
+    /// Adds bytes from the writing program. `overtaking` puts them ahead of the bytes still in flight, for the
+    /// deliberate misbehavior `bytes_overtake`.
     pub(super) fn append(&mut self, bytes: &[u8], overtaking: bool) {
         self.bytes.extend(bytes);
         self.written += bytes.len() as u64;

@@ -1,6 +1,6 @@
 //! Events on the network.
 
-/// Number of an end of a connection: 0 connected, 1 accepted. A pipe has the number of the end that writes to it.
+/// Index of a connection's end: 0 for the client, 1 for the server. A pipe has the index of the end that writes to it.
 pub(super) type Side = usize;
 /// The end that connected.
 pub(super) const CLIENT: Side = 0;
@@ -23,7 +23,7 @@ pub(super) enum Kind {
     Retry,
     /// A blocked writer of pipe `side` learns how much was read.
     Writable,
-    /// An acknowledgement for pipe `side`: never an event of its own, but it can wait in a held link.
+    /// An acknowledgement for pipe `side`. It is never scheduled as an event, but it can be queued in a held link.
     Ack,
     /// The datagram with the number `connection` reaches its host.
     Datagram,

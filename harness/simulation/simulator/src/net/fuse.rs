@@ -1,4 +1,4 @@
-//! Fuses: connections that are reset while their acceptor is sending.
+//! Fuses, which reset a connection once its accepting end has sent a given number of bytes.
 //!
 //! ```text
 //! poll_write of the acceptor -> holds_back: too much? -> transmit what may pass -> blow: reset, behind what passes
@@ -39,7 +39,7 @@ impl Network {
         self.hosts[host as usize].fuses_blown
     }
 
-    /// Returns whether the acceptor has written more than its fuse lets pass, and removes the excess.
+    /// Returns whether the acceptor has written more than its fuse allows, and discards the excess.
     pub(super) fn holds_back(&mut self, c: u32) -> bool {
         let connection = &mut self.connections[c as usize];
         let pipe = &mut connection.pipes[SERVER];
@@ -54,8 +54,8 @@ impl Network {
         true
     }
 
-    /// Resets a connection whose fuse has blown: the acceptor's end at once, and the other end after the data that
-    /// passed.
+    /// Resets a connection that has exceeded its fuse's limit: the acceptor's end at once, and the other end after the
+    /// allowed data.
     pub(super) fn blow(&mut self, c: u32, now: Ns) {
         let connection = &mut self.connections[c as usize];
         connection.fuse = None;

@@ -24,7 +24,7 @@ pub(super) struct Kernel {
     random: Random,
 }
 
-/// The added addresses and the filter that a host's kernel has at some moment.
+/// A snapshot of the added addresses and the packet filter of a host's kernel.
 #[derive(Clone, Debug)]
 pub struct KernelSettings {
     /// Addresses in addition to the host's own.
@@ -139,7 +139,7 @@ impl Network {
         self.hosts[host as usize].kernel.route(to, now)
     }
 
-    /// Returns the addresses that `host`'s added names give for `name`, rotated at random, as name servers do.
+    /// Looks up `name` among the names added on `host`. Rotates the addresses at random, as name servers do.
     pub(super) fn added_name(&mut self, host: u32, name: &str) -> Option<Vec<IpAddr>> {
         let kernel = &mut self.hosts[host as usize].kernel;
         let mut addresses = kernel.names.find(name)?.to_vec();

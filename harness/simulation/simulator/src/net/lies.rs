@@ -1,11 +1,11 @@
-//! Lies: statements of the network model that a test can break on purpose. Any check that relies on one must notice
-//! (`each_lie_is_noticed` in tests/integration/network).
-//! The lies about the disk are in [`DiskConfig::lies`](crate::DiskConfig::lies).
+//! Deliberate misbehavior of the simulated network. Each switch must make at least one check fail
+//! (`each_lie_is_noticed` in tests/integration/network). The disk's switches are in
+//! [`DiskConfig::lies`](crate::DiskConfig::lies).
 
 use crate::lies::lies;
 
 lies! {
-    /// Switches that each break one statement about the simulated network, to show that a check notices.
+    /// Switches that each break one property of the network model on purpose, to show that a check detects it.
     pub struct Lies {
         /// Connecting to a host that is dead or cut off is refused, instead of getting no response.
         dead_host_refuses,
@@ -63,11 +63,11 @@ lies! {
         added_addresses_are_the_hosts_own,
         /// Connections with a fuse are never reset.
         fuses_never_blow,
-        /// Data that the acceptor of a connection with a fuse writes past the limit arrives before the reset.
+        /// Data written beyond a fuse's limit still arrives before the reset.
         what_blows_a_fuse_arrives,
         /// Withheld data still arrives.
         what_is_withheld_arrives,
-        /// Withholding data on one connection withholds it on all that could have been chosen.
+        /// Withholding data on one connection withholds it on all candidate connections.
         all_is_withheld,
     }
 }

@@ -25,12 +25,12 @@ pub struct LinkConfig {
     pub loss_permille: u32,
     /// Bandwidth of the link, shared by all streams; 0 is unlimited.
     pub bytes_per_second: u64,
-    /// Number of bytes that the writer of a stream may have written without knowing that they were read.
+    /// Maximum number of bytes that a stream's writer may send before it learns that they were read.
     pub window: usize,
 }
 
 impl Default for LinkConfig {
-    /// Two machines in one room, on a network with some load.
+    /// Models two machines in the same room, on a moderately loaded network.
     fn default() -> Self {
         LinkConfig {
             delay: Duration::from_micros(300),

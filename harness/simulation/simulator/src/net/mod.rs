@@ -23,10 +23,10 @@
 //! - Data that the acceptor of a connection sends can be withheld, including the end of the stream and a reset. All of
 //!   it is delivered together later. The opposite direction and other connections are not affected.
 //!
-//! An exchange costs one event, its arrival. Programs cannot see acknowledgements, so these are only recorded, and
-//! evaluated when the sender next writes; they cost an event only if a writer is blocked. The simulator knows which
-//! packets were lost, so a retransmission timer only exists after a loss. Segments are offsets, not bytes. Nothing
-//! polls: an idle network has no event.
+//! Sending data costs one event, its arrival. Programs cannot see acknowledgements, so these are only recorded, and
+//! processed at the sender's next write; they cost an event only if a writer is blocked. The simulator knows which
+//! packets were lost, so it starts a retransmission timer only after a loss. Segments carry offsets, not bytes. Nothing
+//! polls, so an idle network has no events.
 //!
 //! Datagrams use the same links, see `udp.rs`.
 //!
@@ -35,8 +35,8 @@
 //! fuse's reset is not sent again, nor is withheld data if the acceptor's end was reset or lost its power in the
 //! meantime. The queue of a listener is bounded, but the number of sockets and ports is not.
 //!
-//! **Invariant:** a program reads a prefix of what its peer wrote, and a connection is forgotten once both ends are
-//! (`chaos_conserves_bytes_and_leaks_nothing` in tests/integration/determinism.rs).
+//! **Invariant:** a program reads a prefix of what its peer wrote, and a connection is freed once both its ends are
+//! gone (`chaos_conserves_bytes_and_leaks_nothing` in tests/integration/determinism.rs).
 
 mod connection;
 mod event;
@@ -270,8 +270,8 @@ impl Network {
         }
     }
 
-    /// Records whether the host's process is paused. Only the lie `paused_kernel_stops` uses it: otherwise the kernel
-    /// keeps running.
+    /// Records whether the host's process is paused. This matters only for the deliberate misbehavior
+    /// `paused_kernel_stops`; normally the kernel keeps running.
     pub(crate) fn set_paused(&mut self, host: u32, paused: bool) {
         self.hosts[host as usize].paused = paused;
     }
@@ -381,7 +381,7 @@ impl Network {
         link
     }
 
-    /// Returns `config` as changed by the active lies.
+    /// Returns `config` with the enabled deliberate misbehavior applied.
     fn with_lies(&self, mut config: LinkConfig) -> LinkConfig {
         if self.lies.links_have_no_jitter {
             config.jitter = Duration::ZERO;
@@ -410,8 +410,8 @@ impl Network {
         self.links[link as usize].cut
     }
 
-    /// Returns whether a packet that leaves the link now reaches its host. If the link is held, the packet waits again;
-    /// otherwise it is lost.
+    /// Returns whether a packet that leaves the link now reaches its host. If not, the packet is queued if the link is
+    /// merely held, and lost otherwise.
     fn passes(&mut self, link: u32, kind: Kind, c: u32, side: Side) -> bool {
         let to = &self.hosts[self.links[link as usize].to as usize];
         let deaf = !to.powered || to.paused && self.lies.paused_kernel_stops;

@@ -20,7 +20,7 @@ pub struct ResolverConfig {
 }
 
 impl Default for ResolverConfig {
-    /// A nearby name server that has the answer cached.
+    /// Models a nearby name server that has the answer cached.
     fn default() -> Self {
         ResolverConfig { delay: Duration::from_micros(300), jitter: Duration::from_micros(700) }
     }

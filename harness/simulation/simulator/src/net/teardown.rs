@@ -175,7 +175,7 @@ impl Network {
         ends
     }
 
-    /// Forgets a closed end once its peer has acknowledged everything.
+    /// Drops the state of a closed end once its peer has acknowledged everything.
     pub(super) fn forget_if_closed(&mut self, c: u32, side: Side) {
         let connection = &mut self.connections[c as usize];
         let (pipe, end) = (&connection.pipes[side], &mut connection.ends[side]);
@@ -187,7 +187,7 @@ impl Network {
         }
     }
 
-    /// Frees the connection's number once neither a program nor a kernel knows it.
+    /// Frees the connection's number once no program or kernel refers to it.
     pub(super) fn forget_if_dead(&mut self, c: u32) {
         let connection = &mut self.connections[c as usize];
         let known = connection.ends.iter().any(|end| end.open || end.alive);

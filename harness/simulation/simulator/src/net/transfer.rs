@@ -14,8 +14,8 @@ use super::connection::{MAX_RETRY_NS, RETRY_NS, other, wake};
 use super::event::{CLIENT, Kind, SERVER, Side};
 use super::link::{PACKET_BYTES, Passage};
 
-/// Number of packets after a lost one that make the sender retransmit at once, because their acknowledgements report a
-/// gap.
+/// Number of packets that must follow a lost one to trigger a fast retransmit, through their duplicate
+/// acknowledgements.
 const DUPLICATES: usize = 3;
 
 impl Network {
@@ -261,7 +261,8 @@ impl Network {
         limit.as_nanos() as Ns
     }
 
-    /// Retransmits at once on all streams of a link that has healed, for the lie `healing_is_noticed_at_once`.
+    /// Retransmits at once on all streams of a healed link, for the deliberate misbehavior
+    /// `healing_is_noticed_at_once`.
     pub(super) fn retry_all_on(&mut self, link: u32) {
         let now = self.now();
         for c in 0..self.connections.len() as u32 {

@@ -1,4 +1,4 @@
-//! The network of simulator B: turmoil's streams, with the world's addresses and names.
+//! The network of simulator B: turmoil's streams, with the simulation's addresses and names.
 //!
 //! [`crate::turmoil`] documents the behaviour of links. Unlike in Linux' TCP, connections are refused at once,
 //! whatever the link's delay, and the window counts writes, not bytes.
@@ -100,7 +100,7 @@ impl backend::TcpListener for Listener {
     }
 }
 
-/// Resolves a name to its first address. Names have only one.
+/// Resolves a name to its only address.
 async fn resolve(node: &Arc<NodeContext>, address: &str) -> io::Result<SocketAddr> {
     super::lookup(node, address).await?.first().copied().ok_or_else(|| ErrorKind::NotFound.into())
 }

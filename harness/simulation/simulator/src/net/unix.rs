@@ -1,4 +1,4 @@
-//! Simulated Unix sockets: streams within one process, since a simulated host runs one at a time.
+//! Simulated Unix sockets. They connect tasks within one process, because a simulated host runs one process at a time.
 //!
 //! Written data can be read at once, up to [`BUFFER_BYTES`]. If the peer is gone, reading returns the end of the
 //! stream, also where Linux would report a reset, and writing fails with `BrokenPipe`.
@@ -106,7 +106,7 @@ impl backend::Stream for Stream {
     }
 }
 
-/// Wakes a task. Wakers are woken and dropped without a lock held, since a task may be dropped with its last one.
+/// Wakes a task. Call it without holding a lock, because dropping a task's last waker may drop the task.
 fn wake(waker: Option<Waker>) {
     if let Some(waker) = waker {
         waker.wake();

@@ -17,8 +17,8 @@ use crate::{Ns, Withheld};
 use super::Network;
 use super::event::{CLIENT, SERVER};
 
-/// Time since the client last wrote after which data from the acceptor counts as a push and not as a response. Without
-/// faults, responses take less.
+/// Data that the acceptor sends this long after the client's last write counts as a push, not a response. Without
+/// faults, responses are faster than this.
 const PUSH_THRESHOLD_NS: Ns = 1_000_000_000;
 
 /// Withheld packets of a connection.
@@ -30,9 +30,9 @@ pub(super) struct Waiting {
 }
 
 impl Network {
-    /// Withholds data of the acceptor on one open connection that was accepted on `host` at `port` and has pushed data.
-    /// `nth`, modulo their number, selects one of them, counted from the most recent push. Returns `None` if there is
-    /// none.
+    /// Withholds the acceptor's data on one of the open connections that were accepted on `host` at `port` and have
+    /// pushed data. `nth` indexes these candidates, most recent push first, and wraps around. Returns `None` if there
+    /// is no candidate.
     pub(crate) fn withhold(&mut self, host: u32, port: u16, nth: u32) -> Option<Withheld> {
         let mut open: Vec<(Reverse<Ns>, u32)> = Vec::new();
         for (c, connection) in (0..).zip(&self.connections) {
@@ -89,7 +89,7 @@ impl Network {
         true
     }
 
-    /// Returns whether a reset of the acceptor's host has to wait.
+    /// Returns whether a reset from the acceptor's host must be withheld too.
     pub(super) fn reset_waits(&mut self, c: u32) -> bool {
         let waiting = &mut self.connections[c as usize].withheld;
         waiting.as_mut().map(|waiting| waiting.reset = true).is_some()

@@ -195,7 +195,7 @@ fn the_harness_sees_true_time() {
 fn dropped_sleeps_wake_no_task_and_are_removed() {
     check(|scene| async move {
         let polls = scene.on(scene.a, async {
-            // Many more than the agenda keeps as stale entries, all of them far in the future.
+            // Creates far more stale entries than the agenda keeps, all of them far in the future.
             for n in 0..20_000 {
                 let _ = timeout(s(3600 + n), rt::task::yield_now()).await;
             }

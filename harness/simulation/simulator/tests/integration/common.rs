@@ -1,4 +1,4 @@
-//! A small world for tests: two hosts with idle processes, on links with a delay of ten milliseconds.
+//! A small simulation for tests: two hosts with idle processes, on links with a delay of ten milliseconds.
 
 use std::future::{Future, pending};
 use std::io::{self, ErrorKind};
@@ -25,7 +25,7 @@ pub fn lan() -> LinkConfig {
     LinkConfig { delay: ms(10), jitter: Duration::ZERO, ..LinkConfig::default() }
 }
 
-/// Returns the configuration of a world with such links.
+/// Returns a simulation configuration whose links are those of [`lan`].
 pub fn config() -> Config {
     Config { seed: 1, executor_seed: 1, link: lan(), ..Config::default() }
 }
@@ -50,7 +50,7 @@ pub fn same_in_other_processes(test: &str, run: impl Fn() -> String) {
     assert_eq!(first.unwrap(), format!("{:?}", run()));
 }
 
-/// A world with two hosts.
+/// A simulation with two hosts.
 #[derive(Clone)]
 pub struct Scene {
     pub world: World,
@@ -104,8 +104,8 @@ impl Scene {
         (client, accepted.await.unwrap().unwrap().0)
     }
 
-    /// Injects random faults of all kinds, and heals them at the end. `dies` maps the host that would lose its process
-    /// or power to the one that does.
+    /// Injects random faults of all kinds, and heals them at the end. Restarts and power losses go to `dies(host)`
+    /// instead of the randomly chosen host, so that the caller can spare a host.
     pub async fn inject_faults(&self, dies: impl Fn(HostId) -> HostId) {
         let (world, a, b) = (&self.world, self.a, self.b);
         let mut random: Random = random::stream("torment");
@@ -155,7 +155,7 @@ pub fn idle_host(world: &World, name: &str, last: u8) -> HostId {
     host
 }
 
-/// Runs `scene` in a world with two hosts.
+/// Runs `scene` in a simulation with two hosts.
 pub fn with_two<T, Fut>(config: Config, scene: impl FnOnce(Scene) -> Fut + Send + 'static) -> Result<T, Panicked>
 where
     T: Send + 'static,

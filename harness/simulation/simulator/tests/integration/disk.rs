@@ -1,5 +1,5 @@
-//! The simulated disk: one check for each statement of its model, with the lies that break the statement. A check
-//! passes on the honest disk and fails under each of its lies.
+//! Tests of the simulated disk: one check for each property of its model. A check must pass on the correct disk, and
+//! fail under each deliberate misbehavior (`DiskLies`) that breaks its property.
 
 use std::future::Future;
 use std::io::{self, ErrorKind};
@@ -12,7 +12,7 @@ use rt::task::BoxFuture;
 use rt::time::timeout;
 use simulator::{Config, DiskConfig, DiskFaults, DiskLies, Panicked};
 
-/// Declares a test for each statement, and the lies that its check notices.
+/// Declares a test for each property, and lists the kinds of deliberate misbehavior that its check detects.
 macro_rules! statements {
     ($($check:ident: [$($lie:ident),*],)*) => {
         $(#[test]
@@ -20,7 +20,7 @@ macro_rules! statements {
             run(checks::$check, DiskLies::NONE).unwrap();
         })*
 
-        /// Rows of: name of the statement, its check, name of a lie, the lie.
+        /// Each row has a property's name, its check, and the name and configuration of a misbehavior that breaks it.
         const TABLE: &[(&str, Check, &str, DiskLies)] = &[
             $($((
                 stringify!($check),
@@ -95,7 +95,7 @@ const SECTOR: usize = 512;
 /// Number of files that lose power together: enough that each possible outcome happens to some of them.
 const FILES: u64 = 48;
 
-/// Returns the sectors of `content` as letters, such as the first of `old` or `new`.
+/// Returns one character per sector of `content`: the byte that fills it, or `?` if its bytes differ.
 fn sectors(content: &[u8]) -> String {
     let letter = |sector: &[u8]| match sector {
         [first, rest @ ..] if rest.iter().all(|byte| byte == first) => *first as char,

@@ -1,4 +1,4 @@
-//! Files with owners, modes and links: one script, for which the real and the simulated backend must return the same.
+//! Files with owners, modes and links. One script must give the same results on the real and the simulated backend.
 //! Tests that only the simulated backend supports are in `simulated`.
 
 use std::fmt::{Debug, Write};

@@ -1,4 +1,4 @@
-//! Directory handles: one script, for which the real and the simulated backend must return the same results.
+//! Directory handles. One script must give the same results on the real and the simulated backend.
 
 use crate::common::{config, kind, with_two};
 use rt::folder::{Folder, Sharing};
@@ -19,7 +19,7 @@ async fn script(base: String) {
     let volume = Folder::open(&format!("{base}/volume")).await.unwrap();
     assert_eq!(kind(Folder::open(&format!("{base}/marker")).await), Some(NotADirectory));
 
-    // The handle stays with its directory, and names are bytes.
+    // The handle follows its directory through a rename, and names may be arbitrary bytes.
     fs::rename(&format!("{base}/volume"), &format!("{base}/moved")).await.unwrap();
     let odd = Path::new(OsStr::from_bytes(b"caf\xe9 \xc3\xa9"));
     volume.create_dir(odd, 0o700).await.unwrap();
@@ -34,7 +34,7 @@ async fn script(base: String) {
     assert_eq!(kind(volume.read_at(odd, 0, 1).await), Some(IsADirectory));
     volume.rename(odd, "d").await.unwrap();
 
-    // No link is followed, and no path leads up.
+    // Links are not followed, and no path escapes to the parent directory.
     for (target, link) in [("..", "up"), (base.as_str(), "far"), ("../marker", "m"), ("d", "in"), ("../d", "d/back")] {
         volume.symlink(target, link).await.unwrap();
     }

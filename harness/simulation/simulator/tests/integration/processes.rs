@@ -1,4 +1,4 @@
-//! Processes: start, end, kill, pause, panic and power loss; tasks, and the context that accompanies them.
+//! Starting, exiting, killing and pausing processes, panics and power loss; tasks and their context.
 
 use std::future::pending;
 use std::io::ErrorKind;

@@ -45,7 +45,7 @@ async fn discovery_shows_configurations(context: &Context) -> Outcome {
     is_discovered(context, API_VERSION, "validatingwebhookconfigurations").await
 }
 
-/// Returns a webhook for new ConfigMaps whose effect [`wait_for_effect`] sees.
+/// Returns a webhook for new ConfigMaps. [`wait_for_effect`] detects whether it is active.
 fn hook(webhooks: &Webhooks<'_>, phase: Phase) -> Value {
     let path = match phase {
         Phase::Mutating => "/stages",

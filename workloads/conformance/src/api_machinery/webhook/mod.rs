@@ -16,7 +16,7 @@ pub(super) mod validating;
 
 const API_VERSION: &str = "admissionregistration.k8s.io/v1";
 
-/// Label of a namespace with the name of the test whose webhooks apply in it.
+/// Namespace label that identifies the test whose webhooks apply in the namespace.
 const OWNER: &str = "conformance-webhooks";
 
 /// The two kinds of configurations.
@@ -77,8 +77,8 @@ impl<'a> Webhooks<'a> {
         json!({"apiVersion": API_VERSION, "kind": kind, "metadata": metadata, "webhooks": hooks})
     }
 
-    /// Creates a configuration of these webhooks, and returns it once it is in effect. An extra webhook in it signals
-    /// that by denying a marker Secret.
+    /// Creates a configuration of these webhooks, and returns it once it is in effect. To detect that, the
+    /// configuration has an extra webhook that denies a marker Secret.
     async fn register(&self, phase: Phase, hooks: &[Value]) -> Outcome<Value> {
         let labels = json!({"marker": self.context.name("marker")});
         let mut marker = self.hook("/deny", &["CREATE"], "", "secrets");

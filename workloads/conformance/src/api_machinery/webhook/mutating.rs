@@ -23,7 +23,7 @@ table! {
         => a_custom_resource_is_mutated_whichever_version_is_stored,
 }
 
-/// Returns the data of an object after this many webhooks at `/stages`.
+/// Returns an object's expected data after `stages` calls of the webhook at `/stages`.
 pub(super) fn after_stages(stages: u32) -> Value {
     let mut data = json!({"start": "yes"});
     (1..=stages).for_each(|stage| data[format!("stage-{stage}")] = "yes".into());
@@ -59,7 +59,8 @@ async fn a_match_condition_exempts_an_object(context: &Context) -> Outcome {
     equal("the data of the exempt object", &config_maps.create(&new).await?["data"], after_stages(0))
 }
 
-/// Creates a definition and two webhooks for it, and then an object named `mutated` that must keep this many stages.
+/// Creates a definition with two mutating webhooks, and then an object named `mutated`. Checks that the stored object
+/// has the first `stages` mutations.
 async fn mutated_in<'a>(context: &'a Context, schema: &Value, stages: u32) -> Outcome<Definition<'a>> {
     let webhooks = Webhooks::start(context).await?;
     let definition = Definition::new(context, &["v1", "v2"], schema);

@@ -40,7 +40,8 @@ fn decide(path: &str, request: &Value) -> Value {
             let is_kept = request["operation"] == "DELETE" && request["oldObject"]["data"][BEHAVIOUR_KEY] == "keep";
             let mut response =
                 verdict(&[(object["data"][BEHAVIOUR_KEY] == "deny", "unwanted data"), (is_kept, "must be kept")]);
-            // Upstream's webhook for data gives a reason and no message, which the API server must show as well.
+            // Like upstream's webhook, returns a reason instead of a message. The API server must report either to the
+            // client.
             if let Some(message) = response.pointer("/status/message").cloned() {
                 response["status"] = json!({"reason": message});
             }

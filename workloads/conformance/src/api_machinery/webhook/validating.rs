@@ -29,7 +29,7 @@ table! {
 fn broken(webhooks: &Webhooks<'_>, failure_policy: &str) -> Value {
     let mut hook = webhooks.hook("/data", &["CREATE"], "", "configmaps");
     hook["failurePolicy"] = failure_policy.into();
-    // Without its CA the server is not trusted. Without TLS, the webhook refers to a missing Service instead.
+    // Removes the CA, so that the server is not trusted. If there is no TLS, points at a missing Service instead.
     if hook["clientConfig"]["caBundle"].take().is_null() {
         hook["clientConfig"]["service"]["name"] = "missing".into();
     }
@@ -38,7 +38,7 @@ fn broken(webhooks: &Webhooks<'_>, failure_policy: &str) -> Value {
 
 async fn pods_and_config_maps_are_denied(context: &Context) -> Outcome {
     let webhooks = Webhooks::start(context).await?;
-    // Created first, so that no webhook is called for the objects that controllers create in it.
+    // The namespace is created first, so that no webhook is called for the objects that controllers create in it.
     let exempt = context.name("conformance-exempt");
     context.create_namespace(&exempt, &json!({OWNER: context.namespace(), "exempt": "yes"})).await?;
     context.delete_afterwards(&context.cluster("v1", "namespaces"), &exempt);

@@ -1,4 +1,4 @@
-//! Fuses: connections that are reset while their acceptor is sending.
+//! Fuses, which reset a connection once its accepting end has sent a given number of bytes.
 
 use super::*;
 

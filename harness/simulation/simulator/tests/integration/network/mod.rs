@@ -1,5 +1,5 @@
-//! The simulated network: one check for each statement of its model of Linux TCP, with the lies that break the
-//! statement. A check passes on the honest network and fails under each of its lies.
+//! Tests of the simulated network: one check for each property of its model of Linux TCP. A check must pass on the
+//! correct network, and fail under each deliberate misbehavior (`Lies`) that breaks its property.
 
 mod datagrams;
 mod fuses;
@@ -19,7 +19,7 @@ use rt::time::timeout;
 use simulator::{Config, Lies, LinkConfig, Panicked, World};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Declares a test for each statement, and the lies that its check notices.
+/// Declares a test for each property, and lists the kinds of deliberate misbehavior that its check detects.
 macro_rules! statements {
     ($($check:ident: [$($lie:ident),*],)*) => {
         $(#[test]
@@ -27,7 +27,7 @@ macro_rules! statements {
             run(checks::$check, Lies::NONE).unwrap();
         })*
 
-        /// Rows of: name of the statement, its check, name of a lie, the lie.
+        /// Each row has a property's name, its check, and the name and configuration of a misbehavior that breaks it.
         const TABLE: &[(&str, Check, &str, Lies)] = &[
             $($((
                 stringify!($check),
@@ -265,7 +265,7 @@ mod checks {
         let written = Arc::new(AtomicUsize::new(0));
         let count = written.clone();
         scene.world.spawn_on(scene.a, "write", async move {
-            // Ends the loop under the lie `window_is_unbounded`.
+            // The bound ends the loop under the deliberate misbehavior `window_is_unbounded`.
             while count.load(Ordering::Relaxed) < 10_000 {
                 count.fetch_add(client.write(&[0; 300]).await.unwrap(), Ordering::Relaxed);
             }
@@ -447,7 +447,7 @@ mod checks {
         assert_eq!(kind(client.read_u8().await), Some(ErrorKind::ConnectionReset));
     }
 
-    /// Returns a connection whose server end a task of `b` holds without ever sending anything.
+    /// Returns a connection whose server end is held by a task on `b` that never sends anything.
     async fn served(scene: &Scene) -> TcpStream {
         let listener = scene.listen().await;
         scene.world.spawn_on(scene.b, "serve", async move {
@@ -515,7 +515,7 @@ mod checks {
             .on(scene.b, async move {
                 let mut server = server;
                 server.write_all(b"last").await.unwrap();
-                // The task that holds it dies with its host.
+                // The task that holds the stream dies with its host.
                 rt::task::spawn("hold", async move {
                     std::future::pending::<()>().await;
                     drop(server);

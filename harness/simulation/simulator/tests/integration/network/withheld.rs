@@ -1,4 +1,4 @@
-//! Connections on which the data that their acceptor sends is withheld.
+//! Withholding the data that the accepting end of a connection sends.
 
 use super::*;
 
@@ -91,8 +91,7 @@ pub async fn the_end_of_a_stream_and_a_reset_are_withheld_too(scene: Scene) {
     client.write_u8(b'?').await.unwrap();
     assert!(timeout(s(60), client.read_u8()).await.is_err());
     scene.world.deliver(withheld);
-    // The kernel of `b` still held the byte. It lost it when the client sent data on a connection that the kernel no
-    // longer knew.
+    // The withheld byte is lost: `b`'s kernel discarded it when the client sent data on the dead process's connection.
     assert_eq!(kind(client.read_u8().await), Some(ErrorKind::ConnectionReset));
 }
 
