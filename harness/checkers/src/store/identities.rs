@@ -14,7 +14,11 @@ pub(crate) fn ids_belong_to_disks(record: &Record, findings: &mut Findings) {
         if let Some(before) = before
             && change.is_none_or(|change| change.at_ns < before.at_ns)
         {
-            let text = format!("member {member} went from ID {} to {raft_id} with an intact disk", before.raft_id);
+            let text = format!(
+                "member {member} lost its identity although its disk was intact: it had ID {}, and started again with \
+                 ID {raft_id}",
+                before.raft_id
+            );
             findings.violated(at_ns, text);
         }
         let is_empty = change.is_some_and(|change| change.empty);
@@ -78,7 +82,7 @@ mod tests {
     fn only_a_new_disk_has_a_new_id_and_it_joins_the_same_cluster() {
         returns(true, 7, 4).passes(C2, 0);
         returns(true, 7, 4).passes(C5, 0);
-        returns(false, 7, 4).flags(C2, "with an intact disk");
+        returns(false, 7, 4).flags(C2, "although its disk was intact");
         returns(true, 7, 2).flags(C2, "belongs to another disk");
         returns(true, 8, 4).flags(C5, "in cluster 8 instead of 7");
     }
