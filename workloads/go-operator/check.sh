@@ -14,8 +14,8 @@ shift 4
 declare -A FINDINGS=(
 	[kill]='the command `dbctl set-log-level .*` was not run'
 	[fail]='the command `dbctl set-log-level .*` was not run'
-	[lost]='Job default/orders-schema-.*: expected 1 objects, found 2'
-	[late]='Job default/orders-schema-.*: expected 1 objects, found'
+	[lost]='Job default/orders-schema-.*: their number is 2'
+	[late]='Job default/orders-schema-.*: their number is'
 	[missed]='PersistentVolumeClaim default/data-orders-0 should not be there'
 	[coalesced]='Database default/orders: status.members is'
 	[stale]='PersistentVolumeClaim default/data-orders-0'

@@ -10,7 +10,7 @@ fn run_trials(folder: &Folder, flags: &[&str], operator_flags: &[&str]) -> Ended
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../workloads/python-operator");
     let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
     command.current_dir(&folder.0).env("PYTHONPATH", &example).env("PYTHONDONTWRITEBYTECODE", "1");
-    command.args(["operator", "--rest", "2", "-f"]).arg(example.join("config/crd"));
+    command.args(["operator", "--rest", "1", "-f"]).arg(example.join("config/crd"));
     command.arg("--sample").arg(example.join("config/samples/boat.yaml")).args(flags);
     command.args(["--", "python3", "-m", "boats"]).args(operator_flags);
     Ended::from(&command.output().unwrap())
@@ -44,7 +44,7 @@ fn a_correct_operator_passes_and_its_application_can_be_drilled() {
 fn a_planted_bug_is_found_and_explained() {
     needs::programs(&["python3"]);
     let folder = Folder::new("operator-bug");
-    let ended = run_trials(&folder, &["--fault=kill:1:*", "--fault=lost:1:patch:Deployment/*"], &["--bug"]);
+    let ended = run_trials(&folder, &["--fault=kill:1:*:Deployment/*", "--fault=lost:1:*:Deployment/*"], &["--bug"]);
     assert_eq!(ended.code, Some(11), "{ended:?}");
     assert_eq!(ended.out.matches("Finding ").count(), 1, "{}", ended.out);
     for text in [
