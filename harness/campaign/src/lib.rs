@@ -7,10 +7,11 @@
 //!                                                             └─▶ index.html, summary.md, junit.xml, report.json
 //! ```
 //!
-//! A command has [`Flags`], and makes three calls:
+//! A command has [`Flags`], and makes these calls:
 //!
 //! ```text
-//! let mut runner = Runner::start(&flags, BUILD)?;
+//! flags.check_out()?;
+//! let mut runner = Runner::start(&flags, BUILD, SUITE)?;
 //! runner.run(&mut suite)?;
 //! runner.finish(settings, &suite.results)
 //! ```
@@ -18,6 +19,7 @@
 //! Its program calls [`serve`] for each type of [`Job`] at the start of `main`. Work that is not a case, such as a run
 //! without faults or an attempt to shrink, uses [`Workers`] directly.
 
+mod directory;
 mod exit;
 mod interrupt;
 mod merge;
@@ -31,12 +33,16 @@ mod suite;
 mod tests;
 mod worker;
 
+pub use directory::{
+    EARLIER, REPORT, create_directory, move_aside, move_aside_quietly, move_to_earlier, remove_file, retire_report,
+    warn, write_file,
+};
 pub use exit::{Exit, Interrupted, usage};
 pub use interrupt::is_interrupted;
 pub use merge::Shards;
 pub use pool::{Workers, jobs};
 pub use progress::Progress;
-pub use report::{Campaign, Output, Report, create_directory, failing_cases, write_file};
+pub use report::{Campaign, Output, Report, failing_cases};
 pub use runner::{Flags, Runner, Totals};
 pub use shard::{Settings, Shard};
 pub use suite::{Limit, Results, Suite, Verdict};

@@ -3,12 +3,12 @@
 //! **Invariant:** the report is that of one run of the same cases, apart from times (`merged_shards_equal_one_run`).
 //! Nothing is written unless every shard is there once (`a_merge_names_what_is_wrong_and_writes_nothing`).
 
+use crate::directory::{move_aside, warn};
 use crate::exit::{Exit, usage};
 use crate::runner::{Flags, Runner};
-use crate::shard::{FILE, Saved, Shard};
+use crate::shard::{FILE, Header, Saved, stable_hash};
 use crate::suite::Results;
 use anyhow::{Context, anyhow, ensure};
-use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -32,6 +32,7 @@ impl Shards {
     /// # Errors
     /// Returns a usage error with a line for each problem.
     pub fn read(directories: &[PathBuf], flags: Flags, build: &str) -> anyhow::Result<Self> {
+        flags.check_out()?;
         let mut found = Vec::new();
         let mut problems = Vec::new();
         for directory in directories {
@@ -41,7 +42,10 @@ impl Shards {
             }
         }
         found.sort_by_key(|(_, it)| it.shard.index);
+        // A directory that cannot be read may hold any shard.
+        let missing = if problems.is_empty() { missing(&found) } else { None };
         problems.extend(mismatches(&found));
+        problems.extend(missing);
         problems.extend(directories.is_empty().then(|| "no shard was given".to_owned()));
         if flags.out.join(FILE).exists() {
             problems.push(format!("{} holds a shard; choose another directory for --out", flags.out.display()));
@@ -61,9 +65,9 @@ impl Shards {
     pub fn merge<R: Results>(&self) -> anyhow::Result<Exit> {
         let parts = self.found.iter().map(|(directory, _)| Ok(read::<Saved<R>>(directory).map_err(usage)?.results));
         let parts = parts.collect::<anyhow::Result<Vec<R>>>()?;
-        let mut runner = Runner::start(&self.flags, &self.found[0].1.build)?;
+        let mut runner = Runner::start(&self.flags, &self.found[0].1.build, R::SUITE)?;
         for ((directory, saved), part) in self.found.iter().zip(&parts) {
-            copy_files(&part.files(), directory, &runner.out)?;
+            copy_files(&part.files(), &saved.files, directory, &runner.out)?;
             runner.campaign.begun_unix_s = runner.campaign.begun_unix_s.min(saved.begun_unix_s);
             runner.campaign.took_s = runner.campaign.took_s.max(saved.took_s);
         }
@@ -75,12 +79,6 @@ impl Shards {
 }
 
 fn check(directory: &Path, own_build: &str) -> anyhow::Result<Saved<IgnoredAny>> {
-    /// The fields that every build writes.
-    #[derive(Deserialize)]
-    struct Header {
-        build: String,
-        shard: Shard,
-    }
     let name = directory.display();
     ensure!(directory.is_dir(), "{name} is not a directory; pass the --out directory of each shard");
     ensure!(directory.join(FILE).exists(), "{name} has no {FILE}: its run has not finished, or had no --shard");
@@ -101,13 +99,16 @@ fn read<T: DeserializeOwned>(directory: &Path) -> anyhow::Result<T> {
         .map_err(|error| anyhow!("{} is damaged ({error}); copy or run it again", path.display()))
 }
 
-/// Returns the reasons why these are not exactly the shards of one campaign.
-fn mismatches(shards: &[Found]) -> Vec<String> {
+/// Returns a shard with the settings of the majority, so that messages name the outliers.
+fn usual(shards: &[Found]) -> Option<&Found> {
     let agree =
         |one: &Saved<_>, other: &Saved<_>| one.settings == other.settings && one.shard.count == other.shard.count;
-    // The majority decides, so that the messages name the outliers.
-    let majority = shards.iter().rev().max_by_key(|(_, one)| shards.iter().filter(|(_, it)| agree(one, it)).count());
-    let Some((usual_directory, usual)) = majority else { return Vec::new() };
+    shards.iter().rev().max_by_key(|(_, one)| shards.iter().filter(|(_, it)| agree(one, it)).count())
+}
+
+/// Returns a line for each shard that is repeated, or belongs to another campaign.
+fn mismatches(shards: &[Found]) -> Vec<String> {
+    let Some((usual_directory, usual)) = usual(shards) else { return Vec::new() };
     let command = &usual.settings.command;
     let count = usual.shard.count;
     let mut problems = Vec::new();
@@ -130,26 +131,58 @@ fn mismatches(shards: &[Found]) -> Vec<String> {
         };
         problems.push(format!("shard {} in {} {problem}", it.shard, directory.display()));
     }
-    let missing: Vec<u64> = (0..count).filter(|index| !found.contains_key(index)).collect();
+    problems
+}
+
+/// Returns a line that names the shards that were not given, if any.
+fn missing(shards: &[Found]) -> Option<String> {
+    let (_, usual) = usual(shards)?;
+    let command = &usual.settings.command;
+    let count = usual.shard.count;
+    let given: BTreeSet<u64> =
+        shards.iter().filter(|(_, it)| it.shard.count == count).map(|(_, it)| it.shard.index).collect();
+    let missing: Vec<u64> = (0..count).filter(|index| !given.contains(index)).collect();
     match missing[..] {
-        [] => {}
-        [one] => problems.push(format!(
+        [] => None,
+        [one] => Some(format!(
             "shard {one}/{count} of `{command}` is missing; run it with the options of the others, and pass its \
              directory"
         )),
-        _ => problems.push(format!(
+        _ => Some(format!(
             "of the {count} shards of `{command}`, {} are missing; run them, and pass their directories",
             reports::Seeds::of(missing).named(MAX_NAMED)
         )),
     }
-    problems
 }
 
-/// Copies those of the files that were kept: a report needs only [`FILE`].
-fn copy_files(files: &BTreeSet<PathBuf>, from: &Path, to: &Path) -> anyhow::Result<()> {
-    for (from, to) in files.iter().map(|it| (from.join(it), to.join(it))).filter(|(from, _)| from.is_file()) {
-        let copied = to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::copy(&from, &to));
-        copied.with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))?;
+/// Copies the files of failures. Only warns of those that differ from `hashes`, because a report needs only [`FILE`].
+fn copy_files(
+    files: &BTreeSet<PathBuf>,
+    hashes: &BTreeMap<PathBuf, u64>,
+    from: &Path,
+    to: &Path,
+) -> anyhow::Result<()> {
+    let mut missing = Vec::new();
+    for file in files {
+        let source = from.join(file);
+        let target = to.join(file);
+        let Ok(bytes) = fs::read(&source) else {
+            missing.extend(hashes.contains_key(file).then_some(source));
+            continue;
+        };
+        if hashes.get(file).is_some_and(|hash| *hash != stable_hash(&bytes)) {
+            warn(&format!("{} is damaged, or has changed since its shard ran", source.display()));
+        }
+        if fs::read(&target).is_ok_and(|present| present == bytes) {
+            continue;
+        }
+        move_aside(&target)?;
+        let copied = target.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::copy(&source, &target));
+        copied.with_context(|| format!("cannot copy {} to {}", source.display(), target.display()))?;
+    }
+    if let [first, others @ ..] = &missing[..] {
+        let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        warn(&format!("files of failures are missing: {}{others}; run their cases to get them", first.display()));
     }
     Ok(())
 }

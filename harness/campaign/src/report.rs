@@ -1,14 +1,15 @@
 //! The report of a campaign: the same four files for every suite.
 
+use crate::directory::{REPORT, create_directory, make_room_for_report, write_file};
 use crate::exit::{Exit, usage};
 use crate::shard::Shard;
-use anstream::{eprintln, println};
 use anyhow::Context;
 use reports::html::Tone;
 use reports::{Block, Document, junit};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 /// The facts that every campaign has.
@@ -84,6 +85,16 @@ impl Report {
         }
     }
 
+    /// Returns the report that stands in the directory while a campaign runs, and stays if it is killed.
+    pub(crate) fn unfinished(suite: &str, campaign: &Campaign, failing: Vec<Value>) -> Self {
+        let headline = "The run has not finished".to_owned();
+        let text = "It is still running, was killed, or ended with an error; see its output.".to_owned();
+        let verdict = junit::Verdict::Error("unfinished".to_owned(), headline.clone(), text.clone());
+        let tests = vec![junit::Case { class: "campaign", name: "the run finishes".to_owned(), verdict }];
+        let report = Self::new(suite, campaign, Exit::FAILED, headline, &[Block::Text(text)], tests);
+        Self { failing, json: json!({ "finished": false }).to_string(), ..report }
+    }
+
     /// Writes the four files into a directory, each completely or not at all.
     ///
     /// # Errors
@@ -99,43 +110,26 @@ impl Report {
         let comma = if fields.ends_with('{') { "" } else { "," };
         let data = format!("{fields}{comma}\n  \"campaign\": {envelope}\n}}\n");
         create_directory(directory)?;
+        make_room_for_report(directory)?;
         write_file(&directory.join("junit.xml"), &self.junit)?;
         write_file(&directory.join("summary.md"), &self.markdown)?;
         write_file(&directory.join("index.html"), &self.page)?;
-        // Last, so that after an error the next run still compares itself with a complete report.
-        write_file(&directory.join("report.json"), &data)
+        write_file(&directory.join(REPORT), &data)
     }
 }
 
-/// Reads the failing cases from a `report.json`.
+/// Reads the failing cases from a `report.json` of this suite.
 ///
 /// # Errors
-/// Returns a usage error if the file cannot be read, or has cases of another type.
-pub fn failing_cases<Case: DeserializeOwned>(path: &Path) -> anyhow::Result<Vec<Case>> {
+/// Returns a usage error if the file cannot be read, or is not such a report.
+pub fn failing_cases<Case: DeserializeOwned>(path: &Path, suite: &str) -> anyhow::Result<Vec<Case>> {
     let read = || -> anyhow::Result<_> {
-        let report: Value = serde_json::from_slice(&std::fs::read(path)?)?;
-        let failing = report.pointer("/campaign/failing").context("it lists no failing cases")?;
-        Ok(Vec::<Case>::deserialize(failing)?)
+        let report: Value = serde_json::from_slice(&std::fs::read(path)?).unwrap_or_default();
+        let found = report["campaign"]["suite"].as_str().context("it is not a report that lists failing cases")?;
+        anyhow::ensure!(found == suite, "it is a report of `{found}`");
+        Vec::<Case>::deserialize(&report["campaign"]["failing"]).ok().context("its list of failing cases is damaged")
     };
-    read().map_err(|error| {
-        usage(format!("cannot retry {}: {error}; pass the report.json of a run of this command", path.display()))
-    })
-}
-
-/// Creates a directory and its parents.
-///
-/// # Errors
-/// Returns errors of the file system.
-pub fn create_directory(path: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))
-}
-
-/// Writes a file completely or not at all.
-///
-/// # Errors
-/// Returns errors of the file system.
-pub fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
-    record::write_whole(path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
+    read().map_err(|error| usage(format!("cannot retry {}: {error}; pass a {REPORT} of `{suite}`", path.display())))
 }
 
 /// The form of the results on standard output.
@@ -153,18 +147,27 @@ pub enum Output {
 impl Output {
     /// Prints a line for people. With JSON it goes to standard error, because standard output is for programs.
     pub fn line(self, line: &str) {
-        match self {
-            Self::Brief | Self::Verbose => println!("{line}"),
-            Self::Json => eprintln!("{line}"),
-            Self::Quiet => {}
-        }
+        // The campaign goes on without its progress lines. Printing the report returns the error.
+        let _ = match self {
+            Self::Brief | Self::Verbose => writeln!(anstream::stdout(), "{line}"),
+            Self::Json => writeln!(anstream::stderr(), "{line}"),
+            Self::Quiet => Ok(()),
+        };
     }
 
     /// Prints a report.
-    pub fn report(self, report: &Report) {
-        match self {
-            Self::Brief | Self::Verbose | Self::Quiet => self.line(&report.text),
-            Self::Json => println!("{}", report.json.trim_end()),
+    ///
+    /// # Errors
+    /// Fails if standard output cannot be written, unless its reader has closed it.
+    pub fn report(self, report: &Report) -> anyhow::Result<()> {
+        let printed = match self {
+            Self::Brief | Self::Verbose => writeln!(anstream::stdout(), "{}", report.text),
+            Self::Json => writeln!(io::stdout(), "{}", report.json.trim_end()),
+            Self::Quiet => Ok(()),
+        };
+        match printed {
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+            printed => printed.context("cannot write to standard output"),
         }
     }
 }

@@ -1,15 +1,18 @@
 //! Runs the cases of a suite, and reports the results.
 
-use crate::exit::{Exit, Interrupted};
+use crate::directory::{create_directory, retire_report};
+use crate::exit::{Exit, Interrupted, usage};
 use crate::interrupt::{self, is_interrupted};
 use crate::pool::{Pool, Workers};
 use crate::progress::Progress;
-use crate::report::{Campaign, Output, create_directory, failing_cases};
+use crate::report::{Campaign, Output, Report, failing_cases};
 use crate::shard::{self, Settings, Shard};
 use crate::suite::{Limit, Results, Suite, Verdict};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -40,6 +43,21 @@ pub struct Flags {
     pub verbose: bool,
 }
 
+impl Flags {
+    /// Checks that `--out` can be a directory. A command calls this before it checks other arguments, because it also
+    /// withdraws the results of an earlier shard: they must not be merged in place of a shard that failed to start.
+    ///
+    /// # Errors
+    /// Returns a usage error if a file is in the way, and errors of the file system.
+    pub fn check_out(&self) -> anyhow::Result<()> {
+        let metadata = self.out.metadata();
+        if metadata.map_or_else(|error| error.kind() == ErrorKind::NotADirectory, |it| !it.is_dir()) {
+            return Err(usage(format!("{} is not a directory; choose another --out", self.out.display())));
+        }
+        if self.shard.is_some() { shard::retire(&self.out) } else { Ok(()) }
+    }
+}
+
 /// A campaign in progress. A command may change the public fields before it runs a suite.
 #[derive(Clone, Debug)]
 pub struct Runner {
@@ -49,9 +67,10 @@ pub struct Runner {
     pub output: Output,
     pub until_failure: bool,
     pub campaign: Campaign,
-    retry: Option<PathBuf>,
-    /// The cases of `--retry` as JSON, on which shards must agree.
-    retried: String,
+    /// The cases of `--retry`, on which shards must agree.
+    retried: Vec<Value>,
+    /// Those of them that have not run. The report lists them as failing, so that the next retry has them.
+    not_retried: Vec<Value>,
     started: Instant,
 }
 
@@ -67,14 +86,28 @@ pub struct Totals {
 }
 
 impl Runner {
-    /// Starts a campaign: prepares the output directory, and handles Ctrl-C from now on.
+    /// Starts a campaign of the suite with this [`Results::SUITE`], and handles Ctrl-C from now on. Replaces an earlier
+    /// report with one that says that the run has not finished, which also proves that the directory is writable.
     ///
     /// # Errors
-    /// Fails if the file of `--retry` is not a report, or if the directory cannot be prepared.
-    pub fn start(flags: &Flags, build: &str) -> anyhow::Result<Self> {
-        let retried: Option<Vec<serde_json::Value>> = flags.retry.as_deref().map(failing_cases).transpose()?;
+    /// Fails if the file of `--retry` is not a report of the suite, or if the directory cannot be written.
+    pub fn start(flags: &Flags, build: &str, suite: &str) -> anyhow::Result<Self> {
+        let runner = Self::without_report(flags, build, suite)?;
+        shard::retire(&flags.out)?;
+        retire_report(&flags.out)?;
+        let report = Report::unfinished(suite, &runner.campaign, runner.retried.clone());
+        report.write(&flags.out, suite, &runner.campaign)?;
+        Ok(runner)
+    }
+
+    /// Like [`Runner::start`], for a command that writes no report. An earlier one stays.
+    ///
+    /// # Errors
+    /// Fails if the file of `--retry` is not a report of the suite, or if the directory cannot be created.
+    pub fn without_report(flags: &Flags, build: &str, suite: &str) -> anyhow::Result<Self> {
+        let retried = flags.retry.as_deref().map(|path| failing_cases::<Value>(path, suite));
+        let retried = retried.transpose()?.unwrap_or_default();
         create_directory(&flags.out)?;
-        shard::remove_earlier(&flags.out)?;
         interrupt::listen().context("cannot handle signals")?;
         let output = match (flags.json, flags.verbose) {
             (true, _) => Output::Json,
@@ -88,8 +121,8 @@ impl Runner {
             output,
             until_failure: flags.until_failure,
             campaign: Campaign { build: build.to_owned(), begun_unix_s, shard: flags.shard, ..Campaign::default() },
-            retry: flags.retry.clone(),
-            retried: serde_json::to_string(&retried)?,
+            not_retried: retried.clone(),
+            retried,
             started: Instant::now(),
         })
     }
@@ -100,8 +133,13 @@ impl Runner {
     /// # Errors
     /// Fails if `--retry` has cases of another suite, a worker cannot start, or the suite returns an error.
     pub fn run<S: Suite>(&mut self, suite: &mut S) -> anyhow::Result<Totals> {
-        let retried = self.retry.as_deref().map(failing_cases).transpose()?;
-        self.run_with(suite, retried.unwrap_or_default())
+        let retried = self.retried.iter().map(|case| serde_json::from_value(case.clone()));
+        let retried: Vec<S::Case> = retried.collect::<Result<_, _>>().map_err(|_| {
+            usage("the report of --retry lists another kind of case; pass that of a run with the same arguments")
+        })?;
+        let shard = self.campaign.shard.unwrap_or_default();
+        self.not_retried = retried.iter().filter(|case| shard.has(S::shard_key(case))).map(|it| json!(it)).collect();
+        self.run_with(suite, retried)
     }
 
     /// Like [`Runner::run`], with `first` in place of the cases of `--retry`. No time limit applies to those.
@@ -126,7 +164,7 @@ impl Runner {
         failed: &mut BTreeMap<usize, S::Case>,
     ) -> anyhow::Result<Totals> {
         let shard = self.campaign.shard.unwrap_or_default();
-        let name = |case: &S::Case| serde_json::json!(case).to_string();
+        let name = |case: &S::Case| json!(case).to_string();
         let mut names = BTreeSet::new();
         let first = first.into_iter().filter(|case| shard.has(S::shard_key(case)) && names.insert(name(case)));
         // These cases start before the listed ones. Repetitions join them.
@@ -158,7 +196,10 @@ impl Runner {
                         pool.start(position, job);
                         running.insert(position, case);
                     }
-                    None => progress.step(),
+                    None => {
+                        self.not_retried.retain(|it| *it != json!(case));
+                        progress.step();
+                    }
                 }
             }
             let (position, outcome) = match pool.wait() {
@@ -172,7 +213,11 @@ impl Runner {
             };
             let case = running.remove(&position).expect("each job finishes once");
             let has_died = outcome.is_err();
-            match suite.add(&case, outcome)? {
+            let verdict = suite.add(&case, outcome)?;
+            if verdict != Verdict::Repeat {
+                self.not_retried.retain(|it| *it != json!(case));
+            }
+            match verdict {
                 Verdict::Passed => progress.step(),
                 Verdict::Repeat => queue.push_front((position, case)),
                 Verdict::Failed(line) => {
@@ -218,8 +263,11 @@ impl Runner {
         if report.exit == Exit::VACUOUS && self.campaign.shard.is_some() {
             report.exit = Exit::HELD;
         }
-        self.output.report(&report);
-        report.write(&self.out, R::SUITE, &self.campaign)?;
+        let not_retried: Vec<_> = self.not_retried.iter().filter(|it| !report.failing.contains(it)).cloned().collect();
+        report.failing.extend(not_retried);
+        // If one of the two fails, the other still delivers the verdict.
+        let printed = self.output.report(&report);
+        report.write(&self.out, R::SUITE, &self.campaign).and(printed)?;
         self.output.line(&format!("report: {}", self.out.join("index.html").display()));
         Ok(report.exit)
     }

@@ -3,13 +3,13 @@
 //! **Invariant:** a directory has that file only if its last run was a shard that ran to its end
 //! (`an_interrupted_run_ends_its_workers_and_reports_finished_trials`).
 
-use crate::report::{Campaign, write_file};
+use crate::directory::{move_aside, move_to_earlier, write_file};
+use crate::report::Campaign;
 use crate::suite::Results;
-use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::hash::Hasher;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::{fmt, fs};
 
@@ -95,15 +95,15 @@ impl Settings {
     /// Adds an option or the content of an input, under the name by which a merge reports a difference. The debug
     /// format is stable enough, because only shards of one build are merged.
     pub fn with(mut self, name: &str, value: impl fmt::Debug) -> Self {
-        self.options.insert(name.to_owned(), stable_hash(&format!("{value:?}")));
+        self.options.insert(name.to_owned(), stable_hash(format!("{value:?}")));
         self
     }
 }
 
 /// Returns a hash that is the same on all machines.
-pub(crate) fn stable_hash(text: &str) -> u64 {
+pub(crate) fn stable_hash(bytes: impl AsRef<[u8]>) -> u64 {
     let mut hasher = fnv::FnvHasher::default();
-    hasher.write(text.as_bytes());
+    hasher.write(bytes.as_ref());
     // The low bits of FNV alone are poorly mixed, and they select the shard.
     hasher.finish() ^ (hasher.finish() >> 32)
 }
@@ -117,7 +117,16 @@ pub(crate) struct Saved<R> {
     pub settings: Settings,
     pub begun_unix_s: u64,
     pub took_s: f64,
+    /// The hash of each of the [`Results::files`] that the shard left.
+    pub files: BTreeMap<PathBuf, u64>,
     pub results: R,
+}
+
+/// The fields of [`FILE`] that every build writes.
+#[derive(Deserialize)]
+pub(crate) struct Header {
+    pub build: String,
+    pub shard: Shard,
 }
 
 /// Writes the results of a shard as one line.
@@ -129,15 +138,15 @@ pub(crate) fn save<R: Results>(
     results: &R,
 ) -> anyhow::Result<()> {
     let Campaign { build, begun_unix_s, took_s, .. } = campaign.clone();
-    let saved = Saved { build, shard, suite: R::SUITE.to_owned(), settings, begun_unix_s, took_s, results };
+    let hash = |file: &Path| fs::read(out.join(file)).ok().map(stable_hash);
+    let files = results.files().into_iter().filter_map(|file| hash(&file).map(|hash| (file, hash))).collect();
+    let saved = Saved { build, shard, suite: R::SUITE.to_owned(), settings, begun_unix_s, took_s, files, results };
     write_file(&out.join(FILE), &(serde_json::to_string(&saved)? + "\n"))
 }
 
-/// Removes the results of an earlier shard from a directory.
-pub(crate) fn remove_earlier(out: &Path) -> anyhow::Result<()> {
+/// Moves a directory's [`FILE`] to where a merge does not find it.
+pub(crate) fn retire(out: &Path) -> anyhow::Result<()> {
     let path = out.join(FILE);
-    if path.exists() {
-        fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))?;
-    }
-    Ok(())
+    let is_shard = fs::read(&path).is_ok_and(|bytes| serde_json::from_slice::<Header>(&bytes).is_ok());
+    if is_shard { move_to_earlier(out, FILE) } else { move_aside(&path) }
 }

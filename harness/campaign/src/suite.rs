@@ -44,7 +44,7 @@ pub trait Suite {
     /// Returns the number whose remainder selects the shard of a case. The default is a hash of its name, so shards
     /// agree even if their lists differ.
     fn shard_key(case: &Self::Case) -> u64 {
-        stable_hash(&serde_json::json!(case).to_string())
+        stable_hash(serde_json::json!(case).to_string())
     }
 
     /// Returns the time after which no further case of the list starts.

@@ -122,7 +122,7 @@ impl Drop for Directory {
 
 fn run(flags: &Flags, limit: Option<Limit>) -> Numbers {
     let mut suite = Numbers { limit, ..Numbers::default() };
-    let mut runner = Runner::start(flags, "build").unwrap();
+    let mut runner = Runner::start(flags, "build", Found::SUITE).unwrap();
     runner.workers.in_process = true;
     runner.run(&mut suite).unwrap();
     runner.finish(Settings::new("numbers"), &suite.results).unwrap();
@@ -144,8 +144,30 @@ fn failures_are_repeated_shrunk_and_retried_first() {
     let retry = Flags { retry: Some(directory.0.join("first/report.json")), ..directory.flags("first") };
     assert_eq!(run(&retry, None).started, [5, 5, 10, 10, 1, 2, 3, 4, 6, 7, 8, 9, 11, 12]);
     assert_eq!(run(&retry, Some(Limit::Wall(Duration::ZERO))).started, [5, 5, 10, 10]);
+    let error = |flags: &Flags, suite| Runner::start(flags, "build", suite).unwrap_err().to_string();
+    assert!(error(&retry, "letters").ends_with("it is a report of `numbers`; pass a report.json of `letters`"));
     let wrong = Flags { retry: Some(directory.0.join("first/junit.xml")), ..retry };
-    assert_eq!(Exit::of_command(Runner::start(&wrong, "build").map(|_| Exit::HELD)), Exit::USAGE);
+    assert!(error(&wrong, Found::SUITE).contains("it is not a report"));
+}
+
+#[test]
+fn a_retry_that_ends_early_keeps_its_cases_and_no_old_verdict() {
+    let directory = Directory::new("early");
+    run(&directory.flags("out"), None);
+    let retry = Flags { retry: Some(directory.0.join("out/report.json")), ..directory.flags("out") };
+    for _killed in 0..2 {
+        Runner::start(&retry, "build", Found::SUITE).unwrap();
+        let report = &directory.report("out")["campaign"];
+        assert_eq!([&report["exit_code"], &report["failing"]], [&json!(1), &json!([5, 10])]);
+        assert!(std::fs::read_to_string(directory.0.join("out/junit.xml")).unwrap().contains("has not finished"));
+        assert_eq!(directory.report("out/earlier")["campaign"]["exit_code"], 10);
+    }
+    let mut runner = Runner::start(&retry, "build", Found::SUITE).unwrap();
+    runner.campaign.interrupted = true;
+    assert_eq!(runner.finish(Settings::new("numbers"), &Found::default()).unwrap(), Exit::INTERRUPTED);
+    assert_eq!(directory.report("out")["campaign"]["failing"], json!([5, 10]));
+    assert_eq!(run(&Flags { until_failure: true, ..retry }, None).started, [5, 5]);
+    assert_eq!(directory.report("out")["campaign"]["failing"], json!([5, 10]));
 }
 
 #[test]

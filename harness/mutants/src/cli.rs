@@ -124,25 +124,24 @@ Examples:
   cargo trial mutants vote-not-persisted     a single mutant
   cargo trial mutants --round 7              a set of fresh bugs, by the default search only
   cargo trial mutants --save                 keep each result in the repository
-  cargo trial mutants --resume               continue an interrupted board
+  cargo trial mutants --resume               continue an interrupted run
   cargo trial mutants --budget 300 --shrink  five CPU minutes for each, then reduce the failures
   cargo trial mutants --check                only check that every patch applies
-  cargo trial mutants --policy uniform       search as `run --policy uniform` does, with a separate board
-  cargo trial mutants --compare              the ten hardest mutants on the board under each policy, with equal budgets
+  cargo trial mutants --policy uniform       search as `run --policy uniform` does, with separate results
+  cargo trial mutants --compare              the ten hardest mutants so far under each policy, with equal budgets
   cargo trial mutants --compare vote-not-persisted --seeds 200 --resume
   cargo trial mutants --backend both         compare both simulators on the mutants of the store
 
 A mutant is a bug that a patch plants in a copy of the product, and a control is a harmless patch. All bugs first share
 the runs of the default search. Each one that it misses is then tried alone in the scenario of its patch.
 
-The board is the table of results, which is kept in target/mutants. The exit code is 0 if at least 90% of the bugs were
-found, no control was flagged and every mutant was built. With --compare or --backend both, it is 0 if every mutant
-could be run.")]
+The results are kept in target/mutants. The exit code is 0 if at least 90% of the bugs were found, no control was
+flagged and every mutant was built. With --compare or --backend both, it is 0 if every mutant could be run.")]
 pub struct Mutants {
     /// Names of patches, without `.patch` [default: all]
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// Try the patches with the header `Round: N`, by the default search only and with a separate board
+    /// Try the patches with the header `Round: N`, by the default search only and with separate results
     #[arg(long, value_name = "N", conflicts_with_all = ["compare", "policy", "backend", "budget", "seeds"])]
     pub round: Option<u32>,
     /// CPU time of the default search in seconds, for all bugs together; 0 skips it [default: 900, 1200 with --round,
@@ -163,17 +162,17 @@ pub struct Mutants {
     /// 1200 with NAME or --compare]
     #[arg(long, value_name = "CPU-SECONDS", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub budget: Option<u64>,
-    /// How to choose faults; each policy has a separate board
+    /// How to choose faults; each policy has separate results
     #[arg(long, value_enum, default_value_t, conflicts_with = "compare")]
     pub policy: Policy,
-    /// Simulator to use; each has a separate board, and `both` compares them
+    /// Simulator to use; each has separate results, and `both` compares them
     #[arg(long, value_enum, default_value_t)]
     pub backend: Backend,
     /// Run each mutant under every policy, and show which policies find it and how soon [default NAMEs: the ten hardest
-    /// on the board]
+    /// so far]
     #[arg(long)]
     pub compare: bool,
-    /// Reuse results already on the board if neither the sources nor the patch have changed
+    /// Reuse earlier results if neither the sources nor the patch have changed
     #[arg(long)]
     pub resume: bool,
     /// Write each mutant's result to harness/mutants/patches/results.tsv, beside those of the others

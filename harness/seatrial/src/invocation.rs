@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 /// The command in a source checkout. Help texts are written with this name.
-const ALIAS: &str = "cargo trial";
+pub const ALIAS: &str = "cargo trial";
 
 /// Returns the command that runs this program in the user's shell.
 pub fn command() -> &'static str {

@@ -2,8 +2,7 @@
 
 use crate::invocation;
 use crate::trial::{BUILD, MARKS};
-use anyhow::Context;
-use campaign::{Exit, Output, Report, Results, Runner};
+use campaign::{EARLIER, Exit, Output, REPORT, Report, Results, Runner};
 use mutants::patch::STORE_FOLDERS;
 use record::Case;
 use reports::{Previous, Run, Shrunk, Summary, Timeline, Trial};
@@ -12,9 +11,6 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-
-/// The subdirectory for the records of earlier runs.
-const EARLIER: &str = "earlier";
 
 /// Maximum number of failed trials with a timeline. Each adds about 200 kB to a page that must also open on phones.
 const MAX_DRAWN: usize = 10;
@@ -59,7 +55,7 @@ impl Trials {
         summary.expect_marks(expected.map(|(text, _)| *text));
         summary.leave_out_untestable_failover();
         // A report of another suite or format is ignored.
-        let previous = fs::read_to_string(out.join("report.json")).ok().and_then(|text| Previous::parse(&text));
+        let previous = fs::read_to_string(out.join(EARLIER).join(REPORT)).ok().and_then(|text| Previous::parse(&text));
         let report = reports::Report { run: &run, summary: &summary, previous: previous.as_ref() };
         let drawn: Vec<Trial> = summary.failures.iter().take(MAX_DRAWN).filter_map(|it| drawn(out, it.seed)).collect();
         let failing: BTreeSet<u64> = summary.failing.values().flatten().copied().collect();
@@ -95,17 +91,14 @@ pub fn move_earlier_records(out: &Path) -> anyhow::Result<()> {
     let names = fs::read_dir(out).into_iter().flatten().flatten().filter_map(|it| it.file_name().into_string().ok());
     let seeds: Vec<u64> = names.filter_map(|name| name.strip_suffix(".json")?.parse().ok()).collect();
     for seed in seeds.into_iter().filter(|seed| is_record(&out.join(format!("{seed}.json")))) {
-        campaign::create_directory(&out.join(EARLIER))?;
-        for name in [format!("{seed}.json"), format!("{seed}.log")].iter().filter(|name| out.join(name).exists()) {
-            let path = out.join(name);
-            fs::rename(&path, out.join(EARLIER).join(name))
-                .with_context(|| format!("cannot move {}", path.display()))?;
-        }
+        campaign::move_to_earlier(out, &format!("{seed}.json"))?;
+        campaign::move_to_earlier(out, &format!("{seed}.log"))?;
     }
     Ok(())
 }
 
-fn is_record(path: &Path) -> bool {
+/// Returns whether a file begins like a record.
+pub fn is_record(path: &Path) -> bool {
     const START: &[u8] = b"{\"format\":";
     let mut start = [0; START.len()];
     File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == START

@@ -91,7 +91,7 @@ fn scenario(name: &str) -> Result<Config, String> {
         return Ok(canary::config());
     }
     storms::scenario(name).ok_or_else(|| {
-        let names: Vec<&str> = storms::SCENARIOS.iter().map(|(name, _)| *name).collect();
+        let names: Vec<&str> = storms::SCENARIOS.iter().map(|(name, _)| *name).chain([canary::NAME]).collect();
         format!(
             "no scenario matches {name:?}; scenarios are: {}; to use a file, pass a path that ends in .toml",
             names.join(", ")
@@ -231,6 +231,17 @@ pub fn setting_arguments(config: &Config) -> String {
         }
     }
     command
+}
+
+/// Checks that `count` seeds from `first` on form a range.
+///
+/// # Errors
+/// Returns a usage error if its end overflows.
+pub fn check_seeds(first: u64, count: u64) -> anyhow::Result<()> {
+    match first.checked_add(count) {
+        Some(_) => Ok(()),
+        None => Err(campaign::usage(format!("--seed is too large; the last seed must be below {}", u64::MAX))),
+    }
 }
 
 /// Converts nanoseconds to seconds, for display.

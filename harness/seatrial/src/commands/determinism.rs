@@ -39,6 +39,7 @@ pub struct Determinism {
 /// # Errors
 /// Fails if a build fails, or if a process cannot be run or leaves no log.
 pub fn determinism(arguments: &Determinism) -> anyhow::Result<Exit> {
+    trial::check_seeds(arguments.seed, arguments.seeds)?;
     if arguments.setting.scenario != scripts::NAME {
         trial::config(&arguments.setting).map_err(usage)?;
     }

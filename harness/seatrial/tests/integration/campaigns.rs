@@ -83,9 +83,74 @@ fn a_failure_is_replayed_from_its_record_and_retried_from_its_report() {
     }
 
     fs::write(directory.0.join("out/7.json"), "a file of the user").unwrap();
-    let retried = run(&directory, "run --scenario calm --rate 1 --seed 5 --retry out/report.json --out out");
-    assert_eq!(retried.code, Some(0), "{retried:?}");
+    let other = run(&directory, "run --scenario calm --retry out/report.json --out out");
+    assert!(other.code == Some(2) && other.err.contains("pass --scenario canary"), "{other:?}");
+    let retried = run(&directory, "run --scenario canary --seed 5 --retry out/report.json --out out");
+    assert_eq!(retried.code, Some(10), "{retried:?}");
     assert_eq!(report(&directory)["run"]["seeds"], json!([[2, 2], [5, 5]]));
+    assert_eq!(run(&directory, "run --scenario calm --rate 1 --seed 5 --out out").code, Some(0));
     let exists = |name: &str| directory.0.join("out").join(name).exists();
     assert_eq!(["2.json", "2.log", "earlier/2.json", "7.json"].map(exists), [false, false, true, true]);
+}
+
+#[test]
+fn files_of_the_user_are_moved_aside() {
+    let directory = Folder::new("foreign");
+    let names = ["index.html", "summary.md", "junit.xml", "report.json", "shard.json", "1.json", "1.log"];
+    for name in names {
+        fs::write(directory.0.join(name), name).unwrap();
+    }
+    let first = run(&directory, "run --scenario canary --seed 1 --out .");
+    for name in names {
+        assert_eq!(fs::read_to_string(directory.0.join(format!("{name}.bak"))).unwrap(), name);
+        assert!(first.err.contains(&format!("is now ./{name}.bak")), "{first:?}");
+    }
+    let second = run(&directory, "run --scenario canary --seed 1 --out .");
+    assert!(second.code == Some(10) && !second.err.contains("warning"), "{second:?}");
+}
+
+#[test]
+fn unusable_seeds_and_outputs_are_errors() {
+    let directory = Folder::new("unusable");
+    fs::write(directory.0.join("file"), "").unwrap();
+    for (line, message) in [
+        ("run --out file", "file is not a directory"),
+        ("drill -f file --out file/below", "file/below is not a directory"),
+        ("run --seed 18446744073709551615", "--seed is too large"),
+    ] {
+        let ended = run(&directory, line);
+        assert!(ended.code == Some(2) && ended.err.contains(message), "{line}: {ended:?}");
+    }
+    let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
+    command.args("run --scenario calm --rate 1 --seed 1 --json --out out".split(' ')).current_dir(&directory.0);
+    let full = fs::File::options().write(true).open("/dev/full").unwrap();
+    let ended = Ended::from(&command.stdout(full).output().unwrap());
+    assert!(ended.code == Some(1) && ended.err.contains("cannot write to standard output"), "{ended:?}");
+    assert_eq!(report(&directory)["held"], 1);
+}
+
+#[test]
+fn an_interrupted_night_keeps_its_known_seeds_and_has_no_failing_junit_file() {
+    let directory = Folder::new("night");
+    fs::write(directory.0.join("long.toml"), "base = 'calm'\ntime = { calm_seconds = 50000 }").unwrap();
+    fs::write(directory.0.join("known.toml"), "[[known]]\nscenario = 'long.toml'\nseed = 77\nreason = ''").unwrap();
+    let out = directory.0.join("out");
+    // The signal comes during the canary, and then after it.
+    for awaited in [r#""heard": "#, r#""heard": true"#] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
+        command.args("nightly --scenario long.toml --retry known.toml --jobs 1 --out out".split(' '));
+        let child = command.current_dir(&directory.0).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        wait_until(awaited, || fs::read_to_string(out.join("nightly.json")).is_ok_and(|it| it.contains(awaited)));
+        kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+        let ended = Ended::from(&child.wait_with_output().unwrap());
+        assert_eq!(ended.code, Some(130), "{ended:?}");
+        let campaign = &report(&directory)["campaign"];
+        assert_eq!([&campaign["exit_code"], &campaign["interrupted"]], [&json!(130), &json!(true)]);
+        assert_eq!(campaign["failing"][0]["seed"], 77);
+        let text = |name: &str| fs::read_to_string(out.join(name)).unwrap();
+        assert!(text("failing.toml").contains("seed = 77"));
+        assert!(text("summary.md").contains("The night was interrupted"));
+        assert!(!text("junit.xml").contains("<failure") && !out.join("canary/junit.xml").exists());
+        fs::remove_dir_all(&out).unwrap();
+    }
 }

@@ -184,7 +184,7 @@ fn a_run_leaves_a_report_and_compares_itself_with_the_one_before() {
     assert!(text("index.html").contains("seeds 1 to 2, same sources."), "the second one has read the first one's");
     let mut names: Vec<_> = fs::read_dir(folder.0.join("out")).unwrap().map(|it| it.unwrap().file_name()).collect();
     names.sort();
-    assert_eq!(names, ["index.html", "junit.xml", "report.json", "summary.md"], "and nothing half written");
+    assert_eq!(names, ["earlier", "index.html", "junit.xml", "report.json", "summary.md"], "and nothing half written");
 }
 
 #[test]

@@ -146,13 +146,11 @@ fn two_shards_merge_into_one_drill() {
     });
     assert_eq!(merged, whole);
 
-    // Only the first of the failing trials runs.
+    // Only the first of the failing trials runs, and the others stay listed.
     let retry = "--retry whole/report.json --until-failure --jobs 1 --no-remedies --out again";
     assert_eq!(shell(&folder, &format!("{drill} {retry}")).code, Some(11));
-    assert_eq!(
-        json("again")["campaign"]["failing"].as_array().unwrap()[..],
-        whole["campaign"]["failing"].as_array().unwrap()[..1]
-    );
+    assert_eq!(json("again")["runs"], 1);
+    assert_eq!(json("again")["campaign"]["failing"], whole["campaign"]["failing"]);
 }
 
 #[test]

@@ -84,7 +84,23 @@ fn a_merge_names_what_is_wrong_and_writes_nothing() {
     ] {
         let merged = run(&folder, &format!("merge {arguments}"));
         assert!(merged.code == Some(2) && merged.err.contains(message), "{arguments}: {merged:?}");
+        assert_eq!(merged.err.lines().count(), 1, "one problem has one line: {merged:?}");
         assert!(!folder.0.join("target").exists());
     }
     assert_eq!(run(&folder, "merge a b").code, Some(0));
+    assert_eq!(run(&folder, "run --scenario clam --shard 1/2 --out b").code, Some(2));
+    assert!(run(&folder, "merge a b").err.contains("b has no shard.json"));
+}
+
+#[test]
+fn a_merge_warns_of_damaged_and_missing_files_and_keeps_those_of_the_user() {
+    let folder = Folder::new("shard-files");
+    run(&folder, "run --scenario canary --seed 1 --shard 0/1 --out a");
+    fs::write(folder.0.join("a/1.json"), "{").unwrap();
+    fs::remove_file(folder.0.join("a/1.log")).unwrap();
+    fs::write(folder.0.join("1.json"), "mine").unwrap();
+    let merged = run(&folder, "merge a --out .");
+    assert_eq!(merged.code, Some(10));
+    assert!(merged.err.contains("a/1.json is damaged") && merged.err.contains("missing: a/1.log;"), "{merged:?}");
+    assert_eq!(fs::read_to_string(folder.0.join("1.json.bak")).unwrap(), "mine");
 }

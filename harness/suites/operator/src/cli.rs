@@ -27,7 +27,8 @@ fn run(subject: Subject) -> anyhow::Result<Exit> {
     if let Some(path) = &orders.plan {
         return replay(subject, path, &orders);
     }
-    let mut runner = Runner::start(&orders.flags, &orders.build)?;
+    let mut runner =
+        Runner::start(&orders.flags, &orders.build, <operator_checks::Results as campaign::Results>::SUITE)?;
     let mut trials = Trials::new(subject, &orders, runner.workers)?;
     runner.run(&mut trials)?;
     let settings = Settings::new(format!("operator --seed {} --seeds {}", orders.seed, orders.seeds))

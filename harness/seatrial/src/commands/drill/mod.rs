@@ -89,9 +89,11 @@ pub struct Arguments {
 /// # Errors
 /// Returns a usage error for invalid input. Fails if a simulation does, or if the report cannot be written.
 pub fn drill(arguments: &Arguments) -> anyhow::Result<Exit> {
+    arguments.flags.check_out()?;
     let mut suite = prepare(arguments)
         .map_err(|error| error.downcast::<InputError>().map_or_else(|other| other, |it| campaign::usage(it.0)))?;
-    let mut runner = Runner::start(&arguments.flags, trial::BUILD)?;
+    let mut runner =
+        Runner::start(&arguments.flags, trial::BUILD, <drill::suite::Results as campaign::Results>::SUITE)?;
     // One cause fails many trials, so their lines would only push the report off the screen.
     let output = std::mem::replace(&mut runner.output, Output::Quiet);
     runner.run(&mut suite)?;

@@ -4,9 +4,8 @@
 
 use crate::canary;
 use crate::commands::run::{Storms, TrialResult};
-use crate::report::Trials;
 use crate::trial::BUILD;
-use campaign::{Exit, Interrupted, Output, Results, Runner};
+use campaign::{Exit, Interrupted, Output, Runner};
 use record::{Guarantee, Side};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -34,8 +33,8 @@ pub fn run(runner: &Runner) -> anyhow::Result<Result<String, String>> {
     if let Some(crashed) = suite.results.values().find(|it| it.summary.crashed > 0 && it.summary.failures.is_empty()) {
         return Ok(Err(format!("its worker did not respond: {}", crashed.headline.as_deref().unwrap_or_default())));
     }
+    // The report is not written, because CI systems would collect its failures.
     let report = suite.trials(&runner.campaign).report_in(&out, Output::Quiet);
-    report.write(&out, Trials::SUITE, &runner.campaign)?;
     Ok(check_reported(&suite.results, report.exit, &out))
 }
 

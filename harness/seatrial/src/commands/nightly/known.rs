@@ -33,7 +33,7 @@ struct File {
 /// Fails if the file cannot be read or parsed.
 pub fn read(path: &Path) -> anyhow::Result<Vec<Known>> {
     if path.extension().is_some_and(|extension| extension == "json") {
-        return campaign::failing_cases(path);
+        return campaign::failing_cases(path, super::NAME);
     }
     let known = std::fs::read_to_string(path).map_err(Into::into).and_then(|text| parse(&text));
     known.with_context(|| format!("cannot read {} as the {FILE} of a night", path.display()))

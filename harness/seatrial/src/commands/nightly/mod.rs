@@ -21,7 +21,7 @@ use crate::commands::scripts::{self, Baseline, NightScripts};
 use crate::machine;
 use crate::trial::BUILD;
 use anyhow::Context;
-use campaign::{Exit, Flags, Output, Runner, Settings, Shard, is_interrupted, usage};
+use campaign::{Exit, Flags, Interrupted, Output, Runner, Settings, Shard, is_interrupted, usage};
 use clap::Args;
 use mutants::SearchLimits;
 use mutants::cli::MUTANT_BUDGET_S;
@@ -42,16 +42,16 @@ const MIN_MUTANT_TIME: Duration = Duration::from_secs(240);
 
 #[derive(Debug, Args)]
 #[command(mut_arg("out", |it| it.default_value("target/nightly")), mut_arg("shard", |it| it.requires("seed")))]
-#[command(mut_arg("retry", |it| it.help("First run the seeds in the failing.toml or report.json of an earlier night")))]
+#[command(mut_arg("retry", |it| it.help("First run the seeds in the failing.toml or report.json of an earlier run")))]
 #[command(after_help = "\
 Examples:
   cargo trial nightly --minutes 60
-  cargo trial nightly --minutes 60 --seed 20260131           repeat the trials of an earlier night
+  cargo trial nightly --minutes 60 --seed 20260131           repeat the trials of an earlier run
   cargo trial nightly --seed 20260131 --shard 0/4 --retry yesterday/failing.toml
   cargo trial nightly --minutes 240 --baseline last-green/seatrial --out night
   cargo trial nightly --minutes 10 --scenario store,workloads/scenarios/blackout.toml
 
-A night begins with a canary: a trial on disks that lose synced data, which must fail. If it passes, the testbed is
+A run begins with a canary: a trial on disks that lose synced data, which must fail. If it passes, the testbed is
 broken: nothing else runs, and the exit code is 1. Next come the seeds in harness/seatrial/regressions.toml, then new
 ones. The scenario `squall` is a short trial of a small cluster.
 
@@ -64,7 +64,7 @@ pub struct Nightly {
     /// Number to derive new seeds from, such as the date [default: random, and printed]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u64).range(0..NIGHTS))]
     pub seed: Option<u64>,
-    /// The seatrial of an earlier build, such as that of the last green night; a lead that it does not raise is a
+    /// The seatrial of an earlier build, such as that of the last passing run; a lead that it does not raise is a
     /// failure
     #[arg(long, value_name = "PROGRAM")]
     pub baseline: Option<PathBuf>,
@@ -103,6 +103,7 @@ impl Nightly {
 /// Fails if the machine cannot start workers or write files.
 pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let Nightly { minutes, flags, .. } = arguments;
+    flags.check_out()?;
     let seed = arguments.seed.map_or_else(random_night, Ok)?;
     let baseline = arguments.baseline.as_deref().map(Baseline::open).transpose().map_err(usage)?;
     let scripts = arguments.scripts(baseline.as_ref());
@@ -119,16 +120,24 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
         .with("--recordings", arguments.recordings.as_ref().map(fs::read).transpose()?.map(rt::hash::fnv64));
 
     machine::warn_if_unoptimised();
-    let mut runner = Runner::start(&Flags { retry: None, ..flags.clone() }, BUILD)?;
+    remove_earlier(&flags.out)?;
+    let mut runner = Runner::start(&Flags { retry: None, ..flags.clone() }, BUILD, NAME)?;
     let program = crate::invocation::command();
     runner.output.line(&format!("seed {seed}; repeat this run with: {program} {command}{}", options(arguments)));
-    remove_earlier(&runner.out)?;
     // The report shows a failure until the run completes, in case this command is terminated early.
-    let write =
-        |report: &Report| report.publish(&runner.out, &runner.campaign)?.write(&runner.out, NAME, &runner.campaign);
-    write(&Report::new(seed))?;
-    let report = Report { canary: canary::run(&runner)?, ..Report::new(seed) };
-    write(&report)?;
+    let known = &trials.retried.0;
+    write_unfinished(&Report::new(seed), known, &runner)?;
+    let report = match canary::run(&runner) {
+        Ok(canary) => Report { canary, ..Report::new(seed) },
+        Err(error) => {
+            error.downcast::<Interrupted>()?;
+            runner.campaign.interrupted = true;
+            let report = Report { exit: Exit::INTERRUPTED, interrupted: true, ..Report::new(seed) };
+            runner.output.report(&write_unfinished(&report, known, &runner)?)?;
+            return Ok(Exit::INTERRUPTED);
+        }
+    };
+    write_unfinished(&report, known, &runner)?;
     let mut night = match report.canary {
         Ok(canary) => Night { seed, canary, baseline: baseline.clone(), ..Night::default() },
         Err(why) => {
@@ -144,6 +153,15 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     run_parts(arguments, &scripts, trials, &mut night, &mut runner)?;
     runner.output = output;
     runner.finish(settings, &night)
+}
+
+/// Writes and returns the report of a run that has no results. It passes the known seeds on to the next run.
+fn write_unfinished(report: &Report, known: &[known::Known], runner: &Runner) -> anyhow::Result<campaign::Report> {
+    known::write(&runner.out, known)?;
+    let failing = known.iter().map(|it| serde_json::json!(it)).collect();
+    let report = campaign::Report { failing, ..report.publish(&runner.out, &runner.campaign)? };
+    report.write(&runner.out, NAME, &runner.campaign)?;
+    Ok(report)
 }
 
 /// Runs the scripts, the trials, the shrinking and the mutants, each for its share of the time.

@@ -1,9 +1,9 @@
 //! The nightly report. It is written as JSON, and is the input of the Markdown summary and the HTML page.
 
+use super::known;
 use crate::commands::scripts::{self, Baseline};
 use crate::report::move_earlier_records;
-use crate::{invocation, trial};
-use anyhow::Context;
+use crate::{canary, invocation, trial};
 use campaign::{Campaign, Exit};
 use mutants::{BoardSummary, Row};
 use reports::junit::{Case, Verdict};
@@ -140,6 +140,9 @@ impl Report {
     }
 
     fn notes(&self) -> Vec<String> {
+        if self.interrupted && self.canary.is_err() {
+            return vec!["The night was interrupted during the canary, so nothing was tested.".to_owned()];
+        }
         if let Err(why) = &self.canary {
             return vec![format!("THE CANARY DID NOT FAIL: {why}. No result of this testbed can be trusted.")];
         }
@@ -184,20 +187,27 @@ impl Report {
 }
 
 /// Removes the scenario reports of the previous nightly run from a directory, so that none is mistaken for a new
-/// result. Records and logs are moved aside, and the data for comparing runs is kept.
+/// result. Their data, records and logs move to `earlier`.
 ///
 /// # Errors
 /// Returns errors of the file system.
 pub fn remove_earlier(out: &Path) -> anyhow::Result<()> {
     let text = std::fs::read(out.join("nightly.json")).unwrap_or_default();
     let earlier: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
-    let names = earlier["scenarios"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
-    for directory in names.chain([scripts::NAME]).map(super::subdirectory).filter(|it| it != "..") {
-        move_earlier_records(&out.join(&directory))?;
-        let paths = ["index.html", "junit.xml", "summary.md"].map(|name| out.join(&directory).join(name));
-        for path in paths.iter().filter(|it| it.is_file()) {
-            std::fs::remove_file(path).with_context(|| format!("cannot remove {}", path.display()))?;
+    if earlier["canary"].is_null() {
+        for name in ["nightly.json", known::FILE] {
+            campaign::move_aside(&out.join(name))?;
         }
+        return Ok(());
+    }
+    // Earlier releases wrote a summary without the other files of a report.
+    if !out.join(campaign::REPORT).exists() {
+        campaign::remove_file(&out.join("summary.md"))?;
+    }
+    let names = earlier["scenarios"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
+    for directory in names.chain([scripts::NAME, canary::NAME]).map(super::subdirectory).filter(|it| it != "..") {
+        move_earlier_records(&out.join(&directory))?;
+        campaign::retire_report(&out.join(&directory))?;
     }
     Ok(())
 }

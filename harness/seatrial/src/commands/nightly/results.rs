@@ -191,7 +191,8 @@ mod tests {
         night.merge(shard(9_000_001));
         assert!(night.files().contains(Path::new("store/9000001.log")));
         let out = std::env::temp_dir().join(format!("seatrial-night-{}", std::process::id()));
-        let mut runner = Runner::start(&campaign::Flags { out: out.clone(), ..Default::default() }, "build").unwrap();
+        let flags = campaign::Flags { out: out.clone(), ..Default::default() };
+        let mut runner = Runner::start(&flags, "build", Night::SUITE).unwrap();
         runner.output = Output::Quiet;
         let finish = |night: Night| runner.finish(campaign::Settings::new(""), &night).unwrap();
         assert_eq!(finish(night), Exit::CRASH);
@@ -204,6 +205,7 @@ mod tests {
         assert!(out.join("store/junit.xml").exists());
         super::super::report::remove_earlier(&out).unwrap();
         assert!(!out.join("store/junit.xml").exists(), "the next night publishes no result of this one");
+        assert!(!out.join("store/report.json").exists() && out.join("store/earlier/report.json").exists());
         let kept = || {
             let known = known::read(&out.join(known::FILE)).unwrap();
             known.iter().filter(|it| it.reason == "crash in night 7").map(|it| it.seed).collect::<Vec<_>>()

@@ -44,6 +44,7 @@ pub struct Operator {
 /// # Errors
 /// Fails if the input is invalid, the operator cannot be tested, or cargo cannot be run.
 pub fn operator(arguments: &Operator) -> anyhow::Result<Exit> {
+    arguments.flags.check_out()?;
     if arguments.process.command.is_empty() {
         simulated::run(&arguments.simulated, &arguments.flags)
     } else {

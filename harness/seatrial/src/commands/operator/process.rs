@@ -91,7 +91,8 @@ pub fn run(arguments: &Arguments, flags: &Flags) -> anyhow::Result<Exit> {
         .with("the steps", &setup.steps)
         .with("the options", (&setup.account, &setup.ignore, setup.rest, setup.timeout))
         .with("--fault", &arguments.fault);
-    let mut runner = Runner::start(flags, BUILD)?;
+    let start = if arguments.list { Runner::without_report } else { Runner::start };
+    let mut runner = start(flags, BUILD, <operator_checks::Results as campaign::Results>::SUITE)?;
     if flags.jobs.is_none() {
         runner.workers.count = (runner.workers.count * JOBS_PER_CORE).min(MAX_DEFAULT_JOBS);
     }

@@ -1,7 +1,7 @@
 //! Builds the crate of a kube-rs operator for the simulator, and runs its program, which does the rest.
 
 use crate::invocation;
-use crate::trial::BUILD;
+use crate::trial::{self, BUILD};
 use anyhow::Context;
 use campaign::{Exit, Flags};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -45,6 +45,7 @@ fn strike_kind() -> impl TypedValueParser<Value = StrikeKind> {
 
 /// Builds and runs the program, and returns its exit code.
 pub fn run(arguments: &Arguments, flags: &Flags) -> anyhow::Result<Exit> {
+    trial::check_seeds(arguments.seed, arguments.seeds)?;
     let root = cargo::root()?;
     let manifest = arguments.manifest_path.clone().unwrap_or_else(|| root.join(EXAMPLE));
     let orders = Orders {

@@ -49,10 +49,10 @@ pub struct Real {
     /// Keep Seaworthy's state in this etcd program, with a member on each server; implies --outside
     #[arg(long, value_name = "FILE", requires = "minutes")]
     pub etcd: Option<PathBuf>,
-    /// Judge Seaworthy as Kubernetes is judged: only by clients, watches and containers, without its store and logs
+    /// Check Seaworthy as Kubernetes is checked: only by clients, watches and containers, without its store and logs
     #[arg(long, requires = "minutes")]
     pub outside: bool,
-    /// Judge the record of an earlier trial again, list its violations, and run no trial
+    /// Check the record of an earlier trial again, list its violations, and run no trial
     #[arg(long, value_name = "FILE", exclusive = true)]
     pub judge: Option<PathBuf>,
     /// TOML file with disposable machines to use over SSH [default: hosts on this machine]

@@ -16,7 +16,7 @@ pub use results::RealTrials;
 use crate::invocation;
 use crate::trial::BUILD;
 use anyhow::Context;
-use campaign::{Exit, Interrupted, Outcome, Output, Runner, Settings, Suite, Verdict, usage};
+use campaign::{Exit, Interrupted, Outcome, Output, Results, Runner, Settings, Suite, Verdict, usage};
 use mutants::cargo;
 use results::Judged;
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,9 @@ const OVERHEAD_TIMEOUT: Duration = Duration::from_secs(3600);
 /// # Errors
 /// Fails if the arguments are invalid, or if a build or a host does not work.
 pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
+    if !arguments.dry_run {
+        arguments.flags.check_out()?;
+    }
     if let Some(path) = arguments.program.as_ref().filter(|path| !path.is_file()) {
         let advice = "pass the path of a seaworthy binary, or omit --program to build one";
         return Err(usage(format!("no program at {}; {advice}", path.display())));
@@ -51,7 +54,7 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
     }
     let results = RealTrials::new(arguments.command() + &arguments.paths());
     let mut suite = RealSuite { arguments: Real { program: program(arguments)?, ..arguments.clone() }, results };
-    let mut runner = Runner::start(&arguments.flags, BUILD)?;
+    let mut runner = Runner::start(&arguments.flags, BUILD, RealTrials::SUITE)?;
     // Trials on the same machines disturb each other's timing, and `--hosts` machines run only one trial at a time.
     if arguments.flags.jobs.is_none() || arguments.hosts.is_some() {
         runner.workers.count = 1;

@@ -7,7 +7,7 @@ use super::{Run, TrialResult, run_config};
 use crate::setting::{Backend, Setting};
 use crate::trial;
 use anstream::println;
-use campaign::{Exit, Flags, is_interrupted, usage};
+use campaign::{Exit, Flags, Output, is_interrupted, usage};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Runs the trials in each simulator, and prints the results and the disagreements. Returns the exit code of the first
@@ -16,6 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// # Errors
 /// Fails if the machine cannot start workers or write files.
 pub fn run(arguments: &Run) -> anyhow::Result<Exit> {
+    let flags_of = |name: &str| Flags { out: arguments.flags.out.join(name), ..arguments.flags.clone() };
+    for backend in [record::Backend::Madsim, record::Backend::Turmoil] {
+        flags_of(backend.name()).check_out()?;
+    }
     let config = |backend| trial::config(&Setting { backend, ..arguments.setting.clone() });
     let configs = [config(Backend::Madsim).map_err(usage)?, config(Backend::Turmoil).map_err(usage)?];
     let mut exits = Vec::new();
@@ -23,10 +27,9 @@ pub fn run(arguments: &Run) -> anyhow::Result<Exit> {
     for config in configs {
         let name = config.backend.name();
         if !arguments.flags.json {
-            println!("under {name}:\n");
+            Output::Brief.line(&format!("under {name}:\n"));
         }
-        let flags = Flags { out: arguments.flags.out.join(name), ..arguments.flags.clone() };
-        let (exit, suite) = run_config(arguments, config, &flags)?;
+        let (exit, suite) = run_config(arguments, config, &flags_of(name))?;
         exits.push(exit);
         failed.push((name, failures(suite.results)));
         if is_interrupted() {

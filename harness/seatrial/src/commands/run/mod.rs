@@ -5,15 +5,15 @@
 mod both;
 
 use crate::machine;
-use crate::report::{Trials, move_earlier_records};
+use crate::report::{Trials, is_record, move_earlier_records};
 use crate::setting::{Backend, Setting};
 use crate::trial::{self, BUILD, CRASH, JudgedTrial};
 use anyhow::Context;
-use campaign::{Campaign, Exit, Flags, Limit, Outcome, Runner, Settings, Suite, Verdict, usage};
+use campaign::{Campaign, Exit, Flags, Limit, Outcome, Results, Runner, Settings, Suite, Verdict, usage};
 use clap::Args;
 use mutants::RunSummary;
 use record::{Config, Record};
-use reports::{Seeds, Summary, Timeline};
+use reports::{Previous, Seeds, Summary, Timeline};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -117,6 +117,8 @@ pub struct TrialResult {
     pub situations: BTreeSet<String>,
     /// The timeline, if the job asked for it and the trial held.
     pub sample: Option<Timeline>,
+    /// Problems with saving the record and the log. They do not change the verdict.
+    pub warnings: Vec<String>,
 }
 
 impl TrialResult {
@@ -137,6 +139,8 @@ impl TrialResult {
 /// # Errors
 /// Fails if the settings are invalid, or if the machine cannot start workers or write files.
 pub fn run(arguments: &Run) -> anyhow::Result<Exit> {
+    arguments.flags.check_out()?;
+    trial::check_seeds(arguments.seeds().start, arguments.seeds.unwrap_or(1))?;
     if arguments.setting.backend == Backend::Both {
         return both::run(arguments);
     }
@@ -146,7 +150,9 @@ pub fn run(arguments: &Run) -> anyhow::Result<Exit> {
 
 /// Runs the trials of one configuration, and reports and returns the results.
 fn run_config(arguments: &Run, config: Config, flags: &Flags) -> anyhow::Result<(Exit, Storms)> {
-    let mut runner = Runner::start(flags, BUILD)?;
+    flags.retry.iter().try_for_each(|path| check_retry(path, &config.scenario))?;
+    let start = if arguments.brief.is_some() { Runner::without_report } else { Runner::start };
+    let mut runner = start(flags, BUILD, Trials::SUITE)?;
     let mut suite = Storms {
         for_board: arguments.brief.is_some(),
         limit: arguments.budget.map(|seconds| Limit::Cpu(Duration::from_secs(seconds))),
@@ -166,6 +172,22 @@ fn run_config(arguments: &Run, config: Config, flags: &Flags) -> anyhow::Result<
     let Range { start, end } = suite.seeds;
     let settings = Settings::new(format!("run --seed {start} --seeds {}{}", end - start, trials.run.setting));
     Ok((runner.finish(settings.with("the content of --scenario", &suite.config), &trials)?, suite))
+}
+
+/// Refuses the report of another scenario, in which the same seeds are other trials. The runner checks all else.
+fn check_retry(path: &Path, scenario: &str) -> anyhow::Result<()> {
+    let Some(Previous { run, .. }) = std::fs::read_to_string(path).ok().and_then(|text| Previous::parse(&text)) else {
+        return Ok(());
+    };
+    // A scenario's file may be in another directory on this machine.
+    if Path::new(&run.scenario).file_name() == Path::new(scenario).file_name() {
+        return Ok(());
+    }
+    let other = reports::quoted(&run.scenario);
+    Err(usage(format!(
+        "cannot retry {}: its seeds belong to another scenario; pass --scenario {other}",
+        path.display()
+    )))
 }
 
 /// The simulated trials of one configuration.
@@ -236,6 +258,7 @@ impl Suite for Storms {
 
     fn add(&mut self, seed: &u64, outcome: Outcome<Job>) -> anyhow::Result<Verdict> {
         let result = outcome.unwrap_or_else(|why| TrialResult::died(&self.config, *seed, &why));
+        result.warnings.iter().for_each(|it| campaign::warn(it));
         let verdict = result.headline.clone().map_or(Verdict::Passed, Verdict::Failed);
         self.results.insert(*seed, result);
         Ok(verdict)
@@ -258,16 +281,34 @@ fn attempt(job: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) -> anyhow
     let mut summary = Summary::of(&record, machine::cpu_ns() - begun_ns);
     let situations = if job.for_board { reports::situations(&record) } else { BTreeSet::new() };
     let mut headline = reports::failure_line(&record, &trial::repeat(&job.config, job.seed));
+    let mut warnings = Vec::new();
     if job.again || (job.for_board && headline.is_some()) {
-        write(&job.out, &job.seed.to_string(), &record, log.as_deref())?;
-    } else if let Some(line) = &mut headline
-        && repeat(&Job { again: true, ..job.clone() })?.log_hash != record.log_hash
-    {
-        line.push_str(" (but running it again gave a different log)");
-        summary.merge(&Summary::diverged(job.seed));
+        // An error of a job would count as a crash of the product.
+        if let Err(error) = save(job, &record, log.as_deref(), &mut warnings) {
+            warnings.push(format!("the files of seed {} were not saved: {error:#}", job.seed));
+        }
+    } else if let Some(line) = &mut headline {
+        let again = repeat(&Job { again: true, ..job.clone() })?;
+        if again.log_hash != record.log_hash {
+            line.push_str(" (but running it again gave a different log)");
+            summary.merge(&Summary::diverged(job.seed));
+        }
+        warnings = again.warnings;
     }
     let sample = (job.sample && headline.is_none()).then(|| Timeline::of(&record));
-    Ok(TrialResult { summary, failed: trial::failed(&record), headline, log_hash: record.log_hash, situations, sample })
+    let failed = trial::failed(&record);
+    Ok(TrialResult { summary, failed, headline, log_hash: record.log_hash, situations, sample, warnings })
+}
+
+/// Writes the record and the log of a failed trial. Other files with their names are moved aside.
+fn save(job: &Job, record: &Record, log: Option<&str>, warnings: &mut Vec<String>) -> anyhow::Result<()> {
+    let paths = ["json", "log"].map(|extension| job.out.join(format!("{}.{extension}", job.seed)));
+    if !is_record(&paths[0]) {
+        for path in &paths {
+            warnings.extend(campaign::move_aside_quietly(path)?);
+        }
+    }
+    write(&job.out, &job.seed.to_string(), record, log)
 }
 
 /// Writes `STEM.json` and `STEM.log`.
@@ -279,11 +320,7 @@ pub fn write(out: &Path, stem: &str, record: &Record, log: Option<&str>) -> anyh
     campaign::create_directory(out)?;
     let path = out.join(format!("{stem}.json"));
     record::write(&path, record).with_context(|| format!("cannot write {}", path.display()))?;
-    if let Some(log) = log {
-        let path = out.join(format!("{stem}.log"));
-        std::fs::write(&path, log).with_context(|| format!("cannot write {}", path.display()))?;
-    }
-    Ok(())
+    log.map_or(Ok(()), |log| campaign::write_file(&out.join(format!("{stem}.log")), log))
 }
 
 #[cfg(test)]
@@ -309,6 +346,14 @@ mod tests {
     #[test]
     fn a_failing_trial_of_a_mutation_run_runs_only_once() {
         check_failure(&Job { for_board: true, ..job("board") }, never);
+    }
+
+    #[test]
+    fn a_failure_whose_record_cannot_be_saved_keeps_its_verdict() {
+        let job = Job { out: "/dev/null/out".into(), ..job("unsaved") };
+        let result = attempt(&job, |again| attempt(again, never)).unwrap();
+        assert_eq!(Exit::of(&result.summary), Exit::SAFETY);
+        assert!(result.warnings[0].starts_with("the files of seed 1 were not saved"), "{result:?}");
     }
 
     fn check_failure(job: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) {

@@ -30,7 +30,7 @@ const MAX_COUNT: u64 = 10_000_000;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo trial scripts                          seeds 1 to 20, judged in all ways
+  cargo trial scripts                          seeds 1 to 20, checked in all ways
   cargo trial scripts --seed 1000 --count 50   seeds 1000 to 1049
   cargo trial scripts --seconds 600 --oracle rest,disturbance
   cargo trial scripts --oracle kubernetes      replay all recordings of Kubernetes
@@ -39,7 +39,7 @@ Examples:
   cargo trial scripts --file mine.yaml
   cargo trial scripts --oracle baseline --baseline old/seatrial --seconds 300
 
-A script is a few steps of a user on a small cluster, and an oracle is a way to judge it; see docs/testbed/scripts.md.
+A script is a few steps of a user on a small cluster, and an oracle is a way to check it; see docs/testbed/scripts.md.
 The exit code is 10 if a script fails, and 12 after a panic.";
 
 /// Arguments of `scripts`.
@@ -56,13 +56,13 @@ pub struct Scripts {
     /// Wall-clock time after which no further script starts
     #[arg(long, value_name = "T", value_parser = clap::value_parser!(u64).range(1..))]
     seconds: Option<u64>,
-    /// Ways to judge a script [default: all; `baseline` only with --baseline]
+    /// Ways to check a script [default: all; `baseline` only with --baseline]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     oracle: Vec<Oracle>,
     /// Maximum number of disturbances (single calls that fail or are delayed) to try for each script
     #[arg(long, value_name = "N", default_value_t = scripted::disturb::DEFAULT_LIMIT)]
     disturbances: usize,
-    /// Play the scripts of this file instead of generated ones
+    /// Run the scripts of this file instead of generated ones
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Replay the recordings of this file, which `cargo compare` wrote, instead of the built-in ones
@@ -74,7 +74,7 @@ pub struct Scripts {
     /// Run only this case, as named by a failure
     #[arg(long, conflicts_with_all = ["seed", "count", "oracle", "shard", "retry"])]
     case: Option<Case>,
-    /// Print the scripts instead of judging them
+    /// Print the scripts instead of running them
     #[arg(long, value_name = "FORM", conflicts_with_all = ["json", "seconds", "shard", "retry"])]
     print: Option<Form>,
     /// Report failures without shrinking them
@@ -107,6 +107,7 @@ enum Form {
 /// # Errors
 /// Fails if the machine cannot start workers or write files.
 pub fn command(arguments: &Scripts) -> anyhow::Result<Exit> {
+    arguments.flags.check_out()?;
     let baseline = arguments.baseline.as_deref().map(Baseline::open).transpose().map_err(usage)?;
     let search = Search::new(arguments.clone(), baseline.as_ref()).map_err(usage)?;
     let Some(form) = arguments.print else { return judge(arguments, search) };
@@ -130,7 +131,8 @@ pub fn command(arguments: &Scripts) -> anyhow::Result<Exit> {
 }
 
 fn judge(arguments: &Scripts, mut search: Search) -> anyhow::Result<Exit> {
-    let mut runner = Runner::start(&arguments.flags, BUILD)?;
+    let start = if arguments.brief.is_some() { Runner::without_report } else { Runner::start };
+    let mut runner = start(&arguments.flags, BUILD, NAME)?;
     let totals = runner.run(&mut search)?;
     let settings = search.settings()?;
     let report = search.into_report(totals, &runner.campaign);
