@@ -63,7 +63,7 @@ enum Part {
     Pods,
     /// Our conformance tests that need no containers, run against Kubernetes
     Conformance,
-    /// Verdicts of `seatrial drill` on drains and node losses
+    /// Verdicts of `seatrial drill` on drains, node losses, rollbacks and upgrades
     Drills,
 }
 
@@ -76,7 +76,7 @@ impl Part {
             Self::Scripts => ("scripts", &[]),
             Self::Pods => ("pods", &["kubectl", "kubelet"]),
             Self::Conformance => ("conformance", &["kubectl"]),
-            Self::Drills => ("drills", &["kubectl"]),
+            Self::Drills => ("drills", &["helm", "kubectl"]),
         }
     }
 }

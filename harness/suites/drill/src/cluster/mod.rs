@@ -14,6 +14,7 @@ use crate::observer::{self, Observer};
 use crate::workload::Model;
 use api::ObjectExt;
 use api::apps::v1::DaemonSet;
+use api::coordination::v1::Lease;
 use api::core::v1::{Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service};
 use api::discovery::v1::EndpointSlice;
 use api::storage::v1::{StorageClass, VolumeAttachment};
@@ -36,6 +37,8 @@ pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(5);
 const BOOT: Duration = Duration::from_secs(25);
 /// Age at which the store's history is compacted: the default of a real server.
 const HISTORY: Duration = Duration::from_secs(300);
+/// More ticks than there are between two renewals of a node's Lease.
+const HEARTBEAT_TICKS: u32 = 12;
 const CONTROL_PLANE: [Component; 3] = [Component::ApiServer, Component::Controllers, Component::Scheduler];
 
 pub(crate) struct Cluster {
@@ -132,6 +135,18 @@ impl Cluster {
         let caches = self.following.caches();
         let evidence = Evidence { observer: &observer, caches: &caches, warnings: &warnings };
         Ok(observer.incomplete().into_iter().map(|workload| (workload, evidence.obstacle(workload))).collect())
+    }
+
+    /// Waits until a node has just renewed its Lease. Its loss then takes longest to notice.
+    pub(crate) async fn await_heartbeat(&self, node: &str) {
+        let renewed = || async { self.client.get::<Lease>("kube-node-lease", node).await.ok()?.spec?.renew_time };
+        let last = renewed().await;
+        for _ in 0..HEARTBEAT_TICKS {
+            sleep(TICK).await;
+            if renewed().await != last {
+                return;
+            }
+        }
     }
 
     pub(crate) fn stop_control_plane(&self) {

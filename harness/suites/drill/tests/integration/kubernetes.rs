@@ -7,9 +7,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// A node is lost anywhere in the 10 s between two heartbeats. Kubernetes checks every 5 s, which
-/// delays both the sighting of the last heartbeat and the timeout.
-const TOLERANCE_S: u64 = 20;
+/// A node is lost anywhere between two heartbeats, and checked every 5 s.
+const TOLERANCE_S: u64 = 15;
 
 #[derive(Deserialize)]
 struct Recording {
