@@ -1,6 +1,6 @@
 //! An application and its nodes, as the drills need them. [`crate::input`] builds it from manifests.
 
-use crate::Subject;
+use crate::{Subject, Violation, Weakness};
 use api::Resource;
 use api::core::v1::Taint;
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,7 @@ pub struct Application {
     pub assumptions: Vec<String>,
     /// The objects of the input whose pods do not run in a drill.
     pub unjudged: Vec<Unjudged>,
+    pub mistakes: Vec<Mistake>,
 }
 
 impl Application {
@@ -53,6 +54,18 @@ pub struct Unjudged {
     pub subject: Subject,
     /// A clause without a full stop.
     pub reason: String,
+}
+
+/// A defect in a part of the input that drills do not keep, such as a ConfigMap.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mistake {
+    pub subject: Subject,
+    pub violation: Violation,
+    pub weakness: Weakness,
+    /// A clause without a full stop.
+    pub text: String,
+    /// True if it shows only in the drill `upgrade`.
+    pub is_of_upgrade: bool,
 }
 
 /// An object that is ready to be created.

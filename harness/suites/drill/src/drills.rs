@@ -22,8 +22,8 @@ use std::time::Duration;
 const CONTROL_PLANE_OUTAGE: Duration = Duration::from_secs(400);
 /// Time for all clients to reconnect, and for a silent node to be noticed.
 const RECOVERY: Duration = Duration::from_secs(60);
-/// Maximum number of further rollouts before a loss. One rollout moves two replicas into one zone in about a quarter of
-/// the seeds, and the default seeds should find that.
+/// Maximum number of further rollouts before a loss. A single rollout moves two replicas into one zone too seldom for
+/// three seeds to show it.
 const MAX_RESTARTS: u32 = 4;
 const STORM_FAULTS: usize = 5;
 /// Durations of a storm's faults in seconds: unnoticed, noticed, and long enough for evictions.
@@ -133,10 +133,10 @@ async fn perform(cluster: &Cluster, drill: Drill, seed: u64, target: &str) -> Re
     let first = || release::render(model, Version::First);
     let mut defects = Vec::new();
     match drill {
-        Drill::NodeLoss => lose(cluster, Disruption::Node, format!("node {target}"), [target.to_owned()].into()),
+        Drill::NodeLoss => lose(cluster, Disruption::Node, format!("node {target}"), [target.to_owned()].into()).await,
         Drill::ZoneLoss => {
             let nodes = model.application.nodes.iter().filter(|node| node.zone() == Some(target));
-            lose(cluster, Disruption::Zone, format!("zone {target}"), nodes.map(|it| it.name.clone()).collect());
+            lose(cluster, Disruption::Zone, format!("zone {target}"), nodes.map(|it| it.name.clone()).collect()).await;
         }
         Drill::Drain => defects = drain::drain_all(cluster, seed).await?,
         Drill::Rollout => {
@@ -187,6 +187,9 @@ async fn finish(cluster: &Cluster, trial: &Trial, case: Case, mut defects: Vec<D
     if case.drill == Some(Drill::Upgrade) && defects.is_empty() {
         defects = causes::broken_services(&observer);
     }
+    if let Some(drill) = case.drill {
+        defects.extend(causes::of_manifests(&cluster.model, drill == Drill::Upgrade));
+    }
     let events = std::mem::take(&mut observer.events);
     Ok(Run { trial: trial.clone(), case, duration_ms: observer.now_ms(), courses, events, defects, obstacles })
 }
@@ -202,7 +205,12 @@ fn announce_rollout(cluster: &Cluster, version: Version, text: &str) {
     cluster.observer().expect_version(version);
 }
 
-fn lose(cluster: &Cluster, disruption: Disruption, place: String, nodes: BTreeSet<String>) {
+async fn lose(cluster: &Cluster, disruption: Disruption, place: String, nodes: BTreeSet<String>) {
+    if let Some(node) = nodes.first() {
+        cluster.await_heartbeat(node).await;
+    }
+    // Times count from the loss.
+    cluster.observer().begin();
     announce(cluster, disruption, format!("{place} loses power"));
     nodes.iter().for_each(|node| cluster.world.power_off(cluster.nodes[node]));
     cluster.observer().set_down(nodes);

@@ -28,6 +28,8 @@ mod trials;
 mod workload;
 
 pub use causes::Weakness;
-pub use outcome::{Answer, Case, Change, Drill, Event, Finding, Outcome, Remedy, Severity, Subject, Timeline, Violation};
+pub use outcome::{
+    Answer, Case, Change, Drill, Event, Finding, Outcome, Remedy, Severity, Subject, Timeline, Violation,
+};
 pub use suite::run;
 pub use trials::{DEFAULT_SEEDS, Options, RunError, Trial};

@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// Time in which the control plane notices a lost node, and retries failed operations.
 const REACTION: Duration = Duration::from_secs(75);
+/// Time in which EndpointSlices follow a change of a pod.
+const SLICE_DELAY: Duration = Duration::from_millis(100);
 /// Time after which a volume is detached from a lost node.
 const FORCED_DETACH: Duration = Duration::from_secs(360);
 /// Maximum backoff of a controller whose writes were refused.
@@ -462,7 +464,8 @@ impl Observer {
             let is_removed = self.model.workloads[it.workload].is_removed && self.version != Version::Previous;
             (is_removed || it.pod.is_terminating()) && !self.traffic.down.contains(pod::node(&it.pod))
         };
-        self.traffic.is_settled() && self.incomplete().is_empty() && !self.replicas().any(is_leaving)
+        let is_quiet = Duration::from_nanos(self.world.now_ns() - self.progress_ns) >= SLICE_DELAY;
+        is_quiet && self.traffic.is_settled() && self.incomplete().is_empty() && !self.replicas().any(is_leaving)
     }
 
     /// Returns whether no pod has made progress for longer than any timeout that could still expire.

@@ -134,6 +134,8 @@ pub enum Severity {
 pub enum Violation {
     /// It does not come up even without faults.
     NotUp,
+    /// Its pods cannot start in a real cluster, for a reason that shows in the manifests.
+    CannotStart,
     /// A port of a Service does not work even without faults.
     Unreachable,
     /// A Service sends some requests to pods that do not listen on its port.
@@ -154,6 +156,8 @@ pub enum Violation {
     UnprotectedDrain,
     /// Some requests go to pods that have stopped or do not serve yet. A warning.
     LostRequests,
+    /// The manifests have a likely mistake whose effect a drill cannot see. A warning.
+    Suspect,
 }
 
 /// The course of one run for one subject. Times count from the start of the drill.

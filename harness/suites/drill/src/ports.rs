@@ -63,6 +63,23 @@ pub(crate) fn probed(container: &Container) -> impl Iterator<Item = u16> {
     })
 }
 
+/// Finds a target port that a workload declares only with another protocol than the Service uses for it. Returns its
+/// number, the Service's protocol and the declared one.
+pub(crate) fn wrong_protocol<'a>(service: &'a Service, workload: &'a Workload) -> Option<(u16, &'a str, &'a str)> {
+    let protocol = |port: &'a Value| port["protocol"].as_str().unwrap_or("TCP");
+    let containers = || long_running_containers(&workload.pod);
+    service_ports(service).find_map(|port| {
+        let target = resolve(target_of(port), workload)?;
+        let declared = containers().flat_map(|it| it.ports.iter().flatten()).filter(|it| number(it) == Some(target));
+        let mut spoken: Vec<_> = declared.map(|it| it.protocol.as_deref().unwrap_or("TCP")).collect();
+        let first = *spoken.first()?;
+        spoken.extend(containers().flat_map(probed).any(|it| it == target).then_some("TCP"));
+        // A server of both protocols, such as one for DNS, often declares only one.
+        let mut alike = service_ports(service).filter(|it| resolve(target_of(it), workload) == Some(target));
+        alike.all(|it| !spoken.contains(&protocol(it))).then(|| (target, protocol(port), first))
+    })
+}
+
 /// Returns the container of each port that a workload declares or probes. A declaration takes precedence.
 fn known(workload: &Workload) -> BTreeMap<u16, String> {
     let mut listeners = BTreeMap::new();

@@ -55,6 +55,8 @@ pub(crate) struct Routing {
     pending: VecDeque<(u64, Arc<[Route]>)>,
     /// The ports that worked before the fault.
     watched: BTreeSet<u16>,
+    /// True if it had no endpoint before the fault, so that all ports count.
+    was_empty: bool,
 }
 
 /// The endpoints to which requests to one port go.
@@ -141,7 +143,7 @@ impl Traffic {
         changed
     }
 
-    /// Returns the clients that have their own routes. With the policy `Local`, these are the nodes that admit the pods.
+    /// Returns the clients that have their own routes: with the policy `Local`, the nodes that admit the pods.
     fn clients(&self, index: usize, service: &Service) -> BTreeSet<Option<&str>> {
         if service.spec.as_ref().and_then(|spec| spec.internal_traffic_policy.as_deref()) != Some("Local") {
             return [None].into();
@@ -230,17 +232,18 @@ impl Traffic {
             let broken: BTreeSet<_> =
                 routes.clone().filter(|it| self.serving(it).next().is_none()).map(|it| it.port).collect();
             self.routings[index].watched = routes.map(|it| it.port).filter(|it| !broken.contains(it)).collect();
+            self.routings[index].was_empty = self.routings[index].current.iter().all(|it| it.backends.is_empty());
             self.routings[index].is_switched = false;
         }
     }
 
     /// Returns those of a Service's `routes` that clients use.
     pub(crate) fn in_use<'a>(&'a self, service: usize, routes: &'a [Route]) -> impl Iterator<Item = &'a Route> {
-        let watched = &self.routings[service].watched;
+        let Routing { watched, was_empty, .. } = &self.routings[service];
         // If an upgrade renumbers all ports, the clients are assumed to follow.
         let is_renumbered = !watched.is_empty() && routes.iter().all(|it| !watched.contains(&it.port));
         let is_absent = |node: &String| self.down.contains(node) || self.without_clients.contains(node);
-        let called = routes.iter().filter(move |it| is_renumbered || watched.contains(&it.port));
+        let called = routes.iter().filter(move |it| *was_empty || is_renumbered || watched.contains(&it.port));
         called.filter(move |it| !it.client.as_ref().is_some_and(is_absent))
     }
 

@@ -160,7 +160,7 @@ fn parse_rendering(objects: &[Manifest], settings: &Settings) -> (Vec<Workload>,
 }
 
 impl Service {
-    fn new(manifest: &Manifest) -> Option<Self> {
+    pub(crate) fn new(manifest: &Manifest) -> Option<Self> {
         let spec =
             Some(&manifest.object["spec"]).filter(|it| manifest.kind() == "Service" && it["type"] != "ExternalName")?;
         let selector = Some(parse::<Labels>(&spec["selector"])).filter(|it| !it.is_empty())?;
@@ -176,7 +176,7 @@ impl Service {
     }
 
     /// Returns whether the selector matches a workload's pods, including labels that a StatefulSet adds to each.
-    fn selects(&self, workload: &Workload) -> bool {
+    pub(crate) fn selects(&self, workload: &Workload) -> bool {
         let matches = |(key, value): (&String, &String)| match key.as_str() {
             POD_NAME if workload.kind == Kind::StatefulSet => {
                 value.rsplit_once('-').is_some_and(|(set, _)| set == workload.subject.name)

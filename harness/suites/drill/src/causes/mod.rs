@@ -1,8 +1,10 @@
 //! Explains the findings of a run. This file explains the loss of replicas, while the evidence is still there.
 
+mod manifests;
 mod obstacles;
 mod requests;
 
+pub(crate) use manifests::{WEBHOOK_PORT, of_manifests};
 pub(crate) use obstacles::{Evidence, of_refusal, of_webhook, scheduler_reason, toleration};
 pub(crate) use requests::{broken_services, of_lost_requests, of_short_grace_period};
 
@@ -24,6 +26,11 @@ pub(crate) struct Cause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Weakness {
+    /// An object, key or port that something refers to does not exist, or is deleted by an upgrade.
+    MissingObject,
+    InvalidImage,
+    /// An upgrade sets the replicas to 0.
+    ZeroReplicas,
     /// A Service's selector matches no pod, and nearly matches a workload.
     WrongSelector,
     /// No container has a Service's target port.
@@ -36,7 +43,9 @@ pub enum Weakness {
     SelectorChange,
     /// An upgrade applies `spec.replicas` to a workload that an autoscaler has scaled up.
     ReplicasReset,
-    /// An upgrade changes a field that cannot be changed.
+    /// An upgrade removes a Service or one of its ports.
+    RemovedAddress,
+    /// The API server refuses a change, usually that of an immutable field.
     Immutable,
     /// A webhook that is down blocks requests to the API server.
     Webhook,
@@ -68,6 +77,8 @@ pub enum Weakness {
     Volume,
     /// A StatefulSet with `OrderedReady` does not replace a broken pod after a rollback.
     OrderedRollback,
+    /// A Service for clients has `publishNotReadyAddresses`.
+    UnreadyEndpoints,
     /// Pods stop before requests stop arriving.
     NoPreStop,
     /// The preStop hook and the shutdown do not fit into the grace period.
@@ -91,6 +102,10 @@ pub(crate) fn of_loss(observer: &Observer, index: usize, subject: usize) -> Opti
     let name = &workload.subject;
     let replicas = observer.courses[index].replicas;
     let disruption = observer.disruption?;
+    if workload.replicas == 0 && disruption == Disruption::Rollout {
+        let text = format!("the upgrade sets the replicas of {name} to 0");
+        return Some(Cause { workload: index, weakness: Weakness::ZeroReplicas, text });
+    }
     if let Some(cause) = requests::of_routing(observer, index, subject) {
         return Some(cause);
     }

@@ -1,6 +1,6 @@
 //! Explains why a workload is incomplete or blocks a drain, from the scheduler's reasons, statuses and Events.
 
-use super::{Cause, Weakness};
+use super::{Cause, Weakness, manifests};
 use crate::cluster::containers::{Version, undeclared_probe_port};
 use crate::observer::{MAX_WAIT, Observer, Replica};
 use crate::workload::{Kind, Workload};
@@ -64,6 +64,9 @@ pub(crate) fn of_refusal(
 pub(crate) fn of_webhook(observer: &Observer, effect: &str) -> Option<Cause> {
     let (service, webhook) = observer.failing_webhook.as_ref()?;
     let service = &observer.model.services[*service];
+    if let Some(cause) = manifests::missing_webhook_port(&observer.model, service) {
+        return Some(Cause { text: format!("{effect}, because {}", cause.text), ..cause });
+    }
     let text = format!(
         "{effect}, because webhook {webhook} has failurePolicy Fail and {} has no ready endpoint",
         service.subject

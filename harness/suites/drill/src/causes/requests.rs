@@ -26,7 +26,9 @@ pub(crate) fn broken_services(observer: &Observer) -> Vec<Defect> {
         });
         let found = match selected {
             Some(replica) => [
-                unreachable(observer, service, routes, replica.workload).map(|it| (Violation::Unreachable, it)),
+                unreachable(observer, service, routes, replica.workload)
+                    .or_else(|| wrong_protocol(model, service, replica.workload))
+                    .map(|it| (Violation::Unreachable, it)),
                 misrouted(observer, routes).map(|it| (Violation::Misrouted, it)),
             ],
             None => [wrong_selector(model, service).map(|it| (Violation::Unreachable, it)), None],
@@ -57,11 +59,18 @@ fn unreachable(observer: &Observer, service: &Service, routes: &[Route], index: 
     } else {
         let declared: Vec<_> = ports::declared(workload).map(|it| it.to_string()).collect();
         format!(
-            "its port {port} leads to port {target}, but {} declares only {}",
+            "its port {port} leads to port {target}, but {} declares only {} (declare {target} if it listens there)",
             workload.subject,
             declared.join(", ")
         )
     };
+    Some(Cause { workload: index, weakness: Weakness::WrongPort, text })
+}
+
+fn wrong_protocol(model: &Model, service: &Service, index: usize) -> Option<Cause> {
+    let workload = &model.workloads[index];
+    let (port, wanted, declared) = ports::wrong_protocol(service, workload).filter(|_| !service.is_headless())?;
+    let text = format!("it sends {wanted} to port {port}, which {} declares only for {declared}", workload.subject);
     Some(Cause { workload: index, weakness: Weakness::WrongPort, text })
 }
 
@@ -122,18 +131,20 @@ pub(super) fn of_routing(observer: &Observer, index: usize, subject: usize) -> O
 /// Explains why some requests to a Service fail at this instant, if any do. Requests to a dead node do not count,
 /// because no manifest can prevent them.
 pub(crate) fn of_lost_requests(observer: &Observer, service: usize) -> Option<Cause> {
-    if !expects_ready_pods(&observer.model.services[service]) {
-        return None;
-    }
+    let it = Some(&observer.model.services[service]).filter(|it| expects_ready_pods(it))?;
     let routes = observer.traffic.in_use(service, &observer.traffic.routings[service].lagged);
-    routes.flat_map(|it| &it.backends).find_map(|backend| of_backend(observer, backend))
+    routes.flat_map(|it| &it.backends).find_map(|backend| of_backend(observer, it, backend))
 }
 
-fn of_backend(observer: &Observer, backend: &Backend) -> Option<Cause> {
+fn of_backend(observer: &Observer, service: &Service, backend: &Backend) -> Option<Cause> {
     let (index, version) = observer.traffic.origin(&backend.pod_uid)?;
     let workload = observer.model.workloads[index].at(version);
     let name = &workload.subject;
     let (weakness, text) = match observer.traffic.reply(backend) {
+        Reply::Starting | Reply::Stopped if service.spec()["publishNotReadyAddresses"] == true => (
+            Weakness::UnreadyEndpoints,
+            format!("it has publishNotReadyAddresses, so pods of {name} get requests while they do not serve"),
+        ),
         Reply::Stopped if !observer.is_active(&backend.pod_uid) => {
             let lag = observer.model.settings.routing_lag_seconds;
             let text = match workload.pre_stop_seconds() {
@@ -173,5 +184,5 @@ pub(crate) fn of_short_grace_period(service: &Service, index: usize, workload: &
 
 /// Returns false for Services whose clients choose among the pods, and so must handle those that are down.
 fn expects_ready_pods(service: &Service) -> bool {
-    !service.is_headless() && service.spec()["publishNotReadyAddresses"] != true
+    !service.is_headless()
 }

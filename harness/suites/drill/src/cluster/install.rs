@@ -168,8 +168,8 @@ impl Cluster {
             // The message of an invalid field can quote the whole object, and ends with the reason.
             let reason = first
                 .and_then(|it| Some(format!("{}: {}", it.field.as_ref()?, it.message.as_ref()?.rsplit(": ").next()?)));
-            let weakness = if reason.is_some() { Weakness::Immutable } else { Weakness::Admission };
-            Cause { workload, weakness, text: format!("{effect} ({})", reason.unwrap_or_else(|| error.to_string())) }
+            let text = format!("{effect} ({})", reason.unwrap_or_else(|| error.to_string()));
+            Cause { workload, weakness: Weakness::Immutable, text }
         });
         Defect { subject, violation: Violation::UpgradeRefused, cause }
     }

@@ -3,6 +3,7 @@
 //! The API server matches rules and selectors, and applies the `failurePolicy`. Its calls go to one server, which
 //! allows every request while the webhook's Service has a ready pod, and fails otherwise.
 
+use crate::causes::WEBHOOK_PORT;
 use crate::observer::Observer;
 use crate::workload::Model;
 use bytes::Bytes;
@@ -37,7 +38,7 @@ pub(super) fn redirect(configuration: &mut Value, model: &Model) {
             wanted["namespace"] == it.subject.namespace && wanted["name"] == it.subject.name && !it.workloads.is_empty()
         });
         let Some(service) = found else { return false };
-        let port = wanted["port"].as_u64().unwrap_or(443);
+        let port = wanted["port"].as_u64().unwrap_or(WEBHOOK_PORT);
         let blocking = webhook["name"].as_str().filter(|_| webhook["failurePolicy"] != "Ignore").unwrap_or_default();
         webhook["clientConfig"] = json!({"url": format!("https://{HOST}/{service}/{port}/{blocking}")});
         true

@@ -1,7 +1,7 @@
 //! Splits files into objects, and finds the lines of their fields.
 
 use super::{InputError, MAX_BYTES, Options, SNAPSHOT_KIND, SNAPSHOT_VERSION, Snapshot, Source, text};
-use crate::application::{Manifest, Origin, Placed, Unjudged};
+use crate::application::{Manifest, Mistake, Origin, Placed, Unjudged};
 use api::codec::Encode;
 use api::yaml::{self, DuplicateKey, YamlError};
 use saphyr_parser::{Event, Parser};
@@ -190,6 +190,8 @@ struct Saved {
     assumptions: Vec<String>,
     #[serde(default)]
     unjudged: Vec<Unjudged>,
+    #[serde(default)]
+    mistakes: Vec<Mistake>,
     previous: Option<Value>,
 }
 
@@ -216,6 +218,7 @@ fn unpack(part: &Rc<Part>, value: Value, found: &mut Vec<Document>, snapshot: &m
                 snapshot.placement.extend(saved.placement);
                 snapshot.assumptions.extend(saved.assumptions);
                 snapshot.unjudged.extend(saved.unjudged);
+                snapshot.mistakes.extend(saved.mistakes);
                 if let Some(previous) = saved.previous {
                     let source = Source { name: part.file.clone(), bytes: previous.to_string().into_bytes() };
                     snapshot.previous = Some(Box::new(Snapshot::read(&[source], &Options::default())?));

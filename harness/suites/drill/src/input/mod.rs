@@ -16,6 +16,7 @@ mod cluster;
 mod custom;
 mod derive;
 mod documents;
+mod mistakes;
 mod nodes;
 mod operator_pods;
 mod redact;
@@ -26,7 +27,7 @@ mod validate;
 
 pub(crate) use custom::{DEPLOYMENT_HASH_LABEL, ROLLOUT_HASH_LABEL, rename_label_key};
 
-use crate::application::{Application, Manifest, Placed, Unjudged};
+use crate::application::{Application, Manifest, Mistake, Placed, Unjudged};
 use crate::settings::{Settings, Timing};
 use serde_json::{Value, json};
 use settings_file::SettingsFile;
@@ -143,6 +144,8 @@ pub struct Snapshot {
     placement: Vec<Placed>,
     assumptions: Vec<String>,
     unjudged: Vec<Unjudged>,
+    mistakes: Vec<Mistake>,
+    release: mistakes::Release,
     /// The rendering before an upgrade.
     previous: Option<Box<Self>>,
     /// The hashes of pod templates before redaction. They are never saved, since they could reveal a short password.
@@ -174,6 +177,7 @@ impl Snapshot {
                 manifest.object["spec"]["template"]["metadata"]["annotations"][TEMPLATE_CHANGED] = "true".into();
             }
         }
+        self.mistakes.extend(self.release.upgrade_from(&previous.release));
         previous.objects.retain(|it| it.kind() != "Node");
         self.previous = Some(Box::new(Self { objects: previous.objects, ..Self::default() }));
         Ok(())
@@ -190,6 +194,7 @@ impl Snapshot {
             "apiVersion": SNAPSHOT_VERSION,
             "kind": SNAPSHOT_KIND,
             "assumptions": self.assumptions,
+            "mistakes": self.mistakes,
             "objects": objects,
             "placement": self.placement,
             "previous": self.previous.as_deref().map(Self::to_value),
@@ -209,6 +214,7 @@ impl Snapshot {
             previous: self.previous.as_ref().map(|it| it.objects.clone()).unwrap_or_default(),
             placement: self.placement.clone(),
             unjudged: self.unjudged.clone(),
+            mistakes: self.mistakes.clone(),
             ..Application::default()
         };
         let described = operator_pods::add(&mut application, &file, options)?;

@@ -21,6 +21,8 @@ const CONTAINER: &str = "image lifecycle livenessProbe name ports readinessProbe
     securityContext startupProbe volumeDevices volumeMounts";
 const CLAIM: &str = "accessModes resources selector storageClassName volumeMode volumeName";
 const VOLUME: &str = "accessModes capacity claimRef nodeAffinity storageClassName volumeMode";
+const STORAGE_CLASS: &str =
+    "apiVersion kind metadata allowVolumeExpansion allowedTopologies provisioner volumeBindingMode";
 const SERVICE: &str = "clusterIP externalTrafficPolicy internalTrafficPolicy ports publishNotReadyAddresses selector \
     trafficDistribution type";
 const WEBHOOK: &str = "admissionReviewVersions clientConfig failurePolicy matchConditions matchPolicy name \
@@ -42,7 +44,7 @@ pub(super) fn redact(manifest: &mut Manifest) {
             return;
         }
         "Namespace" | "ServiceAccount" => keep(object, "", "apiVersion kind metadata"),
-        "StorageClass" => keep(object, "", "apiVersion kind metadata allowedTopologies provisioner volumeBindingMode"),
+        "StorageClass" => keep(object, "", STORAGE_CLASS),
         "PriorityClass" => remove(object, &["description"]),
         "PersistentVolume" => {
             keep(object, "/spec", VOLUME);
@@ -145,6 +147,7 @@ fn security_context(parent: &mut Value) {
 }
 
 fn container(container: &mut Value) {
+    let environment = container["env"].clone();
     keep(container, "", CONTAINER);
     keep(container, "/resources", "limits requests");
     security_context(container);
@@ -156,7 +159,8 @@ fn container(container: &mut Value) {
             keep(handler, action, "port");
         }
         if let Some(exec) = handler.get_mut("exec") {
-            exec["command"] = match sleep_seconds(&exec["command"]).filter(|_| pointer.starts_with("/lifecycle")) {
+            let seconds = sleep_seconds(&exec["command"], &environment);
+            exec["command"] = match seconds.filter(|_| pointer.starts_with("/lifecycle")) {
                 Some(seconds) => json!(["sleep", seconds.to_string()]),
                 None => json!(["true"]),
             };
@@ -164,8 +168,29 @@ fn container(container: &mut Value) {
     }
 }
 
-/// Returns the argument of the first `sleep` in a command or in its script.
-pub(super) fn sleep_seconds(command: &Value) -> Option<u16> {
-    let words = items(command).iter().flat_map(|argument| text(argument).split([' ', '\n', ';', '/']));
-    words.skip_while(|word| *word != "sleep").nth(1)?.trim_end_matches('s').parse().ok()
+/// Returns the duration of the first `sleep` in a command or in its script, which may name a variable of `environment`.
+pub(super) fn sleep_seconds(command: &Value, environment: &Value) -> Option<u16> {
+    let words = items(command).iter().flat_map(|argument| text(argument).split([' ', '\n', ';', '/', '&']));
+    let mut duration = words.skip_while(|word| *word != "sleep").skip(1).find(|word| !word.is_empty())?;
+    duration = duration.trim_matches(['"', '\'']);
+    if let Some(name) = duration.strip_prefix('$') {
+        let name = name.trim_matches(['{', '}']);
+        duration = items(environment).iter().rfind(|it| it["name"] == name)?["value"].as_str()?;
+    }
+    let unit = [('m', 60.0), ('h', 3_600.0)].into_iter().find(|(suffix, _)| duration.ends_with(*suffix));
+    let seconds = duration.trim_end_matches(['s', 'm', 'h']).parse::<f64>().ok()? * unit.map_or(1.0, |(_, it)| it);
+    (0.0..=f64::from(u16::MAX)).contains(&seconds).then_some(seconds as u16)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sleeps_have_units_and_variables() {
+        let environment = json!([{"name": "DRAIN", "value": "10"}]);
+        let scripts = ["sleep 5s&&quit", "/bin/sleep 1.5m", "sleep $DRAIN", "sleep \"${DRAIN}\"", "sleep $OTHER"];
+        let seconds = scripts.map(|script| sleep_seconds(&json!(["sh", "-c", script]), &environment));
+        assert_eq!(seconds, [Some(5), Some(90), Some(10), Some(10), None]);
+    }
 }

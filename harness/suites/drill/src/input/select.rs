@@ -1,6 +1,7 @@
 //! Chooses the objects that a drill creates, and lists those that it leaves out.
 
 use super::documents::Document;
+use super::mistakes::{self, Objects, Release};
 use super::redact::{redact, sleep_seconds};
 use super::{
     InputError, Key, Options, Snapshot, WEBHOOKS, WORKLOADS, custom, items, key, listed, nodes, remove, stand_ins,
@@ -58,6 +59,10 @@ impl Snapshot {
         let mut notes = Notes::default();
         let mut all = decode(custom::translate(documents, options)?, options, &mut notes)?;
         drop_external_webhooks(&mut all, &mut notes);
+        let written = all.iter().filter(|(_, it)| !it.manifest.is_live());
+        let written: Objects<'_> = written.map(|(key, it)| (key.clone(), &it.manifest)).collect();
+        self.mistakes.extend(mistakes::find(&written));
+        self.release = Release::of(&written);
         let mut created = Vec::new();
         for Document { manifest, .. } in all.values() {
             match role(manifest, &all) {
@@ -271,15 +276,28 @@ fn note_changes(manifest: &Manifest, all: &Documents, notes: &mut Notes) {
             notes.add("Fields that need other controllers are left out", format!("{field} of {}", manifest.title()));
         }
     }
-    let mut hooks = items(&spec["containers"]).iter().map(|it| &it["lifecycle"]["preStop"]);
-    if hooks.any(|hook| !hook.is_null() && hook["sleep"].is_null() && sleep_seconds(&hook["exec"]["command"]).is_none())
-    {
+    let has_unknown_hook = |container: &Value| {
+        let hook = &container["lifecycle"]["preStop"];
+        let seconds = sleep_seconds(&hook["exec"]["command"], &container["env"]);
+        !hook.is_null() && hook["sleep"].is_null() && seconds.is_none()
+    };
+    let declared = items(&spec["containers"]).iter().flat_map(|it| items(&it["ports"])).map(|it| &it["containerPort"]);
+    let declared: Vec<_> = declared.collect();
+    for container in items(&spec["containers"]).iter().filter(|_| !declared.is_empty()) {
+        let probes = ["livenessProbe", "readinessProbe", "startupProbe"].map(|it| &container[it]);
+        let ports = probes.iter().flat_map(|probe| ["grpc", "httpGet", "tcpSocket"].map(|it| &probe[it]["port"]));
+        for port in ports.filter(|it| it.is_number() && !declared.contains(it)) {
+            notes.add("Probes of undeclared ports are assumed to pass", format!("{port} of {}", manifest.title()));
+        }
+    }
+    if items(&spec["containers"]).iter().any(has_unknown_hook) {
         notes.add("preStop hooks without a sleep take no time", manifest.title());
     }
     if !manifest.is_live() {
         let find = |kind: &str, name: &str| all.get(&key(kind, manifest.namespace(), name)).map(|it| &it.manifest);
-        for name in stand_ins::missing_configuration(spec, &find) {
-            notes.add("Missing configuration is assumed to exist", name);
+        let is_reported = |it: &stand_ins::Missing| it.is_certain && WORKLOADS.contains(&manifest.kind());
+        for missing in stand_ins::missing_configuration(spec, &find).iter().filter(|it| !is_reported(it)) {
+            notes.add("Missing configuration is assumed to exist", missing.to_string());
         }
     }
 }

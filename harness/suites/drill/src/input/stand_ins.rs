@@ -6,6 +6,7 @@ use api::codec::Decode;
 use api::core::v1::PersistentVolume;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 /// The name of the stand-in for a default StorageClass.
 const DEFAULT_CLASS: &str = "drill-default";
@@ -55,7 +56,7 @@ pub(super) fn shared_claims(objects: &[Manifest]) -> BTreeSet<Key> {
     pods.into_iter().filter(|(_, count)| *count > 1).map(|(claim, _)| claim).collect()
 }
 
-fn mounted_claims(manifest: &Manifest) -> BTreeSet<Key> {
+pub(super) fn mounted_claims(manifest: &Manifest) -> BTreeSet<Key> {
     let templates = items(&manifest.object["spec"]["volumeClaimTemplates"]);
     // The claim template of a StatefulSet replaces a volume of the same name.
     let is_used = |volume: &&Value| !templates.iter().any(|template| template["metadata"]["name"] == volume["name"]);
@@ -144,6 +145,7 @@ fn stand_in([kind, namespace, name]: &Key) -> Value {
         "StorageClass" => json!({
             "apiVersion": "storage.k8s.io/v1",
             "metadata": {"annotations": {IS_DEFAULT_CLASS: (name == DEFAULT_CLASS).to_string()}},
+            "allowVolumeExpansion": true,
             "provisioner": VOLUME_DRIVER,
             "volumeBindingMode": "WaitForFirstConsumer",
         }),
@@ -161,13 +163,30 @@ fn stand_in([kind, namespace, name]: &Key) -> Value {
     object
 }
 
+/// A Secret, a ConfigMap or one of their keys.
+pub(super) struct Missing {
+    pub kind: &'static str,
+    pub name: String,
+    key: Option<String>,
+    /// True if the object is in the input and has other keys. An empty one may be filled at run time.
+    pub is_certain: bool,
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = self.key.as_ref().map(|key| format!("key {key} of ")).unwrap_or_default();
+        write!(f, "{key}{} {}", self.kind, self.name)
+    }
+}
+
 /// Returns the Secrets, ConfigMaps and keys that a part of a pod spec requires and `find` lacks. They need no
 /// stand-ins, because redaction removes the references.
 pub(super) fn missing_configuration<'a>(
     part: &Value,
     find: &dyn Fn(&str, &str) -> Option<&'a Manifest>,
-) -> Vec<String> {
-    let mut missing: Vec<String> = items(part).iter().flat_map(|item| missing_configuration(item, find)).collect();
+) -> Vec<Missing> {
+    const DATA: [&str; 3] = ["data", "binaryData", "stringData"];
+    let mut missing: Vec<_> = items(part).iter().flat_map(|item| missing_configuration(item, find)).collect();
     for (field, value) in part.as_object().into_iter().flatten() {
         let kind = match field.as_str() {
             "secret" | "secretRef" | "secretKeyRef" => "Secret",
@@ -180,12 +199,13 @@ pub(super) fn missing_configuration<'a>(
         let name = text(value.get("secretName").unwrap_or(&value["name"]));
         match find(kind, name) {
             _ if name.is_empty() || value["optional"] == true => {}
-            None => missing.push(format!("{kind} {name}")),
+            None => missing.push(Missing { kind, name: name.to_owned(), key: None, is_certain: false }),
             Some(Manifest { object, .. }) => {
                 let keys = items(&value["items"]).iter().chain([value]).filter_map(|it| it["key"].as_str());
-                let lacks =
-                    |key: &&str| ["data", "binaryData", "stringData"].iter().all(|it| object[it][key].is_null());
-                missing.extend(keys.filter(lacks).map(|key| format!("key {key} of {kind} {name}")));
+                let lacks = |key: &&str| DATA.iter().all(|it| object[it][key].is_null());
+                let is_certain = DATA.iter().any(|it| object[it].as_object().is_some_and(|keys| !keys.is_empty()));
+                let keys = keys.filter(lacks).map(|key| Some(key.to_owned()));
+                missing.extend(keys.map(|key| Missing { kind, name: name.to_owned(), key, is_certain }));
             }
         }
     }

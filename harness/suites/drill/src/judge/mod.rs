@@ -65,7 +65,10 @@ pub(crate) fn severity(model: &Model, violation: Violation) -> Severity {
 }
 
 fn is_warning(violation: Violation) -> bool {
-    matches!(violation, Violation::Unavailable | Violation::UnprotectedDrain | Violation::LostRequests)
+    matches!(
+        violation,
+        Violation::Unavailable | Violation::UnprotectedDrain | Violation::LostRequests | Violation::Suspect
+    )
 }
 
 /// Returns the floor of a workload in a run. An autoscaled one also has to keep its size when an upgrade is applied.
@@ -79,10 +82,6 @@ fn of_workload(model: &Model, run: &Run, subject: usize) -> Vec<(Violation, Caus
     let limits = limits(model, &run.case, subject);
     let floor = floor_in(model, run, subject);
     let mut found = Vec::new();
-    // An upgrade may stop a workload on purpose.
-    if model.workloads[subject].replicas == 0 {
-        return found;
-    }
     if floor.is_some_and(|floor| course.fewest() < floor) {
         let cause = course.reset_from.map_or_else(|| cause_of_loss(run, subject), |_| reset(model, subject));
         found.push((Violation::TooFewReady, cause));
@@ -101,12 +100,7 @@ fn of_workload(model: &Model, run: &Run, subject: usize) -> Vec<(Violation, Caus
 fn of_service(model: &Model, run: &Run, subject: usize) -> Vec<(Violation, Cause)> {
     let course = &run.courses[subject];
     let limits = limits(model, &run.case, subject);
-    let selected = &model.services[subject - model.workloads.len()].workloads;
     let mut found = Vec::new();
-    // An upgrade may stop its workloads on purpose.
-    if !selected.is_empty() && selected.iter().all(|it| model.workloads[*it].replicas == 0) {
-        return found;
-    }
     if is_out(run, subject, limits) {
         found.push((Violation::Outage, cause_of_loss(run, subject)));
     } else if let Some(workload) = course.workloads.first().copied()
@@ -193,7 +187,7 @@ fn harm(Failure { run, subject, violation, .. }: &Failure<'_>) -> (u8, u64) {
     let course = &run.courses[*subject];
     let missing = u64::from(course.replicas.saturating_sub(course.fewest()));
     match violation {
-        Violation::NotUp => (13, 0),
+        Violation::NotUp | Violation::CannotStart => (13, 0),
         Violation::Unreachable => (12, 0),
         Violation::Outage if course.last() == 0 => (11, 0),
         Violation::TooFewReady if course.heal_ms().is_none() => (10, missing),
@@ -204,6 +198,7 @@ fn harm(Failure { run, subject, violation, .. }: &Failure<'_>) -> (u8, u64) {
         Violation::DrainStuck => (5, 1),
         Violation::RolloutStuck => (5, 0),
         Violation::SlowHealing => (4, course.heal_ms().unwrap_or(u64::MAX)),
+        Violation::Suspect => (3, 1),
         Violation::Unavailable if course.last() == 0 => (3, 0),
         Violation::Unavailable => (2, course.outage_ms(run.duration_ms)),
         Violation::UnprotectedDrain => (1, u64::MAX - drained_within_ms(run, *subject).unwrap_or(0)),

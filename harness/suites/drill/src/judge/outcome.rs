@@ -5,7 +5,7 @@ use super::{Failure, failures, floor_in, group, severity};
 use crate::application::Unjudged;
 use crate::course::Run;
 use crate::workload::{Kind, Model};
-use crate::{Answer, Drill, Finding, Options, Outcome, RunError, Subject, Timeline, Violation, drain};
+use crate::{Answer, Drill, Finding, Options, Outcome, RunError, Subject, Timeline, Violation, Weakness, drain};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of causes in one row of measurements. Further ones differ only in names.
@@ -40,7 +40,7 @@ pub(crate) fn outcome(model: &Model, options: &Options, runs: &[Run]) -> Result<
         findings: groups.iter().map(|group| finding(model, group, seeds)).collect(),
         answers,
         assumptions: assumptions(model, options, &drills),
-        unjudged: first.filter(|run| run.is_up()).map_or(Ok(Vec::new()), |run| unjudged(model, run))?,
+        unjudged: first.filter(|run| run.is_up()).map_or(Ok(Vec::new()), |_| unjudged(model, runs))?,
         drills,
     })
 }
@@ -63,6 +63,8 @@ fn finding(model: &Model, group: &[Failure<'_>], seeds: usize) -> Finding {
     let subjects: BTreeSet<_> = group.iter().map(|it| it.subject).collect();
     let others =
         subjects.iter().filter(|it| *it != subject).map(|it| format!("The same happens to {}.", model.subject(*it)));
+    let advice = "A webhook must not block its own pods: exempt them with its namespaceSelector or objectSelector.";
+    let advice = (cause.weakness == Weakness::Webhook).then(|| advice.to_owned());
     Finding {
         subject: model.subject(*subject).clone(),
         subjects: subjects.iter().map(|it| model.subject(*it).clone()).collect(),
@@ -71,7 +73,7 @@ fn finding(model: &Model, group: &[Failure<'_>], seeds: usize) -> Finding {
         weakness: cause.weakness,
         workload: model.subject(cause.workload).clone(),
         summary: format!("{} {}: {why}.", model.subject(*subject), effect(model, worst)),
-        details: obstacles.into_values().chain(others).collect(),
+        details: advice.into_iter().chain(obstacles.into_values()).chain(others).collect(),
         drills: group.iter().filter_map(|it| it.run.case.drill).collect::<BTreeSet<_>>().into_iter().collect(),
         case: run.case.clone(),
         timeline: timeline(worst),
@@ -105,12 +107,18 @@ fn answer(model: &Model, runs: &[&Run], subject: usize, seeds: usize) -> Option<
         }
     }
     let workloads: BTreeSet<_> = courses().flat_map(|it| &it.workloads).filter(|it| **it != subject).collect();
+    // A workload that an upgrade adds has no outage while it starts.
+    let is_added = runs[0].is_up() && courses().all(|it| it.replicas == 0) && model.is_judged(subject);
+    let measured = || runs.iter().filter(|_| !is_added);
     Some(Answer {
         subject: model.subject(subject).clone(),
         drill: runs[0].case.drill?,
-        replicas: courses().map(|it| it.replicas).max().filter(|replicas| *replicas > 0)?,
-        fewest_ready: courses().map(|it| it.fewest()).min()?,
-        outage_ms: runs.iter().map(|run| run.courses[subject].outage_ms(run.duration_ms)).max()?,
+        replicas: courses()
+            .map(|it| if is_added { it.wanted } else { it.replicas })
+            .max()
+            .filter(|replicas| *replicas > 0)?,
+        fewest_ready: courses().map(|it| if is_added { it.last() } else { it.fewest() }).min()?,
+        outage_ms: measured().map(|run| run.courses[subject].outage_ms(run.duration_ms)).max().unwrap_or(0),
         outage_lasts: courses().any(|it| it.last() == 0),
         heal_ms: courses().try_fold(0, |longest: u64, it| Some(longest.max(it.heal_ms()?))),
         lost_requests_ms: courses().map(|it| it.lost_requests_ms()).max()?,
@@ -128,6 +136,20 @@ fn assumptions(model: &Model, options: &Options, drills: &[Drill]) -> Vec<String
     let ran = |any: &[Drill]| any.iter().any(|it| drills.contains(it));
     let names = |subjects: Vec<Subject>| subjects.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let mut sentences = Vec::new();
+    if !model.application.previous.is_empty() && !options.drills.contains(&Drill::Upgrade) {
+        sentences.push("The upgrade was not drilled: --only leaves it out.".to_owned());
+    }
+    let limited = model.settings.expectations.iter().filter(|it| it.limits.max_outage_seconds.is_some());
+    for target in limited.flat_map(|it| &it.target) {
+        let subject =
+            Subject { namespace: target.namespace.clone(), name: target.name.clone(), kind: target.kind.clone() };
+        if let Some(service) =
+            model.services.iter().find(|it| it.workloads.iter().any(|it| *model.subject(*it) == subject))
+        {
+            let name = &service.subject.name;
+            sentences.push(format!("max_outage_seconds of {subject} has no effect; write service = {name:?}."));
+        }
+    }
     if options.drills.contains(&Drill::ZoneLoss) && model.zones().len() < 2 {
         sentences.push("zone-loss was left out: the nodes are not in several zones.".to_owned());
     }
@@ -173,11 +195,13 @@ fn assumptions(model: &Model, options: &Options, drills: &[Drill]) -> Vec<String
 
 /// Returns the subjects without pods, which an operator may create. Fails if that would let an expectation, or the
 /// whole application, pass untested.
-fn unjudged(model: &Model, run: &Run) -> Result<Vec<Unjudged>, RunError> {
-    let judged = || (0..run.courses.len()).filter(|it| model.is_judged(*it));
+fn unjudged(model: &Model, runs: &[Run]) -> Result<Vec<Unjudged>, RunError> {
+    let judged = || (0..model.subjects().count()).filter(|it| model.is_judged(*it));
     let is_empty = |subject: &usize| {
-        let course = &run.courses[*subject];
-        course.replicas == 0 && course.last() == 0 && run.defects.iter().all(|it| it.subject != *subject)
+        runs.iter().all(|run| {
+            let course = &run.courses[*subject];
+            course.replicas == 0 && course.last() == 0 && run.defects.iter().all(|it| it.subject != *subject)
+        })
     };
     if judged().all(|it| is_empty(&it)) {
         return Err(RunError::Input("the application has no pods; check its replicas and node selectors".to_owned()));
@@ -188,7 +212,7 @@ fn unjudged(model: &Model, run: &Run) -> Result<Vec<Unjudged>, RunError> {
         let mut targets = model.settings.expectations.iter().filter(|it| !it.limits.ignore).flat_map(|it| &it.target);
         let is_expected =
             targets.any(|it| it.kind == subject.kind && it.namespace == subject.namespace && it.name == subject.name);
-        if is_expected && run.case.drill != Some(Drill::Upgrade) {
+        if is_expected {
             return Err(RunError::Input(format!(
                 "{subject} has an expectation but no pods; check its selector or replicas"
             )));

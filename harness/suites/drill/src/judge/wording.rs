@@ -21,6 +21,8 @@ pub(super) fn effect(model: &Model, Failure { run, subject, violation, cause }: 
     let unit = if *subject < model.workloads.len() { "ready pod" } else { "working endpoint" };
     match violation {
         Violation::NotUp => "does not come up even without faults".to_owned(),
+        Violation::CannotStart => "cannot start pods".to_owned(),
+        Violation::Suspect => "may not work as intended".to_owned(),
         Violation::Unreachable => "does not work even without faults".to_owned(),
         Violation::Misrouted => "fails some requests even without faults".to_owned(),
         Violation::UpgradeRefused => "cannot be upgraded".to_owned(),

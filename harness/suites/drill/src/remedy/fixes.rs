@@ -179,7 +179,12 @@ fn propose(model: &Model, failure: &Failure<'_>) -> Vec<Fix> {
         Weakness::NoPreStop => vec![Fix::PreStop],
         Weakness::GracePeriod => vec![Fix::GracePeriod],
         // Only the user knows the right labels, ports and steps of a migration.
-        Weakness::WrongSelector
+        Weakness::MissingObject
+        | Weakness::InvalidImage
+        | Weakness::ZeroReplicas
+        | Weakness::RemovedAddress
+        | Weakness::UnreadyEndpoints
+        | Weakness::WrongSelector
         | Weakness::WrongPort
         | Weakness::ProbePort
         | Weakness::SharedLabels

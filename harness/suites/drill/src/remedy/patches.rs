@@ -157,7 +157,9 @@ fn constraint(workload: &Workload, label: &str, when_unsatisfiable: &str) -> Val
 fn budget(model: &Model, workload: &Workload) -> Option<Description> {
     if let Some(budget) = workload.budgets.first() {
         let patch = json!({"spec": {"minAvailable": null, "maxUnavailable": 1}});
-        let words = format!("set budget {} to maxUnavailable 1", budget.name);
+        let is_pair = workload.kind == Kind::StatefulSet && workload.replicas == 2;
+        let caveat = if is_pair { " (but if its members need a majority, run three instead)" } else { "" };
+        let words = format!("set budget {} to maxUnavailable 1{caveat}", budget.name);
         let differs = model.budget_spec(budget)["maxUnavailable"] != 1;
         return differs.then(|| (words, vec![Change::Patch { subject: budget.clone(), patch }]));
     }
@@ -174,10 +176,15 @@ fn budget(model: &Model, workload: &Workload) -> Option<Description> {
     Some(("add a PodDisruptionBudget".to_owned(), vec![Change::Create { object }]))
 }
 
-/// Keeps the budget that selects the most workloads, so that as few as possible lose their protection.
+/// Keeps a budget that limits evictions, and of those the one that protects the most workloads.
 fn one_budget(model: &Model, workload: &Workload) -> Option<Description> {
     let reach = |budget| model.workloads.iter().filter(|it| it.budgets.contains(budget)).count();
-    let kept = workload.budgets.iter().rev().max_by_key(|budget| reach(*budget))?;
+    let protects = |budget| {
+        let spec = model.budget_spec(budget);
+        let allows_all = spec["maxUnavailable"].as_u64().is_some_and(|it| it >= workload.replicas.into());
+        !allows_all && spec["maxUnavailable"] != "100%" && spec["minAvailable"] != 0 && spec["minAvailable"] != "0%"
+    };
+    let kept = workload.budgets.iter().rev().max_by_key(|budget| (protects(*budget), reach(*budget)))?;
     let others = workload.budgets.iter().filter(|it| *it != kept).map(|it| Change::Delete { subject: it.clone() });
     Some((format!("keep only budget {}", kept.name), others.collect()))
 }

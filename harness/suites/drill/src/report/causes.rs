@@ -51,6 +51,11 @@ pub(super) fn group(findings: &[Finding]) -> Vec<Cause<'_>> {
 
 fn title(weakness: Weakness) -> &'static str {
     match weakness {
+        Weakness::MissingObject => "A reference leads nowhere",
+        Weakness::InvalidImage => "An image has an invalid name",
+        Weakness::ZeroReplicas => "An upgrade leaves no replica",
+        Weakness::RemovedAddress => "An upgrade removes a Service or a port",
+        Weakness::UnreadyEndpoints => "A Service sends requests to pods that are not ready",
         Weakness::WrongSelector => "A Service selects no pods",
         Weakness::WrongPort => "A Service targets a port that no container has",
         Weakness::ProbePort => "A probe names a port that its container lacks",
@@ -58,7 +63,7 @@ fn title(weakness: Weakness) -> &'static str {
         Weakness::LocalTraffic => "Traffic stays on its node or in its zone",
         Weakness::SelectorChange => "An upgrade switches a Service before new pods are ready",
         Weakness::ReplicasReset => "An upgrade resets the replicas of an autoscaler",
-        Weakness::Immutable => "An upgrade changes a field that cannot change",
+        Weakness::Immutable => "The API server refuses a change",
         Weakness::Webhook => "A webhook that is down blocks pods",
         Weakness::SingleReplica => "Only one replica",
         Weakness::Colocation => "Too many replicas on one node or in one zone",

@@ -89,9 +89,11 @@ impl Report<'_> {
 fn word_for(violation: Violation) -> Option<&'static str> {
     match violation {
         Violation::DrainStuck | Violation::RolloutStuck => Some("stuck"),
+        Violation::CannotStart => Some("broken"),
         Violation::UpgradeRefused => Some("refused"),
         Violation::Unreachable | Violation::Misrouted | Violation::LostRequests => Some("errors"),
         Violation::NotUp
+        | Violation::Suspect
         | Violation::Outage
         | Violation::TooFewReady
         | Violation::SlowHealing

@@ -159,9 +159,10 @@ impl Report<'_> {
         }
         let assumptions: Vec<&String> = self.assumptions().collect();
         lines.extend(assumptions.iter().take(MAX_ASSUMPTIONS).map(|it| one_line(&format!("Assumed: {it}"))));
-        let rest = counted(assumptions.len().saturating_sub(MAX_ASSUMPTIONS), "more assumption");
+        let more = assumptions.len().saturating_sub(MAX_ASSUMPTIONS);
+        let rest = if more > 0 { format!(" and {}", counted(more, "more assumption")) } else { String::new() };
         let has_patches = self.outcome.findings.iter().any(|it| it.remedy.is_some());
-        let hint = format!("--verbose prints {} and {rest}.", if has_patches { "the patches" } else { "all details" });
+        let hint = format!("--verbose prints {}{rest}.", if has_patches { "the patches" } else { "all details" });
         lines.extend(wrapped(&format!("{} {hint}", self.extent()), ""));
         lines
     }

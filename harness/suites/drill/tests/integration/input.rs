@@ -90,7 +90,7 @@ fn a_chart_gets_stand_ins_and_loses_what_cannot_run() {
         Custom resources and other unknown kinds are left out: Backup.
         Helm's hooks and tests are left out: Job migrate-00001, Pod test-connection.
         Kinds without an effect on drills are left out: APIService, CustomResourceDefinition.
-        Missing configuration is assumed to exist: ConfigMap flags, Secret tls, key colour of ConfigMap web.
+        Missing configuration is assumed to exist: ConfigMap flags, Secret tls.
         There is no load, so autoscalers only keep workloads in their range: web.
     "#]]
     .assert_eq(&describe(&application(read(HELM))));

@@ -164,3 +164,13 @@ fn drills_that_would_test_nothing_are_refused() {
     let expected = refusal(&primary, "expect = [{service = 'web', max_outage_seconds = 0}]", only(&[Drill::Rollout]));
     assert!(expected.starts_with("Service web has an expectation but no pods"), "{expected}");
 }
+
+#[test]
+fn an_upgrade_judges_what_it_adds() {
+    let added = SOUND.replace("web", "api");
+    let (application, settings) = load(&format!("{SOUND}---\n{added}"), Some(SOUND), "");
+    let outcome = drill::run(&application, &settings, &only(&[Drill::Upgrade])).unwrap();
+    assert_eq!((outcome.findings, outcome.unjudged), (vec![], vec![]));
+    let answer = outcome.answers.iter().find(|it| it.subject.name == "api").unwrap();
+    assert_eq!((answer.fewest_ready, answer.replicas, answer.outage_ms), (3, 3, 0));
+}

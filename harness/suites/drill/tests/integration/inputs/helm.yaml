@@ -69,7 +69,7 @@ spec:
         env:
         - {name: TOKEN, value: hunter2}
         - {name: PASSWORD, valueFrom: {secretKeyRef: {name: db, key: password}}}
-        - {name: COLOUR, valueFrom: {configMapKeyRef: {name: web, key: colour}}}
+        - {name: CONFIG, valueFrom: {configMapKeyRef: {name: web, key: config.yaml}}}
         envFrom: [{configMapRef: {name: flags}}]
         readinessProbe:
           httpGet: {port: http, path: "/?token=hunter2", httpHeaders: [{name: Authorization, value: hunter2}]}

@@ -1,0 +1,131 @@
+//! Finds the mistakes that no simulation can show, because redaction removes configuration and Jobs may not run.
+
+use super::stand_ins::{missing_configuration, mounted_claims};
+use super::{Key, WORKLOADS, key, text};
+use crate::application::{Manifest, Mistake};
+use crate::{Subject, Violation, Weakness};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The facts of a rendering that an upgrade is checked with. They are never saved, since a hash could reveal a short
+/// password.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Release {
+    /// The objects that an upgrade deletes unless the new rendering has them.
+    owned: BTreeSet<Key>,
+    /// The objects that workloads need and the rendering lacks.
+    lacking: BTreeSet<(Subject, Key)>,
+    /// The hashes of the data of ConfigMaps and Secrets, and of the templates of Jobs.
+    hashes: BTreeMap<Key, u64>,
+    /// The objects whose hash must not change.
+    immutable: BTreeSet<Key>,
+}
+
+/// The objects of a rendering that are not from a cluster, before redaction.
+pub(super) type Objects<'a> = BTreeMap<Key, &'a Manifest>;
+
+impl Release {
+    pub(super) fn of(objects: &Objects<'_>) -> Self {
+        let mut release = Self::default();
+        for (own, manifest) in objects {
+            let object = &manifest.object;
+            let annotations = &object["metadata"]["annotations"];
+            if !annotations["helm.sh/hook"].is_null() {
+                continue;
+            }
+            if annotations["helm.sh/resource-policy"] != "keep" {
+                release.owned.insert(own.clone());
+            }
+            let (content, is_immutable) = match manifest.kind() {
+                "ConfigMap" | "Secret" => {
+                    let fields = ["data", "binaryData", "stringData", "immutable"];
+                    (json!(fields.map(|field| &object[field])), object["immutable"] == true)
+                }
+                // A Job that deletes itself is created again.
+                "Job" => (manifest.template().clone(), object["spec"]["ttlSecondsAfterFinished"].is_null()),
+                kind if WORKLOADS.contains(&kind) => {
+                    let lacking = needs(manifest).into_iter().filter(|it| !objects.contains_key(it));
+                    release.lacking.extend(lacking.map(|it| (manifest.subject(), it)));
+                    continue;
+                }
+                _ => continue,
+            };
+            release.hashes.insert(own.clone(), rt::hash::fnv64(content.to_string()));
+            release.immutable.extend(is_immutable.then(|| own.clone()));
+        }
+        release
+    }
+
+    /// Returns the mistakes of an upgrade from `old`.
+    pub(super) fn upgrade_from(&self, old: &Self) -> Vec<Mistake> {
+        let deleted = self.lacking.iter().filter(|(_, needed)| old.owned.contains(needed));
+        let deleted = deleted.map(|(subject, [kind, _, name])| Mistake {
+            subject: subject.clone(),
+            violation: Violation::CannotStart,
+            weakness: Weakness::MissingObject,
+            text: format!("the upgrade deletes {kind} {name}, which its pods still use"),
+            is_of_upgrade: true,
+        });
+        let is_changed = |it: &&Key| self.hashes.get(*it).is_some_and(|hash| Some(hash) != old.hashes.get(*it));
+        let refused = old.immutable.iter().filter(is_changed).map(|[kind, namespace, name]| {
+            let part = if kind == "Job" { "template" } else { "data" };
+            Mistake {
+                subject: Subject { namespace: namespace.clone(), name: name.clone(), kind: kind.clone() },
+                violation: Violation::UpgradeRefused,
+                weakness: Weakness::Immutable,
+                text: format!("the API server refuses the change of {kind} {name}, whose {part} is immutable"),
+                is_of_upgrade: true,
+            }
+        });
+        deleted.chain(refused).collect()
+    }
+}
+
+/// Returns the objects without which a workload's pods do not start.
+fn needs(workload: &Manifest) -> BTreeSet<Key> {
+    let spec = workload.pod_spec();
+    let namespace = workload.namespace();
+    let mut needed = mounted_claims(workload);
+    needed.extend(missing_configuration(spec, &|_, _| None).iter().map(|it| key(it.kind, namespace, &it.name)));
+    let account = text(spec.get("serviceAccountName").unwrap_or(&spec["serviceAccount"]));
+    // A controller restores the default account.
+    needed.extend((account != "default").then(|| key("ServiceAccount", namespace, account)));
+    needed.insert(key("PriorityClass", "", text(&spec["priorityClassName"])));
+    needed.insert(key("RuntimeClass", "", text(&spec["runtimeClassName"])));
+    needed
+}
+
+/// Returns the mistakes within one rendering.
+pub(super) fn find(objects: &Objects<'_>) -> Vec<Mistake> {
+    let mut mistakes = Vec::new();
+    let autoscalers: Vec<Manifest> =
+        objects.values().filter(|it| it.kind() == "HorizontalPodAutoscaler").map(|it| (*it).clone()).collect();
+    let is_drilled = |it: &&&Manifest| {
+        WORKLOADS.contains(&it.kind()) && it.object["metadata"]["annotations"]["helm.sh/hook"].is_null()
+    };
+    let workloads = || objects.values().filter(is_drilled);
+    let mut add = |workload: &Manifest, violation, text| {
+        let subject = workload.subject();
+        mistakes.push(Mistake { subject, violation, weakness: Weakness::MissingObject, text, is_of_upgrade: false });
+    };
+    for workload in workloads() {
+        let find = |kind: &str, name: &str| objects.get(&key(kind, workload.namespace(), name)).copied();
+        for missing in missing_configuration(workload.pod_spec(), &find).iter().filter(|it| it.is_certain) {
+            add(workload, Violation::CannotStart, format!("they need the {missing}, which lacks it"));
+        }
+    }
+    for autoscaler in &autoscalers {
+        let target = &autoscaler.object["spec"]["scaleTargetRef"];
+        let kind = text(&target["kind"]);
+        let name = text(&target["name"]);
+        // Without a workload that it could be meant for, its target is taken to be outside the input.
+        let meant = workloads().find(|it| {
+            it.kind() == kind && it.namespace() == autoscaler.namespace() && it.autoscaler_among(&autoscalers).is_none()
+        });
+        if let Some(meant) = meant.filter(|_| !objects.contains_key(&key(kind, autoscaler.namespace(), name))) {
+            let text = format!("autoscaler {} targets {kind} {name}, which is not in the input", autoscaler.name());
+            add(meant, Violation::Suspect, text);
+        }
+    }
+    mistakes
+}
