@@ -40,7 +40,7 @@ impl Drop for Directory {
 
 /// Returns the number of faults that remain after shrinking the first failing trial, and its differences.
 fn first_finding(program: &str, strikes: &str, seeds: std::ops::Range<u64>) -> (usize, String) {
-    let directory = Directory::new(strikes);
+    let directory = Directory::new(program);
     let output = run(program, strikes, seeds, &directory.0, None);
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("a document");
     assert_eq!(output.status.code(), Some(11), "{report}");

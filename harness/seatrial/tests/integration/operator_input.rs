@@ -84,7 +84,9 @@ fn an_operator_that_does_not_start_or_exits_is_reported_with_its_log() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn an_operator_that_ignores_the_steps_or_lacks_a_right_does_not_pass() {
+    needs::programs(&["python3"]);
     let folder = Folder::new("operator-idle");
     let script = "print('listed', call('GET')); time.sleep(600)";
     let idle = run_python(&folder, &["--jobs", "1"], script);
@@ -94,16 +96,20 @@ fn an_operator_that_ignores_the_steps_or_lacks_a_right_does_not_pass() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn an_operator_that_never_comes_to_rest_is_a_finding() {
+    needs::programs(&["python3"]);
     let folder = Folder::new("operator-restless");
     let script = "while True: call('PATCH', '/a', {'data': {'now': str(time.time())}}); time.sleep(0.1)";
-    let ended = run_python(&folder, &["--timeout", "5"], script);
+    let ended = run_python(&folder, &["--timeout", "15"], script);
     let expected = "Finding 1: the operator never comes to rest: data.now of ConfigMap default/a still changes";
     assert!(ended.code == Some(11) && ended.out.contains(expected), "{ended:?}");
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn the_operator_gets_only_the_cluster_of_its_trial() {
+    needs::programs(&["python3"]);
     let folder = Folder::new("operator-environment");
     let script = r#"
 is_same = os.path.samefile(os.environ["KUBECONFIG"], os.path.expanduser("~/.kube/config"))
@@ -120,7 +126,9 @@ exit(7)
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn shards_merge_and_a_fault_that_is_not_reached_is_reported() {
+    needs::programs(&["python3"]);
     let folder = Folder::new("operator-shards");
     let faults = ["--fault", "kill", "--fault", "lost:1:delete:Secret/default/c:1"];
     for shard in ["0", "1"] {
@@ -131,6 +139,31 @@ fn shards_merge_and_a_fault_that_is_not_reached_is_reported() {
     let merged = folder.run(&["merge", "0", "1"]);
     assert!(merged.code == Some(0) && merged.out.contains("2 trials (1 held, 0 failed, 1 not reached)"), "{merged:?}");
     assert!(merged.out.contains("lost:1:delete:Secret/default/c:1: the operator made no such request"), "{merged:?}");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn an_operator_that_retries_a_refused_write_forever_fails() {
+    needs::programs(&["python3"]);
+    let folder = Folder::new("operator-retries");
+    let ended = run_python(&folder, &["--fault", "kill"], &COPIER.replace("not in (201, 409)", "!= 201"));
+    let expected = "Finding 1: ConfigMap default/b: the operator never stops retrying; its create gets status 409";
+    assert!(ended.code == Some(11) && ended.out.contains(expected), "{ended:?}");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_value_that_changes_after_the_first_calm_runs_raises_no_alarm() {
+    needs::programs(&["python3"]);
+    let folder = Folder::new("operator-drift");
+    // The file counts the starts of the operator, so the value changes like a time stamp in minutes.
+    let count = "print(file=open('starts', 'a'), flush=True); minute = str(os.path.getsize('starts') > 3)";
+    let copier = COPIER.replace(r#""b"}"#, r#""b"}, "data": {"minute": minute}"#);
+    let ended = run_python(&folder, &["--fault", "lost", "--ignore", "Configmap"], &format!("{count}{copier}"));
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    for text in ["1 trial (1 held", "A later calm run differed", "--ignore Configmap/*:* matches no object"] {
+        assert!(ended.out.contains(text), "{ended:?}");
+    }
 }
 
 #[test]

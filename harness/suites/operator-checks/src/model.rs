@@ -4,9 +4,11 @@
 //! **Invariant:** a value in which calm runs differ raises no alarm, but its absence does
 //! (`random_values_are_learned_and_must_exist`).
 
+mod links;
+
 use crate::pattern::matches;
 use crate::state::{Group, State};
-use reports::shortened;
+use reports::{counted, shortened};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,6 +30,8 @@ pub struct Model {
     known_commands: BTreeSet<String>,
     /// True if commands have random parts, so that an unknown one means nothing.
     has_random_commands: bool,
+    /// The writes that a calm run keeps trying in vain.
+    usual_refusals: BTreeSet<(String, String)>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -35,6 +39,8 @@ struct Expected {
     objects: BTreeMap<String, ExpectedGroup>,
     /// The commands that every calm run has run in this step.
     commands: BTreeSet<(String, String)>,
+    /// Sets of fields, by title and path, that have the same generated value in each calm run.
+    links: Vec<Vec<(String, String)>>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -45,13 +51,17 @@ struct ExpectedGroup {
     replaced: Option<bool>,
     min_creations: usize,
     max_creations: usize,
+    /// The keys whose values change in some calm run, and those whose values change in all.
     rewritten: BTreeSet<String>,
+    always_rewritten: BTreeSet<String>,
     fields: BTreeMap<String, Rule>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Rule {
     Equal(Vec<String>),
+    /// Any value that is not empty.
+    Generated,
     Present,
     Any,
 }
@@ -122,7 +132,9 @@ impl Model {
             let expected = Expected {
                 objects: titles.into_iter().map(|title| (title.clone(), learn_group(&states, title))).collect(),
                 commands: common(&states.iter().map(|state| state.commands.clone()).collect::<Vec<_>>()),
+                links: links::learn(&states),
             };
+            model.usual_refusals.extend(states.into_iter().flat_map(|state| state.refusals));
             model.expected.insert(*step, expected);
         }
         model
@@ -134,9 +146,23 @@ impl Model {
         pattern.filter(|_| !self.fixed_titles.contains(title)).map_or(title, String::as_str).to_owned()
     }
 
+    /// Returns whether calm runs also keep trying this write in vain.
+    pub fn is_usual_refusal(&self, title: &str, write: &str) -> bool {
+        self.usual_refusals.contains(&(self.stable_title(title), write.to_owned()))
+    }
+
+    /// Returns the titles of the objects of all calm runs.
+    pub fn titles(&self) -> impl Iterator<Item = &str> {
+        self.expected.values().flat_map(|expected| expected.objects.keys()).map(String::as_str)
+    }
+
     fn with_stable_titles(&self, state: &State) -> State {
-        let commands = state.commands.iter().map(|(pod, command)| (self.stable_title(pod), command.clone()));
-        let mut renamed = State { objects: BTreeMap::new(), commands: commands.collect() };
+        let rename = |(title, text): &(String, String)| (self.stable_title(title), text.clone());
+        let mut renamed = State {
+            objects: BTreeMap::new(),
+            commands: state.commands.iter().map(rename).collect(),
+            refusals: state.refusals.iter().map(rename).collect(),
+        };
         for (title, group) in &state.objects {
             renamed.objects.entry(self.stable_title(title)).or_default().add(group.clone());
         }
@@ -156,6 +182,7 @@ impl Model {
                 differences.push(Difference { object: title.clone(), aspect, field, text: format!("{title}{text}") });
             }
         }
+        differences.extend(expected.links.iter().filter_map(|link| links::check(link, &state)));
         let missing = expected.commands.difference(&state.commands).map(|command| (command, "was not run"));
         let unknown =
             state.commands.iter().filter(|it| !self.has_random_commands && !self.known_commands.contains(&it.1));
@@ -219,6 +246,7 @@ fn learn_group(states: &[State], title: &str) -> ExpectedGroup {
     let paths: BTreeSet<&String> = groups.iter().flat_map(|group| group.fields.keys()).collect();
     let rule = |path: &String| match agreed(groups.iter().map(|group| group.fields.get(path))).flatten() {
         Some(values) => Rule::Equal(values.clone()),
+        None if groups.iter().all(|group| group.fields.get(path).is_some_and(|it| !has_empty(it))) => Rule::Generated,
         None if groups.iter().all(|group| group.fields.contains_key(path)) => Rule::Present,
         None => Rule::Any,
     };
@@ -228,8 +256,13 @@ fn learn_group(states: &[State], title: &str) -> ExpectedGroup {
         min_creations: groups.iter().map(|group| group.creations).min().unwrap_or(0),
         max_creations: groups.iter().map(|group| group.creations).max().unwrap_or(0),
         rewritten: groups.iter().flat_map(|group| group.rewritten.iter().cloned()).collect(),
+        always_rewritten: common(&groups.iter().map(|group| group.rewritten.clone()).collect::<Vec<_>>()),
         fields: paths.into_iter().map(|path| (path.clone(), rule(path))).collect(),
     }
+}
+
+fn has_empty(values: &[String]) -> bool {
+    values.iter().any(|value| value == r#""""#)
 }
 
 /// Returns the aspect, the field and the text after the title of each difference of a group.
@@ -253,17 +286,26 @@ fn compare(title: &str, expected: &ExpectedGroup, found: &Group) -> Vec<(Aspect,
         let text = if found.replaced { " was deleted and created again" } else { " was not replaced by a new one" };
         differences.push((Aspect::History, "replaced".to_owned(), text.to_owned()));
     } else if found.creations > max_creations || (found.creations == 0 && expected.min_creations > 0) {
-        let text = format!(": created {} times, expected {}", found.creations, expected.max_creations);
+        let text =
+            format!(": created {}, expected {}", counted(found.creations as u64, "time"), expected.max_creations);
         differences.push((Aspect::History, "creations".to_owned(), text));
     }
     for path in expected.fields.keys().chain(found.fields.keys()).collect::<BTreeSet<_>>() {
         let values = found.fields.get(path);
-        let is_regenerated = found.rewritten.contains(path) && !expected.rewritten.contains(path);
         let text = match expected.fields.get(path) {
             Some(Rule::Equal(wanted)) if values != Some(wanted) => contrast(values, Some(wanted)),
-            Some(Rule::Present) if values.is_none() => "is unset, expected a value".to_owned(),
-            Some(Rule::Present) if is_regenerated => "got a new value, and keeps its value without faults".to_owned(),
-            Some(Rule::Equal(_) | Rule::Present | Rule::Any) => continue,
+            Some(Rule::Equal(_) | Rule::Any) => continue,
+            Some(Rule::Generated) if values.is_some_and(|it| has_empty(it)) => "is empty, expected a value".to_owned(),
+            Some(Rule::Generated | Rule::Present) => match (values, found.rewritten.contains(path)) {
+                (None, _) => "is unset, expected a value".to_owned(),
+                (Some(_), true) if !expected.rewritten.contains(path) => {
+                    "got a new value, and keeps its value without faults".to_owned()
+                }
+                (Some(_), false) if expected.always_rewritten.contains(path) => {
+                    "kept its value, and gets a new one without faults".to_owned()
+                }
+                (Some(_), _) => continue,
+            },
             None => contrast(values, None),
         };
         let aspect = if path.starts_with("status.") { Aspect::Status } else { Aspect::Field };

@@ -1,6 +1,7 @@
 //! Patterns with `*`, and the rules by which users exclude objects and fields from the comparison.
 
 use serde::{Deserialize, Serialize};
+use std::fmt;
 use std::str::FromStr;
 
 /// Returns whether `text` matches `pattern`, in which `*` stands for any characters.
@@ -27,11 +28,20 @@ impl Ignore {
     /// Returns whether the rule covers a field of an object such as `Service default/a`. A rule for a field also covers
     /// the fields below it.
     pub fn covers(&self, object: &str, field: &str) -> bool {
+        self.names(object) && ["", ".*", "[*"].iter().any(|below| matches(&format!("{}{below}", self.field), field))
+    }
+
+    /// Returns whether the rule is about an object.
+    pub fn names(&self, object: &str) -> bool {
         let (kind, place) = object.split_once(' ').unwrap_or((object, ""));
         let name = place.rsplit('/').next().unwrap_or_default();
-        matches(&self.kind, kind)
-            && (matches(&self.name, name) || matches(&self.name, place))
-            && ["", ".*", "[*"].iter().any(|below| matches(&format!("{}{below}", self.field), field))
+        matches(&self.kind, kind) && (matches(&self.name, name) || matches(&self.name, place))
+    }
+}
+
+impl fmt::Display for Ignore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}:{}", self.kind, self.name, self.field)
     }
 }
 

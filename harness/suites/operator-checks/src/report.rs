@@ -3,6 +3,7 @@
 //! **Invariant:** the operator's output and the names of objects stay text in every form of the report
 //! (`output_of_the_operator_stays_text`).
 
+use crate::model::Aspect;
 use crate::verdict::{Failure, Verdict};
 use campaign::{Campaign, Exit, Report, Runner};
 use reports::{Block, junit};
@@ -65,6 +66,9 @@ impl Results {
         counts.extend((!unconfirmed.is_empty()).then(|| format!("{} unconfirmed", unconfirmed.len())));
         let trials = reports::counted(self.trials.len() as u64, "trial");
         let mut headline = format!("{}: {trials} ({})", self.operator, counts.join(", "));
+        if campaign.interrupted {
+            headline += "; interrupted before the other trials";
+        }
         let exit = if !failed.is_empty() {
             Exit::LIVENESS
         } else if not_reached.len() == self.trials.len() && campaign.shard.is_none() && !campaign.interrupted {
@@ -113,8 +117,7 @@ impl Results {
         let mut findings: Vec<Finding<'_>> = Vec::new();
         for trial in &self.trials {
             let Some(failure) = trial.verdict.failure() else { continue };
-            let cause = failure.differences.first().map(|it| it.cause());
-            match findings.iter_mut().find(|finding| finding[0].1.differences.first().map(|it| it.cause()) == cause) {
+            match findings.iter_mut().find(|finding| cause(finding[0].1) == cause(failure)) {
                 Some(finding) => finding.push((trial, failure)),
                 None => findings.push(vec![(trial, failure)]),
             }
@@ -150,6 +153,12 @@ impl Results {
         });
         alarms.collect()
     }
+}
+
+/// Returns the first difference without its values, and without the numbers in names, which count pods or revisions.
+fn cause(failure: &Failure) -> Option<(String, Aspect, &str)> {
+    let (object, aspect, field) = failure.differences.first()?.cause();
+    Some((object.replace(|c: char| c.is_ascii_digit(), ""), aspect, field))
 }
 
 fn finding_blocks(number: usize, finding: &Finding<'_>) -> Vec<Block> {

@@ -1,6 +1,7 @@
 //! The state of a cluster at one moment, without the values that the cluster chooses by itself.
 
 use crate::names::{Names, controller, metadata};
+use api::ByteString;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,6 +45,8 @@ pub struct State {
     pub(crate) objects: BTreeMap<String, Group>,
     /// The commands that were run during the step, each with the title of its pod.
     pub(crate) commands: BTreeSet<(String, String)>,
+    /// The writes that were refused since the last change, each with the title of its object.
+    pub refusals: BTreeSet<(String, String)>,
 }
 
 /// The objects that share a stable title. Only generated names lead to more than one.
@@ -52,12 +55,22 @@ pub(crate) struct Group {
     pub uids: Vec<String>,
     /// The sorted values of each field, in JSON.
     pub fields: BTreeMap<String, Vec<String>>,
+    /// The strings that may be generated or refer to another object, by field.
+    pub fingerprints: BTreeMap<String, Fingerprint>,
     /// Number of creations during the step.
     pub creations: usize,
     /// True if a new object took the place of one that existed before the step.
     pub replaced: bool,
     /// The keys of a Secret or ConfigMap whose values changed during the step.
     pub rewritten: BTreeSet<String>,
+}
+
+/// The identity of a string before its varying parts are replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Fingerprint {
+    pub hash: u64,
+    /// True if the string has a UID, an address or a generated name.
+    pub is_assigned: bool,
 }
 
 /// Returns whether an object is an Event, a Lease or another one whose writes do not matter.
@@ -98,6 +111,7 @@ impl State {
             groups.entry(names.title(object)).or_default().add(Group {
                 uids: vec![metadata(object, "uid").to_owned()],
                 fields: fields.into_iter().map(|(path, value)| (path, vec![value])).collect(),
+                fingerprints: fingerprints(object, &names),
                 ..Group::default()
             });
         }
@@ -113,7 +127,7 @@ impl State {
             let rewritten = data.filter(|(path, values)| before.fields.get(*path).is_some_and(|old| old != *values));
             group.rewritten = rewritten.map(|(path, _)| path.clone()).collect();
         }
-        Self { objects: groups, commands }
+        Self { objects: groups, commands, refusals: BTreeSet::new() }
     }
 
     /// Returns the number of objects.
@@ -125,6 +139,7 @@ impl State {
 impl Group {
     pub(crate) fn add(&mut self, other: Self) {
         self.uids.extend(other.uids);
+        self.fingerprints.extend(other.fingerprints);
         self.creations += other.creations;
         self.replaced |= other.replaced;
         self.rewritten.extend(other.rewritten);
@@ -157,7 +172,7 @@ fn normalize(original: &Value) -> Value {
         "Deployment" => object["status"]["conditions"] = Value::Null,
         // Reports must not show the values.
         "Secret" => {
-            for value in object["data"].as_object_mut().into_iter().flat_map(|data| data.values_mut()) {
+            for value in secret_values(&mut object).filter(|value| **value != "") {
                 *value = json!(format!("<hash {:08x}>", rt::hash::fnv32(value.to_string())));
             }
         }
@@ -172,6 +187,36 @@ fn normalize(original: &Value) -> Value {
         object["status"]["observedGeneration"] = json!(if is_current { "<current>" } else { "<outdated>" });
     }
     object
+}
+
+fn secret_values(secret: &mut Value) -> impl Iterator<Item = &mut Value> {
+    secret["data"].as_object_mut().into_iter().flat_map(|data| data.values_mut())
+}
+
+fn fingerprints(original: &Value, names: &Names<'_>) -> BTreeMap<String, Fingerprint> {
+    /// Minimum length in JSON. Shorter strings are equal by chance.
+    const MIN_LENGTH: usize = 8;
+    let mut object = normalize(original);
+    for (parent, field) in [("metadata", "name"), ("metadata", "uid"), ("spec", "clusterIP"), ("status", "podIP")] {
+        if original[parent][field].is_string() {
+            object[parent][field] = original[parent][field].clone();
+        }
+    }
+    if original["kind"] == "Secret" {
+        object["data"] = original["data"].clone();
+        for value in secret_values(&mut object) {
+            let bytes = ByteString::deserialize(&*value).unwrap_or_default();
+            *value = json!(String::from_utf8_lossy(&bytes.0));
+        }
+    }
+    let fingerprint = |(path, text): (String, String)| {
+        let masked = names.mask(&text);
+        // Times and nodes are often equal by chance.
+        let is_telling = text.len() >= MIN_LENGTH && !masked.contains("<time>") && !masked.contains("<node>");
+        let fingerprint = Fingerprint { hash: rt::hash::fnv64(&text), is_assigned: masked != text };
+        (text.starts_with('"') && is_telling).then(|| (names.mask(&path), fingerprint))
+    };
+    flatten(&object, &str::to_owned).into_iter().filter_map(fingerprint).collect()
 }
 
 fn strip_volatile(value: &mut Value) {
@@ -197,8 +242,11 @@ fn flatten(object: &Value, mask: &dyn Fn(&str) -> String) -> BTreeMap<String, St
                 pending.extend(fields.iter().map(|(name, field)| (format!("{path}{dot}{}", mask(name)), field)));
             }
             Value::Array(items) if items.iter().all(Value::is_object) => {
-                let keys = item_keys(items).into_iter().map(|key| format!("{path}[{}]", mask(&key)));
-                pending.extend(keys.zip(items));
+                let keys: Vec<String> = item_keys(items).iter().map(|key| mask(key)).collect();
+                if path.ends_with(".initContainers") && keys.len() > 1 {
+                    leaves.insert(path.clone(), json!(keys).to_string());
+                }
+                pending.extend(keys.iter().map(|key| format!("{path}[{key}]")).zip(items));
             }
             Value::Array(items) => {
                 let mut texts: Vec<String> = items.iter().map(|item| mask(&item.to_string())).collect();

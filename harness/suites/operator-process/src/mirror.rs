@@ -48,6 +48,8 @@ pub struct Mirror {
     previous: State,
     created: Vec<Value>,
     commands: BTreeSet<(String, String)>,
+    /// Number of refusals of each write since the last change, by title and description.
+    pub refusals: BTreeMap<(String, String), u32>,
     /// The past versions of each object by title: the last revision of each, and the step that ended it.
     past_versions: BTreeMap<String, Vec<(i64, usize)>>,
     /// A description of the last change, until [`Mirror::take_change`].
@@ -67,6 +69,7 @@ impl Mirror {
             previous: State::default(),
             created: Vec::new(),
             commands: BTreeSet::new(),
+            refusals: BTreeMap::new(),
             past_versions: BTreeMap::new(),
             change: None,
         }
@@ -102,6 +105,7 @@ impl Mirror {
                 _ => (vec![String::new()], true),
             };
             if let Some(field) = fields.iter().find(|field| !self.setup.ignores(&title, field)) {
+                self.refusals.clear();
                 self.change = Some(if field.is_empty() { title.clone() } else { format!("{field} of {title}") });
             }
             if is_new_version {
@@ -139,6 +143,13 @@ impl Mirror {
         let is_ignored = self.setup.ignores(&pod, &format!("exec[{command}]"));
         if self.commands.len() < MAX_EVENTS && !is_ignored && self.commands.insert((pod.clone(), command)) {
             self.change = Some(format!("the commands in {pod}"));
+        }
+    }
+
+    /// Records that the API server has refused a write.
+    pub fn add_refusal(&mut self, title: String, write: String) {
+        if self.refusals.len() < MAX_EVENTS && !self.setup.ignores(&title, "retries") {
+            *self.refusals.entry((title, write)).or_default() += 1;
         }
     }
 
@@ -198,6 +209,7 @@ impl Mirror {
     /// Returns the state, and counts events from now on.
     pub fn checkpoint(&mut self) -> State {
         self.previous = self.state();
+        self.previous.refusals = std::mem::take(&mut self.refusals).into_keys().collect();
         self.created.clear();
         self.commands.clear();
         self.previous.clone()

@@ -4,7 +4,8 @@ use crate::run::{Job, Outcome, Record, with_log};
 use crate::setup::Setup;
 use campaign::{Progress, Runner, Suite, usage};
 use operator_checks::fault::{self, Fault, Kind};
-use operator_checks::{Model, Results, Trial, Verdict};
+use operator_checks::{Model, Results, State, Trial, Verdict};
+use reports::{counted, shortened};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -44,9 +45,24 @@ impl campaign::Job for TryIsolation {
     }
 }
 
+/// Returns whether the system allows network namespaces, and says so if it does not.
+fn can_isolate(runner: &Runner) -> anyhow::Result<bool> {
+    let Err(error) = campaign::call(&TryIsolation) else { return Ok(true) };
+    if Path::new(POD_TOKEN).exists() {
+        return Err(usage(format!(
+            "cannot create a network namespace ({error}), and the operator could use this pod's service account; set \
+             automountServiceAccountToken: false, or accept that with --host-network"
+        )));
+    }
+    runner.output.line(&format!("Cannot create a network namespace ({error}), so the operator shares your network."));
+    Ok(false)
+}
+
 /// The calm runs of an operator, from which its trials follow.
 pub struct Calm {
     setup: Arc<Setup>,
+    /// The states of each calm run, by step.
+    states: Vec<BTreeMap<usize, State>>,
     model: Arc<Model>,
     /// The possible faults.
     pub faults: Vec<Fault>,
@@ -67,24 +83,11 @@ impl Calm {
         runner: &mut Runner,
         repeat: &dyn Fn(Option<&Fault>) -> String,
     ) -> anyhow::Result<Self> {
-        if setup.is_isolated
-            && let Err(error) = campaign::call(&TryIsolation)
-        {
-            if Path::new(POD_TOKEN).exists() {
-                return Err(usage(format!(
-                    "cannot create a network namespace ({error}), and the operator could use this pod's service \
-                     account; set automountServiceAccountToken: false, or accept that with --host-network"
-                )));
-            }
-            runner.output.line(&format!(
-                "Cannot create a network namespace ({error}), so the operator shares this machine's network."
-            ));
-            setup.is_isolated = false;
-        }
-        let program = setup.command.iter().take(3).take_while(|word| !word.starts_with("--"));
-        let operator = reports::shortened(&program.cloned().collect::<Vec<_>>().join(" "), 60);
+        setup.is_isolated = setup.is_isolated && can_isolate(runner)?;
+        let operator = shortened(&setup.command.join(" "), 80);
         let mut calm = Self {
             setup: Arc::new(setup),
+            states: Vec::new(),
             model: Arc::default(),
             faults: Vec::new(),
             application: Vec::new(),
@@ -146,17 +149,25 @@ impl Calm {
     }
 
     fn learn(&mut self, mut records: Vec<Record>) {
-        self.model = Arc::new(Model::learn(&records.iter().map(|record| &record.states).collect::<Vec<_>>()));
+        self.states = records.iter_mut().map(|record| std::mem::take(&mut record.states)).collect();
+        self.model = Arc::new(Model::learn(&self.states.iter().collect::<Vec<_>>()));
         self.faults = fault::list(&records.iter().map(|record| &record.targets).collect::<Vec<_>>(), &self.model);
+        let late_change = records.iter().find_map(|record| record.late_change.clone());
         let first = records.swap_remove(0);
-        let objects = first.states.values().map(operator_checks::State::count).max().unwrap_or(0);
+        let objects = self.states[0].values().map(State::count).max().unwrap_or(0);
         let notes = &mut self.results.notes;
         notes.push(format!(
-            "Without faults: {} steps, {} writes, up to {objects} objects. Trials run in real time, and the \
-             application in the pods does not run.",
-            self.setup.steps.len(),
-            first.targets.writes.len(),
+            "Without faults: {}, {}, up to {}.",
+            counted(self.setup.steps.len() as u64, "step"),
+            counted(first.targets.writes.len() as u64, "write"),
+            counted(objects as u64, "object"),
         ));
+        notes.push("Trials run in real time, and the application in the pods does not run.".to_owned());
+        notes.extend(late_change.map(|change| {
+            format!("Warning: {change} changed after the cluster seemed at rest. Raise --rest, or bugs may be missed.")
+        }));
+        let unused = self.setup.ignore.iter().filter(|rule| !self.model.titles().any(|title| rule.names(title)));
+        notes.extend(unused.map(|rule| format!("Warning: --ignore {rule} matches no object of the calm runs.")));
         notes.extend(first.refusals.into_iter().map(|refusal| format!("Skipped: {refusal}")));
         if !self.faults.iter().any(|fault| fault.kind == Kind::Stale) && !first.targets.changes.is_empty() {
             notes.push("There are no stale faults, because the operator's lists ask for current data.".to_owned());
@@ -179,7 +190,37 @@ impl Calm {
         }
         let mut trials = Trials { calm: self, repeat, attempts: BTreeMap::new(), deaths: 0 };
         runner.run(&mut trials)?;
+        if !campaign::is_interrupted() && trials.calm.learn_again(runner)? {
+            runner.run_with(&mut trials, Vec::new())?;
+        }
         Ok(trials.calm.results)
+    }
+
+    /// Checks alarms against a fresh calm run, since the first ones may have agreed by chance, as on the minute in a time
+    /// stamp. Returns true if trials have to run again; those are then the faults.
+    fn learn_again(&mut self, runner: &Runner) -> anyhow::Result<bool> {
+        if self.results.trials.iter().all(|trial| trial.verdict == Verdict::Passed) {
+            return Ok(false);
+        }
+        let job = Job { setup: Arc::clone(&self.setup), trial: None };
+        // Without this run, the results so far are still worth a report.
+        let Some(Ok(Ok(Outcome::Calm(record)))) = runner.workers.map([job]).next() else { return Ok(false) };
+        let mut noise: Vec<_> = record.states.iter().flat_map(|(step, it)| self.model.differences(*step, it)).collect();
+        noise.retain(|it| !self.setup.ignores(&it.object, &it.field));
+        let Some(first) = noise.first() else { return Ok(false) };
+        self.results.notes.push(format!("A later calm run differed from the first ones, so this is ignored: {first}"));
+        self.states.push(record.states);
+        self.model = Arc::new(Model::learn(&self.states.iter().collect::<Vec<_>>()));
+        let is_affected = |trial: &mut Trial| match &trial.verdict {
+            Verdict::Passed => false,
+            Verdict::NotReached(_) => true,
+            Verdict::Failed(failure) | Verdict::Unconfirmed(failure) => {
+                failure.differences.iter().any(|found| noise.iter().any(|it| it.cause() == found.cause()))
+            }
+        };
+        let affected = self.results.trials.extract_if(.., is_affected);
+        self.faults = affected.map(|trial| serde_json::from_value(trial.case)).collect::<Result<_, _>>()?;
+        Ok(true)
     }
 }
 

@@ -208,5 +208,7 @@ fn repeat_command(arguments: &Arguments, out: &Path, fault: Option<&Fault>) -> S
     words.extend(arguments.host_network.then(|| "--host-network".to_owned()));
     words.push("--".to_owned());
     words.extend(arguments.command.iter().map(|word| if word.is_empty() { "''".to_owned() } else { quoted(word) }));
+    let mut inputs = arguments.files.iter().chain(&arguments.steps).chain(&arguments.sample);
+    words.extend(inputs.any(|path| !files::is_rereadable(path)).then(|| "# with the same piped input".to_owned()));
     words.join(" ")
 }

@@ -79,6 +79,45 @@ fn a_regenerated_password_is_reported_without_its_value() {
 }
 
 #[test]
+fn a_generated_value_must_not_be_empty_and_must_rotate_if_it_does_without_faults() {
+    let secret = |password| object("Secret a 1", json!({"data": {"password": password}}));
+    let with = |first, second| run(&[&[secret(first)], &[secret(second)]]);
+    let calm = [with("one", "two"), with("three", "four")];
+    assert_eq!(check(&calm, &with("five", "six")), NONE);
+    assert_eq!(check(&calm, &with("five", "")), ["Secret default/a: data.password is empty, expected a value"]);
+    let expected = "Secret default/a: data.password kept its value, and gets a new one without faults";
+    assert_eq!(check(&calm, &with("five", "five")), [expected]);
+}
+
+#[test]
+fn copies_of_a_generated_value_must_agree() {
+    let with = |encoded, copy| {
+        run(&[&[object("Secret a 1", json!({"data": {"key": encoded}})), map("b", json!({"key": copy}))]])
+    };
+    let calm = [with("cGFzc3dvcmQx", "password1"), with("cGFzc3dvcmQy", "password2")];
+    assert_eq!(check(&calm, &with("cGFzc3dvcmQz", "password3")), NONE);
+    let expected =
+        "ConfigMap default/b: data.key differs from data.key of Secret default/a, and equals it without faults";
+    assert_eq!(check(&calm, &with("cGFzc3dvcmQz", "password4")), [expected]);
+
+    let with = |ip, copy| {
+        run(&[&[object("Service a 1", json!({"spec": {"clusterIP": ip}})), map("b", json!({"host": copy}))]])
+    };
+    let calm = [with("192.0.2.7", "192.0.2.7")];
+    assert_eq!(check(&calm, &with("192.0.2.8", "192.0.2.8")), NONE);
+    assert!(check(&calm, &with("192.0.2.8", "192.0.2.7"))[0].contains("data.host differs from spec.clusterIP"));
+}
+
+#[test]
+fn the_order_of_init_containers_counts() {
+    let with = |names: [&str; 2]| {
+        run(&[&[object("Pod a 1", json!({"spec": {"initContainers": names.map(|name| json!({"name": name}))}}))]])
+    };
+    let expected = r#"Pod default/a: spec.initContainers is ["b","a"], expected ["a","b"]"#;
+    assert_eq!(check(&[with(["a", "b"])], &with(["b", "a"])), [expected]);
+}
+
+#[test]
 fn times_and_the_order_of_conditions_do_not_count() {
     let boat = |time: Value, types: [&str; 2]| {
         let conditions = types.map(|name| json!({"type": name, "status": "True"}));

@@ -6,6 +6,7 @@ use super::transport::{Body, Upstream, failure, full};
 use crate::timeline::Source;
 use crate::{cluster, mirror};
 use api::Status;
+use api::resource::Subresource;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -28,6 +29,15 @@ pub struct Pending {
     /// The stored object before the write, and the store's revision.
     before: Option<Value>,
     revision: i64,
+    /// False if only a subresource can change the status, which a controller may do at any moment.
+    can_write_status: bool,
+}
+
+impl Pending {
+    /// Returns whether two versions of the object differ in a part that this write can change.
+    fn differs(&self, old: &Value, new: &Value) -> bool {
+        changed_fields(old, new).iter().any(|field| self.can_write_status || !field.starts_with("status."))
+    }
 }
 
 impl Proxy {
@@ -53,7 +63,9 @@ impl Proxy {
             title: mirror.names().title(object),
             subresource: if target.verb == EXEC { String::new() } else { target.subresource.clone() },
         };
-        Some(Pending { write, kind: kind.to_owned(), key, before, revision: mirror.update() })
+        let resource = mirror.kinds().find_plural(&target.group, &target.plural)?;
+        let can_write_status = target.subresource == "status" || !resource.subresources.contains(&Subresource::Status);
+        Some(Pending { write, kind: kind.to_owned(), key, before, revision: mirror.update(), can_write_status })
     }
 
     pub(super) async fn write(
@@ -90,6 +102,10 @@ impl Proxy {
             let has_effect = status.is_success() && self.has_changed(&pending, &decode(response.body()));
             (response.map(full), has_effect)
         };
+        if status.is_client_error() {
+            let write = format!("{} gets status {}", pending.write.verb, status.as_u16());
+            self.mirror().add_refusal(pending.write.title.clone(), write);
+        }
         if !has_effect {
             let (source, note) =
                 if status.is_success() { (Source::Request, " (no change)") } else { (Source::Write, "") };
@@ -144,7 +160,7 @@ impl Proxy {
                     upstream.send(&head, &with_parameters(&head.uri, &[("dryRun", "All")]), body.clone()).await?;
                 let is_accepted = dry_run.status().is_success();
                 let result = decode(&dry_run.into_body().collect().await?.to_bytes());
-                Ok(is_accepted && !changed_fields(&current.unwrap_or_default(), &result).is_empty())
+                Ok(is_accepted && pending.differs(&current.unwrap_or_default(), &result))
             }
             _ => Ok(true),
         }
@@ -158,7 +174,7 @@ impl Proxy {
             (Some(_), None) => true,
             // The version shows that the change is not that of another writer.
             (Some(before), Some(after)) => {
-                version.is_none_or(|it| it > pending.revision) && !changed_fields(before, after).is_empty()
+                version.is_none_or(|it| it > pending.revision) && pending.differs(before, after)
             }
             (None, _) => version.is_some_and(|it| it > pending.revision),
         }

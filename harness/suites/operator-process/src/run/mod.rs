@@ -47,6 +47,8 @@ pub struct Record {
     pub targets: Targets,
     /// The derived steps that the API server refused, with its reasons.
     pub refusals: Vec<String>,
+    /// A change that came after the last rest.
+    pub late_change: Option<String>,
     pub fixed_ports: BTreeSet<u16>,
     /// The objects at the last rest with pods.
     pub application: Vec<Value>,
@@ -135,6 +137,9 @@ impl Run {
             }
             let change = self.perform(number, step).await?;
             if self.has_fault(Kind::Coalesced, number) {
+                if number == setup.steps.len() {
+                    return Err(Stop::NotReached("no step follows".to_owned()));
+                }
                 self.wait_for_cluster().await?;
                 continue;
             }
@@ -152,6 +157,10 @@ impl Run {
                 self.checkpoint(number).await?;
                 self.record_change(number, change);
             }
+        }
+        if self.trial.is_none() {
+            self.record.targets.writes = self.proxy.traffic().writes.clone();
+            self.record.late_change = self.late_change().await?;
         }
         Ok(())
     }
@@ -248,8 +257,8 @@ impl Run {
     /// Judges the state after the second of two steps that the operator did not see. Later steps are not comparable,
     /// because the histories differ.
     async fn judge_coalesced(&mut self, step: usize, is_accepted: bool) -> Result<(), Stop> {
-        if !is_accepted {
-            return Err(Stop::NotReached(format!("step {step} needs the operator to have seen the step before")));
+        if !is_accepted || !self.setup.rests_after(step) {
+            return Err(Stop::NotReached(format!("step {step} changed nothing, or its state is not compared")));
         }
         self.wait_for_cluster().await?;
         self.restart_operator().await?;
@@ -273,13 +282,17 @@ impl Run {
         self.record.fixed_ports = self.process.as_mut().map(Process::fixed_ports).unwrap_or_default();
         self.stop_operator();
         self.record.log = self.timeline.output();
-        self.record.targets.writes = std::mem::take(&mut self.proxy.traffic().writes);
         let differences = match result {
             Ok(()) if self.trial.is_none() => return Ok(Outcome::Calm(Box::new(self.record))),
             Ok(()) => return Ok(Outcome::Judged(Verdict::Passed)),
             Err(Stop::Testbed(error)) => return Err(error),
             Err(Stop::NotReached(why)) => return Ok(Outcome::Judged(Verdict::NotReached(why))),
-            Err(Stop::Broken(_, why)) if self.trial.is_none() => {
+            Err(Stop::Broken(_, mut why)) if self.trial.is_none() => {
+                let mirror = self.proxy.mirror();
+                let unknown = self.setup.steps.iter().find(|step| step.request(mirror.kinds(), "").is_none());
+                if let Some(step) = unknown.filter(|_| self.exits > 0) {
+                    why += &format!("; it may need the definition of {}, which -f lacks", step.type_name());
+                }
                 return Ok(Outcome::Unusable(with_log(&why, &self.record.log)));
             }
             Err(Stop::Broken(class, why)) => vec![Difference::behavior(class, why)],

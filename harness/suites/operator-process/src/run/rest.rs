@@ -8,7 +8,7 @@ use super::{Run, Stop};
 use crate::process::{Process, is_cluster_busy};
 use crate::{cluster, storage};
 use operator_checks::Difference;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const TICK: Duration = Duration::from_millis(100);
 
@@ -22,6 +22,12 @@ const QUIET_AFTER_FAULT: Duration = Duration::from_secs(1);
 
 /// Quiet time after which the built-in controllers have reacted to a change.
 const CLUSTER_QUIET: Duration = Duration::from_millis(700);
+
+/// Number of refusals of a write, without a change in between, from which the operator may be stuck.
+const MIN_RETRIES: u32 = 3;
+
+/// Limit on the time for which a calm run looks for changes after its last rest.
+const MAX_EXTRA_WAIT: Duration = Duration::from_secs(10);
 
 /// The recent activity of a run.
 #[derive(Default)]
@@ -118,7 +124,7 @@ impl Run {
                 let found =
                     differences.get_or_insert_with(|| self.differences(|model, state| model.differences(step, state)));
                 if found.is_empty() {
-                    return Ok(());
+                    return if is_injected { self.check_retries().await } else { Ok(()) };
                 }
                 // A retry after the fault may come later than any timer of a calm run.
                 if self.activity.quiet >= rest * 2 {
@@ -127,6 +133,41 @@ impl Run {
             }
             self.tick_within_timeout().await?;
         }
+    }
+
+    /// Fails if the operator keeps repeating a refused write, which the calm runs do not.
+    async fn check_retries(&mut self) -> Result<(), Stop> {
+        if self.unusual_refusals(MIN_RETRIES).is_empty() {
+            return Ok(());
+        }
+        // Even with exponential backoff, an operator that still retries does so in the second half of the wait.
+        self.wait_for_rest(self.setup.rest).await?;
+        self.proxy.mirror().refusals.clear();
+        self.wait_for_rest(self.setup.rest * 2).await?;
+        let differences = self.unusual_refusals(1);
+        if differences.is_empty() { Ok(()) } else { Err(Stop::Differs(differences)) }
+    }
+
+    fn unusual_refusals(&self, min_count: u32) -> Vec<Difference> {
+        let Some((_, model)) = &self.trial else { return Vec::new() };
+        let mirror = self.proxy.mirror();
+        let repeated = mirror.refusals.iter().filter(|(_, count)| **count >= min_count).map(|(refusal, _)| refusal);
+        let difference = |(title, write): &(String, String)| Difference {
+            object: title.clone(),
+            ..Difference::behavior("retries", format!("{title}: the operator never stops retrying; its {write}"))
+        };
+        repeated.filter(|(title, write)| !model.is_usual_refusal(title, write)).map(difference).collect()
+    }
+
+    /// Waits longer than for rest, and describes a change that comes in that time.
+    pub(super) async fn late_change(&mut self) -> Result<Option<String>, Stop> {
+        let extra = (self.setup.rest * 4).min(MAX_EXTRA_WAIT);
+        let begun = Instant::now();
+        self.activity.last_change.clear();
+        while self.activity.last_change.is_empty() && begun.elapsed() < extra {
+            self.tick().await?;
+        }
+        Ok(Some(self.activity.last_change.clone()).filter(|change| !change.is_empty()))
     }
 
     /// Returns whether the proxy waits for the request at which it injects the fault.

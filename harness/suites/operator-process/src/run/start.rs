@@ -6,6 +6,7 @@ use crate::process::{self, Directory, Home, Process};
 use crate::proxy::{Held, Proxy};
 use crate::storage;
 use crate::timeline::{Source, Timeline};
+use operator_checks::DEFINITION;
 use operator_checks::names::metadata;
 use operator_checks::steps::{Action, Step};
 use rt::time::sleep;
@@ -102,8 +103,13 @@ impl Run {
             let defaults = [format!("ServiceAccount {name}/default"), format!("ConfigMap {name}/kube-root-ca.crt")];
             defaults.iter().all(|title| mirror.find(title).is_some())
         };
+        let is_established = |definition: &Value| {
+            let mut conditions = definition["status"]["conditions"].as_array().into_iter().flatten();
+            conditions.any(|it| it["type"] == "Established" && it["status"] == "True")
+        };
         let is_aggregated = |role: &Value| role["rules"].get(0).is_some();
         mirror.of_kind("Node").filter(is_usable).count() == NODES as usize
+            && mirror.of_kind(DEFINITION).all(is_established)
             && mirror.of_kind("Namespace").all(is_complete)
             && mirror.find("ClusterRole admin").is_some_and(is_aggregated)
     }
@@ -113,7 +119,8 @@ impl Run {
         self.spawn()?;
         let begun = Instant::now();
         while self.proxy.traffic().seen.is_empty() {
-            if begun.elapsed() > START_TIMEOUT.min(self.setup.timeout) {
+            let is_busy = self.process.as_mut().is_some_and(Process::is_busy);
+            if begun.elapsed() > if is_busy { START_TIMEOUT } else { START_TIMEOUT.min(self.setup.timeout) } {
                 let seconds = begun.elapsed().as_secs();
                 let why =
                     format!("the operator made no request within {seconds} s; it must use the file in $KUBECONFIG");
