@@ -138,8 +138,8 @@ fn compare(arguments: &Arguments) -> anyhow::Result<Outcome> {
     Ok(worst)
 }
 
-/// Returns the directory whose `bin` has the control plane and these other programs. The default is that of
-/// kubernetes.sh.
+/// Returns the directory whose `bin` has the Kubernetes control plane and these other programs. The default directory
+/// is the same as in kubernetes.sh.
 pub fn find_kubernetes(
     given: Option<PathBuf>,
     others: impl IntoIterator<Item = &'static str>,
