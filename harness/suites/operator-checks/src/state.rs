@@ -145,8 +145,9 @@ impl Group {
         self.rewritten.extend(other.rewritten);
         for (path, values) in other.fields {
             let all = self.fields.entry(path).or_default();
-            all.extend(values);
-            all.sort();
+            for value in values {
+                all.insert(all.partition_point(|it| *it <= value), value);
+            }
         }
     }
 }
