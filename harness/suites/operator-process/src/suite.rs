@@ -196,8 +196,8 @@ impl Calm {
         Ok(trials.calm.results)
     }
 
-    /// Checks alarms against a fresh calm run, since the first ones may have agreed by chance, as on the minute in a time
-    /// stamp. Returns true if trials have to run again; those are then the faults.
+    /// Checks alarms against a fresh calm run, since the first ones may have agreed by chance, as on the minute in a
+    /// time stamp. Returns true if trials have to run again; those are then the faults.
     fn learn_again(&mut self, runner: &Runner) -> anyhow::Result<bool> {
         if self.results.trials.iter().all(|trial| trial.verdict == Verdict::Passed) {
             return Ok(false);

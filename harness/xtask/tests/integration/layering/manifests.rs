@@ -277,7 +277,7 @@ pub const LAYERS: &[Layer] = &[
         ],
     },
     Layer {
-        folder: "harness/suites/operator",
+        folder: "harness/operator",
         may_use: &["rt", "simulator", "simcluster", "api", "campaign", "operator-checks", "reports"],
     },
     Layer { folder: "workloads/replicated", may_use: &["api", "operator"] },

@@ -35,7 +35,7 @@ impl Job for Simulation {
         Ok(SCRIPT.get().expect("`main` sets it before it serves jobs").run(&self.0))
     }
 
-    /// A run takes a second, so one that reaches this limit is in a loop that never awaits.
+    /// A run takes a few seconds, so one that reaches this limit is in a loop that never awaits.
     fn timeout(&self) -> Duration {
         Duration::from_secs(180)
     }
