@@ -45,7 +45,7 @@ pub(crate) fn may_drift(observer: &Observer, seed: u64) -> Vec<usize> {
         let mut constraints = workload.pod.topology_spread_constraints.iter().flatten();
         let is_spread = constraints.any(|it| {
             it.when_unsatisfiable == "DoNotSchedule"
-                && it.match_label_keys.iter().flatten().any(|key| key == "pod-template-hash")
+                && it.match_label_keys.iter().flatten().any(|key| key == crate::input::DEPLOYMENT_HASH_LABEL)
                 && (drill == Drill::NodeLoss || it.topology_key == ZONE_LABEL)
         });
         workload.kind == Kind::Deployment

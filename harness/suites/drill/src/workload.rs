@@ -189,6 +189,11 @@ impl Service {
 }
 
 impl Workload {
+    /// Returns the grace period of its pods. Kubernetes' default is 30 s, and it replaces a negative one with 1 s.
+    pub(crate) fn grace_seconds(&self) -> i64 {
+        self.pod.termination_grace_period_seconds.map_or(30, |seconds| if seconds < 0 { 1 } else { seconds })
+    }
+
     fn new(manifest: &Manifest, objects: &[Manifest], settings: &Settings) -> Option<Self> {
         let kind = match manifest.kind() {
             "Deployment" => Kind::Deployment,

@@ -48,7 +48,7 @@ fn relay(errors: impl Read) -> Option<String> {
         if line.starts_with("Error from server") {
             refusal.get_or_insert(line);
         } else {
-            eprintln!("{line}");
+            eprintln!("{}", reports::printable(&line));
         }
     }
     refusal

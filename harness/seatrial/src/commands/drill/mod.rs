@@ -65,7 +65,7 @@ pub struct Arguments {
     #[arg(long, value_name = "DRILL", value_delimiter = ',')]
     #[arg(value_parser = PossibleValuesParser::new(Drill::ALL.map(Drill::name)).try_map(|it| it.parse::<Drill>()))]
     only: Vec<Drill>,
-    /// The only node or zone to lose [default: each in turn]
+    /// The only node or zone to lose [default: chosen by the placement of the pods]
     #[arg(long, value_name = "NAME")]
     target: Option<String>,
     #[arg(help = format!("Number of seeds [default: {}, or 1 with --seed]", drill::DEFAULT_SEEDS))]

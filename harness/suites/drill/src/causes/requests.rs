@@ -10,9 +10,6 @@ use crate::traffic::{ANY_PORT, Backend, Reply, Route};
 use crate::workload::{Model, Service, Workload};
 use api::ObjectExt;
 
-/// Kubernetes' default of `terminationGracePeriodSeconds`.
-const DEFAULT_GRACE_SECONDS: i64 = 30;
-
 /// Returns the defects of Services that show while all pods are ready.
 pub(crate) fn broken_services(observer: &Observer) -> Vec<Defect> {
     let model = &observer.model;
@@ -170,7 +167,7 @@ fn of_backend(observer: &Observer, service: &Service, backend: &Backend) -> Opti
 
 /// Explains why a terminating pod is killed while it finishes its requests, and returns the time that it lacks.
 pub(crate) fn of_short_grace_period(service: &Service, index: usize, workload: &Workload) -> Option<(Cause, u64)> {
-    let grace = workload.pod.termination_grace_period_seconds.unwrap_or(DEFAULT_GRACE_SECONDS);
+    let grace = workload.grace_seconds();
     let sleep = workload.pre_stop_seconds();
     let shutdown = workload.timing.shutdown_seconds;
     let lacking = u64::try_from(i64::from(sleep) + i64::from(shutdown) - grace).ok().filter(|it| *it > 0)?;

@@ -26,7 +26,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns whether objects of a kind have webhooks.
 pub(super) fn is_configuration(kind: &str) -> bool {
-    matches!(kind, "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration")
+    crate::input::WEBHOOKS.contains(&kind)
 }
 
 /// Points the webhooks of a configuration at the stand-in. Drops those whose Service selects no workload.

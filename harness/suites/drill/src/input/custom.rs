@@ -26,9 +26,15 @@ const POD_FIELD_DEPTH: usize = 3;
 /// Returns the documents with built-in objects in the place of the custom resources that drills understand.
 pub(super) fn translate(mut documents: Vec<Document>, options: &Options) -> Result<Vec<Document>, InputError> {
     let mut referenced = Vec::new();
+    let mut copied_bytes = 0;
     for index in 0..documents.len() {
         if is(&documents[index].manifest, "argoproj.io/", "Rollout") {
             referenced.extend(resolve_workload_ref(&mut documents, index, options)?);
+            // Many Rollouts can refer to one large template.
+            copied_bytes += documents[index].manifest.object["spec"]["template"].to_string().len();
+            if copied_bytes > super::MAX_BYTES {
+                return Err(InputError::too_large("the templates of the Rollouts"));
+            }
         }
     }
     // A Rollout takes over the pods of the Deployment that it refers to.

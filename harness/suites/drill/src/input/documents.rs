@@ -215,6 +215,7 @@ fn unpack(part: &Rc<Part>, value: Value, found: &mut Vec<Document>, snapshot: &m
                 pending.push((format!("{path}objects."), value["objects"].take()));
                 let saved: Saved = serde_json::from_value(value)
                     .map_err(|error| part.error(line, &format!("the snapshot is damaged ({error}); take it again")))?;
+                snapshot.is_saved = true;
                 snapshot.placement.extend(saved.placement);
                 snapshot.assumptions.extend(saved.assumptions);
                 snapshot.unjudged.extend(saved.unjudged);

@@ -118,11 +118,14 @@ pub(super) fn find(objects: &Objects<'_>) -> Vec<Mistake> {
         let target = &autoscaler.object["spec"]["scaleTargetRef"];
         let kind = text(&target["kind"]);
         let name = text(&target["name"]);
+        if objects.contains_key(&key(kind, autoscaler.namespace(), name)) {
+            continue;
+        }
         // Without a workload that it could be meant for, its target is taken to be outside the input.
         let meant = workloads().find(|it| {
             it.kind() == kind && it.namespace() == autoscaler.namespace() && it.autoscaler_among(&autoscalers).is_none()
         });
-        if let Some(meant) = meant.filter(|_| !objects.contains_key(&key(kind, autoscaler.namespace(), name))) {
+        if let Some(meant) = meant {
             let text = format!("autoscaler {} targets {kind} {name}, which is not in the input", autoscaler.name());
             add(meant, Violation::Suspect, text);
         }

@@ -67,7 +67,7 @@ const WORKLOADS: [&str; 6] = ["DaemonSet", "Pod", "StatefulSet", "Deployment", "
 const FOLLOWING: [&str; 3] = ["Job", "CronJob", "HorizontalPodAutoscaler"];
 
 /// Webhooks are created last, since they could refuse the pods that serve them.
-const WEBHOOKS: [&str; 2] = ["MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"];
+pub(crate) const WEBHOOKS: [&str; 2] = ["MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"];
 
 /// The annotation of a pod template that differs from the old rendering's. Redaction may remove the difference itself.
 const TEMPLATE_CHANGED: &str = "drill.seaworthy.io/changed";
@@ -146,6 +146,8 @@ pub struct Snapshot {
     unjudged: Vec<Unjudged>,
     mistakes: Vec<Mistake>,
     release: mistakes::Release,
+    /// True if it was read from a saved snapshot, which is redacted and does not say which objects a chart owns.
+    is_saved: bool,
     /// The rendering before an upgrade.
     previous: Option<Box<Self>>,
     /// The hashes of pod templates before redaction. They are never saved, since they could reveal a short password.
@@ -177,8 +179,15 @@ impl Snapshot {
                 manifest.object["spec"]["template"]["metadata"]["annotations"][TEMPLATE_CHANGED] = "true".into();
             }
         }
-        self.mistakes.extend(self.release.upgrade_from(&previous.release));
+        if !self.is_saved && !previous.is_saved {
+            self.mistakes.extend(self.release.upgrade_from(&previous.release));
+        }
         previous.objects.retain(|it| it.kind() != "Node");
+        if previous.is_saved {
+            for volume in previous.objects.iter_mut().filter(|it| it.kind().starts_with("PersistentVolume")) {
+                volume.object["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
+            }
+        }
         self.previous = Some(Box::new(Self { objects: previous.objects, ..Self::default() }));
         Ok(())
     }

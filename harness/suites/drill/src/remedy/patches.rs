@@ -15,8 +15,6 @@ use std::collections::BTreeMap;
 const TOLERATION_SECONDS: u32 = 30;
 /// The time that a preStop sleep adds to the lag of routing, and a grace period to the time that a pod needs to stop.
 const MARGIN_SECONDS: u32 = 3;
-/// Kubernetes' default for `terminationGracePeriodSeconds`.
-const DEFAULT_GRACE_SECONDS: i64 = 30;
 
 /// The fixes, in the order in which a remedy names them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -245,7 +243,7 @@ fn pre_stop(model: &Model, workload: &Workload) -> Option<(String, Value)> {
 /// Returns a grace period with room for a preStop hook and the shutdown, unless the workload's own has that.
 fn grace_period(workload: &Workload, pre_stop_seconds: u32) -> Option<i64> {
     let needed = i64::from(pre_stop_seconds) + i64::from(workload.timing.shutdown_seconds + MARGIN_SECONDS);
-    (workload.pod.termination_grace_period_seconds.unwrap_or(DEFAULT_GRACE_SECONDS) < needed).then_some(needed)
+    (workload.grace_seconds() < needed).then_some(needed)
 }
 
 fn tolerations(workload: &Workload) -> (String, Value) {
@@ -267,7 +265,8 @@ pub(super) fn as_declared(mut change: Change) -> Change {
         "Rollout" => {
             rename_label_key(patch, DEPLOYMENT_HASH_LABEL, ROLLOUT_HASH_LABEL);
             if let Some(strategy) = patch.pointer_mut("/spec/strategy") {
-                *strategy = json!({"canary": strategy["rollingUpdate"]});
+                // Argo refuses a Rollout with both strategies.
+                *strategy = json!({"blueGreen": null, "canary": strategy["rollingUpdate"]});
             }
         }
         "ScaledObject" => {

@@ -181,3 +181,17 @@ fn an_upgrade_sees_changes_of_redacted_fields_also_in_a_snapshot() {
         assert_eq!(differs, [true, false]);
     }
 }
+
+#[test]
+fn an_upgrade_from_a_snapshot_keeps_a_claim_that_the_chart_only_mounts() {
+    let chart = deployment("web", 2, "volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]", "");
+    let claim = "---\n{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, \
+                 spec: {accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}}\n";
+    let options = Options::default();
+    let read = |text: &str| Snapshot::read(&[source(text)], &options).unwrap();
+    let mut new = read(&chart);
+    new.upgrade_from(read(&read(&format!("{chart}{claim}")).to_json())).unwrap();
+    let (application, settings) = new.complete(&options).unwrap();
+    let outcome = drill::run(&application, &settings, &only(&[Drill::Upgrade])).unwrap();
+    assert!(outcome.passed(), "{:?}", outcome.findings);
+}

@@ -121,5 +121,6 @@ fn the_patch_of_a_custom_resource_has_its_own_fields() {
         .replace("apiVersion: apps/v1\nkind: Deployment", "apiVersion: argoproj.io/v1alpha1\nkind: Rollout")
         .replace("# spec", "strategy: {canary: {maxUnavailable: 100%}}");
     let remedy = remedy(&manifests, "", Drill::BadRollout, Weakness::Strategy);
-    assert_eq!(*only_patch(&remedy), json!({"spec": {"strategy": {"canary": {"maxSurge": 1, "maxUnavailable": 0}}}}));
+    let strategy = json!({"blueGreen": null, "canary": {"maxSurge": 1, "maxUnavailable": 0}});
+    assert_eq!(*only_patch(&remedy), json!({"spec": {"strategy": strategy}}));
 }
