@@ -31,7 +31,14 @@ const SIGNATURES: [&[&str]; 4] = [
 pub fn retire_report(directory: &Path) -> anyhow::Result<()> {
     let path = directory.join(REPORT);
     let Some(report) = read_report(&path) else { return Ok(()) };
-    RENDERED.iter().try_for_each(|name| remove_file(&directory.join(name)))?;
+    for name in RENDERED {
+        // Without this field, the report may be a saved output of `--json`, beside files of the user.
+        if report["campaign"].is_object() {
+            remove_file(&directory.join(name))?;
+        } else {
+            move_to_earlier(directory, name)?;
+        }
+    }
     if report["finished"] == false {
         return remove_file(&path);
     }

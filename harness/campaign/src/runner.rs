@@ -196,10 +196,7 @@ impl Runner {
                         pool.start(position, job);
                         running.insert(position, case);
                     }
-                    None => {
-                        self.not_retried.retain(|it| *it != json!(case));
-                        progress.step();
-                    }
+                    None => progress.step(),
                 }
             }
             let (position, outcome) = match pool.wait() {

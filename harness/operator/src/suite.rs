@@ -52,6 +52,7 @@ pub struct Judged {
 }
 
 impl Judged {
+    /// Returns the run as `report.json` shows it.
     pub fn to_json(&self) -> Value {
         let wrong: Vec<&String> = self.differences.iter().map(|it| &it.text).collect();
         json!({"seed": self.plan.seed, "hit": self.plan.strikes, "wrong": wrong})

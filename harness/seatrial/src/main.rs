@@ -14,7 +14,7 @@
 //! | `bench`, `run`, `operator`, `drill`, `marks`, `build_hash` | in `commands`: the others |
 //! | `report`, `difference` | reports of trials, and comparisons of their logs |
 //! | `trial`, `canary`, `setting` | one simulated trial |
-//! | `invocation`, `machine` | this process |
+//! | `machine`, `invocation` | this process |
 //! | `scan` | a part of the build script |
 //!
 //! **Invariant:** there are no import cycles (`the_testbeds_modules_import_one_way`).

@@ -110,6 +110,16 @@ fn files_of_the_user_are_moved_aside() {
 }
 
 #[test]
+fn a_saved_json_output_does_not_make_the_users_page_a_report() {
+    let directory = Folder::new("saved");
+    let saved = run(&directory, "run --scenario calm --seed 1 --json --out first");
+    fs::write(directory.0.join("report.json"), saved.out).unwrap();
+    fs::write(directory.0.join("index.html"), "mine").unwrap();
+    run(&directory, "run --scenario calm --seed 1 --out .");
+    assert_eq!(fs::read_to_string(directory.0.join("earlier/index.html")).unwrap(), "mine");
+}
+
+#[test]
 fn unusable_seeds_and_outputs_are_errors() {
     let directory = Folder::new("unusable");
     fs::write(directory.0.join("file"), "").unwrap();

@@ -44,7 +44,9 @@ impl campaign::Results for Results {
     const SUITE: &'static str = "operator";
 
     fn merge(&mut self, other: Self) {
-        self.trials.extend(other.trials);
+        // Each shard has its own calm runs, which can fail in the same way.
+        let has_calm_run = self.trials.iter().any(|trial| trial.case.is_null());
+        self.trials.extend(other.trials.into_iter().filter(|trial| !(has_calm_run && trial.case.is_null())));
     }
 
     fn report(&self, runner: &Runner) -> anyhow::Result<Report> {
@@ -71,8 +73,12 @@ impl Results {
         }
         let exit = if !failed.is_empty() {
             Exit::LIVENESS
-        } else if not_reached.len() == self.trials.len() && campaign.shard.is_none() && !campaign.interrupted {
-            headline += "; no fault was injected, so nothing was tested";
+        } else if passed == 0 && campaign.shard.is_none() && !campaign.interrupted {
+            headline += if unconfirmed.is_empty() {
+                "; no fault was injected, so nothing was tested"
+            } else {
+                "; no trial held, and no alarm repeated: run it again with a longer --rest"
+            };
             Exit::USAGE
         } else {
             Exit::HELD
@@ -258,6 +264,7 @@ mod tests {
         let skipped = || Verdict::NotReached("no such write".to_owned());
         assert_eq!(report(vec![skipped()]).exit, Exit::USAGE);
         assert_eq!(report(vec![skipped(), Verdict::Passed]).exit, Exit::HELD);
+        assert_eq!(report(vec![skipped(), Verdict::Unconfirmed(Box::default())]).exit, Exit::USAGE);
     }
 
     #[test]

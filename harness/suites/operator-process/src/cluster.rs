@@ -59,6 +59,7 @@ impl Authority {
         Ok(Self { pair: tls::authority("seatrial", validity)?, validity })
     }
 
+    /// Returns the CA certificate in PEM.
     pub fn certificate(&self) -> &str {
         &self.pair.certificate
     }
@@ -114,6 +115,7 @@ impl Cluster {
         Ok(Self { _agents: agents, server, authority, address, admin, token })
     }
 
+    /// Returns a mirror of the cluster's objects.
     pub fn mirror(&self, setup: &Arc<Setup>) -> Mirror {
         Mirror::new(self.server.store().local(), Arc::clone(setup))
     }

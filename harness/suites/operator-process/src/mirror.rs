@@ -57,6 +57,7 @@ pub struct Mirror {
 }
 
 impl Mirror {
+    /// Creates an empty mirror of `store`.
     pub fn new(store: Local, setup: Arc<Setup>) -> Self {
         Self {
             store,
@@ -122,11 +123,13 @@ impl Mirror {
         }
     }
 
+    /// Attributes all later changes to this step.
     pub fn begin_step(&mut self, step: usize) {
         self.update();
         self.step = Some(step);
     }
 
+    /// Returns the current step; 0 is the operator's start.
     pub fn step(&self) -> usize {
         self.step.unwrap_or(0)
     }
@@ -153,10 +156,12 @@ impl Mirror {
         }
     }
 
+    /// Returns the kinds that the cluster serves.
     pub fn kinds(&self) -> &Kinds {
         &self.kinds
     }
 
+    /// Returns the object with this key in the store.
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.objects.get(key)
     }
@@ -167,6 +172,7 @@ impl Mirror {
         self.of_kind(kind).find(|it| title(kind, metadata(it, "namespace"), metadata(it, "name")) == wanted)
     }
 
+    /// Returns all objects of a kind.
     pub fn of_kind<'a>(&'a self, kind: &str) -> impl Iterator<Item = &'a Value> {
         self.objects.values().filter(move |object| object["kind"] == kind)
     }
@@ -180,6 +186,7 @@ impl Mirror {
         self.objects.values().filter(move |object| is_leader_lock(object) && !is_own(object))
     }
 
+    /// Returns the stable names of the objects that have changed during the run.
     pub fn names(&self) -> Names<'_> {
         Names::new(self.touched_objects())
     }
@@ -201,6 +208,7 @@ impl Mirror {
         pods.any(|pod| pod["status"]["phase"] == "Pending" || pod["metadata"].get("deletionTimestamp").is_some())
     }
 
+    /// Returns the state that is compared with the calm runs.
     pub fn state(&self) -> State {
         let objects: Vec<&Value> = self.touched_objects().collect();
         State::new(&objects, &self.created.iter().collect::<Vec<_>>(), self.commands.clone(), &self.previous)

@@ -32,6 +32,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Directory(PathBuf);
 
 impl Directory {
+    /// Creates a directory with a random name, which only this user can read.
     pub fn create() -> io::Result<Self> {
         let name = format!("seatrial-operator-{}", hex::encode(rt::random::secret::<6>("directory")));
         let path = std::path::absolute(env::temp_dir())?.join(name);
@@ -39,6 +40,7 @@ impl Directory {
         Ok(Self(path))
     }
 
+    /// Returns its absolute path.
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -109,6 +111,7 @@ pub struct Process {
 }
 
 impl Process {
+    /// Starts the operator, and copies its output to the timeline.
     pub fn start(command: &[String], home: &Home, timeline: &Timeline) -> io::Result<Self> {
         let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut guard = Command::new("/bin/sh");
@@ -127,10 +130,12 @@ impl Process {
         Ok(Self { child, guard, reader, members, scanned: Instant::now() })
     }
 
+    /// Returns the ID of the process group.
     pub fn group(&self) -> Pid {
         Pid::from_child(&self.guard)
     }
 
+    /// Returns the exit status, if the operator has exited.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }

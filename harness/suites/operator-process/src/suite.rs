@@ -218,8 +218,11 @@ impl Calm {
                 failure.differences.iter().any(|found| noise.iter().any(|it| it.cause() == found.cause()))
             }
         };
-        let affected = self.results.trials.extract_if(.., is_affected);
-        self.faults = affected.map(|trial| serde_json::from_value(trial.case)).collect::<Result<_, _>>()?;
+        // With `--until-failure`, a false alarm has also kept the later faults from running.
+        self.faults.retain(|fault| self.results.trials.iter().all(|trial| trial.case != serde_json::json!(fault)));
+        for trial in self.results.trials.extract_if(.., is_affected) {
+            self.faults.push(serde_json::from_value(trial.case)?);
+        }
         Ok(true)
     }
 }

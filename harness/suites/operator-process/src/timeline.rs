@@ -46,10 +46,12 @@ struct Lines {
 }
 
 impl Timeline {
+    /// Creates an empty timeline, whose times count from now.
     pub fn new() -> Self {
         Self { started: Instant::now(), lines: Arc::default() }
     }
 
+    /// Adds a line. A full timeline drops old lines, but keeps those around the fault.
     pub fn add(&self, source: Source, text: &str) {
         let mut lines = lock(&self.lines);
         let first_removable = lines.fault.map_or(0, |index| index + MAX_LINES);
@@ -75,6 +77,7 @@ impl Timeline {
         format!("{:6.2} {marker} {}", self.started.elapsed().as_secs_f64(), shortened(text, MAX_LINE_CHARS))
     }
 
+    /// Returns all lines that were kept.
     pub fn all(&self) -> Vec<String> {
         lock(&self.lines).kept.iter().map(|(_, line)| line.clone()).collect()
     }

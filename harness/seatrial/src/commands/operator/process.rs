@@ -89,6 +89,8 @@ pub fn run(arguments: &Arguments, flags: &Flags) -> anyhow::Result<Exit> {
     let settings = Settings::new("operator")
         .with("the manifests", &setup.manifests)
         .with("the steps", &setup.steps)
+        .with("the operator's command", &setup.command)
+        .with("--namespace", &setup.namespace)
         .with("the options", (&setup.account, &setup.ignore, setup.rest, setup.timeout))
         .with("--fault", &arguments.fault);
     let start = if arguments.list { Runner::without_report } else { Runner::start };
@@ -109,6 +111,8 @@ pub fn run(arguments: &Arguments, flags: &Flags) -> anyhow::Result<Exit> {
             calm.faults.iter().for_each(|fault| runner.output.line(&reports::printable(&fault.to_string())));
             return Ok(Exit::HELD);
         }
+    } else if arguments.list {
+        campaign::retire_report(&flags.out)?;
     }
     let results = calm.run_trials(&mut runner, &repeat)?;
     runner.finish(settings, &results)
@@ -207,7 +211,7 @@ fn repeat_command(arguments: &Arguments, out: &Path, fault: Option<&Fault>) -> S
     words.extend(options.iter().map(|(flag, value)| format!("{flag} {}", quoted(value))));
     words.extend(arguments.host_network.then(|| "--host-network".to_owned()));
     words.push("--".to_owned());
-    words.extend(arguments.command.iter().map(|word| if word.is_empty() { "''".to_owned() } else { quoted(word) }));
+    words.extend(arguments.command.iter().map(|word| quoted(word)));
     let mut inputs = arguments.files.iter().chain(&arguments.steps).chain(&arguments.sample);
     words.extend(inputs.any(|path| !files::is_rereadable(path)).then(|| "# with the same piped input".to_owned()));
     words.join(" ")

@@ -111,6 +111,7 @@ impl Proxy {
         mirror
     }
 
+    /// Locks the record of the operator's requests.
     pub fn traffic(&self) -> MutexGuard<'_, Traffic> {
         lock(&self.traffic)
     }

@@ -22,6 +22,7 @@ use tokio::sync::Mutex;
 /// Time after which an unused connection is closed: longer than Go's 90 s, so that clients close first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// The body of a response to the operator.
 pub type Body = UnsyncBoxBody<Bytes, hyper::Error>;
 
 /// Serves the operator's connections until dropped.
@@ -94,6 +95,7 @@ impl Upstream {
     }
 }
 
+/// Returns a body that is sent in one piece.
 pub fn full(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }

@@ -143,7 +143,7 @@ impl Run {
                 self.wait_for_cluster().await?;
                 continue;
             }
-            if self.has_fault(Kind::Coalesced, number - 1) {
+            if number > 1 && self.has_fault(Kind::Coalesced, number - 1) {
                 return self.judge_coalesced(number, change.is_some()).await;
             }
             if self.has_fault(Kind::Missed, number) {

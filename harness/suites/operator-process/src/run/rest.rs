@@ -42,6 +42,7 @@ pub struct Activity {
 }
 
 impl Activity {
+    /// Restarts the wait for rest.
     pub fn reset(&mut self) {
         self.quiet = Duration::ZERO;
     }
