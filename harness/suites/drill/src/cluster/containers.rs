@@ -120,7 +120,9 @@ pub(crate) fn pre_stop_seconds(container: &Container) -> Option<u32> {
     if let Some(sleep) = &hook.sleep {
         return sleep.seconds.try_into().ok();
     }
-    let command = hook.exec.as_ref()?.command.as_ref()?.join(" ");
-    let (_, rest) = command.split_once("sleep ")?;
-    rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+    // Redaction has already reduced every command that sleeps to this form.
+    match hook.exec.as_ref()?.command.as_deref()? {
+        [program, seconds] if program == "sleep" => seconds.parse().ok(),
+        _ => None,
+    }
 }
