@@ -74,7 +74,7 @@ pub struct Runner {
     started: Instant,
 }
 
-/// What running the cases of a suite took, without shrinking.
+/// The cost of running a suite's cases, without shrinking.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Totals {
     /// Number of cases of this shard. With a time limit, the number of those that started.

@@ -17,7 +17,7 @@ pub trait Suite {
     /// The work of one case.
     type Job: Job;
 
-    /// What the progress calls the cases, in the plural.
+    /// The plural noun for the cases in progress messages.
     const CASES: &'static str;
 
     /// Lists the cases of all shards. The runner takes one whenever a worker is free. Without a [`Suite::limit`], it
@@ -53,7 +53,7 @@ pub trait Suite {
     }
 }
 
-/// What an outcome means for the campaign.
+/// The result of a case, as the runner needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Passed,

@@ -8,7 +8,7 @@ use serde::Serialize;
 pub(super) struct Cause<'a> {
     pub title: &'static str,
     pub weakness: Weakness,
-    /// That of its worst finding.
+    /// The severity of its worst finding.
     pub severity: Severity,
     /// Each once, the worst first.
     pub workloads: Vec<&'a Subject>,

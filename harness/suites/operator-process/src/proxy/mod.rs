@@ -48,7 +48,7 @@ pub struct Proxy {
     held: Live<Held>,
 }
 
-/// What the proxy has seen and done.
+/// The operator's requests so far, and the state of the injected fault.
 #[derive(Default)]
 pub struct Traffic {
     /// The operator's process group, while it runs and the proxy has not killed it.

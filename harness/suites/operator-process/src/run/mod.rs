@@ -263,7 +263,7 @@ impl Run {
         self.wait_for_cluster().await?;
         self.restart_operator().await?;
         self.wait_for_rest(self.setup.rest * 2).await?;
-        // That an object was absent in between does not excuse its absence at the end.
+        // An object that was deleted and created again must exist at the end.
         let was_deleted = self.setup.steps[step - 2].action == Action::Delete;
         let alternatives = if was_deleted { vec![step - 2] } else { vec![step - 2, step - 1] };
         let differences = self.differences(|model, state| model.coalesced_differences(step, &alternatives, state));
