@@ -6,8 +6,8 @@ Upstream keeps the documents of a release in its repository:
   git -C kubernetes sparse-checkout set api/discovery
   python3 cluster/api/facts/read_resources.py kubernetes/api/discovery
 
-A running API server has them too: `kubectl get --raw /apis/apps/v1` prints what belongs into `apis__apps__v1.json`, and
-`kubectl get --raw /api/v1` what belongs into `api__v1.json`. Stable versions are read; alpha and beta versions are not.
+A running API server also serves them: `kubectl get --raw /apis/apps/v1` prints the contents of `apis__apps__v1.json`,
+and `kubectl get --raw /api/v1` those of `api__v1.json`. Alpha and beta versions are skipped.
 """
 import argparse
 import json
@@ -17,7 +17,7 @@ import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
 COLUMNS = "group version kind plural singular shortNames categories namespaced verbs subresource type".split()
-# Packages of the types of a group. The others are named after the first word of their group.
+# The package that holds each group's types. Other packages are named after the first word of their group.
 PACKAGES = {
     "": "io.k8s.api.core",
     "apiextensions.k8s.io": "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions",
@@ -28,7 +28,7 @@ STREAMS = {"attach", "exec", "log", "portforward", "proxy"}
 
 
 class Unreadable(Exception):
-    """A document that cannot be had or understood. The message names the remedy."""
+    """A document cannot be read or parsed. The message says how to fix it."""
 
 
 def type_name(group, version, kind):
@@ -39,7 +39,7 @@ def type_name(group, version, kind):
 def row(group, version, resource):
     """Returns the cells of a resource or subresource of a group and version."""
     plural, _, subresource = resource["name"].partition("/")
-    # A subresource can be of another group, as Scale is. Then discovery names it.
+    # A subresource such as Scale can belong to another group, which discovery then names.
     of = resource.get("group", group), resource.get("version", version), resource["kind"]
     cells = [
         group,
@@ -76,7 +76,7 @@ def rows(folder):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("folder", type=pathlib.Path, help="folder with the discovery documents, one for each version")
+    parser.add_argument("folder", type=pathlib.Path, help="directory of discovery documents, one per version")
     parser.add_argument("--output", metavar="FILE", type=pathlib.Path, default=HERE / "resources.tsv",
                         help="where to write the table (default: resources.tsv beside this script)")
     options = parser.parse_args()

@@ -23,7 +23,7 @@ PACKAGES = {
     "apimachinery": ["pkg/apis/meta/v[0-9]*", "pkg/version"],
     "kube-aggregator": ["pkg/apis/apiregistration/v[0-9]*"],
 }
-# Types with a JSON form of their own, which their Go fields do not show.
+# Types with a custom JSON encoding, which their Go fields do not show.
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 SCHEMA = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSON"
 SPECIAL = {
@@ -53,7 +53,7 @@ BASIC = {
 
 
 class Unreadable(Exception):
-    """A source that cannot be had or understood. The message names the remedy."""
+    """A source cannot be read or parsed. The message says how to fix it."""
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,7 @@ class GoType:
     text: str
 
     def inside(self, text):
-        """Returns another type written at the same place."""
+        """Returns another type in the same package."""
         return replace(self, text=text)
 
 
@@ -80,7 +80,7 @@ class Member:
 
 @dataclass
 class Declaration:
-    """A named type: a struct with members, or another name for `type`."""
+    """A named type: a struct with members, or an alias of `type`."""
 
     markers: dict[str, list[str]]
     members: list[Member] | None = None
@@ -90,7 +90,7 @@ class Declaration:
 
 @dataclass
 class Package:
-    """The declarations of a folder of Go sources."""
+    """The declarations of a directory of Go sources."""
 
     name: str  # As in OpenAPI, such as `io.k8s.api.core.v1`.
     imports: dict[str, str] = field(default_factory=dict)
@@ -109,7 +109,7 @@ def markers(comment):
 
 
 def members(package, body):
-    """Yields the members of a struct. Those without tags are no part of the API."""
+    """Yields the members of a struct. Untagged members are not part of the API."""
     line = re.compile(r"(?P<comment>(?:^\t//.*\n)*)^\t(?:(?P<name>\w+)[ \t]+)?(?P<type>\S+)[ \t]*`(?P<tags>.*)`", re.M)
     for match in line.finditer(body):
         tags = dict(re.findall(r'(\w+):"([^"]*)"', match["tags"]))
@@ -134,7 +134,7 @@ class Release:
     """The Go modules of a release. Packages are parsed when they are first needed."""
 
     def __init__(self, folders):
-        self.folders = folders  # Of each module, by its name without `k8s.io/`.
+        self.folders = folders  # Keyed by module name, without `k8s.io/`.
         self.package = functools.cache(self.read_package)
 
     def read_package(self, path):
@@ -169,8 +169,7 @@ class Release:
 # --------------------------------------------------------------------------------------------------- What a field means
 
 def resolve(release, go_type):
-    """Follows names of other types. Returns the type at the end, and for a struct also its full name and its
-    declaration."""
+    """Resolves aliases. Returns the underlying type, and for a struct also its full name and declaration."""
     while re.fullmatch(r"[\w.]+", go_type.text) and go_type.text not in BASIC:
         package, name = release.find(go_type)
         if package is None or name not in package.types:
@@ -183,7 +182,7 @@ def resolve(release, go_type):
 
 
 def kind(release, go_type):
-    """Returns the kind of a type in the words of the table, such as `list:string`."""
+    """Returns the kind of a type in the table's notation, such as `list:string`."""
     end, struct, _ = resolve(release, go_type)
     if struct:
         return SPECIAL.get(struct, "object:" + struct)
@@ -293,7 +292,7 @@ def rows(release):
     for package in release.api_packages():
         for name, declaration in package.types.items():
             full = f"{package.name}.{name}"
-            # Structs whose members have no tags are no part of the API.
+            # Structs whose members have no tags are not part of the API.
             if full in SPECIAL or not (declaration.members or declaration.is_empty):
                 continue
             table[full, ""] = {"kind": "object", "structType": struct_type(declaration.markers)}
@@ -306,7 +305,7 @@ def rows(release):
 # -------------------------------------------------------------------------------------------------------------- Command
 
 def download(version):
-    """Returns the folders of the modules of a release, fetched by Go."""
+    """Returns the directories of the modules of a release, fetched by Go."""
     match = re.fullmatch(r"v?1\.(\d+\.\d+)", version)
     if not match:
         raise Unreadable(f"{version!r} is not a release of Kubernetes; write it as 1.35.0")

@@ -1,7 +1,7 @@
 //go:build ignore
 
-// Writes pod_security.tsv: which pods the Pod Security Standards allow, by the test data of their reference
-// implementation, and its messages about the others.
+// Writes pod_security.tsv from the test data of the Pod Security Standards' reference implementation: the allowed pods,
+// and the messages for the rejected ones.
 //
 //	go mod init facts && go get k8s.io/pod-security-admission@v0.35.0
 //	go run read_pod_security.go "$(go list -m -f '{{.Dir}}' k8s.io/pod-security-admission)/test/testdata" >pod_security.tsv
@@ -26,7 +26,7 @@ import (
 
 var place = regexp.MustCompile(`(baseline|restricted)/v1\.(\d+)/(pass|fail)/(.+?)\d*\.yaml$`)
 
-// decode reads a pod as it is after defaults, without what has no part in the decision.
+// decode reads a defaulted pod, and drops the fields that do not affect the decision.
 func decode(file string) (corev1.Pod, any) {
 	text, err := os.ReadFile(file)
 	check(err)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes cases.jsonl from the answers of Kubernetes' own libraries. Needs Go."""
+"""Writes cases.jsonl from the results of Kubernetes' own libraries. Needs Go."""
 
 import json
 import os

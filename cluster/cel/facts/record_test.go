@@ -1,4 +1,4 @@
-// Records the answers of Kubernetes' CEL environment. record.py builds it with upstream's own tests.
+// Records the results of Kubernetes' CEL environment. record.py builds it with upstream's own tests.
 package cel
 
 import (
@@ -21,7 +21,7 @@ import (
 
 var out, _ = os.Create("answers.jsonl")
 
-// record writes the answer for one expression. Without a value for a schema, it only compiles and estimates.
+// record writes the result of one expression. Without a value for a schema, it only compiles and estimates.
 func record(s *schema.Structural, obj interface{}, expr string) {
 	row := map[string]interface{}{"expr": expr}
 	defer func() {

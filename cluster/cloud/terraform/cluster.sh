@@ -88,7 +88,7 @@ restore-volume() {
   zones=$(aws ec2 describe-network-interfaces --filters "$of_cluster" --query "join(' ', NetworkInterfaces[].AvailabilityZone)")
   [[ " $zones " = *" $zone "* && $zone != *' '* ]] || fail "$zone is not a zone of the cluster; choose one of: $zones"
   tags=$(module_tags "seaworthy.dev/claim=$claim" "seaworthy.dev/snapshots=$cluster")
-  # The servers may be unable to use the snapshot's key. Without a key of the cluster, the volume keeps it all the same.
+  # The servers may be unable to use the snapshot's key. If the cluster has no key, the volume keeps that key anyway.
   key=$(aws ec2 describe-launch-template-versions --launch-template-name "$cluster-s1" --versions "\$Latest" \
     --query "LaunchTemplateVersions[0].LaunchTemplateData.BlockDeviceMappings[0].Ebs.KmsKeyId || ''")
   volume=$(aws ec2 create-volume --snapshot-id "$snapshot" --availability-zone "$zone" --volume-type gp3 --encrypted ${key:+--kms-key-id "$key"} \
@@ -133,7 +133,7 @@ drain() {
   for name in $names; do
     aws autoscaling update-auto-scaling-group --auto-scaling-group-name "$name" --min-size 0 --max-size 0 --desired-capacity 0
   done
-  # The cluster takes one node at a time, in its own order. Each of them gets the full time to wait.
+  # The cluster drains one node at a time, in its own order. Each node gets the full timeout.
   members=Name=tag:aws:autoscaling:groupName,Values=${names//[[:space:]]/,}
   while true; do
     left=$(instances "$members" | wc -w)
@@ -183,7 +183,7 @@ clean-up() {
   local delete_data=${1:-} kind ids id
   case $delete_data in '' | --delete-data) ;; *) usage 2 >&2 ;; esac
   confirm "This deletes the cluster's machines and load balancers${delete_data:+, ALL ITS VOLUMES AND ALL ITS SNAPSHOTS}."
-  # The machines go first, because a running cluster would create its balancers again.
+  # Delete the machines first, because a running cluster would recreate its load balancers.
   ids=$(aws autoscaling describe-auto-scaling-groups \
     --query "AutoScalingGroups[?!Status && Tags[?Key == 'seaworthy.dev/cluster' && Value == '$cluster']].AutoScalingGroupName")
   for id in $ids; do aws autoscaling delete-auto-scaling-group --force-delete --auto-scaling-group-name "$id"; done

@@ -17,7 +17,7 @@ select_cluster() {
   of_cluster=Name=tag:seaworthy.dev/cluster,Values=$cluster
 }
 
-# Repeats a command until it succeeds, for up to 20 minutes. The first argument describes its success.
+# Retries a command until it succeeds, for up to 20 minutes. The first argument describes the awaited condition.
 wait_until() {
   local goal=$1 deadline=$((SECONDS + 1200)) output
   shift

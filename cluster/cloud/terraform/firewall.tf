@@ -37,7 +37,7 @@ resource "aws_security_group" "this" {
   tags        = local.tags
 }
 
-# The provider removes the rule with which AWS creates a group.
+# The provider removes the default rule that AWS adds to a new group.
 resource "aws_vpc_security_group_egress_rule" "all" {
   for_each          = local.security_groups
   security_group_id = aws_security_group.this[each.key].id

@@ -1,4 +1,4 @@
-# The use of the user's own KMS keys. Machines can use them only through EBS and S3.
+# Access to customer managed KMS keys. Machines can use them only through EBS and S3.
 
 locals {
   has_keys = length(var.kms_key_arns) > 0
@@ -23,7 +23,7 @@ locals {
   }
 }
 
-# Tells whether the cluster has had keys: it then has the role below.
+# Detects whether the cluster has used keys before, in which case the role below exists.
 data "aws_iam_roles" "autoscaling" {
   path_prefix = "/aws-service-role/autoscaling.amazonaws.com/"
   name_regex  = "_${local.id}$"

@@ -77,7 +77,7 @@ resource "aws_launch_template" "this" {
   user_data     = base64encode(local.user_data[each.key])
   tags          = var.tags
 
-  # AWS refuses security groups beside an existing interface.
+  # AWS rejects security groups together with an existing network interface.
   vpc_security_group_ids = each.value.role == "node" ? [aws_security_group.this["node"].id] : null
 
   dynamic "network_interfaces" {
@@ -101,7 +101,7 @@ resource "aws_launch_template" "this" {
     arn = aws_iam_instance_profile.this[each.value.role].arn
   }
 
-  # One hop keeps the machine's credentials from pods, except those with hostNetwork.
+  # A hop limit of 1 hides the machine's credentials from pods, except those with hostNetwork.
   metadata_options {
     http_endpoint               = "enabled"
     http_tokens                 = "required"
@@ -119,7 +119,8 @@ resource "aws_launch_template" "this" {
     }
   }
 
-  # A group passes its tags to instances, but not to disks. With a role, a root disk would pass for a server's volume.
+  # A group propagates its tags to instances, but not to disks. With a role tag, a root disk would be mistaken for a
+  # server's volume.
   tag_specifications {
     resource_type = "volume"
     tags          = merge(local.tags, { Name = "${local.id}-${each.key}-root" })
@@ -148,7 +149,7 @@ resource "aws_autoscaling_group" "this" {
   min_size = each.value.min_per_zone
   max_size = each.value.max_per_zone
 
-  # AWS refuses a subnet beside an existing interface.
+  # AWS rejects a subnet together with an existing network interface.
   availability_zones  = each.value.role == "server" ? [each.value.zone] : null
   vpc_zone_identifier = each.value.role == "node" ? [local.private_subnet_ids[each.value.zone]] : null
   target_group_arns   = [for name, port in local.listeners : aws_lb_target_group.this[name].arn if port.role == each.value.role]
@@ -160,7 +161,7 @@ resource "aws_autoscaling_group" "this" {
   protect_from_scale_in = each.value.role == "node"
   force_delete          = true
 
-  # A first launch can fail until IAM knows the new profile everywhere, and the group retries it.
+  # The first launch can fail until the new profile has propagated in IAM. The group retries it.
   ignore_failed_scaling_activities = true
 
   service_linked_role_arn = one(aws_kms_grant.root_disks[*].grantee_principal)

@@ -175,7 +175,7 @@ resource "aws_iam_role_policy" "this" {
     Statement = [for statement in each.value : merge(statement, { Effect = "Allow" })]
   })
 
-  # These refuse a change that would take a needed key from the machines.
+  # These reject a change that would revoke a key that the machines still need.
   depends_on = [data.aws_iam_roles.autoscaling, data.aws_kms_key.server_volume]
 }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tries a volume, a load balancer, a new node and the replacement of a server in a new cluster on AWS.
+# Tests a volume, a load balancer, a new node and a server replacement in a new cluster on AWS.
 # Needs aws, curl, kubectl and seaworthy. After a failure, the namespace seaworthy-smoke stays for inspection.
 set -euo pipefail
 here=$(dirname "$0")

@@ -30,7 +30,7 @@ resource "aws_dlm_lifecycle_policy" "claims" {
   count              = length(aws_iam_role.snapshots)
   description        = "Volumes of the claims of ${local.id}"
   execution_role_arn = aws_iam_role.snapshots[0].arn
-  # A policy takes fewer characters in its own keys than other resources. Snapshots get all tags, from their volumes.
+  # A policy's tag keys allow fewer characters than those of other resources. Snapshots copy all tags from volumes.
   tags = { for key, value in local.tags : key => value if can(regex("^[a-zA-Z0-9+=._:/-]+$", key)) }
 
   policy_details {

@@ -71,7 +71,7 @@ variable "node_groups" {
     ]]))
     error_message = "Write a taint as KEY = \"VALUE:EFFECT\", with the effect NoSchedule, PreferNoSchedule or NoExecute."
   }
-  # An agent exits on a label or taint that these two refuse.
+  # An agent would exit on a label or taint that these two rules reject.
   validation {
     condition = alltrue(flatten([for group in var.node_groups : [
       for pair in concat([for key, value in group.labels : "${key}=${value}"], [for key, value in group.taints : "${key}=${split(":", value)[0]}"]) :
@@ -197,19 +197,19 @@ variable "pod_roles" {
 }
 
 variable "server_settings" {
-  description = "Further keys of server.toml, such as { snapshot-interval = \"1h\" }. They become user data: give no secrets."
+  description = "Extra server.toml keys, such as { snapshot-interval = \"1h\" }. Stored in user data, so omit secrets."
   type        = any
   default     = {}
 }
 
 variable "node_settings" {
-  description = "Further keys of node.toml. They become user data: give no secrets."
+  description = "Extra settings for node.toml. Stored in user data, so omit secrets."
   type        = any
   default     = {}
 }
 
 variable "files" {
-  description = "Contents by path of further files on all machines, such as an audit policy. They become user data: give no secrets."
+  description = "Extra files for all machines by path, such as an audit policy. Stored in user data, so omit secrets."
   type        = map(string)
   default     = {}
 }
@@ -221,7 +221,7 @@ variable "endpoints" {
 }
 
 variable "tags" {
-  description = "Further tags of everything that costs money, also of what the cluster creates. A change replaces the machines."
+  description = "Extra tags for all billable resources, including cluster-created ones. A change replaces the machines."
   type        = map(string)
   default     = {}
   validation {

@@ -43,7 +43,7 @@ pub struct Changed {
     pub redirects: bool,
     /// The table of DNS names.
     pub names: bool,
-    /// What a kernel needs beyond the redirected connections, such as node ports and other protocols.
+    /// The kernel rules other than redirects, such as those for node ports and other protocols.
     pub rules: bool,
 }
 

@@ -202,7 +202,7 @@ pub struct ListOptions {
     pub limit: usize,
     /// Continue token of the previous page.
     pub page: String,
-    /// Whether a watch begins with the current state, if specified.
+    /// If set, controls whether a watch begins with the current state.
     pub initial_events: Option<bool>,
 }
 

@@ -1,5 +1,5 @@
-# Machines for `seatrial real --hosts`; docs/cluster/aws-reference.md is the guide. A trial starts a cluster of its own, and reboots its hosts. So they
-# have a VPC of their own and no IAM role, and share nothing with a cluster of the parent module.
+# Machines for `seatrial real --hosts`; see docs/cluster/aws-reference.md. A trial starts its own cluster and reboots
+# its hosts, so they have a separate VPC and no IAM role, and share nothing with a cluster of the parent module.
 
 terraform {
   required_version = ">= 1.6"

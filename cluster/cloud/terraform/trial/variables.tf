@@ -20,7 +20,7 @@ variable "disposable" {
 }
 
 variable "nodes" {
-  description = "Number of nodes, beside three servers and the testbed."
+  description = "Number of nodes, in addition to three servers and the testbed."
   type        = number
   default     = 3
   validation {
@@ -36,7 +36,7 @@ variable "instance_type" {
 }
 
 variable "tags" {
-  description = "Further tags of the module's resources."
+  description = "Additional tags for the module's resources."
   type        = map(string)
   default     = {}
 }

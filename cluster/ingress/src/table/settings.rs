@@ -30,7 +30,7 @@ const NO_OP_ANNOTATIONS: [&str; 13] = [
 /// How the requests of an Ingress are served.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
-    /// Whether plain requests are redirected to HTTPS; `None` if only those to hosts with TLS are.
+    /// Whether HTTP requests are redirected to HTTPS. `None` redirects only for hosts with TLS.
     pub(crate) redirect: Option<bool>,
     /// Whether connections to pods use TLS.
     pub(crate) secured: bool,

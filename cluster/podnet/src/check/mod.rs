@@ -28,7 +28,7 @@ pub struct CheckConfig {
     pub ports: Vec<Port>,
     /// UDP port of the tunnel to other nodes.
     pub tunnel_port: u16,
-    /// Whether the runtime leaves control groups to systemd, if that is known.
+    /// Whether the runtime uses the systemd cgroup driver, if known.
     pub systemd_cgroups: Option<bool>,
     /// A server's current time in Unix seconds, if one was just queried.
     pub server_time: Option<i64>,

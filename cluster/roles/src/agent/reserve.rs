@@ -1,4 +1,4 @@
-//! Whether a node reserves memory for the system by default, and limits the disk space of each pod.
+//! Decides whether a node reserves memory for the system by default, and limits the disk space of each pod.
 //!
 //! Nodes started by earlier releases reserved none, and their pods may need all of it. So only a node created by this
 //! release or a later one does, as recorded by a file in its directory.

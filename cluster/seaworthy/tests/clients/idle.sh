@@ -1,9 +1,9 @@
 #!/bin/sh
-# What a cluster costs that nobody asks anything: seconds of CPU and memory of `seaworthy up` over some minutes.
+# Measures the CPU time and memory of an idle `seaworthy up` cluster over several minutes.
 #
 #   idle.sh PROGRAM NODES PODS MINUTES
 #
-# Needs kubectl. Everything is below a new directory in $TMPDIR, which goes in the end.
+# Needs kubectl. All files go in a new directory in $TMPDIR, which is removed on exit.
 set -eu
 program=$1 nodes=$2 pods=$3 minutes=$4
 dir=$(mktemp -d)
@@ -19,7 +19,7 @@ if [ "$pods" -gt 0 ]; then
     kubectl create deployment idle --image=nginx --replicas="$pods" > /dev/null
     kubectl rollout status deployment/idle --timeout=120s > /dev/null
 fi
-# Until what the start has left to do is done.
+# Wait for startup work to finish.
 sleep 10
 ticks() { awk '{ print $14 + $15 }' "/proc/$pid/stat"; }
 before=$(ticks)

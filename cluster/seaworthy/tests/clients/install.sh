@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Installs kubectl, Helm 3, Helm 4 and the Python client in a directory, unless they are there, and prints the variables by
-# which the tests find them. A kubectl that is already in PATH is kept.
+# Installs kubectl, Helm 3, Helm 4 and the Python client in a directory if they are missing, and prints the environment
+# variables that the tests use to find them. A kubectl that is already in PATH is kept.
 #
 #   eval "$(cluster/seaworthy/tests/clients/install.sh target/clients)"
 #   cargo test -p seaworthy --test kubectl -- --ignored helm python
 #
 # Needs micromamba or Go, and python3 with its module venv.
 set -euo pipefail
-# One minor version behind the API, as kubectl supports and as far as conda-forge has it.
+# One minor version behind the API: within kubectl's supported skew, and the newest on conda-forge.
 KUBECTL=1.34.1
 HELM=(3.19.0 4.2.0)
 PYTHON_CLIENT=35.0.0

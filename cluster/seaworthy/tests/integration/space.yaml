@@ -1,4 +1,4 @@
-# Objects whose deletion takes more than the removal of a key, each with its collection.
+# Objects whose deletion involves more than removing a key, each with its collection.
 - [/api/v1/namespaces, {metadata: {name: doomed}}]
 - [/api/v1/namespaces/doomed/resourcequotas, {metadata: {name: q}, spec: {hard: {pods: "9", services: "9"}}}]
 - - /api/v1/namespaces/default/pods

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Makes the data directories that the test `kept` opens, with the program of a release:
+# Uses a released binary to create the data directories that the `kept` test opens:
 #
 #   ./make.sh PROGRAM NAME [N]      writes NAME.tar.gz beside this file; needs kubectl
 #
-# Pods get addresses from 127.N.0.0/16 and the next range. Tests run at once, so each archive needs an N of its own.
+# Pods get addresses from 127.N.0.0/16 and the next range. Tests run in parallel, so each archive needs a unique N.
 set -euo pipefail
 program=$(realpath "$1")
 folder=$(cd "$(dirname "$0")" && pwd)
@@ -19,7 +19,7 @@ run() {
 	pids+=($!)
 }
 
-# fill KUBECONFIG: what the test looks for, the UIDs of pods among it
+# fill KUBECONFIG: creates the objects that the test checks, including a record of the pod UIDs
 fill() {
 	export KUBECONFIG=$1
 	until kubectl get nodes 2>/dev/null | grep -q ' Ready'; do sleep 0.2; done
@@ -36,7 +36,7 @@ run s1 server --name s1 --data-dir s1 --pod-cidr "127.$((range + 1)).0.0/16" --s
 until [ -s s1/agent-token ]; do sleep 0.2; done
 run n1 agent --node n1 --data-dir n1 --server 127.0.0.1:17444 --token-file s1/agent-token
 fill s1/kubeconfig
-# Agents first, as a machine that goes down would not: what is kept must open whatever came last.
+# Unlike in a machine failure, agents stop first. The data must open regardless of what happened last.
 kill "${pids[2]}" && wait "${pids[2]}" || true
 kill -9 "${pids[0]}" "${pids[1]}"
 tar --sort=name --owner=0 --group=0 --numeric-owner -czf "$folder/$2.tar.gz" up s1 n1

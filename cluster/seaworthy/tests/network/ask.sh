@@ -1,10 +1,10 @@
 #!/bin/sh
-# Asks a site until it is ended: over twelve connections that are kept open, as those of browsers and proxies, and over a new
-# one for each request. Prints a line for each response.
+# Sends requests to a site until stopped: over twelve keep-alive connections, as browsers and proxies do, and over a new
+# connection per request. Prints a line for each response.
 #
 #   ask.sh URL [HOST]
 #
-# If a kept connection was closed before its response began, curl asks again over a new one.
+# If a keep-alive connection closes before the response starts, curl retries on a new one.
 trap 'trap "" TERM; kill 0' TERM
 report='%{stderr}status=%{http_code} exit=%{exitcode} connections=%{num_connects} %{time_total} s %{errormsg}\n'
 

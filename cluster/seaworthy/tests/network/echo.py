@@ -24,7 +24,7 @@ def echo(messages: Iterator[bytes], context: Any) -> Iterator[bytes]:
 def serve(ip: str) -> None:
     methods = {"Echo": grpc.stream_stream_rpc_method_handler(echo)}
     handler = grpc.method_handlers_generic_handler("Test", methods)
-    # The server retires connections all the time, which no client may notice.
+    # The server keeps closing old connections, which clients must not notice.
     options = [("grpc.max_connection_age_ms", 300)]
     server = grpc.server(ThreadPoolExecutor(), [handler], options=options)
     pair = (Path("grpc.key").read_bytes(), CERTIFICATE)

@@ -1,4 +1,4 @@
-"""A name server outside the cluster, at the address that is its argument. It knows A records of example.org."""
+"""A name server outside the cluster. It listens on the given address and serves A records for example.org."""
 
 import socket
 import sys
@@ -15,6 +15,6 @@ while True:
     # Flags: a response of a recursive server, with the code 3 for names that do not exist.
     flags = b"\x81\x80" if known else b"\x81\x83"
     counts = b"\x00\x01\x00\x01\x00\x00\x00\x00" if answers else b"\x00\x01\x00\x00\x00\x00\x00\x00"
-    # A pointer to the question's name, type A, class IN, a minute to live, four bytes.
+    # A pointer to the question's name, type A, class IN, a TTL of one minute, four bytes.
     record = b"\xc0\x0c\x00\x01\x00\x01\x00\x00\x00\x3c\x00\x04" + address if answers else b""
     server.sendto(query[:2] + flags + counts + question + record, client)

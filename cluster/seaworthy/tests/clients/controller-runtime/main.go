@@ -1,4 +1,4 @@
-// An operator as people write them with controller-runtime: it applies a Deployment for each Site.
+// A typical controller-runtime operator: it applies a Deployment for each Site.
 //
 // Usage: operator NAME PORT. It serves its webhooks at PORT with tls.crt and tls.key, and reconciles while it holds the lease.
 package main
@@ -47,7 +47,7 @@ func run(name, portText string) error {
 
 	config := ctrl.GetConfigOrDie()
 	lease, renew, retry := 6*time.Second, 4*time.Second, 500*time.Millisecond
-	// A lock of its own, because the manager's would hold the lease under the name of the host.
+	// Use a custom lock, because the manager's default would hold the lease under the host name.
 	identity := resourcelock.ResourceLockConfig{Identity: name}
 	lock, err := resourcelock.NewFromKubeconfig(resourcelock.LeasesResourceLock, "operator", "sites", identity, config, renew)
 	if err != nil {
@@ -100,7 +100,7 @@ func (r reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.R
 	if err := r.Apply(ctx, deployment(site), client.FieldOwner("sites"), client.ForceOwnership); err != nil {
 		return ctrl.Result{}, err
 	}
-	// The cache may not have the Deployment yet. Its arrival brings the Site here again.
+	// The cache may not have the Deployment yet. When it arrives, the Site is requeued.
 	owned := &appsv1.Deployment{}
 	if err := r.Get(ctx, request.NamespacedName, owned); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)

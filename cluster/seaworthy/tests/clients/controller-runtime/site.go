@@ -13,7 +13,7 @@ import (
 
 var groupVersion = schema.GroupVersion{Group: "operator.example.com", Version: "v1"}
 
-// Site is a number of web servers.
+// Site is a set of web servers.
 type Site struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitzero"`

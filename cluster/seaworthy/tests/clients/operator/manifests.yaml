@@ -1,4 +1,4 @@
-# All that the operator for Sites needs in a cluster. install.sh fills in the port and the authority of its webhooks.
+# The objects that the Site operator needs. install.sh fills in the port and CA bundle of its webhooks.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: sites.operator.example.com}

@@ -1,6 +1,6 @@
-"""The official Python client on a cluster: what its users do. Prints a line for each part; an assertion says what failed.
+"""Tests typical uses of the official Python client. Prints a line for each part; assertions report failures.
 
-The cluster is that of $KUBECONFIG. It is left as it was found.
+Uses the cluster in $KUBECONFIG, and leaves it unchanged.
 """
 
 import itertools
@@ -12,7 +12,7 @@ from kubernetes import client, config, dynamic, utils, watch
 from kubernetes.client.rest import ApiException
 
 NAMESPACE = "python"
-# What takes longer has failed; controllers need less than a second for anything, probes a few.
+# Timeout for each wait. Controllers need less than a second, and probes a few seconds.
 TIMEOUT_S = 60
 
 
@@ -32,7 +32,7 @@ def main():
 
 
 def until(holds):
-    """What `holds` gives once that is true."""
+    """Polls `holds`, and returns its first true result."""
     began = time.monotonic()
     while True:
         found = holds()
@@ -43,13 +43,13 @@ def until(holds):
 
 
 def refused(code, request):
-    """The exception of a request that must be answered with this code."""
+    """Returns the exception of a request that must fail with this status code."""
     try:
         request()
     except ApiException as error:
         assert error.status == code, error
         return error
-    raise AssertionError(f"it is not refused with {code}")
+    raise AssertionError(f"the request did not fail with {code}")
 
 
 def deployment(name, replicas, image="nginx:1"):
@@ -95,7 +95,7 @@ def conflicts(core, apps):
     core.replace_namespaced_config_map("fought-over", NAMESPACE, first)
     error = refused(409, lambda: core.replace_namespaced_config_map("fought-over", NAMESPACE, second))
     assert "the object has been modified" in error.body, error.body
-    # As everybody does then: read again, and try again.
+    # Handle the conflict in the usual way: read again and retry.
     again = core.read_namespaced_config_map("fought-over", NAMESPACE)
     again.data = {"by": "second"}
     core.replace_namespaced_config_map("fought-over", NAMESPACE, again)
@@ -141,8 +141,8 @@ def deployments(core, apps):
 
 
 def pods(core, apps):
-    # Until those of before the update have ended.
-    all_pods = until(lambda: four(core.list_namespaced_pod(NAMESPACE, label_selector="app=web").items))
+    # Wait for the pods from before the update to terminate.
+    all_pods = until(lambda: if_four(core.list_namespaced_pod(NAMESPACE, label_selector="app=web").items))
     pod = core.read_namespaced_pod_status(all_pods[0].metadata.name, NAMESPACE)
     assert pod.status.phase == "Running" and pod.status.pod_ip and pod.spec.node_name
     assert {it.type: it.status for it in pod.status.conditions}["Ready"] == "True"
@@ -151,13 +151,13 @@ def pods(core, apps):
     nodes = core.list_node().items
     assert pod.spec.node_name in [it.metadata.name for it in nodes]
     core.delete_namespaced_pod(pod.metadata.name, NAMESPACE, grace_period_seconds=0)
-    until(lambda: pod.metadata.uid not in [it.metadata.uid for it in four(core.list_namespaced_pod(NAMESPACE).items)]
-          and four(core.list_namespaced_pod(NAMESPACE).items))
+    until(lambda: pod.metadata.uid not in [it.metadata.uid for it in if_four(core.list_namespaced_pod(NAMESPACE).items)]
+          and if_four(core.list_namespaced_pod(NAMESPACE).items))
     events = core.list_namespaced_event(NAMESPACE, field_selector=f"involvedObject.name={pod.metadata.name}").items
     assert "Scheduled" in [it.reason for it in events], events
 
 
-def four(items):
+def if_four(items):
     return items if len(items) == 4 else []
 
 
@@ -172,7 +172,7 @@ def watches(core, apps):
         if event["type"] == "DELETED":
             stream.stop()
     assert seen == [("ADDED", "1"), ("MODIFIED", "2"), ("DELETED", "2")], seen
-    # A watch ends by itself when it is told to.
+    # A watch ends when its timeout expires.
     began = time.monotonic()
     assert list(watch.Watch().stream(core.list_namespaced_config_map, NAMESPACE, label_selector="of=nothing",
                                      timeout_seconds=1)) == []
@@ -180,14 +180,14 @@ def watches(core, apps):
 
 
 def informer(core, apps):
-    """A list and a watch from it on, in a thread, as controllers have it: in the end its cache is what there is."""
+    """Lists and then watches in a thread, as controllers do. The cache must end up matching the cluster."""
     cache: dict[str, object] = {}
     stopped = threading.Event()
     listed = core.list_namespaced_config_map(NAMESPACE)
     cache.update((it.metadata.name, it.data) for it in listed.items)
 
     def follow():
-        # Each watch ends soon, so that some begin in the middle of it all.
+        # Watches are short, so that some start while objects are changing.
         stream = watch.Watch()
         start = listed.metadata.resource_version
         while not stopped.is_set():
@@ -309,7 +309,7 @@ def applies(core, apps):
 
 
 def custom_resources(core, apps):
-    """A definition by the typed client; its objects by CustomObjectsApi, a watch and the dynamic client."""
+    """Creates a CRD with the typed client, and uses it through CustomObjectsApi, a watch and the dynamic client."""
     definitions, objects = client.ApiextensionsV1Api(), client.CustomObjectsApi()
     spec = {"type": "object", "properties": {"size": {"type": "integer", "default": 1}}}
     schema = {"type": "object", "properties": {"spec": spec, "status": spec}}

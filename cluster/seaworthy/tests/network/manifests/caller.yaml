@@ -1,4 +1,4 @@
-# Asks the Service all along with the node's curl. The words in capitals are replaced.
+# Calls the Service continuously with the node's curl. Uppercase words are placeholders.
 apiVersion: v1
 kind: Pod
 metadata: {name: caller}

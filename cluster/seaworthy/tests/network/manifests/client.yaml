@@ -1,4 +1,4 @@
-# A pod that also has the programs of its node, for what busybox cannot do: `chroot /node curl`.
+# A pod that can run its node's programs where busybox is not enough: `chroot /node curl`.
 apiVersion: v1
 kind: Pod
 metadata: {name: client, labels: {app: client}}

@@ -1,5 +1,5 @@
-# A Deployment that people would make if no request may fail: a pod is asked only when it is ready, and goes on answering
-# until everybody knows that it is leaving. nginx keeps its clients' connections open.
+# A typical zero-downtime Deployment: a pod receives traffic only when it is ready, and keeps serving until its
+# termination has propagated. nginx keeps client connections open.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: nginx}

@@ -1,5 +1,5 @@
-# A pod on each node that answers with its name, and at /cgi-bin/asked-by with the address of who asks; and a Service
-# for them.
+# A Service with a pod on each node. Each pod responds with its name, and at /cgi-bin/asked-by with the client's
+# address.
 apiVersion: v1
 kind: Service
 metadata: {name: web}

@@ -1,7 +1,7 @@
-"""The node service of a CSI driver whose volumes are folders that all hosts share, and its registrar.
+"""The node service of a CSI driver whose volumes are directories that all hosts share, and its registrar.
 
 Usage: driver.py NODE. A call that breaks a rule of the specification is refused and written to switch/disks/mistakes.
-The answer to the first NodeStageVolume and NodeUnpublishVolume of each volume is lost.
+The response to the first NodeStageVolume and NodeUnpublishVolume of each volume is dropped.
 """
 
 import os

@@ -11,7 +11,7 @@ def varint(number):
 
 
 def encode(message):
-    """Encodes numbers, texts, messages, and lists of them."""
+    """Encodes numbers, strings, messages, and lists of them."""
     encoded = b""
     for field, values in message.items():
         for value in values if isinstance(values, list) else [values]:
@@ -24,7 +24,7 @@ def encode(message):
 
 
 def entries(pairs):
-    """Returns a map as the list of messages that stands for it."""
+    """Returns a map as a list of entry messages."""
     return [{1: key, 2: value} for key, value in pairs.items()]
 
 
@@ -61,7 +61,7 @@ class Message:
 
 
 def serve(socket, service, functions, streams=()):
-    """Serves functions as the methods of their names. Returns the server, which runs while it is kept."""
+    """Serves each function as the method of the same name. Returns the server, which runs while it is referenced."""
     handlers = {it.__name__: grpc.unary_unary_rpc_method_handler(it, Message, encode) for it in functions}
     handlers |= {it.__name__: grpc.unary_stream_rpc_method_handler(it, Message, encode) for it in streams}
     server = grpc.server(ThreadPoolExecutor(8), [grpc.method_handlers_generic_handler(service, handlers)])

@@ -1,4 +1,4 @@
 # The versions of Tenants. The first is stored.
 versions: [v1]
-# The most replicas that a Deployment may have.
+# The maximum number of replicas of a Deployment.
 replicas: 3
