@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Uses both programs of a release's archive outside the checkout: ./archive.sh ARCHIVE
+# Tests both binaries of a release archive outside the checkout: ./archive.sh ARCHIVE
 #
 # `seaworthy` runs on a Debian release whose C library differs from this machine's, with the name service of Debian's cloud
 # images. Needs root, Debian's package sources, debootstrap, dnsmasq and kubectl.
@@ -49,7 +49,7 @@ await() {
         sleep 0.5
     done
     tail -n 20 ./*.log >&2
-    echo "not in time: $*" >&2
+    echo "timed out: $*" >&2
     exit 1
 }
 

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Merges the shards of a night, and leaves in $JOBS/last what the next night needs. Run it with `cargo nightly report`.
+# Merges the shards of a nightly run, and saves state for the next run in $JOBS/last. Use `cargo nightly report`.
 set -euo pipefail
 shopt -s nullglob
 build=${JOBS:?run this with: cargo nightly report}/build
 shards=("$JOBS"/trials-*)
 
-# A small night has no time for every scenario, which a merge reports with exit code 14.
+# A short run cannot cover every scenario, which the merge reports with exit code 14.
 size=${1:-}
 merge() { "$build/seatrial" merge "$@" || [[ $? = 14 && $size = small ]]; }
 

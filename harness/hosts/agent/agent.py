@@ -26,7 +26,7 @@ from journal import Journal, lock, set_table
 from leases import Leases, nanoseconds
 from programs import Process
 
-# The testbed sends a ping every second. After this long without a request it counts as gone.
+# The testbed pings every second. It is considered disconnected after this long without a request.
 SILENCE_SECONDS = 120
 # The file is sparse. etcd alone allocates 128 MiB ahead.
 DISK_BYTES = 2 << 30
@@ -120,7 +120,7 @@ def mount_disk(directory: Path) -> None:
 
 
 class Agent:
-    """Handles the request `op` with the method `on_op`. Requests with a `call` number get an answer."""
+    """Handles the request `op` with the method `on_op`. Requests with a `call` number get a response."""
 
     def __init__(self, setup: Message, journal: Journal) -> None:
         self.journal, self.outbox = journal, Outbox()
@@ -209,7 +209,7 @@ class Agent:
         system.remove(path)
 
     def on_reboot(self, _: Message) -> None:
-        """Resets the machine without writing its caches. Processes end first, so that the testbed knows when."""
+        """Resets the machine without flushing its caches. Stops processes first, so that the testbed knows when."""
         self.leases.require_own_kernel()
         with open("/proc/sysrq-trigger", "wb", buffering=0) as trigger:
             self.end_all()
@@ -270,7 +270,7 @@ class Agent:
             self.sockets.pop(number).close()
 
     def on_data(self, request: Message) -> None:
-        """Passes data on. Ends the connection if there is none, or if the server has stopped reading."""
+        """Forwards data. Closes the connection if the data is empty or the server has stopped reading."""
         if stream := self.sockets.get(request["stream"]):
             with contextlib.suppress(OSError):
                 if request["data"] and stream.send(request["data"], socket.MSG_DONTWAIT) == len(request["data"]):

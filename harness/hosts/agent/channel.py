@@ -33,14 +33,14 @@ def encode(kind: str, data: bytes = b"", **fields: Any) -> bytes:
 
 
 def write(data: bytes, descriptor: int = 1) -> None:
-    # The host has to clean up even if nobody listens any more.
+    # The host must clean up even if the testbed has disconnected.
     with contextlib.suppress(OSError):
         while data:
             data = data[os.write(descriptor, data) :]
 
 
 def ready(value: object = None) -> None:
-    """Answers the first request."""
+    """Responds to the first request."""
     write(encode("ready", json.dumps(value).encode()))
 
 
@@ -49,7 +49,7 @@ def spawn(work: Callable[..., object], *arguments: object) -> None:
 
 
 class Outbox:
-    """Sends from a thread of its own, so that a testbed that does not read cannot delay the end of a lease."""
+    """Sends from a separate thread, so that a testbed that stops reading cannot delay the expiry of a lease."""
 
     def __init__(self) -> None:
         self.queue: queue.Queue[bytes] = queue.Queue()

@@ -1,4 +1,4 @@
-"""Inspects the host without changing it. The testbed draws the conclusions."""
+"""Inspects the host without changing it. The testbed interprets the results."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import system
 from channel import Message
 from journal import LOCK, TABLE, Journal
 
-# The kernel's fixed numbers of the namespaces that it begins with.
+# The fixed inode numbers of the kernel's initial namespaces.
 INITIAL_NAMESPACES = {"pid": 0xEFFFFFFC, "user": 0xEFFFFFFD}
 # Time to wait for a run that is already cleaning up.
 CLOSING_SECONDS = 30

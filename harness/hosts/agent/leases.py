@@ -14,12 +14,12 @@ from channel import Message, Outbox
 from journal import QDISC, Journal, remove_qdisc, set_clock, set_table
 from programs import Process
 
-# Interval at which faults are renewed: against successors of a process, and against space that was freed.
+# Interval at which faults are reapplied, to cover restarted processes and freed disk space.
 RENEW_NS = 50_000_000
 IDLE_NS = 1_000_000_000
 # The smallest change of the wall clock that is reported.
 STEP_NS = 1_000_000
-# They would undo a step of the clock. The kernel cuts names after 15 characters.
+# These daemons would undo a clock step. The kernel truncates names to 15 characters.
 TIME_DAEMONS = ("chronyd", "ntpd", "systemd-timesyn")
 BLOCK_BYTES = 4096
 
@@ -54,7 +54,7 @@ class Leases:
         self.step_ns = self.true_offset_ns = self.reported_offset_ns = 0
 
     def require_own_kernel(self) -> None:
-        """Repeats the testbed's decision, because a name may lead to another machine on the next connection."""
+        """Repeats the testbed's check, because a name may resolve to another machine on the next connection."""
         if not (self.setup["own_kernel"] and facts.whole_machine() and system.boot_id() != self.setup["testbed_boot_id"]):
             raise OSError("the host has no kernel of its own")
 
@@ -147,7 +147,7 @@ class Leases:
         return commands
 
     def fill_disk(self) -> None:
-        """Fills the disk with a file that has no name, which neither this process nor a reboot leaves behind."""
+        """Fills the disk with an unnamed file, which disappears when this process exits or the host reboots."""
         if not self.faults("full_disk"):
             if self.ballast is not None:
                 os.close(self.ballast)

@@ -39,7 +39,7 @@ def ip(*commands: str) -> None:
 
 @contextlib.contextmanager
 def network(namespace: int) -> Iterator[str]:
-    """Enters a network namespace for a while, and yields a path of the one that it came from."""
+    """Enters a network namespace temporarily, and yields a path to the previous one."""
     own = os.open("/proc/self/ns/net", os.O_RDONLY)
     call("setns", namespace, NEWNET)
     try:
@@ -165,7 +165,7 @@ def protect_kernel() -> None:
 
 
 def drop_kernel_rights() -> None:
-    """Gives up the rights to set the clock and to reboot, for this process and all that it starts."""
+    """Drops the capabilities to set the clock and to reboot, for this process and its descendants."""
     header, sets = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0), (ctypes.c_uint32 * 6)()
     failed = system.LIBC.capget(header, sets)
     for right in (CAP_SYS_BOOT, CAP_SYS_TIME):

@@ -17,7 +17,7 @@ F_GETPIPE_SZ = 1032
 
 
 class Process:
-    """A command that runs at most once at a time. `changed` is called, from another thread, after each end."""
+    """A command with at most one running instance. `changed` is called from another thread after each exit."""
 
     def __init__(self, name: str, outbox: Outbox, changed: Callable[[], None]) -> None:
         self.name, self.outbox, self.changed = name, outbox, changed
@@ -59,14 +59,14 @@ class Process:
                 child.wait()
 
     def follow(self, child: subprocess.Popen[bytes], output: int, end: int) -> None:
-        """Reports the output, and the end after it. Children of the process may keep the pipe open for longer."""
+        """Reports the output, then the exit. Children of the process may keep the pipe open for longer."""
         waiting, rest = {output, end}, b""
         while waiting:
             poll = select.poll()
             for descriptor in waiting:
                 poll.register(descriptor, select.POLLIN)
             ready = dict(poll.poll())
-            # The last output may have arrived between the looks at the two descriptors.
+            # The last output may have arrived between the checks of the two descriptors.
             ended, ready = end in ready, dict(poll.poll(0))
             if output in ready:
                 data = os.read(output, fcntl.fcntl(output, F_GETPIPE_SZ))

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from channel import Message, write
 
-# An emulated machine needs a minute to end its containers.
+# An emulated machine needs a minute to stop its containers.
 COMMAND_SECONDS = 120
 LIBC = ctypes.CDLL(None, use_errno=True)
 
@@ -25,7 +25,7 @@ def call(function: str, *arguments: str | Path | int | None) -> None:
 
 
 def run(*argv: str | Path, text: str = "", env: dict[str, str] | None = None) -> bytes:
-    """Returns the output of a program, which reads `text`."""
+    """Runs a program with `text` as its input, and returns its output."""
     try:
         done = subprocess.run(argv, input=text.encode(), capture_output=True, env={**os.environ, **(env or {})}, timeout=COMMAND_SECONDS)
     except subprocess.TimeoutExpired as error:

@@ -44,9 +44,9 @@ def main() -> None:
     cluster_id = module.apply()
     with ExitStack() as processes:
         cluster = Cluster(mock, cluster_id, processes)
-        story.tell(cluster, module, key)
+        story.run_checks(cluster, module, key)
         if args.emulator:
-            machines.tell(cluster, args.emulator)
+            machines.run_checks(cluster, args.emulator)
     step("neither the state nor the user data has a secret")
     module.check_secrets(cluster.secrets())
     step("plans refuse mistakes, and an upgrade changes only the release, templates and groups")
@@ -59,7 +59,7 @@ def main() -> None:
     print(f"{len(mock.requests)} requests of {len(actions)} actions: {' '.join(actions)}")
 
     step("clean-up and destroy leave nothing, and spare another cluster's resources")
-    before |= mock.add_strangers()
+    before |= mock.add_foreign_resources()
     assert "vol-" in cluster.script("clean-up") and cluster.snapshots()
     cluster.script("clean-up", "--delete-data")
     module.destroy()

@@ -1,4 +1,4 @@
-"""The machines of an applied module as processes, configured by their own user data. A folder stands in for each volume."""
+"""Runs an applied module's machines as processes, configured by their user data. Each volume is a directory."""
 
 import base64
 import json
@@ -23,7 +23,7 @@ class Cluster:
         self.addresses: dict[str, str] = dict(re.findall(r'"(s\d)=([\d.]+):', self.config("s1")))
         for address in self.addresses.values():
             run("ip", "address", "replace", address, "dev", "lo")
-        # The name of the API's load balancer leads to s2.
+        # The name of the API's load balancer resolves to s2.
         host = mock.call("elbv2", "describe_load_balancers", "LoadBalancers[0].DNSName", Names=[f"{cluster_id}-api"])
         with Path("hosts").open("a") as hosts:
             hosts.write(f"{self.addresses['s2']} {host}\n")

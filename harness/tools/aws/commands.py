@@ -44,7 +44,7 @@ def until(goal: str, condition: Callable[[], T | None], seconds: int = 240) -> T
 
 
 class Process:
-    """A program in the background, which ends with `owner` at the latest."""
+    """A background process that stops no later than `owner`."""
 
     def __init__(self, owner: ExitStack, name: str, *words: str) -> None:
         self.log = Path(f"{name}.log")

@@ -17,7 +17,7 @@ BOOT_SECONDS = 900
 CONSOLE = Path("console.log")
 
 
-def tell(cluster: Cluster, emulator: list[str]) -> None:
+def run_checks(cluster: Cluster, emulator: list[str]) -> None:
     run("ip", "tuntap", "add", "tap0", "mode", "tap")
     run("ip", "link", "set", "tap0", "up")
     resolver = Resolver()
@@ -58,7 +58,7 @@ def tell(cluster: Cluster, emulator: list[str]) -> None:
 
 
 def publish_ssm_agent(cluster: Cluster) -> None:
-    """Puts a package that only has the name and the unit of AWS's agent where AWS publishes that."""
+    """Publishes a stub of AWS's agent package, with only its name and unit, at the location that AWS uses."""
     unit = "[Service]\nExecStart=true\n[Install]\nWantedBy=multi-user.target\n"
     files = {
         "DEBIAN/control": "Package: amazon-ssm-agent\nVersion: 0\nArchitecture: all\nMaintainer: -\nDescription: -\n",
@@ -99,7 +99,7 @@ def machine(cluster: Cluster, group: str, emulator: list[str]) -> Iterator[None]
 
 
 def plug_in(cluster: Cluster, volume: str) -> None:
-    """Adds the disk to the running machine once that has attached the volume, with the serial number that EBS gives it."""
+    """Hot-plugs the disk, with its EBS serial number, once the machine has attached the volume."""
     query = f"Volumes[0].Attachments[?InstanceId == '{cluster.instance('s1')['InstanceId']}']"
     until(
         "the attachment", lambda: cluster.mock.call("ec2", "describe_volumes", query, VolumeIds=[volume]), BOOT_SECONDS

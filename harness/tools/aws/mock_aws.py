@@ -95,7 +95,7 @@ class Mock:
         ec2 = ec2_backends[ACCOUNT][REGION]
         image = Ami(ec2, "ami-0123456789abcdef0", name="debian-12-amd64-1", owner_id="136693071363", public=True)
         ec2.amis[image.id] = image
-        # moto takes the default key of EBS for one of the customer's.
+        # moto treats the default EBS key as a customer managed key.
         ec2._create_default_encryption_key()
         kms_backends[ACCOUNT][REGION].describe_key("alias/aws/ebs").key_manager = "AWS"
         logging.getLogger("werkzeug").setLevel(logging.ERROR)
@@ -112,7 +112,7 @@ class Mock:
             environ["wsgi.input"] = io.BytesIO(http.get_data())
             self.record(http, scope[3], *self.sessions[scope[0]])
         application = self.lifecycle.answer(http) if "dlm" in scope else self.moto
-        # moto's state is not safe for threads, and a conditional write has to be atomic.
+        # moto's state is not thread-safe, and a conditional write must be atomic.
         with self.lock:
             return list(application(environ, start_response))
 
@@ -183,7 +183,7 @@ class Mock:
     def inventory(self) -> set[str]:
         return {name for listing in INVENTORY for name in self.call(*listing)} | self.lifecycle.policies.keys()
 
-    def add_strangers(self) -> set[str]:
+    def add_foreign_resources(self) -> set[str]:
         """Creates resources of another cluster, and returns them."""
         before = self.inventory()
         tags = [{"Key": f"seaworthy.dev/{key}", "Value": "other"} for key in ("cluster", "claim", "service")]

@@ -13,7 +13,7 @@ SIGNATURE_HEADERS = {"x-amz-content-sha256", "x-amz-date", "x-amz-security-token
 
 
 def check(requests: list[Request]) -> list[str]:
-    """Returns the mistakes, after showing that planted ones are found."""
+    """Returns the errors, after checking that planted ones are detected."""
     sample = next(request for request in requests if request.operation == "CreateVolume")
     for wrong in ({"Sise": "1"}, {"Size": "big"}, {"VolumeType": "gp9"}, {"TagSpecification.1.Tags.1.Key": "a"}):
         assert any(mistakes(replace(sample, parameters=sample.parameters | wrong))), wrong

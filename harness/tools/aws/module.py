@@ -52,7 +52,7 @@ def use_provider(tools: Path) -> None:
 
 
 def extract_released() -> Path:
-    """Returns a folder with the module of the released commit."""
+    """Returns a directory with the module of the released commit."""
     folder = Path("released").resolve()
     git = ("git", "-c", "safe.directory=*", "-C", HERE.parents[2])
     try:
@@ -76,7 +76,7 @@ class Module:
     def load(self, source: Path) -> None:
         for old in self.example.parent.glob("*.tf"):
             old.unlink()
-        # The example's folder may hold the state of a real cluster.
+        # The example's directory may hold the state of a real cluster.
         shutil.copytree(source, self.example.parent, ignore=shutil.ignore_patterns("example"), dirs_exist_ok=True)
         run("tofu", "fmt", "-check", "-recursive", self.example.parent)
         self.tofu("get")

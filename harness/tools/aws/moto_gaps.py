@@ -1,4 +1,4 @@
-"""What the module needs of AWS, and moto lacks."""
+"""AWS features that the module needs and moto lacks."""
 
 import json
 import os
@@ -17,7 +17,7 @@ from werkzeug import Request, Response
 
 def fill() -> None:
     """Changes moto's settings and classes."""
-    # The first label of the mock's name is no bucket.
+    # The first label of the mock's host name is not a bucket.
     settings.S3_IGNORE_SUBDOMAIN_BUCKETNAME = True
     os.environ["MOTO_IAM_LOAD_MANAGED_POLICIES"] = "true"
     fill_groups(FakeAutoScalingGroup, AutoScalingResponse)

@@ -14,7 +14,7 @@ RESPONSE, NO_SUCH_NAME = 0x8180, 3
 
 class Resolver:
     def __init__(self) -> None:
-        # The addresses of those who have resolved the name.
+        # The addresses of the clients that have resolved the name.
         self.clients: set[str] = set()
         self.socket = socket.socket(type=socket.SOCK_DGRAM)
         self.socket.bind((ADDRESS, 53))

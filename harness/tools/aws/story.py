@@ -1,4 +1,4 @@
-"""The life of a cluster of real processes on the mock."""
+"""Tests the lifecycle of a cluster of real processes against the mock."""
 
 import json
 import shutil
@@ -15,7 +15,7 @@ from module import Module
 BATCH_POD = {"spec": {"nodeSelector": {"work": "batch"}, "tolerations": [{"key": "work", "value": "batch"}]}}
 
 
-def tell(cluster: Cluster, module: Module, key: str) -> None:
+def run_checks(cluster: Cluster, module: Module, key: str) -> None:
     found(cluster)
     first_week.check_module(cluster, key)
     lose_one_volume(cluster)

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Makes a machine of Debian 12 for qemu: ./disk.sh FOLDER writes disk, kernel and initrd there, and busybox.tar, an image for
-# pods. It has what the manual names for a node with real containers, and cloud-init, and runs test.sh of its second disk.
+# Builds a Debian 12 machine for qemu. `./disk.sh DIRECTORY` writes disk, kernel, initrd and busybox.tar, an image for
+# pods. The machine has cloud-init and the documented prerequisites of a node with real containers. It runs test.sh from
+# its second disk.
 # Needs root, and Debian 12's own package sources.
 set -euo pipefail
-folder=$(realpath --canonicalize-missing "${1:?usage: ./disk.sh FOLDER}")
+folder=$(realpath --canonicalize-missing "${1:?usage: ./disk.sh DIRECTORY}")
 suite=bookworm
 # shellcheck disable=SC2016 # apt-get replaces it
 mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' "Codename: $suite" 'Component: main' | head -n 1)
@@ -24,7 +25,7 @@ debootstrap --variant=minbase --include=$packages $suite "$root" "$mirror" >"$fo
   exit 1
 }
 
-# The kernel is not installed, because that would make an initrd for any hardware, twice.
+# Installing the kernel package would build a generic initrd twice, so it is not installed.
 kernel=$(apt-cache depends linux-image-cloud-amd64 | sed -n 's/.*Depends: //p' | head -n 1)
 (cd "$work" && apt-get -qq -o APT::Sandbox::User=root download "$kernel" >/dev/null)
 dpkg-deb --fsys-tarfile "$work"/linux-image-*.deb | tar -x --keep-directory-symlink -C "$root"
@@ -72,7 +73,7 @@ sed -i 's/^hosts:.*/hosts: files myhostname dns/' "$root/etc/nsswitch.conf"
 printf '[Match]\nName=eth0\n[Network]\nAddress=10.0.2.15/24\nGateway=10.0.2.2\n' >"$root/etc/systemd/network/eth0.network"
 cat >"$root/etc/systemd/system/guest.service" <<'UNIT'
 [Unit]
-Description=What this machine was started for
+Description=Seaworthy guest test
 After=multi-user.target
 
 [Service]
@@ -86,14 +87,14 @@ StandardError=inherit
 [Install]
 WantedBy=multi-user.target
 UNIT
-# cloud-init's modules for what this machine does not use, such as locales, would only cost time.
+# Skip unused cloud-init modules, such as locales, to save time.
 cat >"$root/etc/cloud/cloud.cfg.d/99_guest.cfg" <<'CONFIG'
 datasource_list: [NoCloud]
 cloud_init_modules: [bootcmd, write-files, set_hostname, update_hostname]
 cloud_config_modules: [runcmd]
 cloud_final_modules: [scripts-vendor, scripts-user]
 CONFIG
-# What would only cost time: a node has a containerd of its own, and a test that needs sshd starts it.
+# These services would only slow the boot: a node runs its own containerd, and a test that needs sshd starts it.
 chroot "$root" systemctl -q enable systemd-networkd guest
 chroot "$root" systemctl -q mask containerd ssh getty.target timers.target e2scrub_reap modprobe@drm modprobe@efi_pstore
 touch "$root"/{etc,var}/.updated

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Runs in the machine that disk.sh makes, in a folder with the release's archive, kubectl and busybox.tar: installs the archive as
-# the manual says, starts a server and a node by systemd, and looks whether limits hold, containers outlive the agent, and pods and
-# objects outlive a reboot, or with the argument `power-cut` the loss of power. The last line says `passed` or `failed`.
+# Runs in the machine that disk.sh builds, in a directory with the release archive, kubectl and busybox.tar. Installs
+# the archive as documented, and starts a server and a node with systemd. Checks that limits are enforced, that
+# containers survive an agent restart, and that pods and objects survive a reboot (or a power loss, with the argument
+# `power-cut`). The last line of output is `passed` or `failed`.
 set -euo pipefail
 export KUBECONFIG=/var/lib/seaworthy-server/kubeconfig PATH=$PWD:$PATH
 rebooted=/root/rebooted
@@ -9,7 +10,7 @@ acknowledged=/root/acknowledged
 
 say() { echo "$*"; }
 
-end() {
+finish() {
   [ "$1" = 0 ] || {
     kubectl get nodes,pods -o wide || true
     kubectl get events | tail -n 20 || true
@@ -17,22 +18,22 @@ end() {
     tail -n 20 /var/lib/seaworthy-node/nodes/*/containerd/containerd.log
   } 2>&1
   [ "$1" = 0 ] && echo passed || echo failed
-  sleep 1 # until the last line is out
+  sleep 1 # let the last line reach the console
   poweroff -f >/dev/null 2>&1
 }
-trap 'end $?' EXIT
+trap 'finish $?' EXIT
 
-# Again until it succeeds. Where processors are busy or emulated, things take long.
-again() {
+# Retries a command until it succeeds. The timeout is long because CPUs may be busy or emulated.
+retry() {
   local limit=$((SECONDS + 300))
   until "$@" >/tmp/said 2>&1; do
-    [ $SECONDS -lt $limit ] || { say "not in time: $*"; cat /tmp/said; return 1; }
+    [ $SECONDS -lt $limit ] || { say "timed out: $*"; cat /tmp/said; return 1; }
     sleep 0.5
   done
 }
 
-# What must not change while the agent is started anew, and what tells a container from the one before.
-web() {
+# Prints the status fields that must survive an agent restart, and that distinguish a container from its predecessor.
+web_status() {
   kubectl get pod web -o jsonpath='{.status.containerStatuses[0].containerID} {.status.containerStatuses[0].restartCount}
     {.status.conditions[?(@.type=="Ready")].status} {.status.conditions[?(@.type=="Ready")].lastTransitionTime}' | xargs
 }
@@ -44,12 +45,12 @@ install() {
   cp busybox.tar /etc/seaworthy/
   echo 'image-archive = ["/etc/seaworthy/busybox.tar"]' >>/etc/seaworthy/node.toml
   systemctl enable --now seaworthy-server
-  again test -s /var/lib/seaworthy-server/agent-token
+  retry test -s /var/lib/seaworthy-server/agent-token
   (umask 077 && echo "SEAWORTHY_TOKEN=$(cat /var/lib/seaworthy-server/agent-token)" >/etc/seaworthy/node.env)
   systemctl enable --now seaworthy-node
 }
 
-# Goes off in the middle of writes, as by a pulled plug. What the server has acknowledged by then is noted.
+# Simulates a power loss during writes, and records the writes that the server has acknowledged.
 cut_power() {
   for number in {1..1000}; do
     printf -- '---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: c%s}}\n' "$number"
@@ -62,10 +63,10 @@ cut_power() {
 }
 
 if [ ! -e $rebooted ]; then
-  say "the machine runs"
+  say "the machine has booted"
   install
   say "archive installed, units started"
-  again kubectl wait --for=condition=Ready node/n1 --timeout=300s
+  retry kubectl wait --for=condition=Ready node/n1 --timeout=300s
   say "the node is ready"
 
   kubectl apply -f pods.yaml
@@ -76,23 +77,23 @@ if [ ! -e $rebooted ]; then
   [ "$(cat "$group/memory.max")" = 67108864 ]
   id=$(kubectl get pod web -o jsonpath='{.status.containerStatuses[0].containerID}')
   [ -d "$group/cri-containerd-${id#containerd://}.scope" ]
-  say "the pod's cgroup is a slice of systemd with the pod's limits"
+  say "the pod's cgroup is a systemd slice with the pod's limits"
   for scope in "$group"/cri-containerd-*.scope; do
     [ "$(systemctl show --value --property TimeoutStopUSec "${scope##*/}")" = 1s ]
   done
-  say "a reboot will not wait longer for containers than the pod's grace"
+  say "a reboot will not wait longer for containers than the pod's grace period"
   kubectl wait --for=jsonpath='{.status.containerStatuses[0].state.terminated.reason}'=OOMKilled pod/hungry --timeout=300s
-  say "a container over its memory is killed"
+  say "a container over its memory limit is killed"
   kubectl delete pod hungry --wait=false
 
-  before=$(web)
+  before=$(web_status)
   systemctl restart seaworthy-node
   began=$(date +%s)
   renewed() { [ "$(date -d "$(kubectl get lease -n kube-node-lease n1 -o jsonpath='{.spec.renewTime}')" +%s)" -gt "$began" ]; }
-  again renewed
-  after=$(web)
+  retry renewed
+  after=$(web_status)
   [ "$before" = "$after" ] || { say "before: $before; after: $after"; exit 1; }
-  say "containers run on while the agent is started anew"
+  say "containers keep running while the agent restarts"
 
   touch $rebooted
   sync
@@ -101,15 +102,15 @@ if [ ! -e $rebooted ]; then
   sleep infinity
 fi
 
-say "the machine runs again"
-again kubectl get pod web
-back() { web | grep -q ' 1 True '; }
-again back
-say "pods come back"
+say "the machine has rebooted"
+retry kubectl get pod web
+has_restarted() { web_status | grep -q ' 1 True '; }
+retry has_restarted
+say "pods are ready after the reboot"
 
 if [ -e $acknowledged ]; then
   kubectl get configmaps -o name | sort >/tmp/there
   lost=$(sort $acknowledged | comm -23 - /tmp/there)
   [ -z "$lost" ] || { say "lost: $lost"; exit 1; }
-  say "all $(wc -l <$acknowledged) objects are there that the server had acknowledged"
+  say "all $(wc -l <$acknowledged) acknowledged objects survived"
 fi

@@ -1,4 +1,4 @@
-# Pods for node.sh: one with limits that it keeps, and one that wants more memory than it may have.
+# Pods for node.sh: one that stays within its limits, and one that exceeds its memory limit.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -16,8 +16,8 @@ const (
 	core         = "/api/v1/namespaces/default/"
 )
 
-// client has an HTTP/2 connection of its own, as each node and controller has. It decodes as little as it can, because it shares
-// the processors with the server.
+// client has its own HTTP/2 connection, like each node and controller. It decodes as little as possible, because it
+// shares CPUs with the server.
 type client struct {
 	run      *run
 	http     http.Client

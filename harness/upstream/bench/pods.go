@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// A pod as a chart makes it. Its scheduler does not exist, so it stays as it is.
+// A typical pod from a chart. Its scheduler does not exist, so it never changes.
 //
 //go:embed pod.json
 var pod []byte

@@ -131,7 +131,7 @@ func (r *run) until(limit time.Duration, check func() error) error {
 	}
 }
 
-// together calls a function count times at once, and returns one of the errors.
+// together makes count concurrent calls to a function, and returns one of the errors.
 func together(count int, call func(i int) error) error {
 	errs := make([]error, count)
 	var all sync.WaitGroup

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// watch has many watchers receive the updates of one ConfigMap: first as fast as one client writes, then at two paces.
-// The second is about the most that Kubernetes takes on two cores, so that latencies under load are compared at one rate.
+// watch sends the updates of one ConfigMap to many watchers: first as fast as one client writes, then at two rates. The
+// second is near Kubernetes' limit on two cores, so that latencies under load are compared at the same rate.
 func watch(r *run) error {
 	if err := r.start(1); err != nil {
 		return err

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Sends valid objects with one mistaken field to two API servers, and compares the answers. A is the reference.
+"""Sends objects with one invalid field to two API servers, and compares the responses. A is the reference.
 
-Each edit is a dry run of a create, an update or a status update. Compared are the verdict, the fields and types of the causes, the
-returned object and the subjects of warnings; other wording is counted apart. A difference that the unedited object already shows is
-counted once. Objects are stored while they are edited, so use clusters that you can throw away, in a network of their own.
+Each edit is a dry run of a create, an update or a status update. The comparison covers the verdict, the fields and
+types of the causes, the returned object and the subjects of warnings; other wording is counted separately. A difference
+that the unedited object already shows is counted once. Objects are stored while they are edited, so use disposable
+clusters in an isolated network.
 """
 
 import argparse
@@ -34,7 +35,8 @@ FAULTS = ["B accepts what A refuses", "B refuses what A accepts", "other object"
 ACCEPTS, REFUSES, OBJECT, CODE, CAUSES, WARNINGS, WORDING = FAULTS
 # Nothing in Seaworthy acts on these kinds.
 STORED_ONLY = re.compile(r"^(resource|flowcontrol)\.| (VolumeAttributesClass|ServiceCIDR)$")
-# Of 4,000 edits of other kinds, so many may get another verdict or object. docs/cluster/compatibility.md lists the known ones.
+# The number of edits of other kinds, per 4,000, whose verdict or object may differ. docs/cluster/compatibility.md lists
+# the known ones.
 TOLERATED = 20
 SAMPLES: dict[str, list[Json]] = {
     "boolean": [True, False], "integer": [1, 0, -1], "number": [1.5], "string": ["word", "Two Words", ""], "byte": ["cmVk"],
@@ -46,7 +48,7 @@ UNEDITED = re.compile(r"^(apiVersion|kind)$|metadata\.(namespace|uid|resourceVer
 # Fields that are off in Kubernetes 1.34 and on in 1.35. They are not edited if the servers' versions differ.
 NEWER = re.compile(r"restartPolicyRules|fileKeyRef|hostnameOverride|terminatingReplicas|\.tolerance|volumes\[\]\.image"
                    r"|ontainers\[\]\.restartPolicy|UpdatePeriodSeconds|errorCode|^StatefulSet .*maxUnavailable")  # fmt: skip
-# Fields that depend on the cluster or on who asks.
+# Fields that depend on the cluster or on the caller.
 UNCOMPARED = re.compile(r"^metadata\.(resourceVersion|managedFields)|^spec\.(username|uid|groups\[\d+\]|extra.*)$")
 # Values that a server chooses.
 CHOSEN = {
@@ -130,7 +132,7 @@ def general(field: str) -> str:
 
 
 def mistakes(value: Json) -> list[Json]:
-    """What a user might write in place of a right value."""
+    """Returns mistakes that a user might make in place of a valid value."""
     match value:
         case bool():
             return [not value, str(value).lower()]
@@ -183,14 +185,14 @@ class Schemas:
                 yield from self.changes(item, properties.get(name, schema.get("additionalProperties")), (*field, name))
             if value and "additionalProperties" in schema:
                 yield from (((*field, key), next(iter(value.values()))) for key in ("other", "Two Words"))
-            # Of the entries of a list only the first gets new fields: thirty sources for each volume would crowd out the rest.
+            # Only the first list entry gets new fields: thirty sources for each volume would crowd out the rest.
             if not (field and isinstance(field[-1], int) and field[-1] > 0):
                 for name in sorted(properties.keys() - value.keys()):
                     yield from (((*field, name), sample) for sample in self.samples(properties[name]))
 
 
 def edited(value: Json, field: Field, new: Json) -> Json:
-    """A copy with one field changed, or the value itself if nothing leads to that field."""
+    """Returns a copy with one field changed, or the value itself if the path does not exist."""
     try:
         result = value.copy()
         if len(field) > 1:
@@ -290,7 +292,7 @@ def causes(answer: Answer, part: str) -> set[str]:
 
 
 def differences(a: Answer, b: Answer, field: str) -> Iterator[Difference]:
-    """The gravest comes first."""
+    """Lists the differences, most severe first."""
     if a.code != b.code or a.code == NO_ANSWER:
         fault = CODE if a.ok == b.ok else REFUSES if a.ok else ACCEPTS
         yield Difference(fault, field, *(x.code if x.ok else f"{x.code} {steady(x.body.get('message'))}" for x in (a, b)))

@@ -258,7 +258,7 @@ def take_snapshot(case: Case, program: Path, kubeconfig: Path, out: Path) -> Jso
         file.with_suffix(".old.json").write_text(json.dumps(case.rendering(is_upgraded=False)))
         file.write_text(json.dumps(case.rendering(is_upgraded=True)))
         return case.rendering(is_upgraded=True)
-    # The command cannot only save, so it gets its shortest drill.
+    # The command has no save-only mode, so run its shortest drill.
     drill(program, out / case.name, "--kubeconfig", kubeconfig, "--namespace", case.name, "--save", file, "--only=rollout", "--nodes=1")
     snapshot: Json = json.loads(file.read_text())
     snapshot["objects"] = [it for it in snapshot["objects"] if it["kind"] != "Node" or it["metadata"]["name"] in case.nodes]

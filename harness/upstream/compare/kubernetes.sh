@@ -77,7 +77,7 @@ start() { # NAME COMMAND...
 ports=$(seq "$port" 10 $((port + 10 * (${SERVERS:-1} - 1))))
 endpoints=$(for own in $ports; do echo "http://127.0.0.1:$((own + 1))"; done | paste -sd,)
 members=$(for own in $ports; do echo "$own=http://127.0.0.1:$((own + 2))"; done | paste -sd,)
-# etcd 3.4 tells its progress only on a timer. If that is slow, watches without a version time out.
+# etcd 3.4 reports progress only on a timer. If that is slow, watches without a resource version time out.
 [[ $("$etcd" --version) != *"Version: 3.4."* ]] || export ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL=1s
 for own in $ports; do
     [ "$own" = "$port" ] && suffix= || suffix=-$own

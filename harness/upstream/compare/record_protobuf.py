@@ -22,7 +22,7 @@ RECORDING = HERE / "../../../cluster/apiserver/tests/api/protobuf"
 JSON, PROTOBUF = "application/json", "application/vnd.kubernetes.protobuf"
 METADATA = ";g=meta.k8s.io;as=PartialObjectMetadata"
 BOATS = "/apis/sea.example/v1/namespaces/a/boats"
-# It has the unions of schemas, and texts with escapes.
+# Covers schema unions and strings with escapes.
 DEFINITION = r"""
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

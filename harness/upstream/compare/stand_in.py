@@ -19,7 +19,7 @@ NODES = {f"node-{n}": f"127.0.1.{n}" for n in (1, 2, 3)}
 ROOM = {"cpu": "4", "memory": "8Gi", "pods": "110"}
 POD_RANGE = "10.200.0.0/16"
 HEARTBEAT_S = 10
-SHORT_DEADLINE_S = 10  # Such a deadline passes at once, and a longer one never.
+SHORT_DEADLINE_S = 10  # Deadlines this short expire immediately; longer ones never do.
 
 
 def now() -> str:
@@ -70,7 +70,7 @@ def host_ports(pod: Json) -> set[tuple[str, str, str, int]]:
 
 
 class Demo(BaseHTTPRequestHandler):
-    """Answers for all pods as the image of kubectl's update demo does."""
+    """Responds for all pods like the image of kubectl's update demo."""
 
     def do_GET(self) -> None:
         self.send_response_only(200)

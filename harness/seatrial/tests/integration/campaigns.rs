@@ -1,4 +1,4 @@
-//! What the runner gives every campaign: signals, retries, and a directory that can be used again.
+//! Tests the runner features that all campaigns share: signals, retries and directory reuse.
 
 use crate::commands::{Ended, Folder};
 use rustix::process::{Pid, Signal, kill_process};

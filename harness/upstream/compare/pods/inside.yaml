@@ -1,4 +1,4 @@
-# The view from inside a container: its command, variables, names, rights and limits.
+# The view from inside a container: its command, environment, names, privileges and limits.
 command-of-image:
   main: {image: images.test/app:1}
 command-arguments:

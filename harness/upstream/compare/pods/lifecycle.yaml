@@ -1,4 +1,4 @@
-# Starts, restarts, changes and ends of containers, with their logs and metrics.
+# Container starts, restarts, updates and exits, with their logs and metrics.
 exit-codes:
   main: {run: exit 3}
   spec: {containers: [{name: another, run: exit 0}]}

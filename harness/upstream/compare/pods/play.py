@@ -95,7 +95,7 @@ def wait(what: str, holds: Callable[[], object]) -> None:
 
 
 def flatten(value: Any, path: str) -> Iterator[str]:
-    """Lists the leaves of an object. Conditions go by their types, and other items by their positions."""
+    """Lists the leaves of an object. Conditions are keyed by type, and other items by index."""
     if isinstance(value, dict) and value:
         for key, inner in value.items():
             yield from flatten(inner, f"{path}.{key}")
