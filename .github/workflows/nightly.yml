@@ -1,4 +1,5 @@
-# Fresh seeds every night, as many as there is time for. Each job is a command of `cargo nightly`: see docs/contributing/nightly-jobs.md.
+# Runs as many fresh seeds as time allows every night. Each job is a `cargo nightly` command; see
+# docs/contributing/nightly-jobs.md.
 name: nightly
 
 on:
@@ -20,7 +21,7 @@ defaults:
   run:
     shell: bash
 
-# By way of the environment, so that what is typed in is an argument and never a command.
+# Inputs are passed through the environment, so that the shell never runs them as commands.
 env:
   SEED: ${{ inputs.seed }}
   MINUTES: ${{ inputs.minutes }}

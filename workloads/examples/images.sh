@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Makes stand-ins for the images of the examples from Debian's packages, for machines that reach no registry.
+# Builds substitutes for the examples' images from Debian packages, for machines without registry access.
 #
-#   ./images.sh FOLDER          writes agnhost.tar, busybox.tar, git.tar, nautilus.tar, nginx.tar, pause.tar and socat.tar, as `docker save` does
+#   ./images.sh DIRECTORY    writes agnhost.tar, busybox.tar, git.tar, nautilus.tar, nginx.tar,
+#                            pause.tar and socat.tar, as `docker save` does
 #
-# They have the programs that the examples call, below the same names. Needs Debian, apt-get, dpkg-deb and python3, no root.
+# The images contain the programs that the examples call, under the same names. Needs Debian, apt-get, dpkg-deb and
+# python3, but not root.
 set -euo pipefail
-folder=$(realpath --canonicalize-missing "${1:?usage: ./images.sh FOLDER}")
+folder=$(realpath --canonicalize-missing "${1:?usage: ./images.sh DIRECTORY}")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$folder" "$work/packages"
@@ -51,7 +53,7 @@ with tarfile.open(path, "w") as tar:
 PYTHON
 }
 
-# base ROOT: busybox below the names of all its programs, and users
+# base ROOT: installs busybox under the name of each applet, and adds users
 base() {
   unpack "$1" busybox-static
   mkdir -p "$1"/{etc,tmp,root,var,run,usr/bin,usr/sbin,sbin}
@@ -67,14 +69,14 @@ base() {
 base "$work/busybox"
 save busybox docker.io/library/busybox:1,registry.k8s.io/e2e-test-images/busybox:1.37.0-1 "$work/busybox" null '["sh"]'
 
-# The first process of a container gets no signal that it does not handle.
+# PID 1 of a container receives only the signals that it handles.
 pause='trap "exit 0" TERM INT; while :; do sleep 100000 & wait $!; done'
 base "$work/pause"
 printf '#!/bin/sh\n%s\n' "$pause" >"$work/pause/pause"
 chmod +x "$work/pause/pause"
 save pause registry.k8s.io/pause:3.10.1 "$work/pause" '["/pause"]' null
 
-# Upstream's test server, as far as it serves the name of its host.
+# A substitute for upstream's test server that serves only its host name.
 base "$work/agnhost"
 cat >"$work/agnhost/agnhost" <<AGNHOST
 #!/bin/sh

@@ -1,5 +1,5 @@
-# A scraper that hands what it reads to a collector, over a Unix socket in a shared volume. The collector is a sidecar: it is
-# there before the scraper starts, and ends after it.
+# A scraper that sends its data to a collector over a Unix socket in a shared volume. The collector is a sidecar: it
+# starts before the scraper and stops after it.
 apiVersion: v1
 kind: Pod
 metadata:

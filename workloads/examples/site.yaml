@@ -1,5 +1,5 @@
-# A site that follows its sources: one container fetches them with git, one makes a page of each text, one serves the pages.
-# All three share one volume. Put the address of your own repository into SOURCES.
+# A site that stays in sync with a git repository: one container fetches the sources, one renders each as a page, and
+# one serves the pages. All three share a volume. Set SOURCES to the URL of your own repository.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
-# A web application behind a reverse proxy in the same pod: only the proxy is reached from outside; the application listens
-# on the pod's own loopback interface.
+# A web application behind a reverse proxy in the same pod. Only the proxy is reachable from outside; the application
+# listens on the pod's loopback interface.
 apiVersion: v1
 kind: ConfigMap
 metadata:

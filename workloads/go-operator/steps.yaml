@@ -1,4 +1,4 @@
-# A name that is used again lets an old list show the previous Database.
+# Reusing a name lets a stale list show the previous Database.
 - create: {apiVersion: sea.example/v1, kind: Database, metadata: {name: orders}, spec: {replicas: 1}}
 - delete: {apiVersion: sea.example/v1, kind: Database, metadata: {name: orders}}
 - create: {apiVersion: sea.example/v1, kind: Database, metadata: {name: orders}, spec: {replicas: 1}}

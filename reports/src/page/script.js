@@ -1,5 +1,5 @@
 "use strict";
-// Everything can be read without this: it adds filters, zoom, jumps and a quicker tooltip.
+// The page is readable without this script, which adds filters, zoom, navigation and a faster tooltip.
 (() => {
   const tip = document.getElementById("tip");
 
@@ -60,7 +60,7 @@
       hide();
     }
 
-    // The name of what began further to the left moves along with the edge of what is seen.
+    // If a mark starts left of the visible area, its label sticks to the left edge.
     const labels = [...picture.querySelectorAll(".m > svg > text")];
     const marks = labels.map((label) => label.closest(".m").querySelector("rect"));
     let asked = false;

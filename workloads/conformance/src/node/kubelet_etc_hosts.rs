@@ -1,4 +1,4 @@
-//! Which containers get an `/etc/hosts` that the kubelet manages.
+//! Tests which containers get a kubelet-managed `/etc/hosts`.
 
 use crate::behaviour::table;
 use crate::context::Context;
