@@ -82,15 +82,18 @@ impl Tracker {
         let (store, own) = (&self.store, self.known().own);
         let roster = store.roster();
         let has_moved = roster.members.get(&store.member()).is_some_and(|entry| entry.address.peer != own.peer);
-        let is_cut_off =
-            !store.is_etcd() && !store.has_leader() && roster.members.len() > 1 && store.running().len() == 1;
-        let lost = (has_moved && is_cut_off).then(|| {
-            format!(
-                "its address has changed, and it finds no other server. If theirs have changed too, {}",
-                Remedy::GiveJoin
-            )
+        let has_peers = !store.is_etcd() && roster.members.len() > 1;
+        let unfinished_move = (has_moved && has_peers).then(|| {
+            if !store.has_leader() && store.running().len() == 1 {
+                return format!(
+                    "its address has changed, and it finds no other server. If theirs have changed too, {}",
+                    Remedy::GiveJoin
+                );
+            }
+            // Until the roster has the address, the leader may be the only server that knows it.
+            "the cluster has not recorded its new address yet; stop no server until it has".to_owned()
         });
-        self.problem.iter().cloned().chain(lost).chain(rt::lock(&self.state).rivals.clone()).collect()
+        self.problem.iter().cloned().chain(unfinished_move).chain(rt::lock(&self.state).rivals.clone()).collect()
     }
 
     /// Returns whether this server is the whole cluster and leads it. Waits for the election if it may be.

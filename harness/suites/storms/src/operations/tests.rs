@@ -1,7 +1,11 @@
 use super::plan;
 use super::runbook::{self, NEVER_RUN};
-use super::site::{Action, Unit};
+use super::shell::{Shell, Style};
+use super::site::{Action, Arguments, Host, Site, Unit};
+use crate::log::Log;
+use rt::time::{Instant, sleep};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Commands that surveys, credentials and repairs run, outside of procedures.
 const ALWAYS_RUN: [&str; 3] = ["status", "kubeconfig", "rotate status"];
@@ -37,4 +41,60 @@ fn every_command_is_run_or_has_a_reason() {
 #[test]
 fn the_administrator_has_a_place_for_every_remedy() {
     assert_eq!(BTreeSet::from_iter(super::remedies::ORDER), BTreeSet::from_iter(remedy::Remedy::ALL));
+}
+
+#[test]
+fn moved_servers_survive_a_failure_as_soon_as_status_succeeds() {
+    for seed in 6..=8 {
+        let config = simulator::Config { seed, executor_seed: seed, tls: true, ..simulator::Config::default() };
+        let result = simulator::run(config, |world| async move {
+            let shell = Shell::new(world, Site::default(), Style::Flags, Log::new(false));
+            let [first, second, third, ..] = Host::SERVERS;
+            let start = |host: Host, port: u16| {
+                let address = format!("{0}:{1},{0}:{port}", host.ip(), port + 1);
+                let mut usual = Arguments::of("server").with("name", host).with("address", address);
+                if host != first {
+                    shell.change(host, &Action::fetch_token(first, "server"));
+                    usual = usual.with("join", format!("https://{}:{port}", first.ip())).with("token-file", "token");
+                }
+                shell.start(host, Unit { given: usual.clone(), usual });
+            };
+            for host in [first, second, third] {
+                start(host, 6443);
+                sleep(Duration::from_secs(2)).await;
+                repeat_until_success(&shell, host, "status").await;
+            }
+            for host in [first, second, third] {
+                shell.change(host, &Action::Kill);
+            }
+            start(second, 7443);
+            start(third, 7443);
+            sleep(Duration::from_secs(1)).await;
+            start(first, 7443);
+            sleep(Duration::from_secs(1)).await;
+            repeat_until_success(&shell, first, "status").await;
+            // The flags of the others name only this server.
+            shell.change(first, &Action::PowerOff);
+            repeat_until_success(&shell, second, "member remove s1").await;
+        });
+        result.unwrap_or_else(|panic| panic!("seed {seed}: {panic}"));
+    }
+}
+
+async fn repeat_until_success(shell: &Shell, host: Host, command: &str) {
+    let begun = Instant::now();
+    loop {
+        let output = shell.run_quietly(host, &Arguments::of(command)).await;
+        if output.succeeded() {
+            return;
+        }
+        assert!(
+            begun.elapsed() < Duration::from_secs(60),
+            "{host}$ {command}\n{}{}{}",
+            output.stdout,
+            output.stderr,
+            shell.service_log(host).join("\n")
+        );
+        sleep(Duration::from_millis(20)).await;
+    }
 }
