@@ -1,5 +1,6 @@
 //! The timing of an application's containers, and the user's expectations. [`crate::input`] reads them from a file.
 
+use crate::Subject;
 use serde::{Deserialize, Serialize};
 
 /// Proxies and ingress controllers usually take a second or two to act on a change of an EndpointSlice.
@@ -10,7 +11,7 @@ const DEFAULT_ROUTING_LAG_SECONDS: u32 = 2;
 pub struct Settings {
     /// The timing of workloads that have none of their own.
     pub timing: Timing,
-    pub timings: Vec<(Target, Timing)>,
+    pub timings: Vec<(Subject, Timing)>,
     /// In the order of the file.
     pub expectations: Vec<Expectation>,
     /// The time from a change of an EndpointSlice until requests follow it.
@@ -33,18 +34,18 @@ impl Default for Settings {
 
 impl Settings {
     /// Returns the timing of a workload's containers.
-    pub fn timing_of(&self, kind: &str, namespace: &str, name: &str) -> Timing {
-        let own = self.timings.iter().find(|(target, _)| target.is(kind, namespace, name));
+    pub fn timing_of(&self, subject: &Subject) -> Timing {
+        let own = self.timings.iter().find(|(target, _)| target == subject);
         own.map_or(self.timing, |(_, timing)| *timing)
     }
 
     /// Returns the limits for a workload or Service in a drill, such as `node-loss`. Later expectations override
     /// earlier ones.
-    pub fn limits(&self, drill: &str, kind: &str, namespace: &str, name: &str) -> Limits {
+    pub fn limits(&self, drill: &str, subject: &Subject) -> Limits {
         let mut limits = Limits::default();
         for Expectation { target, drills, limits: set } in &self.expectations {
             let in_drill = drills.is_empty() || drills.iter().any(|other| other == drill);
-            if in_drill && target.as_ref().is_none_or(|target| target.is(kind, namespace, name)) {
+            if in_drill && target.as_ref().is_none_or(|target| target == subject) {
                 limits = Limits {
                     ignore: set.ignore,
                     max_outage_seconds: set.max_outage_seconds.or(limits.max_outage_seconds),
@@ -72,25 +73,11 @@ impl Default for Timing {
     }
 }
 
-/// A workload or Service of the application.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Target {
-    pub kind: String,
-    pub namespace: String,
-    pub name: String,
-}
-
-impl Target {
-    fn is(&self, kind: &str, namespace: &str, name: &str) -> bool {
-        self.kind == kind && self.namespace == namespace && self.name == name
-    }
-}
-
 /// Limits that the user has set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expectation {
     /// `None` for all workloads and Services.
-    pub target: Option<Target>,
+    pub target: Option<Subject>,
     /// Names of drills; empty for all.
     pub drills: Vec<String>,
     pub limits: Limits,

@@ -218,7 +218,7 @@ impl Workload {
             manifest: manifest.clone(),
             pod: pod.ok().and_then(|pod| pod.spec).unwrap_or_default(),
             replicas: manifest.replicas_among(objects),
-            timing: settings.timing_of(&subject.kind, &subject.namespace, &subject.name),
+            timing: settings.timing_of(&subject),
             budgets: objects.iter().filter(selects).map(Manifest::subject).collect(),
             main: String::new(),
             listeners: BTreeMap::new(),

@@ -56,18 +56,12 @@ fn hollow_pod(mut pod: PodSpec, index: usize, version: Version) -> PodSpec {
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         active_deadline_seconds: None,
-        image_pull_secrets: None,
         os: None,
         ..pod
     }
 }
 
 fn hollow_container(container: &mut Container, dropped: &[Volume]) {
-    container.command = None;
-    container.args = None;
-    container.env = None;
-    container.env_from = None;
-    container.image_pull_policy = None;
     // A probe of an undeclared port name has no result. A container starts out alive, but neither started nor ready.
     container.liveness_probe = hollow_probe(container, container.liveness_probe.as_ref(), "true");
     container.startup_probe = hollow_probe(container, container.startup_probe.as_ref(), "false");

@@ -3,7 +3,7 @@
 use super::operator_pods::OperatorPods;
 use super::{InputError, Source, WORKLOADS, documents};
 use crate::application::Manifest;
-use crate::settings::{Expectation, Limits, Settings, Target, Timing};
+use crate::settings::{Expectation, Limits, Settings, Timing};
 use crate::{Drill, Subject};
 use serde::Deserialize;
 use serde_json::Value;
@@ -185,14 +185,14 @@ impl Expect {
 }
 
 /// Finds the one object that `NAME` or `KIND/NAME` stands for.
-fn find(objects: &[Manifest], kinds: &[&str], namespace: Option<&str>, name: &str) -> Result<Target, String> {
+fn find(objects: &[Manifest], kinds: &[&str], namespace: Option<&str>, name: &str) -> Result<Subject, String> {
     let qualified = |it: &Manifest| format!("{}/{}", it.declared_kind(), it.name());
     let candidates = || objects.iter().filter(|it| kinds.contains(&it.kind()));
     let mut found = candidates()
         .filter(|it| namespace.is_none_or(|namespace| namespace == it.namespace()))
         .filter(|it| it.name() == name || qualified(it).eq_ignore_ascii_case(name));
     match (found.next().map(Manifest::subject), found.next()) {
-        (Some(Subject { kind, namespace, name }), None) => Ok(Target { kind, namespace, name }),
+        (Some(subject), None) => Ok(subject),
         (Some(_), Some(_)) => Err(format!("{name:?} is ambiguous; write KIND/NAME, or set namespace")),
         (None, _) => {
             let all: Vec<String> = candidates().map(|it| format!("{} in {}", qualified(it), it.namespace())).collect();

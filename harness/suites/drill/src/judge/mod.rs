@@ -47,8 +47,7 @@ pub(crate) fn failures<'a>(model: &Model, runs: &'a [Run]) -> Vec<Failure<'a>> {
 
 /// Returns the limits of a subject. No setting excuses an application that does not come up.
 pub(crate) fn limits(model: &Model, case: &Case, subject: usize) -> Limits {
-    let it = model.subject(subject);
-    case.drill.map(|drill| model.settings.limits(drill.name(), &it.kind, &it.namespace, &it.name)).unwrap_or_default()
+    case.drill.map(|drill| model.settings.limits(drill.name(), model.subject(subject))).unwrap_or_default()
 }
 
 /// Returns the minimum number of ready replicas of a workload: its `min_ready`, or else that of a StatefulSet's budget.

@@ -140,11 +140,9 @@ fn assumptions(model: &Model, options: &Options, drills: &[Drill]) -> Vec<String
         sentences.push("The upgrade was not drilled: --only leaves it out.".to_owned());
     }
     let limited = model.settings.expectations.iter().filter(|it| it.limits.max_outage_seconds.is_some());
-    for target in limited.flat_map(|it| &it.target) {
-        let subject =
-            Subject { namespace: target.namespace.clone(), name: target.name.clone(), kind: target.kind.clone() };
+    for subject in limited.flat_map(|it| &it.target) {
         if let Some(service) =
-            model.services.iter().find(|it| it.workloads.iter().any(|it| *model.subject(*it) == subject))
+            model.services.iter().find(|it| it.workloads.iter().any(|it| model.subject(*it) == subject))
         {
             let name = &service.subject.name;
             sentences.push(format!("max_outage_seconds of {subject} has no effect; write service = {name:?}."));
@@ -210,9 +208,7 @@ fn unjudged(model: &Model, runs: &[Run]) -> Result<Vec<Unjudged>, RunError> {
     for index in judged().filter(is_empty) {
         let subject = model.subject(index);
         let mut targets = model.settings.expectations.iter().filter(|it| !it.limits.ignore).flat_map(|it| &it.target);
-        let is_expected =
-            targets.any(|it| it.kind == subject.kind && it.namespace == subject.namespace && it.name == subject.name);
-        if is_expected {
+        if targets.any(|it| it == subject) {
             return Err(RunError::Input(format!(
                 "{subject} has an expectation but no pods; check its selector or replicas"
             )));

@@ -2,9 +2,9 @@
 
 use crate::course::Run;
 use crate::judge::{self, Failure};
-use crate::settings::{Expectation, Limits, Target};
+use crate::settings::{Expectation, Limits};
 use crate::workload::{Kind, Model, Workload};
-use crate::{Drill, Violation, Weakness};
+use crate::{Drill, Subject, Violation, Weakness};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Databases, caches and brokers by the name of their image and their usual port. They may keep all data in memory, so
@@ -90,7 +90,7 @@ pub(super) fn accept(model: &Model, runs: &[Run]) -> BTreeMap<usize, Vec<Expecta
         let max_outage_seconds = u32::try_from(seconds).ok().filter(|_| !lasts);
         let subject = model.subject(subject).clone();
         accepted.entry(workload).or_default().push(Expectation {
-            target: Some(Target { kind: subject.kind, namespace: subject.namespace, name: subject.name }),
+            target: Some(subject),
             drills: drills.into_iter().map(|drill| drill.name().to_owned()).collect(),
             limits: Limits { ignore: lasts, max_outage_seconds, ..Limits::default() },
         });
@@ -103,7 +103,7 @@ pub(super) fn to_toml(expectations: &[Expectation]) -> String {
     let mut lines = Vec::new();
     for Expectation { target, drills, limits } in expectations {
         lines.push("[[expect]]".to_owned());
-        if let Some(Target { kind, namespace, name }) = target {
+        if let Some(Subject { kind, namespace, name }) = target {
             lines.push(match kind.as_str() {
                 "Service" => format!("service = {}", toml::Value::from(name.as_str())),
                 _ => format!("workload = {}", toml::Value::from(format!("{kind}/{name}"))),

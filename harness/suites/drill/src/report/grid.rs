@@ -64,7 +64,10 @@ impl Report<'_> {
         };
         let position = self.outcome.findings.iter().position(is_in_cell);
         let finding = position.map(|position| &self.outcome.findings[position]);
-        let outages = answers.iter().map(|it| if it.outage_lasts { u64::MAX } else { it.outage_ms });
+        // Terminating pods can still serve, so clients may see a shorter outage than the workload's ready pods suggest.
+        let has_service = answers.iter().any(|it| it.subject != *workload);
+        let visible = answers.iter().filter(|it| it.subject != *workload || it.outage_lasts || !has_service);
+        let outages = visible.map(|it| if it.outage_lasts { u64::MAX } else { it.outage_ms });
         let outage_ms = outages.max().unwrap_or(0);
         let never_heals = own.is_some_and(|it| it.heal_ms.is_none());
         let text = match (finding.and_then(|it| word_for(it.violation)), own) {

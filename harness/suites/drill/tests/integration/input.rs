@@ -299,13 +299,15 @@ fn the_documented_settings_take_effect() {
         [&zones, &last.labels["pool"], &last.taints[0].key, &last.allocatable["cpu"]],
         ["abcabcab", "db", "pool", "8"]
     );
-    assert_eq!(settings.timing_of("StatefulSet", "default", "db").start_seconds, 60);
-    assert_eq!(settings.timing_of("Deployment", "default", "web").start_seconds, 10);
+    let subject =
+        |kind: &str, name: &str| drill::Subject { namespace: "default".into(), name: name.into(), kind: kind.into() };
+    assert_eq!(settings.timing_of(&subject("StatefulSet", "db")).start_seconds, 60);
+    assert_eq!(settings.timing_of(&subject("Deployment", "web")).start_seconds, 10);
     assert_eq!((settings.routing_lag_seconds, settings.strict), (5, true));
     assert_eq!(application.objects.iter().filter(|it| it.declared_kind() == "Cluster").count(), 1);
-    assert_eq!(settings.limits("drain", "StatefulSet", "default", "db").min_ready, Some(2));
-    assert_eq!(settings.limits("zone-loss", "Service", "default", "web").max_outage_seconds, Some(400));
-    assert_eq!(settings.limits("drain", "Service", "default", "web").max_outage_seconds, None);
+    assert_eq!(settings.limits("drain", &subject("StatefulSet", "db")).min_ready, Some(2));
+    assert_eq!(settings.limits("zone-loss", &subject("Service", "web")).max_outage_seconds, Some(400));
+    assert_eq!(settings.limits("drain", &subject("Service", "web")).max_outage_seconds, None);
 }
 
 #[test]

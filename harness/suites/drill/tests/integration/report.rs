@@ -175,6 +175,17 @@ fn names_stay_text() {
 }
 
 #[test]
+fn the_grid_shows_the_outage_that_clients_see() {
+    let workload = answer(subject("Deployment", 0), Drill::ZoneLoss);
+    let service = Answer { outage_ms: 17_000, ..answer(subject("Service", 0), Drill::ZoneLoss) };
+    for (answers, cell) in [(vec![workload.clone(), service], "17 s"), (vec![workload], "30 s")] {
+        let outcome = Outcome { drills: vec![Drill::ZoneLoss], answers, ..Outcome::default() };
+        let text = render(&outcome, |report| report.text(false));
+        assert!(text.lines().any(|line| line.contains("web-0") && line.ends_with(cell)), "{text}");
+    }
+}
+
+#[test]
 #[ignore = "nightly: needs chromium and chromedriver"]
 fn a_reader_opens_a_timeline_in_a_browser() {
     let browser = Browser::start();
