@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
-use std::process::{ExitCode, ExitStatus};
+use std::process::ExitCode;
 
 /// The exit code of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,11 +31,6 @@ impl Exit {
     /// Returns the code for judged trials.
     pub fn of(summary: &reports::Summary) -> Self {
         Self(reports::exit_code(summary))
-    }
-
-    /// Returns the exit code of another program, or [`Exit::CRASH`] if it was killed.
-    pub fn of_program(status: ExitStatus) -> Self {
-        status.code().map_or(Self::CRASH, |code| u8::try_from(code).map_or(Self::FAILED, Self))
     }
 
     /// Returns the code of a command. Prints its error, if it has one.

@@ -9,6 +9,7 @@ use operator_checks::{Difference, Failure, Model, Orders, Results, Trial, Verdic
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -135,7 +136,8 @@ impl<'a> Trials<'a> {
 
     /// Writes the plan of a reduced run, and returns the verdict on its trial.
     fn failure(&self, original: &Judged, reduced: Judged, tries: u32) -> anyhow::Result<Verdict> {
-        let path = self.orders.flags.out.join(format!("{}.toml", reduced.plan.seed));
+        let plan = PathBuf::from(format!("{}.toml", reduced.plan.seed));
+        let path = self.orders.flags.out.join(&plan);
         write_file(&path, &toml::to_string(&reduced.plan).context("cannot serialize a plan")?)?;
         let strikes: Vec<String> = reduced.plan.strikes.iter().map(Strike::to_string).collect();
         let excerpt = reduced.first_strike_line.map(|line| reduced.log.iter().skip(line.saturating_sub(EXCERPT_LINES)));
@@ -147,7 +149,8 @@ impl<'a> Trials<'a> {
             ),
             moment: "at the end".to_owned(),
             requests: excerpt.into_iter().flatten().take(2 * EXCERPT_LINES).cloned().collect(),
-            repeat: format!("{} --plan {}", self.orders.command, reports::quoted(&path.to_string_lossy())),
+            repeat: self.orders.command.clone(),
+            plan: Some(plan),
             details: details.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
             differences: reduced.differences,
             ..Failure::default()
@@ -174,6 +177,10 @@ impl Suite for Trials<'_> {
         let name = format!("seed {seed}");
         let kinds = judged.plan.strikes.iter().map(|strike| strike.kind().name().to_owned()).collect();
         let (verdict, progress) = match judged.differences.first() {
+            None if judged.plan.strikes.is_empty() => {
+                let why = "the operator had no write or watch event for the faults of this seed";
+                (Verdict::NotReached(why.to_owned()), campaign::Verdict::Passed)
+            }
             None => (Verdict::Passed, campaign::Verdict::Passed),
             Some(first) => {
                 self.failed.insert(seed, judged.clone());

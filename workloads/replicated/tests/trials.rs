@@ -46,6 +46,7 @@ fn first_finding(program: &str, strikes: &str, seeds: std::ops::Range<u64>) -> (
     assert_eq!(output.status.code(), Some(11), "{report}");
     let finding = &report["findings"][0];
     let plan = directory.0.join(format!("{}.toml", finding["judged"]["seed"]));
+    assert_eq!(finding["repeat"], format!("again --plan {}", plan.display()));
     let [once, again] = [(); 2].map(|()| run(program, strikes, 0..1, &directory.0, Some(&plan)));
     assert_eq!(once.status.code(), Some(11), "the reduced plan fails too");
     assert!(once.stdout == again.stdout, "a trial repeats, line for line, in another process");

@@ -9,7 +9,8 @@ use campaign::{Campaign, Exit, Report, Runner};
 use reports::{Block, junit};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 /// Maximum number of differences of a finding, and of names in a list, before the rest is folded.
 const MAX_SHOWN: usize = 6;
@@ -49,9 +50,21 @@ impl campaign::Results for Results {
         self.trials.extend(other.trials.into_iter().filter(|trial| !(has_calm_run && trial.case.is_null())));
     }
 
+    fn files(&self) -> BTreeSet<PathBuf> {
+        self.trials.iter().filter_map(|trial| trial.verdict.failure()?.plan.clone()).collect()
+    }
+
     fn report(&self, runner: &Runner) -> anyhow::Result<Report> {
         let mut sorted = self.clone();
         sorted.trials.sort_by(|one, other| (one.order, &one.name).cmp(&(other.order, &other.name)));
+        // The directory is added only here, because a merge copies the plans to another one.
+        for trial in &mut sorted.trials {
+            if let Verdict::Failed(failure) = &mut trial.verdict
+                && let Some(plan) = &failure.plan
+            {
+                failure.repeat += &format!(" --plan {}", reports::quoted(&runner.out.join(plan).to_string_lossy()));
+            }
+        }
         Ok(sorted.render(&runner.campaign))
     }
 }

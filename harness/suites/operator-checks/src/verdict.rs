@@ -3,6 +3,7 @@
 use crate::model::Difference;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use std::path::PathBuf;
 
 /// Maximum number of runs of a trial that reach its fault. An alarm counts if two of them raise it.
 const MAX_ATTEMPTS: usize = 3;
@@ -38,6 +39,8 @@ pub struct Failure {
     pub timeline: Vec<String>,
     /// The command that repeats the trial.
     pub repeat: String,
+    /// A file in the report's directory, which that command takes as `--plan`.
+    pub plan: Option<PathBuf>,
     /// Further fields for the report in JSON.
     pub details: Map<String, Value>,
 }

@@ -8,6 +8,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use mutants::cargo;
 use operator_checks::{Orders, StrikeKind};
 use reports::quoted;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 
 /// Manifest of the example.
@@ -43,7 +44,7 @@ fn strike_kind() -> impl TypedValueParser<Value = StrikeKind> {
         .map(|name| StrikeKind::ALL.into_iter().find(|kind| kind.name() == name).unwrap_or_default())
 }
 
-/// Builds and runs the program, and returns its exit code.
+/// Builds the program and replaces this process with it, so that signals reach it. Returns only on failure.
 pub fn run(arguments: &Arguments, flags: &Flags) -> anyhow::Result<Exit> {
     trial::check_seeds(arguments.seed, arguments.seeds)?;
     let root = cargo::root()?;
@@ -60,7 +61,7 @@ pub fn run(arguments: &Arguments, flags: &Flags) -> anyhow::Result<Exit> {
     let orders = serde_json::to_string(&orders).context("cannot serialize the options")?;
     eprintln!("building {}", manifest.display());
     let mut command = cargo::run_operator(&root, &manifest, arguments.bin.as_deref());
-    Ok(Exit::of_program(command.arg("--").arg(orders).status().context("cannot run cargo")?))
+    Err(command.arg("--").arg(orders).exec()).context("cannot run cargo")
 }
 
 /// Returns the command line that runs the same program again.
