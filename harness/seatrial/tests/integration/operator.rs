@@ -2,15 +2,26 @@
 
 use crate::commands::{Ended, Folder};
 use serde_json::{Value, json};
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+const TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
+const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads/python-operator");
+
+/// Returns `seatrial operator`, for an operator that imports the example.
+fn operator_command(folder: &Folder) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
+    command.current_dir(&folder.0).env("PYTHONPATH", EXAMPLE).env("PYTHONDONTWRITEBYTECODE", "1");
+    command.args(["operator", "--rest", "1"]);
+    command
+}
+
 /// Runs trials of the example, with steps derived from its sample.
 fn run_trials(folder: &Folder, flags: &[&str], operator_flags: &[&str]) -> Ended {
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../workloads/python-operator");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
-    command.current_dir(&folder.0).env("PYTHONPATH", &example).env("PYTHONDONTWRITEBYTECODE", "1");
-    command.args(["operator", "--rest", "1", "-f"]).arg(example.join("config/crd"));
+    let example = Path::new(EXAMPLE);
+    let mut command = operator_command(folder);
+    command.arg("-f").arg(example.join("config/crd"));
     command.arg("--sample").arg(example.join("config/samples/boat.yaml")).args(flags);
     command.args(["--", "python3", "-m", "boats"]).args(operator_flags);
     Ended::from(&command.output().unwrap())
@@ -57,4 +68,32 @@ fn a_planted_bug_is_found_and_explained() {
     ] {
         assert!(ended.out.contains(text), "{text:?} is not in:\n{}", ended.out);
     }
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn an_operator_serves_its_conversion_webhook_again_after_a_kill() {
+    needs::programs(&["python3"]);
+    let folder = Folder::new("operator-conversion");
+    let definition = fs::read_to_string(Path::new(EXAMPLE).join("config/crd/boats.yaml")).unwrap();
+    let second_version = "    - name: v2
+      served: true
+      storage: false
+      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+  conversion:
+    strategy: Webhook
+    webhook: {conversionReviewVersions: [v1], clientConfig: {service: {namespace: system, name: webhook}}}";
+    fs::write(folder.0.join("crd.yaml"), definition + second_version).unwrap();
+    let steps = "- create: {apiVersion: sea.example/v2, kind: Boat, metadata: {name: a}, spec: {crew: 2}}\n\
+                 - patch: {apiVersion: sea.example/v2, kind: Boat, metadata: {name: a}, spec: {crew: 3}}";
+    fs::write(folder.0.join("steps.yaml"), steps).unwrap();
+
+    let mut command = operator_command(&folder);
+    command.args(["-f", "crd.yaml", "--steps=steps.yaml", "--fault=kill:1:*:Deployment/*", "--save=boat.json"]);
+    command.args(["--", "python3"]).arg(Path::new(TESTS).join("conversion_webhook.py"));
+    let ended = Ended::from(&command.output().unwrap());
+    assert!(ended.code == Some(0) && ended.out.contains("(1 held, 0 failed)"), "{ended:?}");
+    let saved: Value = serde_json::from_slice(&fs::read(folder.0.join("boat.json")).unwrap()).unwrap();
+    let deployment = saved["objects"].as_array().unwrap().iter().find(|it| it["kind"] == "Deployment").unwrap();
+    assert_eq!(deployment["spec"]["replicas"], 3);
 }
