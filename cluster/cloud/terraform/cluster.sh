@@ -48,7 +48,7 @@ is_restored() { [ "$(aws s3 cp "s3://$bucket/servers/restored" -)" = "$1" ]; }
 restore() {
   local snapshot=$1 server=${2:-s1} number
   [[ $server = s[123] ]] || fail "$server is not a server; choose s1, s2 or s3"
-  [[ $snapshot =~ ^[A-Za-z0-9._-]+$ ]] || fail "give the snapshot's name without a folder, as '$0 snapshots $cluster' lists it"
+  [[ $snapshot =~ ^[A-Za-z0-9._-]+$ ]] || fail "give the snapshot's name without a directory, as '$0 snapshots $cluster' lists it"
   has_object "snapshots/$snapshot" || fail "cannot find $snapshot; list the snapshots with: $0 snapshots $cluster"
   confirm "This stops all servers, and undoes every change to the cluster's objects since $snapshot."
   # An old majority must not keep serving beside the restored server.

@@ -1,5 +1,5 @@
 //! [`Cri`](cri::Cri) against a real containerd.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod common;
 

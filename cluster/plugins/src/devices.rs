@@ -59,7 +59,7 @@ async fn listen(folder: &str) -> io::Result<UnixListener> {
     let own = format!("{folder}/kubelet.sock");
     fs::create_dir_all(folder, FOLDER_MODE).await?;
     if UnixStream::connect(&own).await.is_ok() {
-        return Err(io::Error::other("another agent uses this folder"));
+        return Err(io::Error::other("another agent uses this directory"));
     }
     for entry in fs::read_dir(folder).await?.into_iter().filter(|entry| entry.kind == Kind::Socket) {
         fs::remove_file(&format!("{folder}/{}", entry.name)).await?;
@@ -80,7 +80,7 @@ fn check(request: &RegisterRequest) -> Result<(), String> {
         return Err(format!("the ResourceName {resource:?} is invalid"));
     }
     if endpoint.is_empty() || endpoint.split('/').any(|part| part == "..") {
-        return Err(format!("the endpoint {endpoint:?} is not in the folder of device plug-ins"));
+        return Err(format!("the endpoint {endpoint:?} is not in the directory of device plug-ins"));
     }
     Ok(())
 }

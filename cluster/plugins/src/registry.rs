@@ -51,7 +51,7 @@ pub fn watch_drivers(folders: Folders, drivers: Drivers) -> BoxFuture<'static, (
         for path in [folder.clone(), format!("{}/plugins", folders.root), format!("{}/pods", folders.root)] {
             // The pods of drivers mount these directories.
             if let Err(error) = fs::create_dir_all(&path, FOLDER_MODE).await {
-                tracing::warn!(%error, path, "cannot create a folder for CSI drivers");
+                tracing::warn!(%error, path, "cannot create a directory for CSI drivers");
             }
         }
         let owners = Owners::default();

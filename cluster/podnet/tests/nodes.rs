@@ -4,7 +4,7 @@
 //! a 192.0.2.2 ──┬── 192.0.2.1 router 198.51.100.1 ──── c 198.51.100.4
 //! b 192.0.2.3 ──┘
 //! ```
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use linux::Linux;
 use mockapi::Api;

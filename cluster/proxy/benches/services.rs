@@ -1,6 +1,6 @@
 //! Measures what Services cost on a real node, in network namespaces that disappear afterwards. It needs root:
 //! `cargo bench -p proxy --bench services`.
-#![expect(clippy::unwrap_used, reason = "a benchmark says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a benchmark ends at the first failure")]
 
 #[path = "../tests/common/mod.rs"]
 #[expect(dead_code, reason = "the tests use more of it")]

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Every pod responds to each connection and datagram with its name and the client's address.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod common;
 

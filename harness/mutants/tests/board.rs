@@ -1,7 +1,7 @@
 //! Tests the board of mutants from its patches to its exit code, in a workspace of a few lines whose compiler is a
 //! shell script.
 
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use mutants::sources;
 use std::fs;

@@ -1,5 +1,5 @@
 //! Tests of the AWS client against a mock on loopback.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod calls;
 mod failures;

@@ -1,5 +1,5 @@
 //! A name server under test, an upstream server, and a client of both. All are on loopback addresses.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use client::{Client, ClientConfig};
 use dns::message::{Code, Kind, Message, Question, Record, Response, TCP_BYTES, UDP_BYTES};

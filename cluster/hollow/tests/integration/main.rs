@@ -1,5 +1,5 @@
 //! Tests of the hollow runtime alone, on a simulated host with a faulty disk.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use hollow::{Fault, Hollow, HollowConfig, HollowFaults, StandardPrograms, Target};
 use kubelet::ContainerRuntime;

@@ -1,5 +1,5 @@
 //! Tests the whole controller over real sockets, with a mock API server, scripted pods and clients.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod advisories;
 mod certificates;

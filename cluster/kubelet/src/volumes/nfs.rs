@@ -64,7 +64,7 @@ impl Export {
     /// Creates the directory of a provisioned volume, or deletes it with its data. Mounts its parent at `scratch`
     /// meanwhile.
     pub(super) async fn set_folder(&self, linux: &Linux, scratch: &str, volume: &str, exists: bool) -> io::Result<()> {
-        let foreign = || io::Error::other(format!("{} is not the folder of {volume}", self.source.path));
+        let foreign = || io::Error::other(format!("{} is not the directory of {volume}", self.source.path));
         self.parent(volume).ok_or_else(foreign)?.mount(linux, scratch).await?;
         let folder = format!("{scratch}/{volume}");
         let done =

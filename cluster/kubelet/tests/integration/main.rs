@@ -1,5 +1,5 @@
 //! Tests of the node agent with the hollow runtime.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod agent;
 mod lifecycle;

@@ -1,5 +1,5 @@
 //! Tests against the real kernel, as root. Each runs in its own namespaces, so it leaves nothing behind.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::io::{self, ErrorKind};
 use std::process::{Command, id};

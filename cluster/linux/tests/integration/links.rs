@@ -1,5 +1,5 @@
 //! Routes and VXLAN devices of the real kernel, as root, in a namespace that disappears with them.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use crate::namespaces::isolated;
 use linux::Linux;

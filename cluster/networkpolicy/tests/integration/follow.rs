@@ -1,5 +1,5 @@
 //! The policies of a node against an API server over real sockets, and a kernel that records its filters.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 // The same small API server as in the client's own tests.
 

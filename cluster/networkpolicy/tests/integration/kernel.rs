@@ -1,6 +1,6 @@
 //! Policies against the real kernel, as root: a node and its pods in network namespaces of their own, and real packets
 //! between them.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::env;
 use std::io::{BufRead, BufReader, Write};

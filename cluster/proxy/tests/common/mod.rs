@@ -1,5 +1,5 @@
 //! A node with pods and neighbours in network namespaces, and Services in a short notation.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 pub mod services;
 

@@ -8,7 +8,7 @@
 //!
 //! This program needs its own process: its nodes change the routes and firewall rules of the machine itself, on which
 //! no other test may run meanwhile.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod cluster;
 mod machine;

@@ -1,5 +1,5 @@
 //! Tests of the program and its roles on a real machine, with hollow nodes.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod access;
 mod advisories;

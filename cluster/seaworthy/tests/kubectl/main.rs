@@ -8,7 +8,7 @@
 //!
 //! This program needs its own process: it starts children all the time. Until a child has called exec, it holds the
 //! file locks and listeners of its parent, which would fail the tests that restart a server inside the test process.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod clients;
 mod cluster;

@@ -13,7 +13,7 @@
 //! curl, openssl, python3 and python3-grpcio. With `--nocapture`, they print how long each step takes.
 //!
 //! This program needs its own process: its hosts run until the process ends.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod cluster;
 mod foreign_cni;

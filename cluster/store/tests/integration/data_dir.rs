@@ -1,5 +1,5 @@
 //! Tests of a member's directory on a real disk: its owner, and its lock.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use rt::disk::Dir;
 use std::io;

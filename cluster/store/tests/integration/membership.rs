@@ -1,5 +1,5 @@
 //! Founding, joining, leaving and restoring on simulated machines, and directories that must not take part.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use crate::common::{Cluster, address, get, ms, put, s, with_cluster};
 use raft::SnapshotMeta;

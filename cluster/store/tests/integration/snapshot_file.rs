@@ -1,5 +1,5 @@
 //! Tests of snapshot files on a real disk: loading returns what was saved, or an error.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use bytes::Bytes;
 use raft::SnapshotMeta;

@@ -1,6 +1,6 @@
 //! Tests of the log on a real disk, without crashes: segments are created, released and recycled, and everything
 //! written is read.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use bytes::Bytes;
 use raft::{Entry, HardState, SnapshotMeta};

@@ -1,6 +1,6 @@
 //! Tests of the log with crashes. A process appends and syncs while its power, its process and its disk fail at random.
 //! After each start, it compares what it recovers with what was reported as durable.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use bytes::Bytes;
 use raft::{Entry, HardState, SnapshotMeta};

@@ -1,6 +1,6 @@
 //! Tests that run the testbed as a program.
 
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod baseline;
 mod campaigns;

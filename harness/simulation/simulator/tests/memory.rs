@@ -1,7 +1,7 @@
 //! Memory of simulations: thousands of trials run in one process, so a simulation must not leak.
 //!
 //! This test needs its own process, because it measures the memory of the process.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 #[expect(dead_code, reason = "the other test program uses the rest")]
 #[path = "integration/common.rs"]

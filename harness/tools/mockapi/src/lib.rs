@@ -1,6 +1,6 @@
 //! A small API server for tests, over real sockets: objects in memory, lists, watches, preconditions and fences, and
 //! faults that each affect one request.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use bytes::Bytes;
 use client::{Client, ClientConfig};

@@ -1,5 +1,5 @@
 //! Tests that the model refuses what AWS refuses, and that each fault has a visible effect.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use cloud::{AttachmentState, Change, ErrorKind, Group, HealthCheck, InstanceState, InstanceType, NewBalancer};
 use cloud::{NewTargetGroup, NewVolume, Protocol, Rule, Tags, Traffic, tags};

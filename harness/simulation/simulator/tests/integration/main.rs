@@ -1,5 +1,5 @@
 //! The simulators, tested through `rt` as product code uses them.
-#![expect(clippy::unwrap_used, reason = "a test says what went wrong by failing where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod children;
 mod clocks;

@@ -443,7 +443,7 @@ async fn client(number: u8, log: Log) {
 }
 
 /// Gets random bytes from libc, as crates for random numbers do.
-#[expect(unsafe_code, reason = "libc is spoken to in no other way")]
+#[expect(unsafe_code, reason = "libc has only a C interface")]
 fn getrandom(bytes: &mut [u8]) {
     unsafe extern "C" {
         fn getrandom(buffer: *mut u8, length: usize, flags: u32) -> isize;

@@ -357,7 +357,7 @@ fn violations_of(it: &Crate, layer: &Layer, layers: &[Layer]) -> Vec<String> {
     let in_cluster = it.folder.starts_with("cluster/");
     let of_workspace = |name: &str| layers.iter().find(|layer| layer.name() == name);
     if it.name != layer.name() {
-        wrong.push(format!("{}: the crate is called {}, unlike its folder", it.folder, it.name));
+        wrong.push(format!("{}: the crate is called {}, unlike its directory", it.folder, it.name));
     }
     for used in &it.built_from {
         if of_workspace(used).is_some() && !layer.may_use.contains(&used.as_str()) {
@@ -480,7 +480,7 @@ fn a_row_without_a_crate_is_noticed() {
 #[test]
 fn a_crate_named_unlike_its_folder_is_noticed() {
     let wrong = small(|crates| crates[1].name = "depot".into());
-    assert_eq!(wrong, ["cluster/store: the crate is called depot, unlike its folder"]);
+    assert_eq!(wrong, ["cluster/store: the crate is called depot, unlike its directory"]);
 }
 
 #[test]

@@ -221,7 +221,7 @@ fn runtime_settings_toml(containers: RuntimeArgs) -> Result<String, String> {
     let paths = image_archives.iter().chain(&containerd_configs).chain(&provider_config).chain(&provider_bin_dir);
     for path in authorities.chain(paths.chain(&root_dir).map(String::as_str)) {
         if !path.starts_with('/') {
-            return Err(format!("{path:?} has to be the absolute path of a file or folder on the machines"));
+            return Err(format!("{path:?} has to be the absolute path of a file or directory on the machines"));
         }
     }
     let single = [

@@ -178,7 +178,7 @@ fn invalid_flags_are_reported_in_one_sentence() {
             node label "a=\"$b\"": a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')
             --tls-name "a b" is neither a host name nor an IP address
             machines with hollow containers need no user data; choose another --runtime
-            "a.tar" has to be the absolute path of a file or folder on the machines
+            "a.tar" has to be the absolute path of a file or directory on the machines
             --pod-cidr 127.64.0.0/10 is for hollow pods; choose a range outside 127.0.0.0/8"#]],
     );
     let servers: JoinToken = token().to_string().replace("agent", "server").parse().unwrap();
