@@ -44,6 +44,7 @@ install() {
   cp /usr/share/doc/seaworthy/examples/{server,node}.toml /etc/seaworthy/
   cp busybox.tar /etc/seaworthy/
   echo 'image-archive = ["/etc/seaworthy/busybox.tar"]' >>/etc/seaworthy/node.toml
+  seaworthy agent --check --config /etc/seaworthy/node.toml
   systemctl enable --now seaworthy-server
   retry test -s /var/lib/seaworthy-server/agent-token
   (umask 077 && echo "SEAWORTHY_TOKEN=$(cat /var/lib/seaworthy-server/agent-token)" >/etc/seaworthy/node.env)

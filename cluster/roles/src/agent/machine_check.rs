@@ -12,9 +12,11 @@ use crate::agent::runtime::{Machine, RuntimeConfig, RuntimeKind};
 use api::ObjectMeta;
 use api::core::v1::{Service, ServicePort, ServiceSpec};
 use api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice};
+use cri::Cri;
 use cri::containerd::{self, ContainerdConfig};
 use kubelet::ContainerRuntime;
 use kubelet::runtime::{PodId, SandboxConfig};
+use kubelet::upkeep::cgroups::CgroupDriver;
 use linux::Linux;
 use podnet::PodNetworkConfig;
 use podnet::check::{CheckConfig, Finding, Port, Trial};
@@ -85,12 +87,18 @@ async fn check_sandbox(runtime: &RuntimeConfig, linux: &Linux) -> Result<(), Str
     tried.and(ended.map(drop)).and(removed)
 }
 
-async fn try_sandbox(runtime: &RuntimeConfig, linux: &Linux, cri: &impl ContainerRuntime) -> Result<(), String> {
+async fn try_sandbox(runtime: &RuntimeConfig, linux: &Linux, cri: &Cri) -> Result<(), String> {
     let failed = |error: kubelet::runtime::RuntimeError| format!("cannot run a pod on this machine: {error}");
     // The last part of the range, which nodes get last.
     cri.set_pod_cidr(&runtime.pods.last_block()).await.map_err(failed)?;
     let pod = PodId { uid: "check".to_owned(), namespace: "default".to_owned(), name: "check".to_owned() };
-    let id = cri.run_sandbox(&SandboxConfig { pod, ..SandboxConfig::default() }).await.map_err(failed)?;
+    let cgroup_parent = match cri.cgroup_driver() {
+        // This driver needs a slice. One that always exists leaves nothing to remove.
+        CgroupDriver::Systemd => "system.slice".to_owned(),
+        CgroupDriver::Cgroupfs => String::new(),
+    };
+    let id =
+        cri.run_sandbox(&SandboxConfig { pod, cgroup_parent, ..SandboxConfig::default() }).await.map_err(failed)?;
     let sandboxes = cri.list(None).await.map_err(failed)?.sandboxes;
     let ip = sandboxes.iter().find(|sandbox| sandbox.id == id).and_then(|sandbox| sandbox.ips.first().copied());
     let ip = ip.ok_or("a pod on this machine got no address: see the configuration of the CNI plugins")?;
