@@ -205,7 +205,12 @@ impl Elector {
         };
         drop(believing);
         self.floor = self.floor.max(held.fence.transitions.saturating_add(1));
-        if ended && let Ok(Err(error)) = timeout(RELEASE_TIMEOUT, self.release(held)).await {
+        if !ended {
+            tracing::warn!(
+                lease = self.config.name,
+                "lost the leader lease; if this repeats, check the load, disks and network of the servers"
+            );
+        } else if let Ok(Err(error)) = timeout(RELEASE_TIMEOUT, self.release(held)).await {
             tracing::debug!(lease = self.config.name, %error, "cannot release the leader lease");
         }
     }
