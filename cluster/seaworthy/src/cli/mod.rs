@@ -67,7 +67,7 @@ async fn dispatch(command: Command, program: Program) -> u8 {
         Command::Server(arguments) => run_server(arguments, program).await,
         Command::Agent(arguments) => run_agent(arguments, program).await,
         Command::Admin(command) => commands::run(command).await,
-        Command::Kubeconfig(arguments) => exit_code(up::kubeconfig(arguments, homes()).await, FAILED),
+        Command::Kubeconfig(arguments) => exit_code(commands::kubeconfig::print(arguments, homes()).await, FAILED),
         Command::UserData(arguments) => exit_code(user_data::print(arguments, read).await, USAGE),
         Command::Reset { data_dir } => exit_code(up::reset(data_dir, homes()).await, FAILED),
         Command::Gateway { file } => {

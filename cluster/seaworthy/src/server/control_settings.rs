@@ -23,10 +23,20 @@ pub(crate) const SERVER_NAMES: [&str; 5] =
 
 /// An error binding an address. Its message is meant for the operator.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot listen on {address}: {error}; choose another address, or stop the program that uses it")]
+#[error("cannot listen on {address}: {error}; {}", self.advice())]
 pub struct ListenError {
     pub address: String,
     pub error: io::Error,
+}
+
+impl ListenError {
+    fn advice(&self) -> &'static str {
+        if self.error.kind() == io::ErrorKind::AddrNotAvailable {
+            "choose an address of this machine. With a --server list, check that --name selects this machine's entry"
+        } else {
+            "choose another address, or stop the program that uses it"
+        }
+    }
 }
 
 /// Returns the address to listen on. Port 0 becomes a port that is free at this moment.

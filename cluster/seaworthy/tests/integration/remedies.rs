@@ -241,3 +241,18 @@ fn a_kubeconfig_has_the_address_of_its_data_directory() {
     c.found(&["s1"], "");
     assert!(c.ok("kubeconfig --data-dir s1 --user ann").contains(&format!("server: https://{}\n", c.api("s1"))));
 }
+
+#[test]
+fn kubeconfig_finds_the_default_directory_of_a_server() {
+    let mut c = Cluster::new("kubeconfig-default");
+    c.found(&["s1"], "");
+    std::os::unix::fs::symlink("s1", c.path("seaworthy-server")).unwrap();
+    assert!(c.ok("kubeconfig --user ann").contains(&c.api("s1")));
+}
+
+#[test]
+fn the_name_of_another_machine_in_the_list_is_pointed_out() {
+    let c = Cluster::new("foreign-name");
+    let output = c.run("server --name s1 --data-dir s1 --server s1=192.0.2.1:2380,192.0.2.1:6443");
+    assert!(output.code == 1 && output.stderr.contains("check that --name selects this machine's entry"), "{output:?}");
+}

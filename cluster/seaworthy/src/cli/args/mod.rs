@@ -442,7 +442,7 @@ Examples:
 
 #[derive(Debug, Args)]
 pub struct KubeconfigArgs {
-    /// Data directory of `up` or of a server. [default: that of `up`]
+    /// Data directory of `up` or of a server. [default: that of `up` if it exists, else as for `status`]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
     /// Address of the API server. [default: that of the data directory's server]

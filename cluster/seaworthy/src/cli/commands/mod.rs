@@ -2,6 +2,7 @@
 
 mod boot;
 mod cluster_args;
+pub mod kubeconfig;
 pub mod kv;
 pub mod manual;
 mod member;
