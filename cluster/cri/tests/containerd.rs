@@ -224,11 +224,10 @@ fn commands_and_ports_are_reached() {
         let (slow, limit) = (words("/bin/sleep 1000"), Duration::from_secs(2));
         assert_eq!(node.cri.exec(&id, &slow, limit).await, Err(RuntimeError::TimedOut));
         let stall = async {
-            for (signal, after) in [("STOP", limit / 4), ("CONT", limit)] {
-                sleep(after).await;
-                let line = format!("kill -{signal} {}", process(&node.config).pid);
-                assert!(std::process::Command::new("sh").args(["-c", &line]).status().unwrap().success());
-            }
+            sleep(limit / 4).await;
+            pause(process(&node.config)).await;
+            sleep(limit).await;
+            signal(process(&node.config), "-CONT");
         };
         let (late, ()) = tokio::join!(node.cri.exec(&id, &slow, limit), stall);
         assert!(matches!(late, Err(RuntimeError::Unanswered(_))), "{late:?}");
@@ -322,6 +321,25 @@ fn process(config: &ContainerdConfig) -> Process {
     Process { pid: numbers[0] as u32, started: numbers[1] }
 }
 
+fn signal(process: Process, flag: &str) {
+    assert!(Command::new("kill").args([flag, &process.pid.to_string()]).status().unwrap().success());
+}
+
+/// Sends SIGSTOP, and waits until it has taken effect. One thread receives the signal, and the others keep serving
+/// requests until that thread is scheduled.
+async fn pause(process: Process) {
+    signal(process, "-STOP");
+    let is_running = |thread: std::fs::DirEntry| {
+        std::fs::read_to_string(thread.path().join("status")).is_ok_and(|status| !status.contains("State:\tT"))
+    };
+    let stopped = async {
+        while std::fs::read_dir(format!("/proc/{}/task", process.pid)).unwrap().flatten().any(is_running) {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    timeout(TEST_TIMEOUT, stopped).await.expect("all threads stop");
+}
+
 #[test]
 #[ignore = "needs root and containerd"]
 fn a_runtime_that_dies_leaves_calls_unanswered_and_is_found_again() {
@@ -413,16 +431,14 @@ fn a_runtime_that_hung_while_its_agent_died_still_sends_the_stop_signal() {
                 sleep(Duration::from_millis(10)).await;
             }
         }
-        let runtime = process(&node.config).pid.to_string();
-        let signal =
-            |signal| assert!(Command::new("kill").args([signal, runtime.as_str()]).status().unwrap().success());
+        let runtime = process(&node.config);
         let agent = cri::containerd::start(&node.config, &node.linux).await.unwrap();
-        signal("-STOP");
+        pause(runtime).await;
         let stops = ids.iter().map(|id| agent.stop_container(id, Duration::from_secs(30)));
         assert!(timeout(Duration::from_secs(1), join_all(stops)).await.is_err());
         drop(agent);
         sleep(Duration::from_millis(100)).await;
-        signal("-CONT");
+        signal(runtime, "-CONT");
         sleep(Duration::from_secs(1)).await;
         join_all(ids.iter().map(|id| node.cri.stop_container(id, Duration::from_secs(5)))).await;
         for id in &ids {
