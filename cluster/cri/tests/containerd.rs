@@ -225,9 +225,9 @@ fn commands_and_ports_are_reached() {
         assert_eq!(node.cri.exec(&id, &slow, limit).await, Err(RuntimeError::TimedOut));
         let stall = async {
             sleep(limit / 4).await;
-            pause(process(&node.config)).await;
+            pause(process(&node.config).pid).await;
             sleep(limit).await;
-            signal(process(&node.config), "-CONT");
+            signal(process(&node.config).pid, "-CONT");
         };
         let (late, ()) = tokio::join!(node.cri.exec(&id, &slow, limit), stall);
         assert!(matches!(late, Err(RuntimeError::Unanswered(_))), "{late:?}");
@@ -321,19 +321,19 @@ fn process(config: &ContainerdConfig) -> Process {
     Process { pid: numbers[0] as u32, started: numbers[1] }
 }
 
-fn signal(process: Process, flag: &str) {
-    assert!(Command::new("kill").args([flag, &process.pid.to_string()]).status().unwrap().success());
+fn signal(pid: u32, flag: &str) {
+    assert!(Command::new("kill").args([flag, &pid.to_string()]).status().unwrap().success());
 }
 
 /// Sends SIGSTOP, and waits until it has taken effect. One thread receives the signal, and the others keep serving
 /// requests until that thread is scheduled.
-async fn pause(process: Process) {
-    signal(process, "-STOP");
+async fn pause(pid: u32) {
+    signal(pid, "-STOP");
     let is_running = |thread: std::fs::DirEntry| {
         std::fs::read_to_string(thread.path().join("status")).is_ok_and(|status| !status.contains("State:\tT"))
     };
     let stopped = async {
-        while std::fs::read_dir(format!("/proc/{}/task", process.pid)).unwrap().flatten().any(is_running) {
+        while std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten().any(is_running) {
             sleep(Duration::from_millis(1)).await;
         }
     };
@@ -431,7 +431,7 @@ fn a_runtime_that_hung_while_its_agent_died_still_sends_the_stop_signal() {
                 sleep(Duration::from_millis(10)).await;
             }
         }
-        let runtime = process(&node.config);
+        let runtime = process(&node.config).pid;
         let agent = cri::containerd::start(&node.config, &node.linux).await.unwrap();
         pause(runtime).await;
         let stops = ids.iter().map(|id| agent.stop_container(id, Duration::from_secs(30)));
@@ -649,7 +649,7 @@ fn reboot(config: &ContainerdConfig) {
     let (shims, others): (Vec<String>, Vec<String>) = all.into_iter().partition(ours);
     let children = others.into_iter().filter(|pid| parent(pid).is_some_and(|parent| shims.contains(&parent)));
     for pid in shims.iter().cloned().chain(children.collect::<Vec<_>>()) {
-        assert!(Command::new("kill").args(["-KILL", &pid]).status().unwrap().success());
+        signal(pid.parse().unwrap(), "-KILL");
     }
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
     for target in mounts.lines().filter_map(|line| line.split(' ').nth(1)).filter(|path| path.starts_with(run_dir)) {
