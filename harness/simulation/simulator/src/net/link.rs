@@ -99,6 +99,20 @@ impl Link {
         self.jitter = config.jitter.as_nanos() as Ns;
     }
 
+    /// Shortens the queue for a higher rate. Returns the function from a queued packet's old arrival time to its new
+    /// one, or `None` if nothing arrives sooner.
+    pub(super) fn speed_up(&mut self, now: Ns, bytes_per_second: u64) -> Option<impl Fn(Ns) -> Ns + use<>> {
+        let old = u128::from(self.config.bytes_per_second);
+        let new = if bytes_per_second == 0 { u128::MAX } else { u128::from(bytes_per_second) };
+        if self.busy <= now || new <= old {
+            return None;
+        }
+        let shorten = move |from: Ns, at: Ns| at.min(from + (u128::from(at.saturating_sub(from)) * old / new) as Ns);
+        self.busy = shorten(now, self.busy);
+        let earliest = now + self.delay;
+        Some(move |at| shorten(earliest, at))
+    }
+
     pub(super) fn window(&self) -> usize {
         self.config.window
     }
@@ -214,5 +228,14 @@ mod tests {
         assert_eq!(link.offer(0, 1), Passage::Held);
         link.cut = true;
         assert_eq!(link.offer(0, 1), Passage::Lost);
+    }
+
+    #[test]
+    fn a_higher_rate_shortens_the_queue() {
+        for (rate, arrival) in [(0, Some(5_000)), (2_000_000_000, Some(5_050)), (1, None)] {
+            let mut slow = link(LinkConfig { bytes_per_second: 1_000_000_000, ..PLAIN });
+            slow.offer(0, 60);
+            assert_eq!(slow.speed_up(0, rate).map(|sooner| sooner(5_100)), arrival);
+        }
     }
 }

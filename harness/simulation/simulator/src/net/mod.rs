@@ -222,10 +222,10 @@ impl Network {
     pub(crate) fn set_link(&mut self, from: u32, to: u32, config: LinkConfig) {
         let config = self.with_lies(config);
         let link = self.link(from, to);
-        self.links[link as usize].configure(config);
+        self.configure_link(link, config);
         if self.lies.links_are_not_directed {
             let back = self.link(to, from);
-            self.links[back as usize].configure(config);
+            self.configure_link(back, config);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::Ns;
 use super::Network;
 use super::connection::{MAX_RETRY_NS, RETRY_NS, other, wake};
 use super::event::{CLIENT, Kind, SERVER, Side};
-use super::link::{PACKET_BYTES, Passage};
+use super::link::{LinkConfig, PACKET_BYTES, Passage};
 
 /// Number of packets that must follow a lost one to trigger a fast retransmit, through their duplicate
 /// acknowledgements.
@@ -60,6 +60,30 @@ impl Network {
                 pipe.in_flight.push_back((end, at));
                 self.at(at, Kind::Segment, c, side);
             }
+        }
+    }
+
+    /// Configures a link. If its rate rises, the segments and acknowledgements in its queue arrive sooner.
+    pub(super) fn configure_link(&mut self, link: u32, config: LinkConfig) {
+        let now = self.now();
+        let sooner = self.links[link as usize].speed_up(now, config.bytes_per_second);
+        self.links[link as usize].configure(config);
+        let Some(sooner) = sooner else { return };
+        // The events at the old times stay on the agenda, and find nothing to deliver.
+        let mut events = Vec::new();
+        for (c, connection) in (0..).zip(&mut self.connections).filter(|(_, it)| it.in_use) {
+            let Some(side) = connection.pipes.iter().position(|pipe| pipe.link == link) else { continue };
+            for (_, at) in &mut connection.pipes[side].in_flight {
+                *at = sooner(*at);
+                events.push((*at, Kind::Segment, c, side));
+            }
+            for (at, _) in &mut connection.pipes[other(side)].acks {
+                *at = sooner(*at);
+                events.push((*at, Kind::Writable, c, other(side)));
+            }
+        }
+        for (at, kind, c, side) in events {
+            self.at(at.max(now), kind, c, side);
         }
     }
 

@@ -60,6 +60,7 @@ statements! {
     delay_belongs_to_the_directed_link: [links_have_no_delay, links_are_not_directed],
     jitter_varies_the_delay_of_each_packet: [links_have_no_jitter],
     rate_is_shared_by_all_streams_of_a_link: [links_have_no_rate],
+    queued_data_arrives_when_a_rate_limit_ends: [],
     the_window_is_bounded_and_reading_opens_it: [window_is_unbounded],
     loss_shows_as_delay: [loss_is_harmless],
     loss_far_ahead_of_the_last_packet_costs_one_round_trip: [loss_is_harmless],
@@ -257,6 +258,17 @@ mod checks {
         }
         let took = Duration::from_nanos(scene.world.now_ns() - start);
         assert!(took.abs_diff(ms(110)) < ms(3), "{took:?}");
+    }
+
+    pub async fn queued_data_arrives_when_a_rate_limit_ends(scene: Scene) {
+        let (mut client, mut server) = scene.pair().await;
+        scene.world.set_link(scene.a, scene.b, LinkConfig { bytes_per_second: 100, ..lan() });
+        let start = scene.world.now_ns();
+        client.write_all(&[1; 5_000]).await.unwrap();
+        scene.world.set_link(scene.a, scene.b, lan());
+        server.read_exact(&mut [0; 5_000]).await.unwrap();
+        let took = Duration::from_nanos(scene.world.now_ns() - start);
+        assert!(took < ms(100), "{took:?}");
     }
 
     pub async fn the_window_is_bounded_and_reading_opens_it(scene: Scene) {
