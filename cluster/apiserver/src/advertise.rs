@@ -47,6 +47,10 @@ const SERVICE: (&str, &str) = ("default", "kubernetes");
 /// Keeps the server, which clients reach at `ip` and `port`, among the endpoints. Runs forever.
 pub async fn run(core: &Core, ip: Ipv4Addr, port: u16) {
     loop {
+        // Its key expires, so that pods turn to the other servers.
+        while core.progress.withdrawn().is_some() {
+            sleep(RETRY_DELAY).await;
+        }
         let renewed = match renew(core, ip).await {
             Ok(()) => reconcile(core, port).await,
             Err(status) => Err(status),

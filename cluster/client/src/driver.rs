@@ -31,6 +31,7 @@ use crate::leader::{LeaderHandle, LeaseConfig, Term};
 use crate::plan::{Answers, Plan, Waiting};
 use crate::queue::{Outcome, Queue};
 use crate::slow_start::SlowStart;
+use crate::watchdog::Progress;
 use crate::write::{Verb, Write};
 use api::definition::CustomResourceDefinition;
 use api::{ObjectExt, Resource, Status};
@@ -184,7 +185,7 @@ async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: 
         let (recorder, slow_start) = (recorder.named(name), Arc::clone(&slow_start));
         let (client, rounds, following) = (term.client.clone(), Arc::clone(&rounds), following.clone());
         let worker = Worker { name, watches, controller, work, client, rounds, slow_start, following, recorder, clock };
-        rt::task::spawn("controller", worker.run()).abort_on_drop()
+        rt::task::spawn("controller", worker.run(term.client.progress(name))).abort_on_drop()
     };
     let mut tasks: Vec<AbortOnDrop<()>> = parts.into_iter().map(start).collect();
     loop {
@@ -302,7 +303,7 @@ impl Settled {
 
 impl Worker {
     /// Runs the controller. Returns only if a newer epoch has written.
-    async fn run(self) {
+    async fn run(self, progress: Progress) {
         let watches = Arc::clone(&self.watches);
         let wants = move |resource: &Resource| watches.iter().any(|watch| !watch.is_lookup() && watch.covers(resource));
         let mut subscription = self.following.subscribe_where(wants);
@@ -313,7 +314,7 @@ impl Worker {
             let due = self.start_due(&mut subscription, &mut performing, &sender);
             tokio::select! {
                 biased;
-                Some(settled) = settled.recv() => {
+                Some(settled) = progress.wait(settled.recv()) => {
                     performing.remove(&settled.key);
                     if settled.stale {
                         sometimes!("driver finds a newer epoch");

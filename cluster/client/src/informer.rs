@@ -22,6 +22,7 @@ use crate::held::Erased;
 use crate::known::{Known, Tally};
 use crate::options::{ListOptions, WatchOptions};
 use crate::watch::Events;
+use crate::watchdog::Progress;
 use crate::wire::{List, WatchEvent};
 use api::Object;
 use api::definition::CustomResourceDefinition;
@@ -51,6 +52,10 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(5);
 /// selector hides a change, only a bookmark reports its revision.
 const LAG_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Age of an event from which its cache counts as making no progress, until it has caught up.
+const MAX_EVENT_AGE: Duration = Duration::from_secs(3);
+/// Time without an event after which a backlog counts as drained.
+const DRAINED_AFTER: Duration = Duration::from_secs(1);
 /// Interval between requests for the revision that a watch has reached.
 const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -244,8 +249,9 @@ impl Following {
         let requests = Arc::<Requests>::default();
         let (client, shared, asked) = (self.client.clone(), self.shared.clone(), requests.clone());
         let subject = format!("{}/{}", client.user_agent(), followed.codec.resource.plural);
+        let progress = client.progress(&format!("the informer {subject}"));
         let _task = rt::task::supervise_one("informer", &subject, move || {
-            Informer::new(client.clone(), shared.clone(), asked.clone(), followed.clone()).run()
+            Informer::new(client.clone(), shared.clone(), asked.clone(), followed.clone()).run(progress.clone())
         });
         Running { requests, _task }
     }
@@ -431,6 +437,14 @@ struct Informer {
     is_ahead: bool,
 }
 
+/// The revision that a watch has to reach: the newest of any cache at the time `since`.
+struct Backlog {
+    since: Instant,
+    revision: i64,
+    /// Set while the watch is late.
+    unfinished: Option<Progress>,
+}
+
 /// Reason for the end of a watch, which determines how to continue.
 enum Ended {
     /// Watch again from the last version.
@@ -461,13 +475,13 @@ impl Informer {
         }
     }
 
-    async fn run(mut self) {
+    async fn run(mut self, progress: Progress) {
         loop {
             // A watch on a server from before the restore may still work.
             let restored = self.client.servers().restored();
             tokio::select! {
                 biased;
-                () = restored => {}
+                () = progress.wait(restored) => {}
                 () = self.follow() => {}
             }
         }
@@ -577,6 +591,7 @@ impl Informer {
         if stream.server_started_after(self.last_received) {
             return Ended::Expired;
         }
+        let mut backlog = Backlog { since: Instant::now(), revision: 0, unfinished: None };
         loop {
             self.last_received = stream.last_received();
             let event = tokio::select! {
@@ -584,6 +599,10 @@ impl Informer {
                 event = stream.next() => event,
                 () = self.requests.nudge.notified() => return self.fail_over(&stream),
                 () = self.requests.ask.notified() => return Ended::Asked,
+                () = async { rt::time::sleep(DRAINED_AFTER).await }, if backlog.unfinished.is_some() => {
+                    backlog.unfinished = None;
+                    continue;
+                }
             };
             match event {
                 Some(Ok(WatchEvent::Added(object) | WatchEvent::Modified(object))) => {
@@ -602,6 +621,22 @@ impl Informer {
                 }
                 None => return Ended::Again,
             }
+            self.measure(&mut backlog);
+        }
+    }
+
+    /// Reports to the watchdog while events arrive that other caches passed more than [`MAX_EVENT_AGE`] ago.
+    fn measure(&self, backlog: &mut Backlog) {
+        if self.client.watchdog().is_none() || backlog.since.elapsed() < MAX_EVENT_AGE {
+            return;
+        }
+        let known = self.shared.known();
+        if known.revision(&self.codec.resource) >= backlog.revision {
+            let revision = known.tallies().map(|(resource, _)| known.revision(resource)).max().unwrap_or(0);
+            *backlog = Backlog { since: Instant::now(), revision, unfinished: None };
+        } else if backlog.unfinished.is_none() {
+            sometimes!("a cache falls behind the others");
+            backlog.unfinished = Some(self.client.progress(&format!("the cache of {}", self.codec.resource.plural)));
         }
     }
 

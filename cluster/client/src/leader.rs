@@ -7,7 +7,8 @@
 //! ```
 //!
 //! With a [`Takeover`], a candidate does not wait for a holder that is down. If the holder is only partitioned, both
-//! processes act as leader for a while, and the second invariant keeps that safe.
+//! processes act as leader for a while, and the second invariant keeps that safe. Such a leader also resigns if one
+//! of its loops stops making progress.
 //!
 //! **Invariant:** otherwise, of two processes whose clock rates differ by at most 10 %, at most one believes that it
 //! leads. Leadership lasts 10 s from *before* the request that renewed it; a candidate takes the lease only 15 s
@@ -16,6 +17,7 @@
 //! **Invariant:** a process writes nothing after its leadership expires, and its writes still in flight are refused
 //! once the next leader is elected: the write that takes the Lease also raises the epoch.
 
+mod resignation;
 mod session;
 
 pub use session::LeaderHandle;
@@ -26,6 +28,7 @@ use crate::election::{Action, Observed, decide, is_held, released, renewed, tran
 use crate::error::Error;
 use crate::fence::{Fence, LeaderDeadline};
 use crate::informer::Informers;
+use crate::watchdog::Watchdog;
 use crate::wire::revision_of;
 use api::ObjectExt;
 use api::coordination::v1::Lease;
@@ -155,6 +158,14 @@ pub(crate) struct HeldLease {
     client: Client,
 }
 
+/// The reason why a term has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TermEnd {
+    Finished,
+    Lost,
+    Stalled,
+}
+
 /// The function that starts the work of a term.
 type Lead<'a> = Box<dyn FnOnce(Term) -> BoxFuture<'a, ()> + Send + 'a>;
 
@@ -184,12 +195,16 @@ impl Elector {
     }
 
     /// Leads until `lead` completes or leadership is lost.
-    pub(crate) fn hold<'a>(&'a mut self, held: HeldLease, lead: Lead<'a>) -> BoxFuture<'a, ()> {
+    pub(crate) fn hold<'a>(&'a mut self, held: HeldLease, lead: Lead<'a>) -> BoxFuture<'a, TermEnd> {
         Box::pin(self.hold_inner(held, lead))
     }
 
-    async fn hold_inner(&mut self, mut held: HeldLease, lead: Lead<'_>) {
+    async fn hold_inner(&mut self, mut held: HeldLease, lead: Lead<'_>) -> TermEnd {
         let believing = LeadershipGuard::begin(&self.config, &held);
+        // Only a leader whose late effects are refused may hand over while some of its work is stuck.
+        if self.config.takeover.is_some() {
+            held.client = held.client.with_watchdog(&Watchdog::default());
+        }
         let term = Term {
             client: held.client.clone(),
             fence: held.fence.clone(),
@@ -199,13 +214,13 @@ impl Elector {
             let mut leading = lead(term);
             tokio::select! {
                 biased;
-                () = self.keep(&mut held) => false,
-                () = &mut leading => true,
+                end = self.keep(&mut held) => end,
+                () = &mut leading => TermEnd::Finished,
             }
         };
         drop(believing);
         self.floor = self.floor.max(held.fence.transitions.saturating_add(1));
-        if !ended {
+        if ended == TermEnd::Lost {
             tracing::warn!(
                 lease = self.config.name,
                 "lost the leader lease; if this repeats, check the load, disks and network of the servers"
@@ -213,6 +228,7 @@ impl Elector {
         } else if let Ok(Err(error)) = timeout(RELEASE_TIMEOUT, self.release(held)).await {
             tracing::debug!(lease = self.config.name, %error, "cannot release the leader lease");
         }
+        ended
     }
 
     /// Waits until this process leads.
@@ -295,27 +311,44 @@ impl Elector {
         Ok(Some(HeldLease { lease, fence, belief, client }))
     }
 
-    /// Renews the lease until leadership is lost.
-    fn keep<'a>(&'a mut self, held: &'a mut HeldLease) -> BoxFuture<'a, ()> {
+    /// Renews the lease until leadership is lost, or the work has stalled.
+    fn keep<'a>(&'a mut self, held: &'a mut HeldLease) -> BoxFuture<'a, TermEnd> {
         Box::pin(self.keep_inner(held))
     }
 
-    async fn keep_inner(&mut self, held: &mut HeldLease) {
+    async fn keep_inner(&mut self, held: &mut HeldLease) -> TermEnd {
+        let mut checks = resignation::Checks::default();
+        let mut checked = Instant::now();
         loop {
             self.refresh();
             let until = held.belief.until();
             // If a renewal took long, the next one has to come earlier.
             let wait = self.config.timing.retry_period.min((until - Instant::now()) / 2);
             sleep(wait).await;
+            if let Some(watchdog) = held.client.watchdog().filter(|_| checked.elapsed() >= resignation::CHECK_INTERVAL)
+            {
+                checked = Instant::now();
+                let stall = watchdog.check();
+                if checks.must_resign(stall.as_ref().map_or(0, |it| it.missed), &mut held.lease) {
+                    sometimes!("a stalled leader resigns");
+                    let stalled = stall.map(|it| it.name);
+                    tracing::warn!(
+                        lease = self.config.name,
+                        stalled,
+                        "giving up the leader lease for lack of progress"
+                    );
+                    return TermEnd::Stalled;
+                }
+            }
             match timeout(until - Instant::now(), self.renew(held)).await {
                 Ok(Ok(began)) => held.belief.set(began + self.config.timing.renew_deadline),
                 Ok(Err(Lost)) => {
                     sometimes!("leader finds its lease taken");
-                    return;
+                    return TermEnd::Lost;
                 }
                 Err(_) => {
                     sometimes!("leader could not renew in time");
-                    return;
+                    return TermEnd::Lost;
                 }
             }
         }
@@ -377,8 +410,17 @@ impl Elector {
         Ok(())
     }
 
+    /// Waits after a term. That gives other candidates a chance, and prevents a busy loop if the work fails at once.
+    pub(crate) async fn step_back(&mut self, end: TermEnd) {
+        if end == TermEnd::Stalled {
+            // With this, the wait is longer than that of any other candidate.
+            sleep(self.config.timing.retry_period * JITTER_TENTHS / 10).await;
+        }
+        self.pause().await;
+    }
+
     /// Waits between two attempts to lead.
-    pub(crate) async fn pause(&mut self) {
+    async fn pause(&mut self) {
         let period = self.config.timing.retry_period;
         sleep(period + self.random.jitter(period * JITTER_TENTHS / 10)).await;
     }

@@ -43,6 +43,7 @@ mod slow_start;
 mod transport;
 mod trim;
 pub mod watch;
+mod watchdog;
 mod wire;
 pub mod write;
 
@@ -68,6 +69,7 @@ pub use servers::{Learned, Servers};
 pub use slices::{ServiceKey, Slices};
 pub use transport::Answer as Response;
 pub use watch::{Lines, WatchStream};
+pub use watchdog::{Progress, Stall, Watchdog};
 pub use wire::List;
 pub use wire::WatchEvent;
 pub use write::{Propagation, Verb, Write};

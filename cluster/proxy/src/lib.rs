@@ -173,10 +173,11 @@ async fn follow(config: &ProxyConfig, client: Client) {
         Some(machine) => Some(machine.watch(observations).await),
         None => None,
     };
+    let progress = client.progress("the service proxy");
     let following = informers(config, client).start();
     let mut subscription = following.subscribe();
     // Until the initial listing is complete, a missing object may still exist, so the existing tables stay in effect.
-    following.synced().await;
+    progress.wait(following.synced()).await;
     let _prober = config.avoids_unreachable.then(|| {
         let (node, following, recorder) = (config.node.clone(), following.clone(), recorder.clone());
         let prober = Prober { node, following, recorder, metrics, avoided: avoided.clone() };
@@ -191,7 +192,7 @@ async fn follow(config: &ProxyConfig, client: Client) {
     loop {
         let changes = tokio::select! {
             biased;
-            changes = subscription.next() => changes,
+            changes = progress.wait(subscription.next()) => changes,
             Ok(()) = observed.changed() => Vec::new(),
             () = &mut avoided_changed => Vec::new(),
         };
@@ -227,7 +228,7 @@ async fn follow(config: &ProxyConfig, client: Client) {
         let started = Instant::now();
         if changed.any() {
             mark::effect("kube-proxy", &config.node, 0, true);
-            let applied = config.network.apply(&tables, changed).await;
+            let applied = progress.wait(config.network.apply(&tables, changed)).await;
             mark::effect("kube-proxy", &config.node, 0, false);
             match applied {
                 Ok(()) => {

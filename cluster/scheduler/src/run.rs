@@ -145,6 +145,7 @@ impl Loop {
     async fn run(mut self, following: &Following) {
         let mut subscription = following.subscribe();
         let mut follows_csi = false;
+        let progress = self.performer.client.progress("the scheduling loop");
         loop {
             self.start_jobs();
             let (ready, deadline) = {
@@ -153,7 +154,7 @@ impl Loop {
             };
             tokio::select! {
                 biased;
-                Some(finished) = self.finished.recv() => {
+                Some(finished) = progress.wait(self.finished.recv()) => {
                     if self.finish(&finished).is_err() {
                         sometimes!("scheduler finds a newer epoch");
                         return;
@@ -162,7 +163,7 @@ impl Loop {
                 changes = subscription.next() => {
                     if !follows_csi && changes.iter().any(needs_csi) {
                         follows_csi = true;
-                        follow_csi(following).await;
+                        progress.wait(follow_csi(following)).await;
                     }
                     let now = self.clock.now().monotonic;
                     apply(&mut lock(&self.core), &changes, following, now);

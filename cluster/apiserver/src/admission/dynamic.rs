@@ -132,6 +132,9 @@ impl<'a> Review<'a> {
     /// 500 if the namespace cannot be read.
     pub fn of(attempt: Attempt<'a>, catalog: Arc<Catalog>, operation: Operation) -> Result<Option<Box<Self>>, Status> {
         let Attempt { tree, target, caller, dry_run, .. } = attempt;
+        if is_heartbeat(caller.user, target) {
+            return Ok(None);
+        }
         let (addressed, below) = (target.addressed(), target.subresource.map_or("", Subresource::name));
         let could_match =
             |_: &&Reviews| catalog.admission.could_match(&addressed.group, &addressed.plural, below, operation);
@@ -361,6 +364,15 @@ impl Params for Review<'_> {
         });
         read.collect()
     }
+}
+
+/// Returns whether a built-in component or a node writes its Lease. A slow or broken webhook would otherwise stop the
+/// controllers and make the nodes unready, which have to replace that webhook's pods.
+fn is_heartbeat(user: &User, target: &Target) -> bool {
+    let is_leader = matches!(&*user.name, "system:kube-controller-manager" | "system:kube-scheduler");
+    let is_node = || rbac::node_name(user).is_some() && target.namespace == super::node_restriction::LEASES;
+    target.resource.names() == ("coordination.k8s.io", "Lease")
+        && (is_leader && target.namespace == "kube-system" || is_node())
 }
 
 /// Converts an object of a built-in kind between two of its versions.

@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
 /// Namespace of the nodes' Leases.
-const LEASES: &str = "kube-node-lease";
+pub(super) const LEASES: &str = "kube-node-lease";
 
 /// Labels in the Kubernetes domains that a node may set on itself.
 const NODE_LABELS: [&str; 11] = [

@@ -55,7 +55,7 @@ fn own_name(check: &str) -> &str {
 
 fn failure(core: &Core, check: &str) -> Option<String> {
     match check {
-        "store" => core.store.unready(),
+        "store" => core.store.unready().or_else(|| core.progress.withdrawn()),
         "shutdown" if *core.closing.borrow() => Some("the server is shutting down".to_owned()),
         _ => None,
     }

@@ -94,6 +94,9 @@ impl Core {
         encoding: Encoding,
     ) -> Result<Reply, Status> {
         model::check_fields(target, &options.fields)?;
+        if let Some(why) = self.progress.withdrawn() {
+            return Err(Status::unavailable(format!("this server makes no progress: {why}")));
+        }
         let begin = self.begin(options).await?;
         let core = Arc::clone(self);
         let (first, end) = span(target, options);
@@ -162,13 +165,14 @@ impl Watch {
         let feed = self.news.feed();
         let mut alarm = sleep_until(deadline.min(Instant::now() + bookmark_in));
         let (began, mut pacing) = (Instant::now(), Pacing::default());
+        let mut woken = began;
         loop {
             // Register before checking for changes, so that none in between is missed.
             let news = feed.news();
             // Read first: the last changes of a kind are in the feed before it ends.
             let has_ended = self.news.has_ended();
             self.send_changes().await?;
-            if has_ended {
+            if has_ended || core.progress.withdrawn().is_some() {
                 return Ok(());
             }
             if resumed_at.take().is_some_and(|revision| self.next > revision + 1) && core.store.is_connected() {
@@ -197,7 +201,9 @@ impl Watch {
                 // Last, so that a busy feed does not starve bookmarks and the deadline.
                 () = news => {
                     let watches = rt::knob("weight of a watch", 1, 200) * feed.subscribers();
-                    if let Some(due) = pacing.next_write(began.elapsed(), watches) {
+                    // On a clock that stands still, the wait would never end.
+                    let clock_runs = std::mem::replace(&mut woken, Instant::now()) < woken;
+                    if clock_runs && let Some(due) = pacing.next_write(woken - began, watches) {
                         mark::sometimes!("watch waits for a batch");
                         sleep_until(began + due).await;
                     }

@@ -150,6 +150,11 @@ impl Hub {
     /// Ends all watches, because no more changes will come or the server stops.
     pub fn end(&self) {
         self.ended.store(true, Ordering::Release);
+        self.wake_all();
+    }
+
+    /// Wakes all watches, so that they check whether to end.
+    pub fn wake_all(&self) {
         self.feeds().all().for_each(|feed| feed.news.notify_waiters());
     }
 

@@ -11,6 +11,7 @@
 //! (`a_lagging_server_refuses_nothing_wrongly`).
 
 pub mod connections;
+pub mod progress;
 
 use crate::audit::AuditLog;
 use crate::catalog::{Catalog, Catalogs};
@@ -75,6 +76,7 @@ pub struct Core {
     pub authenticator: Arc<dyn Authenticator>,
     pub authorizer: Arc<dyn Authorizer>,
     pub(crate) freshness: Freshness,
+    pub(crate) progress: progress::Progress,
     /// The OIDC provider, if there is one.
     pub(crate) oidc: Option<Provider>,
     pub(crate) audit: Option<Arc<AuditLog>>,
@@ -168,6 +170,7 @@ impl Core {
             event_lease: EventLease::default(),
             batches: Batches::default(),
             freshness: Freshness::default(),
+            progress: progress::Progress::default(),
             random: Mutex::new(rt::random::stream("apiserver")),
         }
     }
@@ -270,7 +273,9 @@ impl Core {
                     attempts += 1;
                     // The store changes its tree in place if it is not shared. Otherwise it copies a path for each key.
                     drop(tree);
-                    let revision = self.batches.commit(&self.store, change).await.map_err(|error| {
+                    let committed = self.batches.commit(&self.store, change).await;
+                    self.progress.wrote(&about.0.plural, committed.as_ref().err());
+                    let revision = committed.map_err(|error| {
                         if error == ClientError::Refused(RefusedKind::LeaseNotFound) {
                             self.event_lease.forget();
                         }

@@ -6,11 +6,13 @@
 //! | header `Seaworthy-Generation` | increases with each restore; a request for another one gets 503, with no effect |
 //! | header `Seaworthy-Uptime` of a watch | milliseconds since this server started |
 //! | `GET /seaworthy/servers?known=HASH` | the addresses of all API servers once their hash differs; 204 on timeout |
-//! | `GET /seaworthy/heartbeats` | an empty line for each second in which this server's store is connected |
+//! | `GET /seaworthy/heartbeats` | an empty line for each second in which this server makes progress |
+//! | `GET /seaworthy/pace` | whether this server is slow, for one that decides whether to withdraw |
 
 use crate::admission::dynamic::Reviews;
 use crate::connect::Upgraded;
 use crate::core::Core;
+use crate::core::progress::PACE_PATH;
 use crate::identity::auth::{Attributes, ConnectionInfo, Peer};
 use crate::reply::{Body, Reply};
 use crate::request::body::Upload;
@@ -54,6 +56,9 @@ pub(super) async fn serve(
         (Box::pin(audited_addresses(core, peer, &head)).await.into_response(), None)
     } else if request.method() == Method::GET && request.uri().path() == HEARTBEATS {
         (heartbeats(Arc::clone(core)).into_response(), None)
+    } else if request.method() == Method::GET && request.uri().path() == PACE_PATH {
+        // Needs no credentials, for the same reasons as the heartbeats.
+        (Reply::value(200, &*rt::lock(&core.progress.pace)).into_response(), None)
     } else {
         handler::serve(core, peer, request).await
     };
@@ -71,8 +76,9 @@ fn heartbeats(core: Arc<Core>) -> Reply {
     let ends = Instant::now() + HEARTBEAT_STREAM_DURATION;
     let reply = Reply::stream(move |sender| async move {
         let mut closing = core.closing.subscribe();
+        let is_silent = || !core.store.is_connected() || core.progress.withdrawn().is_some();
         let beat = async {
-            while Instant::now() < ends && (!core.store.is_connected() || sender.send("\n".into()).await.is_ok()) {
+            while Instant::now() < ends && (is_silent() || sender.send("\n".into()).await.is_ok()) {
                 sleep(HEARTBEAT_INTERVAL).await;
             }
         };

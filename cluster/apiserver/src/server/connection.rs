@@ -63,10 +63,19 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
             Answer { ends_by: response.body().ends_by(), response, upgraded }
         }
     };
+    // A load balancer moves only new connections away from a withdrawn server.
+    let withdrawing = Arc::clone(&core);
+    let drain = async move {
+        tokio::select! {
+            biased;
+            () = closing.wait() => {}
+            () = withdrawing.progress.withdrawal() => {}
+        }
+    };
     let served = tokio::select! {
         biased;
         () = core.until_revoked(subject.as_deref()) => return,
-        served = connections.serve(stream, answer, async move { closing.wait().await }) => served,
+        served = connections.serve(stream, answer, drain) => served,
     };
     if let Err(error) = served {
         tracing::debug!(%error, "a client's connection ended");

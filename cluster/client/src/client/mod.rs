@@ -22,6 +22,7 @@ use crate::fence::{Fence, LeaderDeadline};
 use crate::refusals::Refusals;
 use crate::request::JSON;
 use crate::servers::Servers;
+use crate::watchdog::{Progress, Watchdog};
 use http::header::HeaderValue;
 use rt::random::Random;
 use std::sync::{Arc, Mutex};
@@ -43,6 +44,7 @@ pub struct Client {
     fence: Option<Fenced>,
     accept: &'static str,
     metrics: Registry,
+    watchdog: Option<Watchdog>,
     pub(crate) records_normal_events: bool,
 }
 
@@ -97,6 +99,7 @@ impl Client {
             fence: None,
             accept: WITHOUT_MANAGED_FIELDS,
             metrics: Registry::default(),
+            watchdog: None,
             records_normal_events: true,
         }
     }
@@ -109,6 +112,21 @@ impl Client {
     /// Returns the metrics of the component that uses this client. They are disabled by default.
     pub fn metrics(&self) -> &Registry {
         &self.metrics
+    }
+
+    /// Returns a clone whose informers and other loops `watchdog` watches.
+    pub fn with_watchdog(&self, watchdog: &Watchdog) -> Self {
+        Self { watchdog: Some(watchdog.clone()), ..self.clone() }
+    }
+
+    /// Returns the watchdog of the component that uses this client. There is none by default.
+    pub fn watchdog(&self) -> Option<&Watchdog> {
+        self.watchdog.as_ref()
+    }
+
+    /// Registers a loop with the watchdog, if there is one.
+    pub fn progress(&self, name: &str) -> Progress {
+        self.watchdog().map(|watchdog| watchdog.watch(name)).unwrap_or_default()
     }
 
     /// Returns a clone whose responses contain `metadata.managedFields`.

@@ -88,9 +88,8 @@ impl<V> LeaderHandle<V> {
                     self.unless_stopped(leading).await;
                 })
             };
-            elector.hold(held, Box::new(lead)).await;
-            // Gives other candidates a chance, and prevents a busy loop if `lead` fails at once.
-            self.unless_stopped(elector.pause()).await;
+            let end = elector.hold(held, Box::new(lead)).await;
+            self.unless_stopped(elector.step_back(end)).await;
         }
     }
 

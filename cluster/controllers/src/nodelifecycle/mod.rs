@@ -37,7 +37,7 @@ const EXCLUDED: &str = "node.kubernetes.io/exclude-disruption";
 /// Minimum time between counts of the nodes per zone. A count visits all nodes, and evictions can wait a second.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The timeouts and rates of the controller. The defaults are those of Kubernetes.
+/// The timeouts and rates of the controller. The defaults are those of Kubernetes, but for `keeps_endpoints`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Time that a node may be silent before it counts as lost; upstream's `--node-monitor-grace-period`.
@@ -55,6 +55,9 @@ pub struct Config {
     pub large_cluster_size_threshold: usize,
     /// Percentage of unready nodes from which a zone counts as partly down; `--unhealthy-zone-threshold`.
     pub unhealthy_zone_threshold_percent: usize,
+    /// True if pods stay ready while all nodes are down together. The fault is then most likely between the nodes and
+    /// the servers. Kubernetes marks the pods as not ready, which leaves every Service without endpoints.
+    pub keeps_endpoints: bool,
 }
 
 impl Default for Config {
@@ -67,6 +70,7 @@ impl Default for Config {
             secondary_node_eviction_interval: Some(Duration::from_secs(100)),
             large_cluster_size_threshold: 50,
             unhealthy_zone_threshold_percent: 55,
+            keeps_endpoints: true,
         }
     }
 }
@@ -79,6 +83,8 @@ pub struct NodeLifecycle {
     nodes: BTreeMap<String, Health>,
     zones: Zones,
     counted_at: Option<Duration>,
+    /// True while all nodes are down together, and their pods are left alone.
+    is_blackout: bool,
     clock: SeenClock,
 }
 
@@ -92,6 +98,7 @@ impl NodeLifecycle {
             nodes: BTreeMap::new(),
             zones: Zones::default(),
             counted_at: None,
+            is_blackout: false,
             clock: SeenClock::default(),
         }
     }
@@ -187,12 +194,24 @@ impl NodeLifecycle {
             let is_tainted = [NOT_READY, UNREACHABLE].iter().any(|key| taints::has(node, key, NO_EXECUTE));
             count.tainted += usize::from(is_tainted);
         }
-        if self.zones.update(&counts, &self.config, now) {
+        let is_blackout = self.config.keeps_endpoints && self.are_all_down();
+        let has_blackout_ended = std::mem::replace(&mut self.is_blackout, is_blackout) && !is_blackout;
+        if self.zones.update(&counts, &self.config, now) || has_blackout_ended {
             mark::sometimes!("some zone is back after all were down");
             // Nodes were not checked while everything was down, so each gets its full grace period again.
             let seen = self.clock.now();
             self.nodes.values_mut().for_each(|health| health.last_heartbeat = seen);
         }
+    }
+
+    /// Returns whether there are several nodes, and none of them works. Nodes that fall silent together reach the end
+    /// of their grace periods one by one, so three fifths of it count as silence here.
+    fn are_all_down(&self) -> bool {
+        let is_up = |health: &Health| {
+            let is_heard = health.due_in(self.clock.now(), &self.config) > health.grace(&self.config) * 2 / 5;
+            is_heard && health.ready.as_deref() == Some("True")
+        };
+        self.nodes.len() > 1 && !self.nodes.values().any(is_up)
     }
 
     /// Plans what to do about a node that has just been observed.
@@ -236,6 +255,10 @@ impl NodeLifecycle {
             self.zones.leave(&health.zone, node.name());
             return NoExecute::Set(wanted);
         }
+        if self.is_blackout {
+            plan.wait("evictions are stopped because all nodes are down");
+            return NoExecute::Keep;
+        }
         match self.zones.ask(&health.zone, node.name(), now, self.config.node_monitor_period) {
             Turn::Now => {
                 health.granted = true;
@@ -265,7 +288,7 @@ impl NodeLifecycle {
             Some("False") => true,
             Some(_) => overdue,
         };
-        if !unready || health.pods_marked {
+        if !unready || health.pods_marked || self.is_blackout {
             return;
         }
         let here = caches.pods_on(node.name()).filter(|pod| pod::is_ready(pod));

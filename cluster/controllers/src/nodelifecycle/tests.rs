@@ -212,6 +212,24 @@ fn the_loss_of_every_node_taints_none_for_eviction() {
 }
 
 #[test]
+fn pods_stay_ready_only_while_every_node_is_silent() {
+    for (keeps_endpoints, marked) in [(true, [0, 2]), (false, [3, 3])] {
+        let mut world = World::new(&[("z", "abc")]);
+        world.controller = NodeLifecycle::new(Live::new(Config { keeps_endpoints, ..Config::default() }));
+        world.run(20);
+        world.stop_renewing("a");
+        world.run(10);
+        world.alive.clear();
+        world.run(200);
+        assert_eq!(world.log.matches("update pods/status").count(), marked[0]);
+        world.report_ready("c", "True");
+        world.alive.push("c".to_owned());
+        world.run(70);
+        assert_eq!(world.log.matches("update pods/status").count(), marked[1]);
+    }
+}
+
+#[test]
 fn a_lost_zone_is_tainted_one_node_per_ten_seconds() {
     let mut world = World::new(&[("y", "ab"), ("z", "cde")]);
     world.run(20);

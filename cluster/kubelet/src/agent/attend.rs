@@ -158,7 +158,8 @@ impl Core {
         let task = rt::task::spawn("kubelet-pod", async move {
             let uid = work.record.uid.clone();
             let (step, used) = (doing.clone(), tools.clone());
-            let stepping = async move { effects::step(&used, &work, &step, &hurry).await };
+            let progress = tools.client.progress("the work on a pod");
+            let stepping = async move { progress.wait(Box::pin(effects::step(&used, &work, &step, &hurry))).await };
             let outcome = match rt::task::spawn("kubelet-step", stepping).abort_on_drop().await {
                 Ok(outcome) => outcome,
                 Err(error) => effects::panicked(&tools, &uid, &doing, &error).await,
@@ -256,6 +257,7 @@ impl Core {
                 id: id.clone(),
                 totals: entry.probed.clone(),
                 assume_healthy: !self.config.runs_probes,
+                progress: self.tools.client.progress("the probe of a container"),
             };
             let random = rt::random::stream("kubelet-probe");
             let task = probe::watch(subject, kind, self.tools.runtime.clone(), self.sender.clone(), random);

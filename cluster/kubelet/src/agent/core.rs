@@ -113,6 +113,7 @@ impl Core {
         let mut changes = following.subscribe();
         self.begin(&following.caches(), everything);
         let runtime = self.tools.runtime.clone();
+        let progress = self.tools.client.progress("the loop over pods");
         loop {
             self.note_trouble();
             self.sync_pods();
@@ -125,7 +126,7 @@ impl Core {
             };
             tokio::select! {
                 biased;
-                () = stop.notified() => break,
+                () = progress.wait(stop.notified()) => break,
                 Some(message) = messages.recv() => {
                     self.handle_message(message);
                     while let Ok(message) = messages.try_recv() {

@@ -16,7 +16,7 @@ use api::pod::is_terminal_phase;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// State of the node's health. Empty on a node without real containers.
+/// State of the node's health.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Health {
     /// Pressure conditions of the Node that are true.
@@ -25,6 +25,8 @@ pub(super) struct Health {
     pub(super) is_shutting_down: bool,
     /// The reason why pods cannot reach those of other nodes, if any.
     pub(super) network: Option<String>,
+    /// The part of the agent that has stopped making progress, if any.
+    pub(super) stalled: Option<String>,
     /// A note about the network for the message of the Ready condition.
     pub(super) remark: Option<String>,
     /// Images that the Node's status shows.

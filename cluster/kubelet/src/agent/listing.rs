@@ -39,6 +39,7 @@ impl Tools {
 
     /// Lists one pod, or all. Retries until the runtime responds.
     pub(super) async fn listed(&self, pod_uid: Option<&str>) -> Listed {
+        let _unfinished = self.client.progress("a listing of the container runtime");
         loop {
             match self.list(pod_uid).await {
                 Ok(listed) => return listed,

@@ -155,11 +155,19 @@ impl Agent {
                 let nodes = informers.subscribe_to(&[api::resource::of::<api::core::v1::Node>()]);
                 beat.clone().run(nodes)
             };
-            let leases = node::Leases { config: config.clone(), client: tools.client.clone() };
+            let leases = node::Leases { config: config.clone(), client: tools.client.clone(), shared: shared.clone() };
+            let progress = tools.client.progress("the writer of pod statuses");
             let (statuses, saved, writer_client, writer_sender) =
                 (writer.clone(), tools.records.clone(), tools.client.clone(), sender.clone());
-            let writing =
-                move || statuses.clone().run(writer_client.clone(), saved.clone(), writer_sender.clone(), clock);
+            let writing = move || {
+                statuses.clone().run(
+                    writer_client.clone(),
+                    saved.clone(),
+                    writer_sender.clone(),
+                    clock,
+                    progress.clone(),
+                )
+            };
             let mut tasks = serve_volumes_and_devices(linux.as_ref(), &tools, &following);
             tasks.extend([
                 rt::task::supervise("kubelet-status", writing),

@@ -323,11 +323,12 @@ impl NodeStatusLoop {
     }
 }
 
-/// Task that renews the node's Lease.
+/// Task that renews the node's Lease, and checks at each renewal that the agent makes progress.
 #[derive(Clone)]
 pub(super) struct Leases {
     pub(super) config: AgentConfig,
     pub(super) client: Client,
+    pub(super) shared: Arc<AgentState>,
 }
 
 impl Leases {
@@ -341,6 +342,7 @@ impl Leases {
         loop {
             let wait = match self.renew(&client, &mut owner, lease.take()).await {
                 Ok(renewed) => {
+                    self.check_progress();
                     let interval = self.interval(&renewed);
                     lease = Some(renewed);
                     backoff.reset();
@@ -354,6 +356,20 @@ impl Leases {
             };
             rt::time::sleep(wait).await;
         }
+    }
+
+    /// Makes the node unready while a loop has missed as many checks as a silent node may miss renewals.
+    fn check_progress(&self) {
+        let stall = self.client.watchdog().and_then(client::Watchdog::check);
+        let stalled = stall.filter(|stall| stall.missed >= node_lease::RENEWALS).map(|stall| stall.name);
+        if std::mem::replace(&mut self.shared.lock().health.stalled, stalled.clone()) == stalled {
+            return;
+        }
+        if let Some(name) = stalled {
+            sometimes!("a stalled agent makes its node unready");
+            tracing::warn!("{name} makes no progress; check the disk and the container runtime, or restart the agent");
+        }
+        self.shared.node_changed().notify_one();
     }
 
     /// Renews the Lease as it was last written, or else as the API has it. Creates it if there is none.

@@ -121,6 +121,7 @@ impl AgentState {
             let inner = self.lock();
             let missing = (!inner.network_ready).then(|| network.to_owned());
             let missing = missing.or_else(|| inner.health.network.clone());
+            let missing = missing.or_else(|| inner.health.stalled.as_ref().map(|it| format!("{it} makes no progress")));
             missing.or_else(|| inner.health.is_shutting_down.then(|| "node is shutting down".to_owned()))
         })
     }

@@ -15,7 +15,7 @@ use crate::pod::{merged, same};
 use api::core::v1::{Pod, PodStatus};
 use api::pod::is_terminal_phase;
 use api::{Object, ObjectExt};
-use client::{Client, Clock, DeleteOptions, Error};
+use client::{Client, Clock, DeleteOptions, Error, Progress};
 use mark::sometimes;
 use rt::random::Random;
 use std::collections::BTreeMap;
@@ -114,6 +114,7 @@ impl Writer {
         records: Arc<Records>,
         sender: mpsc::Sender<Message>,
         clock: Clock,
+        progress: Progress,
     ) {
         let mut random = rt::random::stream("kubelet-status");
         // The newest version of each queued pod that the API server returned: informers lag behind.
@@ -123,13 +124,13 @@ impl Writer {
                 Ok(due) => due,
                 Err(at) => {
                     returned.clear();
-                    self.wait(at, clock).await;
+                    progress.wait(self.wait(at, clock)).await;
                     continue;
                 }
             };
             let base = newest(job.pod.clone(), returned.get(&uid).cloned());
             let outcome = match records.save().await {
-                Ok(()) => write(&client, base, &job).await,
+                Ok(()) => progress.wait(write(&client, base, &job)).await,
                 Err(_) => Outcome::Failed,
             };
             match outcome {

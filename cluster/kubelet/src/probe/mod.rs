@@ -170,6 +170,7 @@ pub struct Subject {
     pub totals: Arc<Totals>,
     /// True if every check succeeds without contacting the container.
     pub assume_healthy: bool,
+    pub progress: client::Progress,
 }
 
 /// Probes a container repeatedly and reports changes, until dropped. Returns `None` if the container has no such probe.
@@ -205,7 +206,8 @@ pub fn watch<M: From<Report> + Send + 'static>(
         problem: None,
         warning: None,
     };
-    let task = ProbeWorker { check, count, next, period, limit, report, totals: subject.totals };
+    let task =
+        ProbeWorker { check, count, next, period, limit, report, totals: subject.totals, progress: subject.progress };
     Some(rt::task::supervise("kubelet-probe", move || task.clone().run(runtime.clone(), reports.clone())))
 }
 
@@ -221,13 +223,14 @@ struct ProbeWorker {
     /// The template for reports, with the container's identity.
     report: Report,
     totals: Arc<Totals>,
+    progress: client::Progress,
 }
 
 impl ProbeWorker {
     async fn run<M: From<Report>>(mut self, runtime: Arc<dyn ContainerRuntime>, reports: mpsc::Sender<M>) {
         while !lock(&self.count).is_decided() {
-            sleep_until(self.next).await;
-            let (success, warning, problem) = match self.probe(&*runtime).await {
+            self.progress.wait(sleep_until(self.next)).await;
+            let (success, warning, problem) = match self.progress.wait(self.probe(&*runtime)).await {
                 Ok(warning) => (Some(true), warning, None),
                 Err(problem @ Problem::Failed(_)) => (Some(false), None, Some(problem)),
                 Err(problem @ (Problem::Errored(_) | Problem::Unanswered(_))) => (None, None, Some(problem)),

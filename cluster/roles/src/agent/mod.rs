@@ -260,7 +260,10 @@ impl Base {
 
     async fn start(&self) -> Result<Components, AgentError> {
         let Self { config, runtime, servers, .. } = self;
-        let client = |component: &str| Client::with_servers(client_config(&config.network_tls, component), servers);
+        let watchdog = client::Watchdog::default();
+        let client = |component: &str| {
+            Client::with_servers(client_config(&config.network_tls, component), servers).with_watchdog(&watchdog)
+        };
         let (mut kubelet, mut network, mut plugins, mut proxy) = (self.kubelet.clone(), None, Vec::new(), None);
         if config.runtime.is_real() {
             plugins = serve_plugins(&mut kubelet);
@@ -277,7 +280,7 @@ impl Base {
             proxy = Some(rt::task::supervise("proxy", move || proxy::run(settings.clone(), client.clone())));
         }
         let linux = config.kernel.clone().or_else(|| runtime.has_filesystem().then(Linux::real));
-        let client = Client::with_servers(client_config(&config.tls, "kubelet"), servers);
+        let client = Client::with_servers(client_config(&config.tls, "kubelet"), servers).with_watchdog(&watchdog);
         if let Some(cloud) = &config.cloud {
             plugins.extend(cloud.start(&config.node, kubelet.drivers.get_or_insert_default(), client.clone()));
         }

@@ -2,6 +2,7 @@
 
 use crate::server::disabled::{self, Disabled};
 use crate::server::failover::{self, Failover};
+use crate::server::progress::Monitor;
 use crate::server::server_list;
 use crate::server::store_handle::StoreHandle;
 use api::ObjectExt;
@@ -59,6 +60,8 @@ pub struct ControlConfig {
     /// as soon as the role that it depends on is ready, without waiting for a Lease to expire. This saves several
     /// seconds.
     pub sole: bool,
+    /// Receives the reason, with its remedy, while the server makes no progress although its store is ready.
+    pub stall: rt::Live<Option<String>>,
 }
 
 /// A function that creates the handler for additional paths, once the API server is running.
@@ -139,6 +142,7 @@ impl ControlConfig {
             endpoints: None,
             view: Arc::new(|store| store.shared()),
             sole: false,
+            stall: rt::Live::default(),
         }
     }
 
@@ -149,11 +153,15 @@ impl ControlConfig {
     }
 
     pub(crate) fn client(&self, component: &str, servers: &Servers) -> Client {
+        Client::with_servers(self.client_config(component), servers)
+    }
+
+    fn client_config(&self, component: &str) -> ClientConfig {
         let tls = match &self.access {
             Access::Vouched(_) => ClientTls::default(),
             Access::Shown { components, .. } => components.get(component).cloned().unwrap_or_default(),
         };
-        Client::with_servers(ClientConfig { tls, ..ClientConfig::new(Vec::new(), component) }, servers)
+        ClientConfig { tls, ..ClientConfig::new(Vec::new(), component) }
     }
 
     pub(crate) fn lease(&self, component: &str) -> LeaseConfig {
@@ -240,7 +248,15 @@ impl Control {
 
         let cloud = Arc::default();
         let managing = crate::server::cloud_controllers::start(&config, store.clone(), &servers, Arc::clone(&cloud));
-        let tasks = [purging, controllers].into_iter().chain(scheduling).chain([publishing, following]);
+        let monitor = Monitor {
+            core: Arc::clone(api.core()),
+            store,
+            servers,
+            client: config.client_config(CONTROLLERS),
+            stall: config.stall.clone(),
+        };
+        let monitoring = rt::task::supervise("progress", move || monitor.clone().run());
+        let tasks = [purging, controllers, monitoring].into_iter().chain(scheduling).chain([publishing, following]);
         let _tasks = tasks.chain(storing).chain(managing).collect();
         Ok(Self { api, components, cloud, _tasks })
     }

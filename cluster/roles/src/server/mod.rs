@@ -4,6 +4,7 @@ mod cloud_controllers;
 pub(crate) mod control;
 pub(crate) mod disabled;
 pub(crate) mod failover;
+mod progress;
 pub mod reencryption;
 pub(crate) mod server_list;
 pub(crate) mod store_handle;

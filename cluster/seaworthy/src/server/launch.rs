@@ -128,7 +128,10 @@ impl Launch<'_> {
         let tls = shared.authority.client("seaworthy-status", Some(MASTERS), now)?;
         let watching = neighbours::watch(tracker.clone(), self.given, tls.clone());
         tasks.push(rt::task::spawn("neighbours", watching).abort_on_drop());
-        areas.add("status", StatusEndpoint { tracker: tracker.clone(), areas: areas.clone(), tls });
+        areas.add(
+            "status",
+            StatusEndpoint { tracker: tracker.clone(), areas: areas.clone(), tls, stall: control.stall.clone() },
+        );
         DebugEndpoints::add_to(&mut control, backend.store(), areas);
 
         // The control plane of a sole server waits for its store.

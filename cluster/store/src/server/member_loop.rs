@@ -18,6 +18,7 @@
 //! (`tests/integration/member.rs`: `acknowledged_writes_survive_total_power_loss`).
 
 use super::contacts::Contacts;
+use super::handover::Handover;
 use super::input::{Input, ReplyTo};
 use super::log_task::{Job, LogQueue};
 use super::peer::{Frame, Links};
@@ -30,6 +31,7 @@ use super::{MemberConfig, Refusal, StopReason, flow};
 use crate::command::{Action, Command};
 use crate::format::Format;
 use crate::lease::Lessor;
+use crate::roster::plan::DOWN_TIMEOUT;
 use crate::roster::{Roster, RosterEntry};
 use crate::state::{Applied, Outcome, StateMachine};
 use crate::types::{ClientError, Response};
@@ -107,6 +109,7 @@ pub struct MemberLoop {
     leading: Option<Term>,
     /// Start of a graceful stop.
     closing: Option<Instant>,
+    handover: Handover,
     stopped: Option<StopReason>,
 }
 
@@ -155,6 +158,7 @@ impl MemberLoop {
             announces_at: Instant::now(),
             leading: None,
             closing: None,
+            handover: Handover::default(),
             stopped: None,
         };
         member.record_hash();
@@ -282,8 +286,20 @@ impl MemberLoop {
             mark::sometimes!("leader with a stalled disk hands over");
             self.raft.transfer_leadership(NONE);
         }
+        self.hand_over_if_slow();
         if let Some(since) = self.closing {
             self.close(since, now);
+        }
+    }
+
+    fn hand_over_if_slow(&mut self) {
+        let voters = self.raft.voters();
+        let is_heard = |id: &&NodeId| self.contacts.members.get(id).is_some_and(|it| it.silence < DOWN_TIMEOUT);
+        let is_dispensable =
+            self.raft.role() == Role::Leader && 2 * voters.iter().filter(is_heard).count() > voters.len();
+        if self.handover.tick(is_dispensable.then(|| self.raft.last_index()), self.shared.applied()) {
+            mark::sometimes!("a slow leader hands over");
+            self.raft.transfer_leadership(NONE);
         }
     }
 

@@ -21,6 +21,7 @@ mod config;
 mod connection;
 mod contacts;
 mod flow;
+mod handover;
 mod health;
 mod input;
 mod joining;

@@ -21,6 +21,9 @@ pub struct Report {
     pub problems: Vec<String>,
     /// Problems of nodes, by node name.
     pub nodes: BTreeMap<String, String>,
+    /// The reason why the server makes no progress. A status shows it as the reason why it is not ready.
+    #[serde(skip)]
+    pub stall: Option<String>,
 }
 
 /// A snapshot that was saved.

@@ -94,7 +94,7 @@ impl ServerStatus {
         }
         let common = Self {
             id: store.member(),
-            unready: store.unready(),
+            unready: store.unready().or(report.stall.take()),
             store_format: store.format().number(),
             revision: store.latest().revision(),
             report,
@@ -190,6 +190,8 @@ pub(crate) struct StatusEndpoint {
     pub(crate) areas: Areas,
     /// An administrator's certificate, used to query other servers.
     pub(crate) tls: ClientTls,
+    /// The reason why this server makes no progress.
+    pub(crate) stall: rt::Live<Option<String>>,
 }
 
 impl Area for StatusEndpoint {
@@ -206,11 +208,17 @@ impl Area for StatusEndpoint {
             }
         })
     }
+
+    fn report(&self, report: &mut Report) {
+        report.stall = self.stall.get();
+    }
 }
 
 impl StatusEndpoint {
     fn own(&self) -> ServerStatus {
-        ServerStatus::of(&self.tracker.store, self.areas.report())
+        let mut report = self.areas.report();
+        self.report(&mut report);
+        ServerStatus::of(&self.tracker.store, report)
     }
 
     async fn cluster(&self) -> Result<ClusterStatus, Status> {

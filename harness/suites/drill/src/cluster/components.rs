@@ -38,6 +38,8 @@ pub(super) fn controllers(model: &Model, is_upgrade: bool) -> Vec<Box<dyn Contro
         // Room for 8,192 nodes with a thousand pods each.
         cluster_cidr: "10.128.0.0/9".to_owned(),
         node_cidr_mask_size: 22,
+        // A drill predicts what Kubernetes does.
+        nodes: rt::Live::new(controllers::nodelifecycle::Config { keeps_endpoints: false, ..<_>::default() }),
         ..controllers::Config::default()
     };
     let has = |kind| model.application.objects.iter().chain(&model.application.previous).any(|it| it.kind() == kind);

@@ -247,7 +247,13 @@ fn a_fault_can_target_each_component_and_each_moment() {
     let on_demand =
         [Informer::ControllersCustomObjects, Informer::FilterPods, Informer::FilterNamespaces].map(Component::Informer);
     let parts = parts.filter(|component| !on_demand.contains(component));
-    let what = |component: Component| match component.crashes_alone() {
+    // A leader would resign if one of its caches crashed after the other, and the next fault would find no leader.
+    let is_spared = |component| match component {
+        Component::Informer(Informer::ControllersPods | Informer::SchedulerPods) => false,
+        Component::Informer(_) => matches!(where_it_works(component), Target::Controllers | Target::Scheduler),
+        _ => false,
+    };
+    let what = |component: Component| match component.crashes_alone() && !is_spared(component) {
         true => FaultAction::Crash { target: where_it_works(component), component },
         false => FaultAction::Slow { target: where_it_works(component), component, delay_ns: 1_000_000 },
     };

@@ -1,0 +1,132 @@
+//! The evidence that this server makes progress, and its withdrawal from service when it does not.
+
+use super::Core;
+use rt::time::{Instant, sleep};
+use rt::{Live, lock};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+use store::ClientError;
+
+/// Path at which other servers read a server's [`Pace`].
+pub const PACE_PATH: &str = "/seaworthy/pace";
+/// Delay before a step of a check is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Time and number of failed writes in a row that make a stall. An election fails writes for a shorter time.
+const FAILING_TIME: Duration = Duration::from_secs(3);
+const FAILING_WRITES: u32 = 3;
+/// Time after which failed writes are forgotten. A withdrawn server gets no writes that could show its recovery.
+const FAILURE_TTL: Duration = Duration::from_secs(20);
+
+/// A step of a check. A server makes progress if it completes all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckStep {
+    /// The store's leader confirms the newest revision, and the local store applies it.
+    Store,
+    /// The server's view of the store has that revision.
+    View,
+    /// Watches can deliver it.
+    Watches,
+}
+
+/// A server's report to the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pace {
+    /// The server's ID.
+    pub member: u64,
+    /// True if its checks are late, or its writes fail.
+    pub slow: bool,
+}
+
+/// The state of a server's checks.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    pub(crate) pace: Mutex<Pace>,
+    /// The reason why the server is withdrawn. Set only when it is withdrawn or returns.
+    withdrawn: Live<Option<String>>,
+    /// The writes that have failed since the last successful one, by resource.
+    failures: Mutex<BTreeMap<String, Failures>>,
+}
+
+#[derive(Debug)]
+struct Failures {
+    first: Instant,
+    last: Instant,
+    count: u32,
+}
+
+impl Progress {
+    /// Returns the reason why clients should use another server, if they should.
+    pub(crate) fn withdrawn(&self) -> Option<String> {
+        self.withdrawn.get()
+    }
+
+    /// Completes when the server is next withdrawn.
+    pub(crate) async fn withdrawal(&self) {
+        loop {
+            self.withdrawn.changed().await;
+            if self.withdrawn().is_some() {
+                return;
+            }
+        }
+    }
+
+    /// Records the store's response to a write. A refusal shows that the store works.
+    pub(super) fn wrote(&self, resource: &str, error: Option<&ClientError>) {
+        let mut failures = lock(&self.failures);
+        match error {
+            None | Some(ClientError::Refused(_)) => drop(failures.remove(resource)),
+            Some(ClientError::Unavailable(_) | ClientError::Unknown(_)) => {
+                let now = Instant::now();
+                let entry = failures.entry(resource.to_owned()).or_insert(Failures { first: now, last: now, count: 0 });
+                entry.last = now;
+                entry.count = entry.count.saturating_add(1);
+            }
+        }
+    }
+}
+
+impl Core {
+    /// Completes once this server has caught up with the cluster. Keeps the step that it waits for in `step`.
+    pub async fn check_progress(&self, step: &Live<CheckStep>) {
+        step.set(CheckStep::Store);
+        let revision = loop {
+            match self.store.tree().await.map(|tree| tree.revision()) {
+                Ok(revision) => break revision,
+                Err(_) => sleep(RETRY_DELAY).await,
+            }
+        };
+        while self.hub.sorted() < revision {
+            step.set(if self.store.latest().revision() < revision { CheckStep::View } else { CheckStep::Watches });
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Returns a resource whose writes keep failing, if there is one.
+    pub fn failing_writes(&self) -> Option<String> {
+        let mut failures = lock(&self.progress.failures);
+        failures.retain(|_, it| it.last.elapsed() < FAILURE_TTL);
+        let is_lasting = |it: &Failures| it.count >= FAILING_WRITES && it.last - it.first >= FAILING_TIME;
+        failures.iter().find(|(_, it)| is_lasting(it)).map(|(resource, _)| resource.clone())
+    }
+
+    /// Forgets the failed writes, because an outage of the store explains them.
+    pub fn forget_failed_writes(&self) {
+        lock(&self.progress.failures).clear();
+    }
+
+    /// Sets the report to other servers.
+    pub fn set_pace(&self, pace: Pace) {
+        *lock(&self.progress.pace) = pace;
+    }
+
+    /// Withdraws the server for a reason, or returns it to service. A withdrawn server fails `/readyz`, sends no
+    /// heartbeats, ends and refuses watches, and asks its clients to reconnect.
+    pub fn set_withdrawn(&self, reason: Option<String>) {
+        if self.progress.withdrawn().is_some() != reason.is_some() {
+            self.progress.withdrawn.set(reason);
+            self.hub.wake_all();
+        }
+    }
+}
