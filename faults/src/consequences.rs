@@ -2,7 +2,7 @@
 
 use crate::aim::{Host, Topology, clogged_links, cut_links, lagging_links, links_from, links_of};
 use crate::storm::Impact;
-use crate::{Component, DiskFault, FaultAction, Kind, Needs, Ns, Scope};
+use crate::{Component, ContainerFault, DiskFault, FaultAction, Kind, Needs, Ns, Scope, WrittenResource};
 
 /// Delay above which a link counts as severed. Two such faults, one in each direction, add up to the heartbeat timeout.
 const SEVERING_DELAY_NS: Ns = 100_000_000;
@@ -15,63 +15,102 @@ const SEVERING_RATE: u64 = 1 << 20;
 const TOLERATED_DRIFT_PERMILLE: u32 = 100;
 /// Slowdown factor at which a disk counts as unusable: a sync then takes as long as an election.
 const DISABLING_SLOWNESS: u32 = 50;
+/// Delay of each event or status up to which a component only lags.
+const LAG_NS: Ns = 1_000_000_000;
+/// Share of failing writes, in thousandths, up to which a client that retries succeeds within seconds.
+const RETRIED_PERMILLE: u32 = 500;
+/// Strengths up to which a fault is within the variation of healthy machines and networks, and excuses nothing.
+const HARMLESS_DELAY_NS: Ns = 10_000_000;
+const HARMLESS_LOSS_PERMILLE: u32 = 10;
+const HARMLESS_SLOWNESS: u32 = 5;
 
 /// Returns the impact of a fault on the expected availability: the members that cannot be part of a serving majority,
 /// and the links between members that are unusable.
 pub fn consequences<E: Default>(what: &FaultAction, hosts: &[Host], topology: Topology) -> Impact<E> {
-    let disabled = || Impact { disabled: hosts.iter().filter_map(|host| host.member()).collect(), ..Impact::default() };
-    let severed = |links: Vec<(Host, Host)>| {
-        let between_members = links.into_iter().filter_map(|(from, to)| Some((from.member()?, to.member()?)));
-        Impact { severed: between_members.collect(), ..Impact::default() }
-    };
+    let Harm { impaired, severed } = harm(what, hosts, topology);
+    let disables = impaired.is_some_and(|work| work <= Work::Voting);
+    Impact {
+        effect: E::default(),
+        disabled: hosts.iter().filter(|_| disables).filter_map(|host| host.member()).collect(),
+        severed: severed.into_iter().filter_map(|(from, to)| Some((from.member()?, to.member()?))).collect(),
+    }
+}
+
+/// The work of a host, from the least demanding. A host that cannot do one cannot do the later ones either.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Work {
+    /// A node's running containers respond.
+    Serving,
+    /// A member takes part in the store.
+    Voting,
+    /// An API server commits writes.
+    Writing,
+    /// It delivers them to watches.
+    Watching,
+    /// Controllers, the scheduler or an agent act on them.
+    Reconciling,
+    /// They do so at their usual speed, by a correct clock.
+    KeepingPace,
+}
+
+/// What a fault takes away while it is active. The default is a fault too weak to matter.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Harm {
+    /// The first work that its hosts cannot be expected to do.
+    pub impaired: Option<Work>,
+    /// The directed links that are unusable.
+    pub severed: Vec<(Host, Host)>,
+}
+
+/// Returns the harm of a fault on these hosts, from its action and its strength.
+pub fn harm(what: &FaultAction, hosts: &[Host], topology: Topology) -> Harm {
+    use FaultAction::*;
+    let impairs = |work| Harm { impaired: Some(work), severed: Vec::new() };
+    let slows = |matters: bool| if matters { impairs(Work::KeepingPace) } else { Harm::default() };
+    let severs = |severed| Harm { impaired: None, severed };
+    let isolates = || severs(links_of(hosts, topology).collect());
     match what {
-        FaultAction::Partition { cut, .. } => severed(cut_links(hosts, cut, topology)),
-        FaultAction::Loss { permille, .. } if *permille > SEVERING_LOSS_PERMILLE => {
-            severed(links_of(hosts, topology).collect())
+        Partition { cut, .. } => severs(cut_links(hosts, cut, topology)),
+        Loss { permille, .. } if *permille > SEVERING_LOSS_PERMILLE => isolates(),
+        Loss { permille, .. } => slows(*permille > HARMLESS_LOSS_PERMILLE),
+        Delay { delay_ns, jitter_ns, .. } if delay_ns + jitter_ns > SEVERING_DELAY_NS => isolates(),
+        Delay { delay_ns, jitter_ns, .. } => slows(delay_ns + jitter_ns > HARMLESS_DELAY_NS),
+        Rate { bytes_per_second, .. } if *bytes_per_second < SEVERING_RATE => isolates(),
+        Hold { .. } => severs(links_from(hosts, topology).collect()),
+        Lag { .. } => severs(lagging_links(hosts, topology).collect()),
+        Clog { to, .. } => severs(clogged_links(hosts, *to, topology).collect()),
+        PowerLoss { .. } | Lost { .. } => impairs(Work::Serving),
+        Containers { fault: ContainerFault::Hang | ContainerFault::Slow(_), .. }
+        | Containers { fault: ContainerFault::Unready | ContainerFault::Flap, .. } => impairs(Work::Serving),
+        ClockDrift { permille, .. } if permille.abs_diff(1000) <= TOLERATED_DRIFT_PERMILLE => Harm::default(),
+        Disk { fault: DiskFault::Slow(times), .. } if *times < DISABLING_SLOWNESS => slows(*times > HARMLESS_SLOWNESS),
+        Membership { fault, .. } if !fault.keeps_down() => impairs(Work::Writing),
+        // Hollow containers are tasks of their agent's process.
+        Kill { .. } | Restart { .. } | Replace { .. } | Pause { .. } | Reconfigure { .. } => impairs(Work::Serving),
+        ClockJump { .. } | ClockFreeze { .. } | ClockDrift { .. } | Disk { .. } | Membership { .. } => {
+            impairs(Work::Voting)
         }
-        FaultAction::Delay { delay_ns, jitter_ns, .. } if delay_ns + jitter_ns > SEVERING_DELAY_NS => {
-            severed(links_of(hosts, topology).collect())
+        Slow { component, delay_ns, .. } if *component != Component::Store && *delay_ns <= HARMLESS_DELAY_NS => {
+            Harm::default()
         }
-        FaultAction::Rate { bytes_per_second, .. } if *bytes_per_second < SEVERING_RATE => {
-            severed(links_of(hosts, topology).collect())
+        Slow { component: Component::Informer(_) | Component::Statuses, delay_ns, .. } if *delay_ns <= LAG_NS => {
+            slows(true)
         }
-        FaultAction::Hold { .. } => severed(links_from(hosts, topology).collect()),
-        FaultAction::Lag { .. } => severed(lagging_links(hosts, topology).collect()),
-        FaultAction::Clog { to, .. } => severed(clogged_links(hosts, *to, topology).collect()),
-        FaultAction::Kill { .. }
-        | FaultAction::Restart { .. }
-        | FaultAction::Replace { .. }
-        | FaultAction::PowerLoss { .. }
-        | FaultAction::Lost { .. }
-        | FaultAction::Pause { .. }
-        | FaultAction::Reconfigure { .. }
-        | FaultAction::Hang { component: Component::Store, .. }
-        | FaultAction::Slow { component: Component::Store, .. }
-        | FaultAction::ClockJump { .. }
-        | FaultAction::ClockFreeze { .. } => disabled(),
-        FaultAction::ClockDrift { permille, .. } if permille.abs_diff(1000) > TOLERATED_DRIFT_PERMILLE => disabled(),
-        FaultAction::Disk { fault: DiskFault::Slow(times), .. } if *times < DISABLING_SLOWNESS => Impact::default(),
-        FaultAction::Disk { .. } => disabled(),
-        FaultAction::Membership { fault, .. } if fault.keeps_down() => disabled(),
-        FaultAction::Loss { .. }
-        | FaultAction::Delay { .. }
-        | FaultAction::Rate { .. }
-        | FaultAction::ClockOffset { .. }
-        | FaultAction::ClockSteps { .. }
-        | FaultAction::Containers { .. }
-        | FaultAction::Reset { .. }
-        | FaultAction::Fuse { .. }
-        | FaultAction::Withhold { .. }
-        | FaultAction::Expire { .. }
-        | FaultAction::Hang { .. }
-        | FaultAction::Slow { .. }
-        | FaultAction::Crash { .. }
-        | FaultAction::StandStill { .. }
-        | FaultAction::FailWrites { .. }
-        | FaultAction::Flood { .. }
-        | FaultAction::Cloud(_)
-        | FaultAction::Membership { .. }
-        | FaultAction::ClockDrift { .. } => Impact::default(),
+        Hang { component, .. } | Slow { component, .. } | Crash { component, .. } => impairs(match component {
+            Component::Store => Work::Voting,
+            Component::ApiServer => Work::Writing,
+            Component::ApiNews => Work::Watching,
+            _ => Work::Reconciling,
+        }),
+        FailWrites { writes, .. } if writes.permille <= RETRIED_PERMILLE => slows(true),
+        FailWrites { writes, .. } if writes.resource == WrittenResource::Any => impairs(Work::Writing),
+        StandStill { .. } => impairs(Work::Watching),
+        ClockOffset { offset_ns: ns, .. } | ClockSteps { step_ns: ns, .. } => {
+            slows(ns.unsigned_abs() > HARMLESS_DELAY_NS)
+        }
+        Reset { .. } | Fuse { .. } => slows(true),
+        FailWrites { .. } | Containers { .. } | Withhold { .. } | Expire { .. } => impairs(Work::Reconciling),
+        Rate { .. } | Flood { .. } | Cloud(_) | Webhook { .. } => Harm::default(),
     }
 }
 

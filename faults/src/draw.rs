@@ -579,8 +579,12 @@ impl Draw {
             // The fault does not fit into the fault phase.
             return;
         }
-        let id = self.kind as u32 * IDS_PER_KIND + self.faults.len() as u32;
+        let id = self.next_id();
         self.faults.push(Fault { id, kind, when, for_ns: for_ns.min(room), what });
+    }
+
+    pub(crate) fn next_id(&self) -> u32 {
+        self.kind as u32 * IDS_PER_KIND + self.faults.len() as u32
     }
 
     pub(crate) fn chance(&mut self, permille: u32) -> bool {

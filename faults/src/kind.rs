@@ -98,7 +98,8 @@ macro_rules! kinds {
         }
 
         impl Kind {
-            const TABLE: &[Kind] = &[$(Kind::$kind),*];
+            /// Every kind, in the order of the table.
+            pub const TABLE: &[Kind] = &[$(Kind::$kind),*];
 
             /// Returns the properties of this kind.
             pub fn row(self) -> &'static Row {
@@ -370,13 +371,16 @@ kinds! {
         |_| {},
         FaultAction::Partition { cut: Cut::Symmetric, .. } | FaultAction::Pause { .. } | FaultAction::PowerLoss { .. }
             | FaultAction::Kill { .. },
+    /// Only the [matrix](crate::matrix) and scenario files have it.
+    WebhookHang = 78: "webhook-hang", Api, Nodes, OnlyA, Never, false,
+        |_| {}, FaultAction::Webhook { .. },
 }
 
 impl Kind {
     /// Returns all kinds that the simulators support and that a schedule chooses from, in order. [`Kind::Frozen`] and
     /// [`Kind::of_cloud`] are generated separately.
     pub fn all() -> impl Iterator<Item = Kind> {
-        let simulated = |kind: &Kind| kind.row().simulators != Simulators::Neither && !kind.outlasts();
+        let simulated = |kind: &Kind| kind.row().simulators != Simulators::Neither && kind.is_drawn();
         Kind::TABLE.iter().copied().filter(simulated).filter(|kind| kind.row().needs != Needs::Cloud)
     }
 
@@ -393,6 +397,11 @@ impl Kind {
     /// Returns the kinds that only real processes support, in order.
     pub fn only_real() -> impl Iterator<Item = Kind> {
         Kind::TABLE.iter().copied().filter(|kind| kind.row().simulators == Simulators::Neither)
+    }
+
+    /// Returns whether a swarm can draw this kind.
+    pub fn is_drawn(self) -> bool {
+        !matches!(self, Kind::Frozen | Kind::WebhookHang)
     }
 
     /// Returns whether a fault of this kind is never healed.
@@ -536,6 +545,9 @@ pub enum FaultAction {
     Membership { target: Target, fault: MembershipFault },
     /// The cloud misbehaves. This has no target, because a cloud's set of machines changes during a trial.
     Cloud(CloudFault),
+    /// A validating webhook for the creation and update of every resource, with `failurePolicy: Ignore`, accepts
+    /// connections and never responds.
+    Webhook { timeout_seconds: u32 },
 }
 
 impl FaultAction {
@@ -543,7 +555,7 @@ impl FaultAction {
     pub fn target(&self) -> &Target {
         static NONE: Target = Target::Nodes(Vec::new());
         match self {
-            FaultAction::Cloud(_) => &NONE,
+            FaultAction::Cloud(_) | FaultAction::Webhook { .. } => &NONE,
             FaultAction::Partition { side: target, .. }
             | FaultAction::Loss { target, .. }
             | FaultAction::Delay { target, .. }

@@ -17,8 +17,10 @@ mod cloud;
 mod component;
 mod consequences;
 mod draw;
+mod example;
 mod kind;
 mod lasting;
+pub mod matrix;
 mod members;
 mod membership;
 mod nodes;
@@ -27,7 +29,7 @@ pub mod storm;
 mod writes;
 pub use cloud::CloudFault;
 pub use component::{Component, Informer};
-pub use consequences::consequences;
+pub use consequences::{Harm, Work, consequences, harm};
 pub use draw::{Hosts, MOMENTS, Swarm, draw};
 pub use kind::{FaultAction, Kind, Needs, Real, Row, Scope, Simulators};
 pub use lasting::lasting;
@@ -38,6 +40,9 @@ pub use writes::{FailingWrites, WriteFailure, WrittenResource};
 
 /// True time since the trial began, in nanoseconds.
 pub type Ns = u64;
+
+/// The duration of a fault that never ends. Any time of a trial can be added to it, and the sum still fits TOML.
+pub const FOREVER_NS: Ns = 1_000_000_000_000_000_000;
 
 /// All faults of a trial, in order of time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -58,6 +63,13 @@ pub struct Fault {
     /// Time until it is healed. For a kill or a power loss: time until the process is started again.
     pub for_ns: Ns,
     pub what: FaultAction,
+}
+
+impl Fault {
+    /// Returns whether the fault stays on after the fault phase.
+    pub fn outlasts(&self) -> bool {
+        self.kind.outlasts() || self.for_ns >= FOREVER_NS
+    }
 }
 
 /// The trigger of a fault.

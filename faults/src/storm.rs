@@ -127,12 +127,12 @@ pub struct Strike {
 impl Strike {
     /// Returns whether the fault lasts until the end of the trial, at `ended_ns`.
     pub fn is_frozen(&self, ended_ns: Ns) -> bool {
-        self.kind.outlasts() && self.until_ns >= ended_ns
+        self.until_ns >= ended_ns
     }
 }
 
 impl<E> Storm<E> {
-    /// Loads the faults of a schedule. Drops those that would last beyond `faults_ns`, unless their kind allows that.
+    /// Loads the faults of a schedule. Drops those that would last beyond `faults_ns`, unless they never end.
     pub fn new(schedule: &Schedule, topology: Topology, faults_ns: Ns) -> Self {
         let in_time = schedule.faults.iter().filter(|fault| is_in_time(fault, fault.when.earliest(), faults_ns));
         let (timed, mut waiting): (Vec<Fault>, Vec<Fault>) =
@@ -252,9 +252,9 @@ impl<E> Storm<E> {
     }
 }
 
-/// Returns whether a fault that starts at `from_ns` ends by `faults_ns`, or is of a kind that may last longer.
+/// Returns whether a fault that starts at `from_ns` ends by `faults_ns`, or never ends.
 fn is_in_time(fault: &Fault, from_ns: Ns, faults_ns: Ns) -> bool {
-    from_ns + if fault.kind.outlasts() { 0 } else { fault.for_ns } <= faults_ns
+    from_ns + if fault.outlasts() { 0 } else { fault.for_ns } <= faults_ns
 }
 
 impl<E> Active<E> {

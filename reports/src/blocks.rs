@@ -79,7 +79,7 @@ fn indented(text: &str, indent: &str) -> String {
     text.lines().map(|line| indent.to_owned() + &printable(line)).collect::<Vec<_>>().join("\n")
 }
 
-fn aligned(rows: &[Vec<String>]) -> String {
+pub(crate) fn aligned(rows: &[Vec<String>]) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let cell = |(column, text): (usize, &String)| match is_numeric(rows, column) {
         true => format!("{text:>0$}", width(column)),

@@ -102,7 +102,7 @@ pub(crate) fn recovered(recovery: Recovery, ns: Ns) -> String {
     format!("{event} after {}", seconds(ns))
 }
 
-fn seconds(ns: Ns) -> String {
+pub(crate) fn seconds(ns: Ns) -> String {
     let seconds = ns as f64 / 1e9;
     format!("{seconds:.*} s", usize::from(seconds < 10.0))
 }

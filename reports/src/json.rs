@@ -4,20 +4,27 @@ use crate::Report;
 use crate::coverage::Coverage;
 use crate::failure::Failure;
 use crate::findings::Finding;
+use crate::grid::Grid;
+use crate::probes::ProbeTally;
 use crate::run::Run;
 use crate::summary::{Clusters, Operations, Struck, Summary, Tally};
-use record::{Guarantee, Ns, Side};
+use record::{Guarantee, Ns, Probe, Side};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Serialize)]
 struct Facts<'a> {
+    probes: BTreeMap<Probe, Probed>,
     trials: u64,
     held: u64,
     failed: u64,
     crashed: u64,
     diverged: u64,
     exit_code: u8,
+    guarantees_judged: usize,
+    guarantees_total: usize,
+    /// Faults that never fired and outages that nothing judged, as sentences.
+    gaps: Vec<String>,
     guarantees: Vec<Row>,
     not_judged: &'a BTreeMap<Guarantee, String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -43,6 +50,17 @@ struct Facts<'a> {
     failures: &'a [Failure],
     lost_seeds: &'a BTreeSet<u64>,
     findings: Vec<Finding>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    grid: Option<Grid>,
+}
+
+/// The results of a probe, with its bound and the excused share of the fault phase.
+#[derive(Serialize)]
+struct Probed {
+    #[serde(flatten)]
+    tally: ProbeTally,
+    bound_ns: Option<Ns>,
+    excused_share: Option<f64>,
 }
 
 /// The results of trials of an orchestrator, with shares.
@@ -87,13 +105,22 @@ impl Summary {
             bound_ns: g.bound_ns,
             tally: self.guarantees.get(&g.id).copied().unwrap_or_default(),
         };
+        let probed = |probe: Probe, tally: ProbeTally| Probed {
+            tally,
+            bound_ns: probe.guarantee().guaranteed().bound_ns,
+            excused_share: share(tally.excused_ns, tally.fault_phase_ns),
+        };
         Facts {
+            probes: self.probes.iter().map(|(probe, tally)| (*probe, probed(*probe, *tally))).collect(),
             trials: self.trials,
             held: self.held,
             failed: self.trials - self.held,
             crashed: self.crashed,
             diverged: self.diverged,
             exit_code: crate::exit_code(self),
+            guarantees_judged: self.guarantees_judged(),
+            guarantees_total: self.guarantees_total(),
+            gaps: self.gaps.sentences(),
             guarantees: self.applicable_guarantees().map(row).collect(),
             not_judged: &self.not_judged,
             exemptions: &self.exemptions,
@@ -115,6 +142,7 @@ impl Summary {
             failures: &self.failures,
             lost_seeds: &self.lost_seeds,
             findings: self.findings(),
+            grid: self.matrix(),
         }
     }
 }

@@ -95,6 +95,11 @@ impl Report<'_> {
         let failures = self.summary.failures.iter().map(|failure| self.of_failure(failure));
         let recorded = |seed: &&u64| !self.summary.failures.iter().any(|failure| failure.seed == **seed);
         let lost = self.summary.lost_seeds.iter().filter(recorded).map(|seed| self.of_lost(*seed));
+        let gaps = self.summary.gaps.sentences().into_iter().map(|name| Case {
+            class: "gaps",
+            name,
+            verdict: Verdict::Skipped("not everything was tested".to_owned()),
+        });
         let properties = vec![
             ("trials", self.summary.trials.to_string()),
             ("held", self.summary.held.to_string()),
@@ -107,7 +112,7 @@ impl Report<'_> {
             started_unix_s: self.run.begun_unix_s,
             took_s: self.run.took_s,
             properties,
-            cases: guarantees.chain(failures).chain(lost).collect(),
+            cases: guarantees.chain(failures).chain(lost).chain(gaps).collect(),
             output: self.summary.table(),
         };
         suite.to_xml()

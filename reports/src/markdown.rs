@@ -1,6 +1,7 @@
 //! A run as Markdown, for the summary page of a CI job.
 
 use crate::Report;
+use crate::blocks::{self, Block};
 use crate::findings::{self, Status};
 use crate::summary::Operations;
 use crate::table::percent;
@@ -14,6 +15,9 @@ impl Report<'_> {
     /// Returns the content of `summary.md`.
     pub fn markdown(&self) -> String {
         let mut out = format!("## {}\n\n", md(&self.headline()));
+        let gaps = self.summary.gaps.sentences().into_iter().map(Block::Text);
+        out += &blocks::markdown(&gaps.chain(self.summary.probe_blocks()).collect::<Vec<_>>());
+        out.extend(self.summary.matrix().map(|grid| grid.markdown()));
         self.figures(&mut out);
         self.findings(&mut out);
         self.failures(&mut out);
@@ -116,7 +120,7 @@ mod tests {
         };
         let text = Report { run: &run, summary: &summary, previous: None }.markdown();
         expect![[r#"
-            ## 1 of 2 trials failed
+            ## 1 of 2 trials failed; 10 of 10 guarantees judged
 
             | | |
             |---|---|
@@ -168,7 +172,7 @@ mod tests {
     fn a_run_that_held_is_short() {
         let summary = Summary::of(&record(1), 50_000_000);
         let text = Report { run: &Run::default(), summary: &summary, previous: None }.markdown();
-        assert!(text.starts_with("## The trial held\n"), "{text}");
+        assert!(text.starts_with("## The trial held; 10 of 10 guarantees judged\n"), "{text}");
         assert!(!text.contains("Findings") && !text.contains("Failures"), "{text}");
     }
 }

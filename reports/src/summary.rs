@@ -5,11 +5,14 @@
 
 use crate::coverage::{self, Coverage};
 use crate::failure::Failure;
+use crate::gaps::Gaps;
+use crate::grid::Grid;
 use crate::healing::{self, Healing};
+use crate::probes::{self, ProbeTally};
 use faults::{Needs, Simulators};
 use record::{
-    Answer, Callee, GUARANTEES, Guarantee, GuaranteeRow, Kind, Ns, Observation, Operation, Outcome, Record, Scope,
-    Side, Strike,
+    Answer, Callee, GUARANTEES, Guarantee, GuaranteeRow, Kind, Ns, Observation, Operation, Outcome, Probe, Record,
+    Scope, Side, Strike,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +71,15 @@ pub struct Summary {
     pub lacking: BTreeSet<String>,
     /// Faults that the hosts or the system of a real trial do not support, with the reasons.
     pub left_out: BTreeMap<String, String>,
+    /// What users saw. Probes that never ran are missing.
+    #[serde(default)]
+    pub probes: BTreeMap<Probe, ProbeTally>,
+    /// The cells of the matrix of lasting faults.
+    #[serde(default)]
+    pub grid: Grid,
+    /// Faults that never fired, and outages that nothing judged.
+    #[serde(default)]
+    pub gaps: Gaps,
 }
 
 /// Name of the failure of trials in which product code panicked or whose process died.
@@ -173,6 +185,9 @@ impl Summary {
         }
         self.exempt(record.cluster.vantage);
         healing::add(&mut self.healing, record);
+        probes::add(&mut self.probes, record);
+        self.grid.add(record);
+        self.gaps.add(record);
         coverage::add(&mut self.coverage, record);
         for strike in &record.strikes {
             let struck = self.faults.entry(strike.kind.name().to_owned()).or_default();
@@ -216,6 +231,11 @@ impl Summary {
         for (family, more) in &other.healing {
             self.healing.entry(family.clone()).or_default().merge(more);
         }
+        for (probe, more) in &other.probes {
+            self.probes.entry(*probe).or_default().merge(more);
+        }
+        self.grid.merge(&other.grid);
+        self.gaps.merge(&other.gaps);
         coverage::merge(&mut self.coverage, &other.coverage);
         for (mark, times) in &other.marks {
             *self.marks.entry(mark.clone()).or_default() += times;
@@ -254,8 +274,8 @@ impl Summary {
         self.not_judged.extend(guarantees.iter().map(|guarantee| (*guarantee, why.to_owned())));
     }
 
-    /// Excludes the untested failover guarantees that more trials would not test either: C38 if the trials are shorter
-    /// than its time limit, and those that need a cluster without other faults, which random schedules rarely provide.
+    /// Excludes the untested failover guarantees that more trials would not test either: those whose time limit the
+    /// trials do not reach, and those that need a change of leader or a cluster without other faults.
     pub fn leave_out_untestable_failover(&mut self) {
         use Guarantee::{C107, C108, C109, C110, C111};
         let mut untested = self.vacuous();
@@ -264,6 +284,12 @@ impl Summary {
         if self.vacuous().contains(&Guarantee::C38) && self.simulated_ns < self.trials * record::FAILOVER_NS {
             self.leave_out(&[Guarantee::C38], "these trials are shorter than the failover of a node");
         }
+        if self.vacuous().contains(&Guarantee::C41) && self.simulated_ns <= self.trials * record::QUEUE_NS {
+            self.leave_out(&[Guarantee::C41], "these trials are shorter than a key may wait");
+        }
+        let mut untested = self.vacuous();
+        untested.retain(|id| [Guarantee::C5, Guarantee::C11].contains(id) && self.leader_changed == 0);
+        self.leave_out(&untested, "no leader changed");
     }
 
     /// Marks the trials as trials with real processes, which support only these kinds of faults.
@@ -359,15 +385,16 @@ impl Summary {
 }
 
 /// Returns the exit code of a run: 0 if everything held, or else the first that applies: 10 for safety, 11 for
-/// liveness, 12 for a crash, 13 for a divergence, and 14 if a guarantee was never tested in [`VACUOUS_FROM`] or more
-/// trials.
+/// liveness, 12 for a crash, 13 for a divergence, and 14 for [`Gaps`] or if a guarantee was never tested in
+/// [`VACUOUS_FROM`] or more trials. Those of the matrix do not count, because they all have the same small workload.
 pub fn exit_code(summary: &Summary) -> u8 {
     let codes = [
         (10, summary.failed_on(Side::Safety) > 0),
         (11, summary.failed_on(Side::Liveness) > 0),
         (12, summary.crashed > 0),
         (13, summary.diverged > 0),
-        (14, summary.trials >= VACUOUS_FROM && !summary.vacuous().is_empty()),
+        (14, !summary.gaps.is_empty()),
+        (14, summary.trials >= VACUOUS_FROM + summary.grid.trials() && !summary.vacuous().is_empty()),
     ];
     codes.iter().find(|(_, applies)| *applies).map_or(0, |(code, _)| *code)
 }

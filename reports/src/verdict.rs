@@ -1,27 +1,31 @@
-//! The verdict of a run: failures, guarantees by subject, and the time to heal. The terminal and the page show the same
-//! rows.
+//! The verdict of a run: what users saw, failures, guarantees by subject, and the time to heal. The terminal and the
+//! page show the same rows.
 //!
-//! **Invariant:** however much failed, the text fits one screen. Only the message of a failure and its command may be
-//! wider, because they are never cut (`the_worst_run_fits_one_screen`).
+//! **Invariant:** however much failed, the text fits one screen. Only messages, commands and rows with long seeds may
+//! be wider, because they are never cut (`the_worst_run_fits_one_screen`).
 
+use crate::blocks::aligned;
 use crate::findings;
 use crate::healing::{Healing, LOST_NODES};
 use crate::summary::{CRASH, DIVERGENCE, Summary, exit_code};
 use crate::table::{GREEN, PLAIN, RED};
-use crate::text::{one_line, shortened};
+use crate::text::{one_line, printable, shortened};
 use crate::timeline::at;
 use record::{GUARANTEES, Guarantee, Scope, Subject};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Width and height of a screen, in characters.
 const COLUMNS: usize = 100;
-const LINES: usize = 32;
+const LINES: usize = 40;
 
 /// Width of the last column of a row.
 const TEXT_COLUMNS: usize = COLUMNS - 28;
 
 /// Maximum number of failures that are shown with their commands.
 const MAX_FAILURES: usize = 3;
+
+/// Maximum number of lines that name failed cells of the matrix, so that the guarantees still fit.
+const MAX_CELL_LINES: usize = 3;
 
 pub(crate) const BOLD: &str = "\u{1b}[1m";
 
@@ -40,6 +44,8 @@ pub(crate) enum Naming {
     Titles,
     /// Without names, for a verdict that is too long otherwise.
     Ids,
+    /// Only the ids of those that failed, for a verdict that is still too long.
+    FailedIds,
 }
 
 impl Results {
@@ -51,11 +57,12 @@ impl Results {
     /// Names those that did not hold, in lines that fit into a row.
     pub fn exceptions(&self, naming: Naming) -> Vec<String> {
         let mut lines: Vec<String> = Vec::new();
-        for (label, ids) in [("FAILED:", &self.failed), ("not judged:", &self.not_judged)] {
+        let not_judged: &[Guarantee] = if matches!(naming, Naming::FailedIds) { &[] } else { &self.not_judged };
+        for (label, ids) in [("FAILED:", self.failed.as_slice()), ("not judged:", not_judged)] {
             for (index, id) in ids.iter().enumerate() {
                 let item = match naming {
                     Naming::Titles => id.titled(),
-                    Naming::Ids => id.to_string(),
+                    Naming::Ids | Naming::FailedIds => id.to_string(),
                 };
                 match lines.last_mut() {
                     Some(line) if index > 0 && line.len() + item.len() < TEXT_COLUMNS => *line += &format!(" {item}"),
@@ -80,10 +87,14 @@ impl Summary {
         let (seconds, time) =
             (self.simulated_ns / 1_000_000_000, if self.real.is_some() { "real" } else { "simulated" });
         let plural = if faults == 1 { "" } else { "s" };
-        let head = line(colour, &format!("{headline} ({faults} fault{plural} in {seconds} s of {time} time)"));
+        let extent = format!("({faults} fault{plural} in {seconds} s of {time} time)");
+        let space = if headline.len() + extent.len() < COLUMNS { ' ' } else { '\n' };
+        let head = format!("{colour}{headline}{space}{extent}{PLAIN}");
         let text = |(naming, has_times)| {
             let parts = [
-                vec![head.clone()],
+                [vec![head.clone()], self.gap_lines()].concat(),
+                self.probe_lines(),
+                self.grid_lines(),
                 self.failure_lines(repeat),
                 self.subject_lines(naming),
                 self.exemption_lines(),
@@ -93,22 +104,69 @@ impl Summary {
             paragraphs(&parts)
         };
         // To fit one screen, drops the guarantees' names first, and then the times to heal, which the report has too.
-        let mut forms = [(Naming::Titles, true), (Naming::Ids, true)].into_iter().map(text);
-        forms.find(|it| it.lines().count() <= LINES).unwrap_or_else(|| text((Naming::Ids, false)))
+        let mut forms = [(Naming::Titles, true), (Naming::Ids, true), (Naming::Ids, false)].into_iter().map(text);
+        forms.find(|it| it.lines().count() <= LINES).unwrap_or_else(|| text((Naming::FailedIds, false)))
     }
 
     /// Returns the overall result in one line.
     pub fn headline(&self) -> String {
         let Self { trials, held, .. } = *self;
-        match exit_code(self) {
-            0 if trials == 0 => "No trial was run".to_owned(),
+        let result = match exit_code(self) {
+            0 if trials == 0 => return "No trial was run".to_owned(),
             0 if trials == 1 => "The trial held".to_owned(),
             0 => format!("All {trials} trials held"),
+            14 if trials == 1 => "The trial held, but not everything was tested".to_owned(),
+            14 if !self.gaps.is_empty() => format!("All {trials} trials held, but not everything was tested"),
             14 => format!("All {trials} trials held, but at least one guarantee was never tested"),
             _ if held == trials => format!("All {trials} trials held, but two runs of the same seed differed"),
             _ if trials == 1 => "The trial failed".to_owned(),
             _ => format!("{} of {trials} trials failed", trials - held),
+        };
+        format!("{result}; {}", self.judged())
+    }
+
+    /// Says how many guarantees were judged, of how many.
+    pub(crate) fn judged(&self) -> String {
+        format!("{} of {} guarantees judged", self.guarantees_judged(), self.guarantees_total())
+    }
+
+    pub(crate) fn guarantees_judged(&self) -> usize {
+        self.subjects().iter().map(|(_, it)| it.held.len() + it.failed.len()).sum()
+    }
+
+    pub(crate) fn guarantees_total(&self) -> usize {
+        self.subjects().iter().map(|(_, it)| it.held.len() + it.failed.len() + it.not_judged.len()).sum()
+    }
+
+    /// Lists the gaps if they set the exit code. Otherwise the failures need the space.
+    fn gap_lines(&self) -> Vec<String> {
+        let gaps = if exit_code(self) == 14 { self.gaps.sentences() } else { Vec::new() };
+        let more =
+            (gaps.len() > MAX_FAILURES).then(|| format!("  and {} more in the report", gaps.len() - MAX_FAILURES));
+        gaps.iter().take(MAX_FAILURES).map(|it| format!("  {}", printable(it))).chain(more).collect()
+    }
+
+    fn probe_lines(&self) -> Vec<String> {
+        let Some(mut table) = self.probe_table() else { return Vec::new() };
+        table[1..].iter_mut().for_each(|row| row[0].insert_str(0, "  "));
+        let colours = self.probes.keys().map(|probe| if self.has_failed(*probe) { RED } else { "" });
+        let text = aligned(&table);
+        let rows = [BOLD].into_iter().chain(colours).zip(text.lines()).map(|(colour, text)| coloured(colour, text));
+        rows.chain(self.open_excused().map(|text| format!("  {text}"))).collect()
+    }
+
+    fn grid_lines(&self) -> Vec<String> {
+        let Some(grid) = self.matrix() else { return Vec::new() };
+        let mut lines: Vec<String> = Vec::new();
+        for cell in grid.failed() {
+            match lines.last_mut() {
+                Some(line) if line.len() + cell.len() + 2 < COLUMNS => *line += &format!(", {cell}"),
+                Some(_) | None => lines.push(format!("  {cell}")),
+            }
         }
+        let more = if lines.len() > MAX_CELL_LINES { ", among them:" } else { "" };
+        let failed = lines.iter().take(MAX_CELL_LINES).map(|text| line(RED, text));
+        [line(BOLD, &(grid.digest() + more))].into_iter().chain(failed).collect()
     }
 
     pub(crate) fn exemption_lines(&self) -> Vec<String> {
@@ -123,7 +181,9 @@ impl Summary {
         let examples = self.examples();
         let lines =
             examples.iter().flat_map(|(seed, text)| [format!("{RED}{text}{PLAIN}"), format!("  {}", repeat(*seed))]);
-        lines.chain(self.other_failures().map(|text| line("", &text))).collect()
+        // The matrix names its failing seeds with their cells.
+        let others = self.other_failures().filter(|_| self.grid.trials() == 0);
+        lines.chain(others.map(|text| line("", &text))).collect()
     }
 
     /// Returns the seed and the description of a few failures, each of another kind.
@@ -237,8 +297,11 @@ fn row(colour: &str, name: &str, figure: &str, text: &str) -> String {
 
 /// Cuts a line to the width of a screen, and colours it unless `colour` is empty.
 fn line(colour: &str, text: &str) -> String {
-    let text = shortened(text, COLUMNS - 1);
-    if colour.is_empty() { text } else { format!("{colour}{text}{PLAIN}") }
+    coloured(colour, &shortened(text, COLUMNS - 1))
+}
+
+fn coloured(colour: &str, text: &str) -> String {
+    if colour.is_empty() { text.to_owned() } else { format!("{colour}{text}{PLAIN}") }
 }
 
 #[cfg(test)]
@@ -275,7 +338,7 @@ mod tests {
             summary.merge(&Summary::of(&trial, 1));
         }
         expect![[r#"
-            3 of 4 trials failed (14 faults in 300 s of simulated time)
+            3 of 4 trials failed; 9 of 10 guarantees judged (14 faults in 300 s of simulated time)
 
             crash of seed 4: Product code panicked, or a worker died.
               cargo trial replay --seed 4
@@ -298,11 +361,24 @@ mod tests {
     }
 
     #[test]
+    fn a_red_matrix_fits_one_screen_and_names_its_cells() {
+        let mut summary = Summary { clusters: Some(<_>::default()), ..crate::grid::tests::summary(1..=180) };
+        summary.merge(&Summary::crashed(181));
+        summary.merge(&Summary::diverged(182));
+        let failed = GUARANTEES.iter().filter(|row| row.scope == Scope::Cluster).step_by(2);
+        summary.guarantees.extend(failed.map(|row| (row.id, Tally { failed: 1, ..Tally::default() })));
+        let text = text(&summary);
+        assert!(text.lines().count() <= LINES && text.lines().all(|it| it.chars().count() <= COLUMNS), "{text}");
+        assert!(text.lines().nth(2).unwrap().starts_with("What users saw"), "{text}");
+        assert!(text.contains(" on follower (seed 2)"), "{text}");
+    }
+
+    #[test]
     fn the_worst_run_fits_one_screen() {
         let mut summary = Summary { clusters: Some(<_>::default()), ..Summary::diverged(1) };
         summary.guarantees.extend(GUARANTEES.iter().map(|row| (row.id, Tally { failed: 1, ..Tally::default() })));
         for seed in 1_000_000..1_000_050 {
-            let mut trial = record(seed);
+            let mut trial = crate::probes::tests::probed(seed);
             let guarantee = trial.verdicts[seed as usize % 10].guarantee;
             violated(&mut trial, guarantee, 5, &"löng\n".repeat(100));
             for kind in Kind::all() {

@@ -7,7 +7,8 @@
 //! (`operation_numbers_are_their_indexes`).
 
 use record::{
-    Answer, Call, Exchange, Exchanged, Operation, Outcome, Request, TestRun, UserWrite, Watch, WatchEnd, WatchMessage,
+    Answer, Call, Exchange, Exchanged, Operation, Outcome, ProbeAttempt, Request, TestRun, UserWrite, Watch, WatchEnd,
+    WatchMessage,
 };
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -33,6 +34,7 @@ struct History {
     writes: Vec<UserWrite>,
     calls: Vec<Call>,
     tests: Vec<TestRun>,
+    probes: Vec<ProbeAttempt>,
     exchanges: Vec<Exchange>,
     newest_revision: i64,
 }
@@ -64,6 +66,8 @@ pub enum RecorderEvent<'a> {
     Wrote(&'a UserWrite),
     /// A call of a Service completed or was abandoned.
     Called(&'a Call),
+    /// An attempt of a probe ended.
+    Probed(&'a ProbeAttempt),
     /// A conformance test finished.
     Tested(&'a TestRun),
     /// A client that tests API extensions made an observation.
@@ -85,6 +89,8 @@ pub struct RecordedHistory {
     pub tests: Vec<TestRun>,
     /// In order of time.
     pub exchanges: Vec<Exchange>,
+    /// In order of completion.
+    pub probes: Vec<ProbeAttempt>,
 }
 
 /// An operation in progress. Must be returned with its outcome.
@@ -207,6 +213,12 @@ impl Recorder {
         self.collected().calls.push(call);
     }
 
+    /// Records an attempt of a probe.
+    pub(crate) fn probed(&self, attempt: ProbeAttempt) {
+        (self.shared.listen)(&RecorderEvent::Probed(&attempt));
+        self.collected().probes.push(attempt);
+    }
+
     /// Records the end of a conformance test, which contains its own time.
     pub fn tested(&self, test: TestRun) {
         (self.shared.listen)(&RecorderEvent::Tested(&test));
@@ -237,7 +249,15 @@ impl Recorder {
         // completion.
         writes.sort_by_key(|write| write.invoked_ns);
         calls.sort_by_key(|call| call.invoked_ns);
-        RecordedHistory { operations, watches, writes, calls, tests: collected.tests, exchanges: collected.exchanges }
+        RecordedHistory {
+            operations,
+            watches,
+            writes,
+            calls,
+            tests: collected.tests,
+            exchanges: collected.exchanges,
+            probes: collected.probes,
+        }
     }
 
     /// Locks the history. Poisoning is harmless, because a client that panics leaves only complete entries.

@@ -23,7 +23,7 @@ impl Exit {
     pub const CRASH: Self = Self(12);
     /// The same seed gave two different runs.
     pub const DIVERGENCE: Self = Self(13);
-    /// A guarantee was never tested.
+    /// A guarantee was never tested, a fault that a user wrote never fired, or an open outage was not judged.
     pub const VACUOUS: Self = Self(14);
     /// Ctrl-C or SIGTERM stopped the command before any case had failed. Shells use the same code.
     pub const INTERRUPTED: Self = Self(130);

@@ -15,7 +15,7 @@
 //! flagged by the guarantee that it breaks (`each_planted_error_is_flagged`).
 
 use faults::Ns;
-use record::{ClusterEvent, Outage, Record, Verdict};
+use record::{Availability, ClusterEvent, Outage, Record, Verdict};
 use store::{elections, leases, timeline, transactions};
 use table::{CHECKERS, Checker};
 
@@ -37,26 +37,40 @@ pub use cluster::judge_script;
 
 /// Checks a record, and stores its verdicts and outages in it.
 pub fn assess(record: &mut Record) {
-    (record.verdicts, record.outages) = verdicts_and_outages(record);
+    let assessment = assessment(record);
+    record.verdicts = assessment.verdicts;
+    record.outages = assessment.outages;
+    record.cluster.availability = assessment.availability;
+    record.cluster.ready_replicas = assessment.ready_replicas;
 }
 
 /// Checks the record against every guarantee, in order of [`record::Guarantee`].
 pub fn judge(record: &Record) -> Vec<Verdict> {
-    verdicts_and_outages(record).0
+    assessment(record).verdicts
 }
 
-fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
+/// The fields of a record that the checkers fill in.
+#[derive(Default)]
+struct Assessment {
+    verdicts: Vec<Verdict>,
+    outages: Vec<Outage>,
+    availability: Vec<Availability>,
+    ready_replicas: Vec<(Ns, u32)>,
+}
+
+fn assessment(record: &Record) -> Assessment {
     if record.config.steps.is_some() {
         let verdict = |(_, it): &(_, Checker)| {
             if let Checker::Operations(check) = it { Some(check(&record.happenings)) } else { None }
         };
-        return (CHECKERS.iter().filter_map(verdict).collect(), Vec::new());
+        return Assessment { verdicts: CHECKERS.iter().filter_map(verdict).collect(), ..Assessment::default() };
     }
     if !record.membership.restores.is_empty() {
-        return (restores::judge(record), elections::outages(record));
+        return restores::judge(record);
     }
     let h = History::new(record);
-    let (mut verdicts, mut outages) = cluster::judge(record, &h.log);
+    let mut assessment = cluster::judge(record, &h.log);
+    let Assessment { verdicts, outages, .. } = &mut assessment;
     if record.cluster.vantage.sees_store() {
         // If the API is observed too, C2 was already checked with the API's clients, because the store has no clients
         // of its own then.
@@ -65,7 +79,7 @@ fn verdicts_and_outages(record: &Record) -> (Vec<Verdict>, Vec<Outage>) {
     }
     verdicts.sort_by_key(|verdict| verdict.guarantee);
     outages.extend(elections::outages(record));
-    (verdicts, outages)
+    assessment
 }
 
 fn store_verdicts(h: &History<'_>) -> Vec<Verdict> {

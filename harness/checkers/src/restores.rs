@@ -12,7 +12,7 @@
 
 use crate::findings::Findings;
 use crate::log::Log;
-use crate::{History, cluster, store_verdicts};
+use crate::{Assessment, History, cluster, store_verdicts};
 use faults::{Kind, Ns};
 use record::{
     ClusterEvent, Guarantee, KeyValue, MAX_VIOLATIONS, Observation, Outcome, Quorum, Record, Restore, Verdict, Watch,
@@ -21,7 +21,8 @@ use record::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the verdicts of all clusters together, in order of guarantee.
-pub(crate) fn judge(record: &Record) -> Vec<Verdict> {
+pub(crate) fn judge(record: &Record) -> Assessment {
+    let mut last = Assessment::default();
     let restores = &record.membership.restores;
     let (mut verdicts, mut inherited) = (vec![ids_are_new(record)], Vec::new());
     for number in 0..=restores.len() {
@@ -32,10 +33,11 @@ pub(crate) fn judge(record: &Record) -> Vec<Verdict> {
             verdicts.extend([keeps_writes(&log, restore), raises_revision(&log, restore)]);
             inherited = inheritance(&log, restore);
         } else {
-            verdicts.extend(cluster::judge_restored(&part, &log));
+            last = cluster::judge_restored(&part, &log);
+            verdicts.append(&mut last.verdicts);
         }
     }
-    merged(verdicts)
+    Assessment { verdicts: merged(verdicts), outages: crate::elections::outages(record), ..last }
 }
 
 /// Returns the record of one cluster, whose history begins with the `inherited` revisions.

@@ -4,7 +4,7 @@
 //! API objects are not here. Every change of an object is a change of a key below `/registry/` in
 //! [`Observation::Applied`](crate::Observation::Applied), whose value is the object as stored.
 
-use crate::{CloudHistory, Exchange, Reading, Vantage};
+use crate::{Availability, CloudHistory, Exchange, ProbeAttempt, Reading, Vantage};
 use faults::Ns;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,6 +74,16 @@ pub struct ClusterHistory {
     pub secrets: Vec<StoredSecret>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloud: Option<CloudHistory>,
+    /// The attempts of the probes, in order of completion.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub probes: Vec<ProbeAttempt>,
+    /// The outages of each probe that ran. Empty until the record is checked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub availability: Vec<Availability>,
+    /// The number of pods behind [`PROBE_SERVICE`](crate::PROBE_SERVICE) that are ready and really run, at each change.
+    /// Empty until the record is checked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ready_replicas: Vec<(Ns, u32)>,
 }
 
 /// One node's routing to the other nodes, from a given time on.

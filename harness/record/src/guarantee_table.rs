@@ -5,6 +5,7 @@
 ///
 /// A row has the description, the ID, the name, the [subject](crate::Subject), the [side](crate::Side) with its bound,
 /// the summary for reports, and the [scope](crate::Scope) with its function in the crate `checkers`.
+/// In a description, `{bound}` stands for the row's bound, and `{NAME}` for a constant of [`bounds`](crate::bounds).
 #[macro_export]
 macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// Writes and consistent reads are strictly serializable.
@@ -21,11 +22,11 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// across restarts.
     C4 "revisions" Store Safety "Each write that changes data increments the revision by 1."
         => Store(store::c4_revisions_count::check);
-    /// A term has at most one leader. A leader whose process and clock are running steps down within 10 s of the
-    /// election of its successor. A restore creates a new cluster ID, and nothing else does.
+    /// A term has at most one leader. A leader whose process and clock are running steps down within {STEP_DOWN_NS} of
+    /// the election of its successor. A restore creates a new cluster ID, and nothing else does.
     C5 "one leader" Store Safety "A term has at most one leader." => Store(store::c5_one_leader_per_term::check);
     /// While a majority of the voters is connected, its disks respond and its clocks drift within bounds, a write
-    /// commits within ten elections (20 s). After the faults, every server catches up and votes within the same time.
+    /// commits within {bound}. After the faults, every server catches up and votes within the same time.
     C6 "store progress" Store Liveness(PROGRESS_NS) "Writes commit while a majority is healthy and connected."
         => Store(store::c6_majorities_progress::check);
     /// A watch is ordered, unique, reliable, atomic, resumable and bookmarkable. A watch that starts too far back gets
@@ -39,7 +40,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// shows less time than that.
     C9 "lease duration" Store Safety "A lease outlives each acknowledged keep-alive by its TTL."
         => Store(store::c9_leases_last::check);
-    /// A lease without keep-alives expires in time.
+    /// A lease without keep-alives expires within {bound} after its time to live on a slow clock. Time without a leader
+    /// is added, and {CHECKPOINT_NS} for each new leader.
     C10 "lease expiry" Store Liveness(PROGRESS_NS) "A lease without keep-alives expires in time."
         => Store(store::c10_leases_expire::check);
     /// Writes of a deposed leader are rejected, and a new leader decides from caches that are not older than its
@@ -67,7 +69,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// Bindings never exceed a node's capacity, and never name a node that was removed long ago.
     C17 "node capacity" Scheduling Safety "Bindings never exceed a node's allocatable resources."
         => Cluster(scheduling::c17_node_capacity::check);
-    /// A pod that fits a node, including its affinity rules, is bound in time.
+    /// A pod that fits a node, including its affinity rules, is bound within {bound}.
     C18 "pod scheduling" Scheduling Liveness(CONVERGE_NS) "A pod that fits a ready node is bound in time."
         => Cluster(scheduling::c18_pods_are_scheduled::check);
     /// Replicas become ready, and there are never too many.
@@ -95,7 +97,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C25 "disruption budgets" Workloads Safety "Evictions never exceed what their budget allows."
         => Cluster(workloads::c25_disruption_budgets::check);
     /// A ReadWriteOnce volume is attached to one node at a time. It is unmounted only after its containers have exited.
-    /// While mounted, it is detached only from a node that is out of service or has been lost for minutes.
+    /// While mounted, it is detached only from a node that is out of service or has been lost for {FORCED_AFTER_NS}.
     C26 "attachments" Volumes Safety "A volume attaches to one node, and stays while in use."
         => Cluster(volumes::c26_attachments::check);
     /// The volume of a bound claim exists, is not released, and is bound to no other claim. Nor is a volume released
@@ -129,13 +131,14 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// A restart of an agent or its container runtime changes no container.
     C35 "agent restarts" Nodes Safety "A restart of an agent or its runtime changes no container."
         => Cluster(nodes::c35_restarts_change_nothing::check);
-    /// Deleted pods, and pods that are bound to a missing node, are removed in time.
+    /// Deleted pods, and pods that are bound to a missing node, are removed within {bound} after their grace period
+    /// and, for a missing node, the pod collector's delay.
     C36 "pod deletion" Nodes Liveness(CONVERGE_NS) "A deleted pod is gone in time."
         => Cluster(nodes::c36_deleted_pods_go::check);
     /// An ordered StatefulSet creates a pod only after those of all lower ordinals were ready.
     C37 "ordered starts" Workloads Safety "An ordered StatefulSet waits for its lower ordinals."
         => Cluster(workloads::c37_ordered_starts::check);
-    /// Pods of a lost node are replaced.
+    /// Pods of a lost node are replaced within {bound}, with the default tolerations.
     C38 "failover" Nodes Liveness(FAILOVER_NS) "Pods of a lost node are replaced on other nodes."
         => Cluster(nodes::c38_failover::check);
     /// Containers get SIGTERM and their grace period before SIGKILL.
@@ -144,7 +147,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// There is no retry storm, and no object is rewritten endlessly.
     C40 "retry storms" Controllers Liveness(CONVERGE_NS) "Request rates settle after the faults: no retry storm."
         => Cluster(controllers::c40_requests_settle::check);
-    /// No queue grows without bound, and no key waits forever.
+    /// No queue grows without bound, and no key waits for longer than {bound}.
     C41 "work queues" Controllers Liveness(QUEUE_NS) "Queues stay short, and no key waits forever."
         => Cluster(controllers::c41_queues_stay_short::check);
     /// Controllers create no more than was requested or lost.
@@ -162,8 +165,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// while its port has another owner.
     C45 "balancer addresses" Network Liveness(CONVERGE_NS) "One load balancer per port lists the ready nodes."
         => Cluster(network::c45_balancer_addresses::check);
-    /// A permission takes effect as soon as it is granted. A revoked permission stops working on every server within 10
-    /// s, including partitioned servers.
+    /// A permission takes effect as soon as it is granted. A revoked permission stops working on every server within
+    /// {REVOCATION_NS}, including partitioned servers.
     C46 "authorization" Api Safety "Grants apply at once, and revocations soon after."
         => Cluster(apiserver::c46_rights::check);
     /// No pod is created beyond a ResourceQuota.
@@ -172,14 +175,15 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// deleted, and all for a pod that is bound. No pod stays terminating.
     C48 "running containers" Nodes Liveness(CONVERGE_NS) "The running containers converge to the API's pods."
         => Cluster(nodes::c48_what_runs::check);
-    /// Terminating objects of every kind are removed in time, once no user's finalizer holds them or their contents.
+    /// Terminating objects of every kind are removed within {bound} after any grace period, once no user's finalizer
+    /// holds them or their contents.
     C49 "deletions" Controllers Liveness(CONVERGE_NS) "Terminating objects are removed in time."
         => Cluster(controllers::c49_deletions_end::check);
     /// Our conformance tests pass under faults.
     C50 "conformance" Conformance Safety "Conformance tests pass under faults."
         => Tests(c50_conformance::check);
     /// A node becomes ready if its agent runs, and unready if it does not. It does not become unready without a fault.
-    /// The pods of an unreachable node become unready.
+    /// The pods of an unreachable node become unready, unless all nodes are down.
     C51 "node readiness" Nodes Liveness(CONVERGE_NS) "A node becomes ready if and only if its agent runs."
         => Cluster(nodes::c51_node_readiness::check);
     /// A service account token is valid on every server until it expires or its pod or account is gone, and no longer.
@@ -208,7 +212,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// version that a client requests.
     C58 "conversions" Api Safety "Conversions are lossless." => Cluster(apiserver::c58_conversions::check);
     /// No object is stored unless the webhooks and the schema in force at its revision admitted it as it is. Webhooks
-    /// with `failurePolicy: Ignore` are excepted.
+    /// with `failurePolicy: Ignore` are excepted, and so are the Leases of the built-in leaders.
     C59 "webhooks" Api Safety "Only objects that webhooks and schemas admit are stored."
         => Cluster(apiserver::c59_admitted_objects::check);
     /// No custom object outlives its definition or its namespace, or is created while its definition is being deleted.
@@ -229,8 +233,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// before its pod. A volume never reverts to an older version.
     C64 "configuration" Volumes Safety "Containers see complete, recent ConfigMaps and Secrets."
         => Cluster(volumes::c64_configuration::check);
-    /// An edit of a ConfigMap or Secret reaches the volumes of running containers within 90 s. The files and mounts of
-    /// a deleted pod are removed within the same time.
+    /// An edit of a ConfigMap or Secret reaches the volumes of running containers within {bound}. The files and mounts
+    /// of a deleted pod are removed within the same time.
     C65 "pod files" Volumes Liveness(REFRESH_NS) "The files of pods converge to the API."
         => Cluster(volumes::c65_files_of_pods::check);
     /// A controller or scheduler has queued everything that a newly elected one would do at once with the same caches.
@@ -308,7 +312,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// A volume with data is never formatted. It is deleted only after its claim, and never with the policy `Retain`.
     C90 "cloud volume data" Cloud Safety "No volume's data is formatted, or deleted while needed."
         => Cloud(&[resources::data_is_kept]);
-    /// A claim never has two volumes. 180 s after the faults, each volume and each part of a load balancer has an
+    /// A claim never has two volumes. {bound} after the faults, each volume and each part of a load balancer has an
     /// object that needs it, and no spare machine has been empty for that long.
     C91 "cloud leaks" Cloud Liveness(CLOUD_NS) "No billable resource is leaked or created twice."
         => Cloud(&[resources::volumes_are_unique, resources::nothing_leaks, machines::idle_nodes_go]);
@@ -318,11 +322,11 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// A Node is deleted or taken out of service only after its instance has terminated.
     C93 "live instances" Cloud Safety "The Node of a live instance is not removed."
         => Cloud(&[machines::living_nodes_stay]);
-    /// After the faults, a pod that a group could hold within the quota runs with its volume within 180 s. Terminated
+    /// After the faults, a pod that a group could hold within the quota runs with its volume within {bound}. Terminated
     /// instances lose their Nodes, and `status` names the remedy for a suspended group.
     C94 "node scaling" Cloud Liveness(CLOUD_NS) "A pod that a group could hold runs in time."
         => Cloud(&[machines::pods_run, machines::dead_nodes_go, machines::suspensions_end]);
-    /// Within 180 s, each load balancer has the scheme, ports, sources and nodes of its Service, or a share of them
+    /// Within {bound}, each load balancer has the scheme, ports, sources and nodes of its Service, or a share of them
     /// within its quota. It admits path MTU discovery, and preserves client addresses only for the policy `Local`. Each
     /// claim has a volume of its size, and deletions complete.
     C95 "cloud resources" Cloud Liveness(CLOUD_NS) "Load balancers and volumes converge to their objects."
@@ -330,12 +334,12 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// The cluster terminates a ready node only when its pods have stopped.
     C96 "node drains" Cloud Safety "A ready node is terminated only after its drain."
         => Cloud(&[machines::drains_come_first]);
-    /// After the faults, an upgrade takes a step at least every 180 s until no machine is outdated. It may wait only if
-    /// the quota leaves no room for the pods, and then `status` says so.
+    /// After the faults, an upgrade takes a step at least every {bound} until no machine is outdated. It may wait only
+    /// if the quota leaves no room for the pods, and then `status` says so.
     C97 "machine upgrades" Cloud Liveness(CLOUD_NS) "An upgrade completes, or reports what it waits for."
         => Cloud(&[removals::upgrades_end]);
     /// No load balancer sends new connections to a ready node that the cluster removes. A node with a spot notice
-    /// leaves the load balancers of its group within 20 s, unless another fault occurs.
+    /// leaves the load balancers of its group within {NOTICE_NS}, unless another fault occurs.
     C98 "planned removals" Cloud Safety "A planned removal of a machine loses no connection."
         => Cloud(&[removals::connections_are_kept]);
     /// While a majority runs, no command loses an acknowledged write or stops that majority, unless it was given
@@ -347,7 +351,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C101 "split clusters" Operations Safety "Split clusters and config drift are rejected or reported."
         => Operations(operations::splits_are_reported);
     /// `status` succeeds only if all members accept writes, the server's kubeconfig works, and no node runs twice. It
-    /// reports the clock of a listening server that is an hour off, and does not advise `recover` for it.
+    /// reports the clock of a listening server that is {WRONG_CLOCK_S} off, and does not advise `recover` for it.
     C102 "accurate status" Operations Safety "`status` succeeds only for a healthy cluster."
         => Operations(operations::status_is_honest);
     /// Following the printed remedies leads back to one healthy cluster, with all its nodes, and loses no further
@@ -365,23 +369,41 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// reboot or the loss of a disk. After the faults, the API shows each running pod with its actual address.
     C106 "address ownership" Network Safety "An address belongs to the pod that runs with it."
         => Cluster(network::c106_address_ownership::check);
-    /// If one server stops or is cut off, another leads its controllers and scheduler in time, counted from the store's
-    /// own election if there is one. Not with an external etcd.
+    /// If one server stops or is cut off, another leads its controllers and scheduler within {bound}, counted from the
+    /// store's own election if there is one. Not with an external etcd.
     C107 "takeover" Controllers Liveness(TAKEOVER_NS) "Another server takes over from a lost leader in seconds."
         => Cluster(failover::c107_leaders_move::check);
-    /// If one node of up to 21 loses its power or its network, the others route no new connection of a Service there,
-    /// unless the Service has no other endpoint.
+    /// If one node of up to {MAX_NODES} loses its power or its network, the others route no new connection of a Service
+    /// there after {bound}, unless the Service has no other endpoint.
     C108 "traffic failover" Network Liveness(TRAFFIC_NS) "Traffic leaves a lost node in seconds."
         => Cluster(failover::c108_traffic_moves::check);
-    /// If one server stops responding, each node renews its Lease through another in time.
+    /// If one server stops responding, each node renews its Lease through another within {bound}.
     C109 "server failover" Nodes Liveness(LEAVE_NS) "Nodes leave an unresponsive API server in seconds."
         => Cluster(failover::c109_nodes_leave_servers::check);
-    /// With `--failover fast`, the pods of one lost node are evicted in time, unless they have longer tolerations.
+    /// With `--failover fast`, the pods of one lost node are evicted within {bound}, unless they have longer
+    /// tolerations.
     C110 "fast eviction" Nodes Liveness(FAST_EVICTION_NS) "The fast preset evicts the pods of a lost node in seconds."
         => Cluster(failover::c110_fast_evictions::check);
     /// No Lease is taken from its holder, and no node is avoided or marked unreachable, even with `--failover fast`,
-    /// under any one of these faults: 5 % packet loss, 200 ms of delay, a pause or a stalled disk of 0.5 s, a disk that
-    /// is 50 times as slow, or a flood of API requests. A node whose agent is stopped still gets its traffic.
+    /// under any one of these faults: {MILD_LOSS_PERMILLE} packet loss, {MILD_DELAY_NS} of delay, a pause or a stalled
+    /// disk of {MILD_STALL_NS}, or a disk that is {MILD_DISK_SLOWDOWN} times as slow. A node whose agent is stopped
+    /// still gets its traffic. If the controllers of all servers are equally slow, takeovers back off.
     C111 "mild faults" Nodes Safety "Mild faults cause no failover of leaders, traffic or pods."
         => Cluster(failover::c111_no_needless_failover::check);
+    /// While a healthy majority of the servers exists, no client's writes through a load balancer that checks `/readyz`
+    /// fail for longer than {bound}.
+    C112 "API writes" Api Liveness(PROGRESS_NS) "Writes succeed while a fault lasts."
+        => Cluster(availability::writes);
+    /// While a healthy majority of the servers exists, no watch through that load balancer misses acknowledged writes
+    /// for longer than {bound}.
+    C113 "API watches" Api Liveness(PROGRESS_NS) "Watches deliver writes while a fault lasts."
+        => Cluster(availability::watches);
+    /// While a healthy majority of the servers and a healthy node exist, a Deployment that is scaled up gets a new
+    /// running pod within {bound}.
+    C114 "new pods" Workloads Liveness(CONVERGE_NS) "New pods run while a fault lasts."
+        => Cluster(availability::pods);
+    /// While a pod that has served a Service runs and is reachable, calls to the Service by name do not all fail for
+    /// longer than {bound}. This needs no server.
+    C115 "Service calls" Network Liveness(CALL_NS) "Services respond while a fault lasts."
+        => Cluster(availability::calls);
 } } }

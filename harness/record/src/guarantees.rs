@@ -55,6 +55,9 @@ pub const TAKEOVER_NS: Ns = 4_000_000_000;
 /// Time until new connections avoid a lost node.
 pub const TRAFFIC_NS: Ns = 4_000_000_000;
 
+/// Time for which all calls to a Service may fail while one of its pods could respond. A client that picks pods at
+/// random needs several attempts if most of them are gone.
+pub const CALL_NS: Ns = 20_000_000_000;
 /// Time until a node has switched away from an unresponsive API server.
 pub const LEAVE_NS: Ns = 3_000_000_000;
 
@@ -104,8 +107,8 @@ pub struct GuaranteeRow {
     pub name: &'static str,
     /// A one-sentence summary.
     pub text: &'static str,
-    /// The full description, in Markdown.
-    pub details: &'static str,
+    /// The template of [`Self::description`].
+    pub(crate) details: &'static str,
     pub side: Side,
     pub subject: Subject,
     pub scope: Scope,

@@ -10,10 +10,12 @@
 //! of a record converts product types into these. On disk, a record is one JSON document that begins with its format
 //! version.
 
+use faults::matrix::Cell;
 use faults::{Fault, Schedule, Simulators, Swarm};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+pub mod bounds;
 mod case;
 mod cloud;
 mod cluster;
@@ -27,6 +29,7 @@ mod history;
 mod membership;
 mod operations;
 mod outage;
+mod probes;
 mod reads;
 mod scenario;
 mod value;
@@ -37,19 +40,21 @@ pub use cloud::*;
 pub use cluster::*;
 pub use configuration::*;
 pub use extensions::*;
+pub use faults::matrix::SICK_NODE;
 pub use faults::{Kind, Ns, Strike};
 pub use file::{ReadError, read, write, write_whole};
 pub use guarantees::{
-    CLOUD_NS, CONVERGE_NS, ELECTION_NS, FAILOVER_NS, FAST_EVICTION_NS, GUARANTEES, Guarantee, GuaranteeRow, LEAVE_NS,
-    PROGRESS_NS, QUEUE_NS, REFRESH_NS, Scope, Side, Subject, TAKEOVER_NS, TRAFFIC_NS,
+    CALL_NS, CLOUD_NS, CONVERGE_NS, ELECTION_NS, FAILOVER_NS, FAST_EVICTION_NS, GUARANTEES, Guarantee, GuaranteeRow,
+    LEAVE_NS, PROGRESS_NS, QUEUE_NS, REFRESH_NS, Scope, Side, Subject, TAKEOVER_NS, TRAFFIC_NS,
 };
 pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, HABITS, Habit, HabitRow, Odds};
 pub use history::*;
 pub use membership::*;
 pub use operations::*;
 pub use outage::{Outage, Recovery};
+pub use probes::*;
 pub use reads::*;
-pub use scenario::{Base, ScenarioError, parse_scenario, read_scenario};
+pub use scenario::{Base, ScenarioError, check_marks, example_strike, parse_scenario, read_scenario};
 pub use value::{Unpacker, Value, object_json, pack};
 pub use vantage::{Exemption, Vantage};
 
@@ -109,6 +114,11 @@ pub struct Record {
 }
 
 impl Record {
+    /// Returns the cell of the matrix that this trial is, if it is one.
+    pub fn cell(&self) -> Option<Cell> {
+        self.config.is_matrix().then(|| Cell::of(self.seed))
+    }
+
     /// Returns the time from which no fault is active, except those that last until the end of the trial.
     pub fn last_healed_ns(&self) -> Ns {
         let heals = self.strikes.iter().filter(|strike| !strike.is_frozen(self.ended_ns));
@@ -118,7 +128,14 @@ impl Record {
     /// Returns the members that a fault still affects at the end of the trial, so that nothing is expected of them.
     pub fn frozen_members(&self) -> BTreeSet<u32> {
         let frozen = self.strikes.iter().filter(|strike| strike.is_frozen(self.ended_ns));
-        frozen.flat_map(|strike| strike.members.iter().copied()).collect()
+        let affected = |strike: &Strike| match strike.kind {
+            // Either end of a single cut link may lose its leader.
+            Kind::PartitionBridge | Kind::PartitionRing | Kind::LinkUnclog => {
+                strike.severed.iter().flat_map(|(from, to)| [*from, *to]).collect()
+            }
+            _ => strike.members.clone(),
+        };
+        frozen.flat_map(affected).collect()
     }
 }
 
@@ -172,6 +189,11 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns true if the seed selects a cell of the [matrix](faults::matrix).
+    pub fn is_matrix(&self) -> bool {
+        self.scenario == faults::matrix::SCENARIO
+    }
+
     /// Returns true if the trial runs only a store.
     pub fn is_store(&self) -> bool {
         self.cluster.is_none() && self.steps.is_none()

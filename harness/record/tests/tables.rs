@@ -1,6 +1,7 @@
 //! Checks that the tables of guarantees and user behaviours in the docs match the sources.
 
-use record::{GUARANTEES, HABITS, Odds, Vantage};
+use record::bounds::{PROPAGATION_NS, duration};
+use record::{CONVERGE_NS, GUARANTEES, Guarantee, HABITS, Odds, Vantage};
 use std::collections::BTreeMap;
 use std::{env, fs, path::Path};
 
@@ -27,11 +28,35 @@ fn the_docs_list_every_guarantee() {
     let mut tables = BTreeMap::new();
     for row in GUARANTEES {
         let exemption = Vantage::Kubernetes.exemption(row.id).map(|it| format!(" *({it})*")).unwrap_or_default();
-        let line = format!("| {} | {} | {}{exemption} |\n", row.id, row.name, row.details);
+        let line = format!("| {} | {} | {}{exemption} |\n", row.id, row.name, row.description());
         *tables.entry(row.subject.name()).or_insert_with(|| "| id | name | guarantee |\n|---|---|---|\n".to_owned()) +=
             &line;
     }
+    let knowledge = format!(
+        "A host can know of a change after {}, unless a fault hit it or the servers within the last {}.\n",
+        duration(PROPAGATION_NS),
+        duration(CONVERGE_NS)
+    );
+    tables.insert("knowledge", knowledge);
     check("docs/testbed/guarantees.md", &tables);
+}
+
+#[test]
+fn the_docs_list_the_bounds_of_failover() {
+    let mut table =
+        "| after the loss of | this happens | within | [guarantee](../testbed/guarantees.md) |\n".to_owned();
+    table += "|---|---|---|---|\n";
+    for (loss, result, id) in [
+        ("a leader's server", "another runs the controllers and the scheduler", Guarantee::C107),
+        ("a server", "nodes and controllers use another API server", Guarantee::C109),
+        ("a node", "new connections go to pods on other nodes", Guarantee::C108),
+        ("a node", "its pods are evicted as in Kubernetes, and their replacements are ready", Guarantee::C38),
+        ("a node, with `--failover fast`", "its pods are evicted", Guarantee::C110),
+    ] {
+        let bound = duration(id.guaranteed().bound_ns.expect("failover has a bound"));
+        table += &format!("| {loss} | {result} | {bound} | {id} |\n");
+    }
+    check("docs/cluster/failover.md", &[("failover", table)].into());
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The command line.
 
 use crate::commands::{
-    bench, determinism, diff, drill, log, merge, nightly, operator, real, recovery, replay, run, scripts, shrink, why,
+    bench, determinism, diff, drill, kinds, log, merge, nightly, operator, real, recovery, replay, run, scripts,
+    shrink, why,
 };
 use clap::{CommandFactory, Parser, Subcommand};
 use mutants::cli::Mutants;
@@ -17,7 +18,7 @@ pub struct Cli {
 
 /// The commands, grouped by purpose for the help text.
 const GROUPS: [(&str, &[&str]); 4] = [
-    ("Test Seaworthy", &["run", "scripts", "real", "recovery", "nightly", "merge"]),
+    ("Test Seaworthy", &["run", "faults", "scripts", "real", "recovery", "nightly", "merge"]),
     ("Test your application or operator", &["drill", "operator"]),
     ("Investigate a failure", &["replay", "shrink", "why", "diff"]),
     ("Develop the testbed", &["mutants", "determinism", "bench", "marks", "build-hash"]),
@@ -50,7 +51,7 @@ Exit codes:
   11  a liveness guarantee was violated: something did not happen in time; or your application or operator failed
   12  product code panicked, or a worker died
   13  two runs of the same seed differed
-  14  a guarantee was never tested (checked from 100 seeds on)
+  14  a written fault never fired, an outage was left unjudged, or (from 100 seeds on) a guarantee was never tested
  130  interrupted before any trial failed
 
 To get started:
@@ -88,6 +89,8 @@ pub enum Command {
     Recovery(recovery::Options),
     /// Test whether your operator survives crashes, failed writes and late watches
     Operator(operator::Operator),
+    /// List the kinds of faults, each with an example for a scenario file
+    Faults(kinds::Arguments),
     /// List the coverage marks: rare branches in the product's source that trials count
     #[command(after_help = "Examples:\n  cargo trial marks")]
     Marks,

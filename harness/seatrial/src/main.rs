@@ -11,7 +11,7 @@
 //! | `merge`, `nightly`, `determinism`, `log`, `scripts` | in `commands`: campaigns and scripts |
 //! | `why`, `diff`, `shrink`, `replay` | in `commands`: investigating one trial |
 //! | `recovery`, `real` | in `commands`: real processes |
-//! | `bench`, `run`, `operator`, `drill`, `marks`, `build_hash` | in `commands`: the others |
+//! | `bench`, `run`, `operator`, `drill`, `kinds`, `marks`, `build_hash` | in `commands`: the others |
 //! | `report`, `difference` | reports of trials, and comparisons of their logs |
 //! | `trial`, `canary`, `setting` | one simulated trial |
 //! | `machine`, `invocation` | this process |
@@ -74,6 +74,7 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Operator(arguments) => commands::operator::operator(&arguments),
         Command::Real(arguments) => commands::real::real(&arguments),
         Command::Recovery(options) => commands::recovery::compare(&options),
+        Command::Faults(arguments) => Ok(commands::kinds::list(&arguments)),
         Command::Marks => Ok(commands::marks::marks()),
         Command::BuildHash => Ok(commands::build_hash::build_hash()),
         Command::Log(arguments) => commands::log::log(&arguments),

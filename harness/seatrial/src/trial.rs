@@ -40,6 +40,13 @@ pub fn config(setting: &Setting) -> Result<Config, String> {
             config.scenario
         ));
     }
+    let is_too_small = setting.nodes.zip(config.cluster.as_ref()).is_some_and(|(nodes, own)| nodes < own.nodes);
+    if config.is_matrix() && (setting.pods.is_some() || setting.policy != Policy::Swarm || is_too_small) {
+        return Err(format!(
+            "the scenario {:?} has fixed faults and pods; omit --policy and --pods, and use --nodes only to add nodes",
+            config.scenario
+        ));
+    }
     match setting.policy {
         Policy::Swarm => {}
         Policy::Uniform => config.rules = uniform_rules(&config),
@@ -85,7 +92,11 @@ fn backend(asked: setting::Backend, config: &Config) -> Result<Backend, String> 
 /// Returns the scenario of this name, or reads it from a user's file of this name. The error is one sentence.
 fn scenario(name: &str) -> Result<Config, String> {
     if is_file(name) {
-        return record::read_scenario(Path::new(name), &bases()).map_err(|error| error.to_string());
+        let config = record::read_scenario(Path::new(name), &bases()).map_err(|error| error.to_string())?;
+        let marks: Vec<&str> = MARKS.iter().map(|(text, _)| *text).collect();
+        record::check_marks(&config, &marks)
+            .map_err(|error| format!("{error}, and `{} marks` lists all", crate::invocation::command()))?;
+        return Ok(config);
     }
     if name == canary::NAME {
         return Ok(canary::config());
@@ -129,7 +140,7 @@ pub fn is_file(scenario: &str) -> bool {
 /// instead.
 fn bases() -> Vec<Base> {
     let all = storms::SCENARIOS.iter().filter_map(|(name, _)| storms::scenario(name));
-    all.filter(|config| config.rules.is_none() && config.steps.is_none())
+    all.filter(|config| config.rules.is_none() && config.steps.is_none() && !config.is_matrix())
         .map(|config| (config.clone(), storms::swarm(&config)))
         .collect()
 }
@@ -320,7 +331,7 @@ mod tests {
             for seed in 0..40 {
                 let trial = storms::trial(uniform.clone(), seed);
                 // A minority that is never healed is generated separately, whatever the policy.
-                let drawn = trial.schedule.faults.into_iter().filter(|fault| !fault.kind.outlasts());
+                let drawn = trial.schedule.faults.into_iter().filter(|fault| !fault.outlasts());
                 let faults: Vec<_> = drawn.collect();
                 let on: BTreeSet<_> = faults.iter().map(|fault| fault.kind).collect();
                 assert_eq!(on.len(), kinds, "seed {seed} of {name}");

@@ -5,7 +5,10 @@
 
 use super::tests;
 use super::webdriver::{Browser, Folder};
-use crate::Report;
+use crate::probes::tests::S;
+use crate::summary::tests::violated;
+use crate::{Report, Timeline, Trial, grid};
+use record::{ClusterEvent, Container};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -117,4 +120,66 @@ fn a_reader_clicks_through_the_page() {
     assert_eq!(browser.eval("typeof window.hacked"), "undefined", "no text of a record runs");
     assert_eq!(browser.eval("performance.getEntriesByType('resource').length"), 0, "nothing is fetched");
     assert_eq!(browser.post("/se/log", &json!({"type": "browser"})), json!([]), "the browser complains of nothing");
+}
+
+/// Returns the page of a whole matrix, with the timeline of a trial that has many flags and a failed container.
+fn matrix_page() -> String {
+    let mut trial = grid::tests::trial(3);
+    for index in 0..30 {
+        let guarantee = trial.verdicts[index % trial.verdicts.len()].guarantee;
+        violated(&mut trial, guarantee, (71 + index as u64) * S, "late");
+    }
+    let cluster = json!({"nodes": 2, "zones": 2, "apps": 1, "pods": 1, "writes_per_ks": 1, "calls_per_s": 1});
+    trial.config.cluster = serde_json::from_value(cluster).unwrap();
+    let container = |at_ns, id: &str| Container {
+        address: None,
+        at_ns,
+        node: 0,
+        pod_uid: id.into(),
+        name: id.into(),
+        id: id.into(),
+    };
+    trial.cluster.sights = vec![
+        ClusterEvent::Started(container(S, "a")),
+        ClusterEvent::Started(container(S, "b")),
+        ClusterEvent::Exited { container: container(50 * S, "a"), code: 1 },
+    ];
+    let mut summary = grid::tests::summary(1..=faults::matrix::cells().count() as u64);
+    summary.add(&trial, 1);
+    let trials = [Trial { timeline: Timeline::of(&trial), shrunk: None }];
+    Report { run: &tests::run(), summary: &summary, previous: None }.page(&trials, None)
+}
+
+#[test]
+#[ignore = "nightly: needs chromium and chromedriver"]
+fn a_reader_sees_the_grid_on_one_screen_and_no_covered_label() {
+    let folder = Folder(std::env::temp_dir().join(format!("seaworthy-grid-{}", std::process::id())));
+    fs::create_dir_all(&folder.0).expect("a folder");
+    let path = folder.0.join("index.html");
+    fs::write(&path, matrix_page()).expect("a file");
+    let browser = Browser::start();
+    for width in [390, 1280] {
+        browser.look(width, "light");
+        browser.post("/url", &json!({"url": format!("file://{}", path.display())}));
+        assert_eq!(browser.eval(&format!("document.documentElement.scrollWidth <= {width}")), true);
+    }
+    assert_eq!(browser.eval("document.getElementById('grid').offsetHeight < innerHeight * 0.8"), true);
+
+    let shown = "[...document.querySelectorAll('#grid pre')].filter((it) => it.offsetHeight).map((it) => it.innerText)";
+    browser.click(".grid a.bad");
+    assert_eq!(browser.eval(shown), json!(["cargo trial replay --seed 2 --rate 40"]));
+    browser.click("#cell-2 .close");
+    assert_eq!(browser.eval(shown), json!([]));
+
+    browser.click("#seed-3 summary");
+    let style = |selector: &str, name: &str| {
+        browser.eval(&format!("getComputedStyle(document.querySelector({selector:?})).{name}"))
+    };
+    assert_ne!(style("tr.bad .unjudged", "color"), style("tr.bad div.f", "color"));
+    assert_eq!(style(".cont.failed rect", "fill"), style(".cont.ok rect", "fill"), "only its end is marked");
+    let are_apart = "[...document.querySelectorAll('.flag text, .healed text')]
+        .map((it) => it.getBoundingClientRect())
+        .every((a, _, all) => a.width > 0 && all.every((b) =>
+            a === b || a.right <= b.left || b.right <= a.left || a.bottom <= b.top || b.bottom <= a.top))";
+    assert_eq!(browser.eval(are_apart), true);
 }

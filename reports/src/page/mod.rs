@@ -14,7 +14,7 @@ mod verdict;
 mod webdriver;
 
 pub use trial::{Shrunk, Trial, trial_page, trial_page_with};
-pub(crate) use verdict::verdict;
+pub(crate) use verdict::{probes, verdict};
 
 use crate::Report;
 use crate::findings::{self, Change, Finding, Status};
@@ -39,6 +39,8 @@ impl Report<'_> {
             _ => Tone::Bad,
         };
         let body = html! {
+            (probes(summary))
+            @if let Some(grid) = summary.matrix() { (grid.html(run)) }
             (verdict(summary))
             @if !summary.failures.is_empty() || !summary.lost_seeds.is_empty() { (self.failed_trials(trials)) }
             @if let Some(sample) = sample.filter(|_| trials.is_empty()) { (trial::sample(run, sample)) }
@@ -59,6 +61,7 @@ impl Report<'_> {
                 "started " (run.begun().replace('T', " ")) " UTC, "
                 (format!("{:.0}", run.took_s)) " s of wall-clock time, build " code { (run.build) }
             }
+            @for gap in self.summary.gaps.sentences() { p.untested { (gap) } }
             @for (seed, text) in self.summary.examples() {
                 p.failure { (shortened(&text, trial::MAX_HEADLINE)) " " code { (run.replay(seed)) } }
             }

@@ -200,7 +200,8 @@ fn a_run_that_was_interrupted_or_tried_nothing_says_so() {
     let mut summary = Summary::of(&record(1), 7);
     summary.add(&record(2), 7);
     let html = Report { run: &interrupted, summary: &summary, previous: None }.page(&[], None);
-    assert!(html.contains("<header class=\"warn\"><h1>All 2 trials held; interrupted before the other 18</h1>"));
+    let headline = "All 2 trials held; 10 of 10 guarantees judged; interrupted before the other 18";
+    assert!(html.contains(&format!("<header class=\"warn\"><h1>{headline}</h1>")));
     let html = Report { run: &interrupted, summary: &Summary::default(), previous: None }.page(&[], None);
     assert!(html.contains("<h1>No trial was run; interrupted before the other 20</h1>"), "{html}");
 }

@@ -1,7 +1,7 @@
 //! A single trial on a page: its failure, the command to repeat it, its timeline, and the last events before the
 //! failure.
 
-use super::verdict;
+use super::{probes, verdict};
 use crate::failure::Failure;
 use crate::findings::titled;
 use crate::html::{Page, Tone, pill};
@@ -46,16 +46,22 @@ pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> Stri
         Some(Failure { what, at_ns, .. }) => {
             format!("{} failed at {} of seed {}", titled(what), at(*at_ns), record.seed)
         }
-        None => format!("Seed {} held", record.seed),
+        None => format!("Seed {} held; {}", record.seed, summary.judged()),
     };
-    let tone = if failure.is_some() { Tone::Bad } else { Tone::Good };
+    let tone = match failure {
+        Some(_) => Tone::Bad,
+        None if summary.gaps.is_empty() => Tone::Good,
+        None => Tone::Warn,
+    };
     let header = html! {
         p {
             "Scenario " b { (record.config.scenario) } ", seed " (record.seed) ", "
             (at(record.ended_ns)) " " (time) ", build " code { (record.build) }
         }
+        @for gap in summary.gaps.sentences() { p.untested { (gap) } }
     };
     let body = html! {
+        (probes(summary))
         section {
             @if let Some(failure) = &failure { p.seen { (failure.text) } }
             pre { (repeat) }
@@ -73,7 +79,7 @@ pub(super) fn sample(run: &Run, timeline: &Timeline) -> Markup {
         section #sample {
             h2 { "Timeline of seed " (timeline.seed) }
             p.note {
-                "Servers are s1, s2, …, clients c1, … and nodes n1, … "
+                "Servers are s1, s2, …, clients c1, … and nodes n1, …, in zones z1, … if there are several. "
                 "Repeat it with " code { (run.replay(timeline.seed)) }
             }
             (timeline.html())
@@ -144,7 +150,8 @@ fn shrunk(shrunk: &Shrunk, replay: &str) -> Markup {
             ul {
                 @for fault in &shrunk.faults {
                     li {
-                        b { (fault.kind.name()) } " " (when(&fault.when)) " for " (at(fault.for_ns)) ": "
+                        b { (fault.kind.name()) } " " (when(&fault.when))
+                        @if fault.outlasts() { ", never ends: " } @else { " for " (at(fault.for_ns)) ": " }
                         code { (format!("{:?}", fault.what)) }
                     }
                 }

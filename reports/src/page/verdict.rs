@@ -2,8 +2,31 @@
 
 use super::tables::shares;
 use crate::summary::{Summary, Tally};
-use crate::verdict::{Naming, Results};
+use crate::verdict::Results;
 use maud::{Markup, html};
+use record::Guarantee;
+
+/// Maximum number of guarantees that a list shows with their names. More would push the timeline off the screen.
+const MAX_NAMED: usize = 4;
+
+/// Returns the longest outage of each probe, if any ran.
+pub(crate) fn probes(summary: &Summary) -> Markup {
+    let Some(table) = summary.probe_table() else { return html! {} };
+    html! {
+        section #probes {
+            div.wide { table {
+                thead { tr { th { h2 { (table[0][0]) } } @for name in &table[0][1..] { th.n { (name) } } } }
+                @for (probe, row) in summary.probes.keys().zip(&table[1..]) {
+                    tr.bad[summary.has_failed(*probe)] { th { (row[0]) } @for text in &row[1..] { td.n.f { (text) } } }
+                }
+            } }
+            p.note {
+                "Time is excused while faults leave nobody to do the work; its share is of the fault phase. "
+                (summary.open_excused().unwrap_or_default())
+            }
+        }
+    }
+}
 
 /// Returns the guarantees by subject and the times to heal, side by side.
 pub(crate) fn verdict(summary: &Summary) -> Markup {
@@ -27,7 +50,10 @@ fn subjects(summary: &Summary) -> Markup {
                     th { (subject.name()) }
                     td.n { (results.share()) }
                     td { (shares(tally(&results))) }
-                    td.note.f { (unbroken(&results.exceptions(Naming::Titles).join(" "))) }
+                    td.note {
+                        div.f { (listed("FAILED:", &results.failed)) }
+                        div.unjudged { (listed("not judged:", &results.not_judged)) }
+                    }
                 }
             }
         }
@@ -39,16 +65,10 @@ fn tally(results: &Results) -> Tally {
     Tally { held, failed, vacuous, ..Tally::default() }
 }
 
-/// Keeps each id on one line with its name.
-fn unbroken(titles: &str) -> Markup {
-    html! {
-        @for part in titles.split_inclusive(')') {
-            @match part.rfind(" (").and_then(|name| part[..name].rfind(' ')) {
-                Some(space) => { (part[..=space]) span.whole { (part[space + 1..]) } }
-                None => (part),
-            }
-        }
-    }
+/// Lists guarantees after a label, and keeps each id on one line with its name.
+fn listed(label: &str, ids: &[Guarantee]) -> Markup {
+    let text = |id: &Guarantee| if ids.len() > MAX_NAMED { id.to_string() } else { id.titled() };
+    html! { @if !ids.is_empty() { (label) @for id in ids { " " span.whole title=(id.titled()) { (text(id)) } } } }
 }
 
 fn healing(summary: &Summary) -> Markup {

@@ -1,7 +1,7 @@
 //! The timeline of a trial: a lane for each host, with its faults, leaders, containers and operations.
 //!
 //! ```text
-//! Record -> lanes of marks (members, clients, nodes) -> those far from the failure combined -> svg
+//! Record -> lanes of marks (probes, members, clients, nodes) -> those far from the failure combined -> svg
 //! ```
 //!
 //! **Invariant:** however much happened, the size of the picture is bounded, and it says which marks were combined
@@ -11,6 +11,7 @@ mod clients;
 mod members;
 mod nodes;
 mod outages;
+mod probes;
 mod svg;
 #[cfg(test)]
 mod tests;
@@ -92,6 +93,9 @@ pub(crate) struct Mark {
 /// Sorts of marks, which a reader can show and hide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Sort {
+    Probe,
+    Excused,
+    Replicas,
     Fault,
     Outage,
     Leader,
@@ -103,7 +107,10 @@ pub(crate) enum Sort {
 }
 
 impl Sort {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 11] = [
+        Self::Probe,
+        Self::Excused,
+        Self::Replicas,
         Self::Fault,
         Self::Outage,
         Self::Leader,
@@ -117,6 +124,9 @@ impl Sort {
     /// Returns the CSS class.
     pub fn class(self) -> &'static str {
         match self {
+            Self::Probe => "probe",
+            Self::Excused => "excused",
+            Self::Replicas => "replicas",
             Self::Fault => "fault",
             Self::Outage => "heal",
             Self::Leader => "lead",
@@ -131,6 +141,9 @@ impl Sort {
     /// Returns the name that reports show.
     pub fn name(self) -> &'static str {
         match self {
+            Self::Probe => "probe results",
+            Self::Excused => "excused times",
+            Self::Replicas => "ready replicas",
             Self::Fault => "faults",
             Self::Outage => "healing",
             Self::Leader => "leaders",
@@ -155,7 +168,9 @@ impl Timeline {
     /// Returns the timeline of a checked record.
     pub fn of(record: &Record) -> Self {
         let first = Failure::first_of(record);
-        let mut lanes = Vec::from_iter(outages::lane(record));
+        let mut lanes = probes::lanes(record);
+        lanes.extend(outages::lane(record));
+        lanes.extend(hostless_faults(record));
         lanes.extend(members::lanes(record));
         lanes.extend(clients::lanes(record));
         lanes.extend(nodes::lanes(record));
@@ -259,7 +274,14 @@ fn eve(lanes: &[Lane], at_ns: Ns) -> Vec<(Ns, String)> {
     for mark in lanes.iter().flat_map(|lane| &lane.marks) {
         let told = match mark.sort {
             Sort::Fault | Sort::Leader | Sort::Process => true,
-            Sort::Outage | Sort::Container | Sort::Operation | Sort::Write | Sort::Call => false,
+            Sort::Probe
+            | Sort::Excused
+            | Sort::Replicas
+            | Sort::Outage
+            | Sort::Container
+            | Sort::Operation
+            | Sort::Write
+            | Sort::Call => false,
         };
         if told && mark.from_ns <= at_ns {
             events.push((mark.from_ns, mark.title.clone()));
@@ -271,23 +293,30 @@ fn eve(lanes: &[Lane], at_ns: Ns) -> Vec<(Ns, String)> {
     events.split_off(events.len().saturating_sub(MAX_PRECEDING_EVENTS))
 }
 
+/// Returns the lane of the faults that hit no host, such as those of a webhook or a cloud, if there are any.
+fn hostless_faults(record: &Record) -> Option<Lane> {
+    let (marks, height) = faults(record, |it| it.members.is_empty() && it.clients.is_empty() && it.nodes.is_empty());
+    (!marks.is_empty()).then(|| Lane { name: "outside".to_owned(), height, marks })
+}
+
 /// Returns the marks of a host's faults, and the total height of their rows.
-fn faults<'a>(strikes: impl Iterator<Item = &'a Strike>) -> (Vec<Mark>, u32) {
-    let mut strikes: Vec<&Strike> = strikes.collect();
+fn faults(record: &Record, hits: impl Fn(&Strike) -> bool) -> (Vec<Mark>, u32) {
+    let mut strikes: Vec<&Strike> = record.strikes.iter().filter(|it| hits(it)).collect();
     strikes.sort_by_key(|strike| strike.from_ns);
     let mut rows = Rows::new(4);
     let marks = strikes.into_iter().map(|strike| {
+        let end = if strike.is_frozen(record.ended_ns) { ", never ends" } else { "" };
         let row = rows.place(strike.from_ns, strike.until_ns);
         Mark {
             sort: Sort::Fault,
             shade: words::family(strike.kind).to_owned(),
             from_ns: strike.from_ns,
-            until_ns: strike.until_ns,
+            until_ns: strike.until_ns.min(record.ended_ns).max(strike.from_ns),
             y: row * STRIP,
             // Leaves a gap to the next row.
             height: STRIP - 2,
-            label: strike.kind.name().to_owned(),
-            title: words::strike(strike),
+            label: format!("{}{end}", strike.kind.name()),
+            title: words::strike(strike, record.ended_ns),
         }
     });
     let marks: Vec<Mark> = marks.collect();

@@ -17,7 +17,7 @@ pub(super) fn lanes(record: &Record) -> Vec<Lane> {
 
 fn lane(record: &Record, node: u32, pods: &Pods) -> Lane {
     let name = format!("n{}", node + 1);
-    let (mut marks, top) = faults(record.strikes.iter().filter(|strike| strike.nodes.contains(&node)));
+    let (mut marks, top) = faults(record, |strike| strike.nodes.contains(&node));
     let agent = record.cluster.sights.iter().filter_map(|sight| match sight {
         ClusterEvent::Agent { at_ns, node: of, up } if *of == node => Some((*at_ns, *up)),
         _ => None,
@@ -45,6 +45,8 @@ fn lane(record: &Record, node: u32, pods: &Pods) -> Lane {
             title: words::limited(&title),
         });
     }
+    let zones = record.config.cluster.as_ref().map_or(1, |cluster| cluster.zones);
+    let name = if zones > 1 { format!("{name} z{}", node % zones + 1) } else { name };
     Lane { name, height: top + rows.used() * ROW + 2, marks }
 }
 

@@ -6,9 +6,10 @@
 use super::{Flag, Lane, Mark, Sort, Timeline, words};
 use maud::{Markup, html};
 use record::Ns;
+use std::collections::BTreeMap;
 
 /// Height of the area above the lanes, with the flags of failures and the time axis, in pixels.
-const HEAD: u32 = 36;
+const HEAD: u32 = 46;
 
 /// Gap between lanes, in pixels.
 const GAP: u32 = 5;
@@ -25,8 +26,11 @@ const WIDTHS: (f64, f64) = (900.0, 4_000.0);
 /// Marks that are shorter than the trial's length divided by this have no label, because it would not fit at any zoom.
 const LABEL_DIVISOR: u64 = 250;
 
-/// Flags that are closer than the trial's length divided by this share a label.
-const FLAG_LABEL: u64 = 40;
+/// Width of the longest label of a flag, in pixels. Flags that are closer share a label.
+const FLAG_LABEL: u64 = 110;
+
+/// Number of failures that fit into a label by name.
+const FLAG_NAMES: usize = 2;
 
 /// Outcomes that a reader can hide, in addition to sorts of marks.
 const OUTCOMES: [(&str, &str); 3] =
@@ -56,7 +60,7 @@ impl Timeline {
                         @for (top, lane) in &tops {
                             g.lane transform={ "translate(0," (top) ")" } { (self.lane(lane)) }
                         }
-                        (self.flags(height))
+                        (self.flags(width as u64, height))
                     }
                 }
                 @if !self.left_out.is_empty() { p.note { (self.left_out.join("; ")) "." } }
@@ -78,7 +82,8 @@ impl Timeline {
     fn controls(&self) -> Markup {
         let sorts = self.sorts();
         let asked = sorts.iter().any(|sort| matches!(sort, Sort::Operation | Sort::Write | Sort::Call));
-        let outcomes = OUTCOMES.into_iter().filter(|_| asked);
+        let exits = sorts.contains(&Sort::Container).then_some(("exit", "container killed or failed"));
+        let outcomes = OUTCOMES.into_iter().filter(|_| asked).chain(exits);
         html! {
             div.controls {
                 @if self.first.is_some() {
@@ -95,6 +100,9 @@ impl Timeline {
 
     fn axis(&self, height: u32) -> Markup {
         let step_ns = step(self.ended_ns);
+        let mut marks = self.lanes.iter().flat_map(|lane| &lane.marks);
+        let stays = marks.any(|mark| mark.sort == Sort::Fault && mark.until_ns >= self.ended_ns);
+        let end = if stays { "no new faults" } else { "end of faults" };
         html! {
             @for at_ns in (0..=self.ended_ns / step_ns).map(|tick| tick * step_ns) {
                 @let x = self.x(at_ns);
@@ -108,8 +116,8 @@ impl Timeline {
                 @let x = self.x(self.healed_ns);
                 g.m.healed {
                     line x1=(x) x2=(x) y1="14" y2=(height) {}
-                    text x=(x) y="12" dx="3" { "end of faults" }
-                    title { "end of faults at " (words::at(self.healed_ns)) }
+                    text x=(x) y="26" dx="3" { (end) }
+                    title { (end) " at " (words::at(self.healed_ns)) }
                 }
             }
         }
@@ -134,7 +142,10 @@ impl Timeline {
         html! {
             g.m.(sort.class()).(shade) {
                 rect x=(x) y=(y) width=(width) height=(height) {}
-                @if *sort == Sort::Outage {
+                @if *sort == Sort::Container && shade != words::OK {
+                    line x1=(self.x(mark.until_ns)) x2=(self.x(mark.until_ns)) y1=(y) y2=(y + height) {}
+                }
+                @if *sort == Sort::Outage && mark.until_ns < self.ended_ns {
                     // Most outages are too short to hold their label.
                     text x=(self.x(mark.until_ns)) y=(y + height - 2) dx="4" { (label) }
                 } @else if !label.is_empty() && (mark.until_ns - mark.from_ns) * LABEL_DIVISOR >= self.ended_ns {
@@ -148,42 +159,44 @@ impl Timeline {
         }
     }
 
-    fn flags(&self, height: u32) -> Markup {
+    fn flags(&self, width: u64, height: u32) -> Markup {
         let gravest = self.first.as_ref();
         let is_first = |flag: &Flag| gravest.is_some_and(|it| it.what == flag.what && it.at_ns == flag.at_ns);
         let first = self.flags.iter().position(is_first);
-        let mut labelled_ns: Option<Ns> = None;
-        let mut needs_label = |at_ns: Ns| {
-            let is_apart = labelled_ns.is_none_or(|last| at_ns - last >= self.ended_ns / FLAG_LABEL);
-            if is_apart {
-                labelled_ns = Some(at_ns);
-            }
-            is_apart
-        };
+        let labels = self.labels(self.ended_ns * FLAG_LABEL / width);
         html! {
             @for (index, flag) in self.flags.iter().enumerate() {
                 @let x = self.x(flag.at_ns);
                 @let id = (Some(index) == first).then(|| format!("first-{}", self.seed));
                 g.m.flag id=[id] data-at=(percent(flag.at_ns, self.ended_ns)) {
-                    line x1=(x) x2=(x) y1="4" y2=(height) {}
-                    @if needs_label(flag.at_ns) { text x=(x) y="12" dx="4" { (self.label(index)) } }
+                    line x1=(x) x2=(x) y1="15" y2=(height) {}
+                    @if let Some((at_ns, names)) = labels.get(&index) {
+                        text x=(self.x(*at_ns)) y="12" dx="4" {
+                            (names[..names.len().min(FLAG_NAMES)].join(" "))
+                            @if names.len() > FLAG_NAMES { " +" (names.len() - FLAG_NAMES) }
+                        }
+                    }
                     title { (flag.what) " at " (words::at(flag.at_ns)) ": " (words::limited(&flag.text)) }
                 }
             }
         }
     }
 
-    /// Returns the names of the failures at this flag and shortly after it, without duplicates.
-    fn label(&self, index: usize) -> String {
-        let from_ns = self.flags[index].at_ns;
-        let near = self.flags[index..].iter().take_while(|it| it.at_ns - from_ns < self.ended_ns / FLAG_LABEL);
-        let mut names: Vec<&str> = Vec::new();
-        for flag in near {
-            if !names.contains(&flag.what.as_str()) {
-                names.push(&flag.what);
+    /// Returns the place and the names of each label, by the index of its first flag. A label is `label_ns` wide, and
+    /// neither covers another nor crosses the right edge.
+    fn labels(&self, label_ns: Ns) -> BTreeMap<usize, (Ns, Vec<&str>)> {
+        let mut labels: BTreeMap<usize, (Ns, Vec<&str>)> = BTreeMap::new();
+        for (index, flag) in self.flags.iter().enumerate() {
+            let at_ns = flag.at_ns.min(self.ended_ns - label_ns);
+            match labels.values_mut().next_back().filter(|(last_ns, _)| at_ns < *last_ns + label_ns) {
+                Some((_, names)) if names.contains(&flag.what.as_str()) => {}
+                Some((_, names)) => names.push(&flag.what),
+                None => {
+                    labels.insert(index, (at_ns, vec![&flag.what]));
+                }
             }
         }
-        names.join(" ")
+        labels
     }
 
     fn x(&self, ns: Ns) -> String {

@@ -200,6 +200,8 @@ fn containers_span_their_run_and_name_their_pod() {
     let places: Vec<(Ns, Ns, u32)> = lane.marks.iter().map(|mark| (mark.from_ns, mark.until_ns, mark.y)).collect();
     assert_eq!(places, [(10, 40, ROW), (20, 50, 2 * ROW)], "side by side");
     assert_eq!(marks_of(&timeline, "n2")[0], "proc down: the agent of n2 is down until 0.000 s");
+    trial.config.cluster.as_mut().unwrap().zones = 2;
+    assert_eq!(Timeline::of(&trial).lanes.last().unwrap().name, "n2 z2");
 }
 
 #[test]
@@ -208,4 +210,15 @@ fn rows_are_used_again_and_the_last_ones_are_shared() {
     let placed: Vec<u32> = [(0, 10), (5, 20), (10, 30), (15, 16), (16, 17)].map(|(a, b)| rows.place(a, b)).into();
     assert_eq!(placed, [0, 1, 0, 1, 1]);
     assert_eq!(rows.used(), 2);
+}
+
+#[test]
+fn probes_and_replicas_are_drawn_above_a_fault_that_never_ends() {
+    let timeline = Timeline::of(&crate::grid::tests::trial(3));
+    let names: Vec<&str> = timeline.lanes.iter().map(|lane| lane.name.as_str()).collect();
+    assert_eq!(names[..6], ["writes", "watches", "new pod", "Service", "replicas", "s1"]);
+    let shades: Vec<&str> = timeline.lanes[2].marks.iter().map(|mark| mark.shade.as_str()).collect();
+    assert_eq!(shades, ["shaded", "succeeded", "failed", "succeeded"]);
+    assert_eq!(marks_of(&timeline, "s1")[0], "fault power: kill on s1, never ends (fault 0)");
+    assert_eq!(timeline.lanes[5].marks[0].until_ns, timeline.ended_ns);
 }

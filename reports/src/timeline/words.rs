@@ -43,14 +43,16 @@ pub(super) fn family(kind: Kind) -> &'static str {
     }
 }
 
-pub(super) fn strike(strike: &Strike) -> String {
+pub(super) fn strike(strike: &Strike, ended_ns: Ns) -> String {
     let hosts = |letter: &str, numbers: &[u32]| -> Vec<String> {
         numbers.iter().map(|number| format!("{letter}{}", number + 1)).collect()
     };
     let struck = [hosts("s", &strike.members), hosts("c", &strike.clients), hosts("n", &strike.nodes)].concat();
     let busy = if strike.busy { "" } else { " (idle)" };
-    let (name, until) = (strike.kind.name(), at(strike.until_ns));
-    limited(&format!("{name} on {}{busy} until {until} (fault {})", struck.join(", "), strike.fault))
+    let place = if struck.is_empty() { String::new() } else { format!(" on {}{busy}", struck.join(", ")) };
+    let end =
+        if strike.is_frozen(ended_ns) { ", never ends".to_owned() } else { format!(" until {}", at(strike.until_ns)) };
+    limited(&format!("{}{place}{end} (fault {})", strike.kind.name(), strike.fault))
 }
 
 pub(super) fn operation(op: &Operation) -> (&'static str, String) {

@@ -9,7 +9,7 @@ pub use alarms::{Alarm, Alarms, Group, GroupKey, Reduction, Standing};
 use crate::blocks::{self, Block};
 use crate::findings::{sentence, titled};
 use crate::html::{Page, Tone};
-use crate::page::verdict;
+use crate::page::{probes, verdict};
 use crate::run::quoted;
 use crate::summary::Summary;
 use crate::table::{GREEN, PLAIN, RED};
@@ -75,19 +75,20 @@ impl Triage<'_> {
         let title = &self.title();
         let tone = if self.exit_code == 0 { Tone::Good } else { Tone::Bad };
         let summary = html! { @for line in self.lines() { p { (line) } } };
-        let body = html! { (blocks::sections(&self.sections())) (verdict(self.summary)) };
+        let body = html! { (probes(self.summary)) (blocks::sections(&self.sections())) (verdict(self.summary)) };
         Page { title, headline: title, tone, summary, body }.to_html()
     }
 
     /// Returns the result in one line.
     pub fn title(&self) -> String {
         let result = match self.exit_code {
-            0 => "all guarantees held",
+            0 => "no guarantee failed",
             14 => "not everything was tested",
             130 => "interrupted",
             _ => "failed",
         };
-        format!("Night {}: {result} (exit code {})", self.seed, self.exit_code)
+        let judged = if self.summary.trials > 0 { format!("; {}", self.summary.judged()) } else { String::new() };
+        format!("Night {}: {result} (exit code {}){judged}", self.seed, self.exit_code)
     }
 
     /// Returns the sentences below the title.
@@ -95,7 +96,8 @@ impl Triage<'_> {
         let count = |standing| self.alarms.groups(standing).map(|it| it.count).sum::<u64>();
         let found = SECTIONS.iter().filter(|it| count(it.0) > 0).map(|it| counted(count(it.0), it.2));
         let found = found.collect::<Vec<_>>().join(", ");
-        (!found.is_empty()).then(|| found + ".").into_iter().chain(self.notes.iter().cloned())
+        let found = (!found.is_empty()).then(|| found + ".");
+        found.into_iter().chain(self.summary.gaps.sentences()).chain(self.notes.iter().cloned())
     }
 
     /// Returns all blocks including the verdict, for output formats that do not render the verdict separately.
@@ -116,7 +118,7 @@ impl Triage<'_> {
             table(["time to heal", "faults", "median (longest)"], families.collect()),
         ];
         let verdict = tables.into_iter().flatten().chain(self.summary.unfinished().map(Block::Text));
-        self.lines().map(Block::Text).chain(self.sections()).chain(verdict).collect()
+        self.lines().map(Block::Text).chain(self.summary.probe_blocks()).chain(self.sections()).chain(verdict).collect()
     }
 
     fn sections(&self) -> Vec<Block> {
@@ -137,7 +139,8 @@ impl Triage<'_> {
             blocks.push(Block::Heading("What ran".to_owned()));
             blocks.extend(self.tables.iter().cloned().map(Block::Table));
             let link = |(name, directory): &(String, String)| {
-                Block::Link(format!("Timelines, faults and coverage of {name}"), format!("{directory}/index.html"))
+                let first = if name == faults::matrix::SCENARIO { "The grid, timelines" } else { "Timelines" };
+                Block::Link(format!("{first}, faults and coverage of {name}"), format!("{directory}/index.html"))
             };
             blocks.extend(self.pages.iter().map(link));
         }

@@ -24,6 +24,7 @@ mod network;
 mod nodes;
 mod plan;
 mod pod_specs;
+mod probes;
 mod requests;
 mod routine;
 mod scheduling;
@@ -35,6 +36,7 @@ mod workloads;
 pub use grants::{ADMINISTRATOR, TENANTS};
 pub use nodes::changing_nodes::RestartAgent;
 pub use plan::{app_name, namespace_of};
+pub use probes::{probe_api, probe_service};
 pub use requests::MISSING_IMAGE;
 pub use routine::{DISK_DRIVER, QUEUE_LENGTH};
 
@@ -121,7 +123,8 @@ fn start_users(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
 pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         grants::grant(&setting).await;
-        let mut tasks = start_users(&setting, host);
+        // A cell of the matrix has only the probes.
+        let mut tasks = if setting.config.is_matrix() { Vec::new() } else { start_users(&setting, host) };
         if setting.cluster.calls_per_s > 0 {
             tasks.push(rt::task::spawn("callers", service_calls::callers(setting.clone(), host, setting.client(host))));
             tasks.push(rt::task::spawn("visitor", pod_calls::visitor(setting.clone(), host, setting.client(host))));

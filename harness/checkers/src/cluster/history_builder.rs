@@ -4,6 +4,7 @@ use super::World;
 use crate::history_builder::seconds;
 use crate::legal::empty;
 use crate::log::Log;
+use faults::{Fault, FaultAction, Trigger};
 use record::{
     Answer, Cluster, ClusterEvent, Container, Guarantee, KeyValue, Kind, Observation, Record, Strike, UserWrite,
     Verdict, WatchEvent,
@@ -151,6 +152,14 @@ impl ClusterHistoryBuilder {
             severed: vec![],
         });
         self.record.strikes.last_mut().expect("it was just struck")
+    }
+
+    /// Like [`Self::strike`], for a fault whose action is known.
+    pub(crate) fn injects(&mut self, kind: Kind, what: FaultAction, from_s: u64, until_s: u64) -> &mut Strike {
+        let id = self.record.strikes.len() as u32;
+        let when = Trigger::At(seconds(from_s));
+        self.record.schedule.faults.push(Fault { id, kind, when, for_ns: seconds(until_s - from_s), what });
+        self.strike(kind, from_s, until_s)
     }
 
     /// Records that a member starts or stops considering itself leader.

@@ -7,13 +7,11 @@
 //! A cache never goes back in time, so a change that was once known stays known.
 
 use super::World;
+use super::excuses::harms;
 use super::facts::SECOND_NS;
 use faults::Ns;
+use record::bounds::PROPAGATION_NS;
 use record::{CONVERGE_NS, Strike};
-
-/// Maximum time for a change to pass through the controllers, a healthy watch and the host's own tables. It usually
-/// takes milliseconds.
-const LAG_NS: Ns = 5 * SECOND_NS;
 
 /// Time from the start of a trial until every process has completed its initial lists: servers elect a leader, and
 /// other processes retry after up to 10 s.
@@ -24,7 +22,8 @@ pub(crate) struct Knowledge(Vec<(Ns, Ns)>);
 
 impl Knowledge {
     /// Computes the periods for a host that is interrupted by the faults selected by `disturbs` and at the times in
-    /// `restarts`. Member faults always count, except for a frozen minority, which the cluster must tolerate.
+    /// `restarts`. Faults that harm a member count too, because any one server can deliver late. A frozen minority
+    /// delivers nothing.
     pub(crate) fn new(
         world: &World<'_>,
         disturbs: impl Fn(&Strike) -> bool,
@@ -32,8 +31,9 @@ impl Knowledge {
     ) -> Self {
         let ended_ns = world.record.ended_ns;
         let strikes = world.record.strikes.iter().filter(|strike| !strike.members.is_empty() || disturbs(strike));
-        let strikes = strikes.map(|strike| {
-            let until_ns = if strike.is_frozen(ended_ns) { strike.from_ns } else { strike.until_ns };
+        let strikes = strikes.filter(|strike| harms(world.record, strike)).map(|strike| {
+            let until_ns =
+                if strike.kind.outlasts() && strike.is_frozen(ended_ns) { strike.from_ns } else { strike.until_ns };
             (strike.from_ns, until_ns + world.record.cluster.vantage.backoff_ns())
         });
         let mut troubles: Vec<(Ns, Ns)> = strikes.chain(restarts.map(|at_ns| (at_ns, at_ns))).collect();
@@ -54,7 +54,7 @@ impl Knowledge {
     /// Returns the time up to which the host knows every change at `at_ns`, or 0 if there is none.
     pub(crate) fn known_ns(&self, at_ns: Ns) -> Ns {
         let last = self.0.iter().rev().find(|(from_ns, _)| *from_ns <= at_ns);
-        last.map_or(0, |(_, until_ns)| at_ns.min(*until_ns).saturating_sub(LAG_NS))
+        last.map_or(0, |(_, until_ns)| at_ns.min(*until_ns).saturating_sub(PROPAGATION_NS))
     }
 }
 

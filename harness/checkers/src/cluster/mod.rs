@@ -12,11 +12,13 @@
 //! liveness guarantees allow [`CONVERGE_NS`](record::CONVERGE_NS) from then on.
 
 pub(crate) mod apiserver;
+pub(crate) mod availability;
 pub(crate) mod c50_conformance;
 pub(crate) mod cloud;
 pub(crate) mod controllers;
 mod documents;
 mod excerpts;
+mod excuses;
 mod facts;
 pub(crate) mod failover;
 #[cfg(test)]
@@ -29,7 +31,7 @@ mod pod_outages;
 mod runs;
 pub(crate) mod scheduling;
 mod scripts;
-mod troubles;
+
 pub(crate) mod volumes;
 mod workload_facts;
 pub(crate) mod workloads;
@@ -37,6 +39,7 @@ pub(crate) mod workloads;
 pub(crate) use objects::{Budget, Commit, Deployment, Lease, NetworkPolicy, Node, Object, Pod, ReplicaSet, Service};
 pub use scripts::judge_script;
 
+use crate::Assessment;
 use crate::findings::Findings;
 use crate::log::Log;
 use crate::table::{CHECKERS, Checker};
@@ -58,7 +61,7 @@ pub(crate) struct World<'a> {
     pub(crate) lives: Vec<PodLife<'a>>,
     /// The containers that actually ran.
     pub(crate) runs: runs::Runs<'a>,
-    pub(crate) troubles: troubles::Troubles,
+    pub(crate) excuses: excuses::Excuses,
     /// All changes of fences, in order of revision.
     pub(crate) fences: Vec<facts::FenceCommit<'a>>,
     /// Start of the quiet phase: afterwards no fault is active except frozen members, and users write nothing.
@@ -72,12 +75,14 @@ impl World<'_> {
     pub(crate) fn with<T>(record: &Record, log: &Log<'_>, read: impl FnOnce(&World<'_>) -> T) -> Option<T> {
         let cluster = record.config.cluster.as_ref()?;
         let written_ns = record.cluster.writes.iter().map(|write| write.completed_ns).max().unwrap_or(0);
-        let quiet_ns = (record.last_healed_ns() + record.cluster.vantage.backoff_ns()).max(written_ns);
+        let excuses = excuses::Excuses::new(record);
+        let healed_ns = if is_never_whole(record, &excuses) { record.ended_ns } else { record.last_healed_ns() };
+        let quiet_ns = (healed_ns + record.cluster.vantage.backoff_ns()).max(written_ns);
         let commits = &objects::commits(log, SAMPLE_NS + record.slack_ns);
         let timeline = Timeline::new(commits);
         let (lives, fences, frozen) = (facts::pod_lives(&timeline), facts::fences(log), record.frozen_members());
-        let (runs, troubles) = (runs::runs(record), troubles::Troubles::new(record, cluster.nodes));
-        Some(read(&World { record, cluster, commits, timeline, lives, runs, troubles, fences, quiet_ns, frozen }))
+        let runs = runs::runs(record);
+        Some(read(&World { record, cluster, commits, timeline, lives, runs, excuses, fences, quiet_ns, frozen }))
     }
 
     /// Returns the longest time until a change in the store is observed.
@@ -103,6 +108,13 @@ impl World<'_> {
     }
 }
 
+/// Returns whether faults that never end take more than a minority of the servers, so that there is no quiet phase.
+fn is_never_whole(record: &Record, excuses: &excuses::Excuses) -> bool {
+    let ended_ns = record.ended_ns;
+    let mut lasting = record.strikes.iter().filter(|it| it.is_frozen(ended_ns) && excuses::harms(record, it));
+    lasting.any(|strike| strike.members.is_empty() || excuses.excused_ns((ended_ns - 1, ended_ns)) > 0)
+}
+
 /// Guarantees that depend on user requests. They are not checked in trials of conformance tests, which do not record
 /// their requests and which write statuses and bindings themselves.
 const NEED_USER_REQUESTS: [Guarantee; 13] = {
@@ -112,8 +124,14 @@ const NEED_USER_REQUESTS: [Guarantee; 13] = {
 
 /// Checks a trial against all guarantees of an orchestrator, and measures its outages. Returns nothing for a trial
 /// without one.
-pub(crate) fn judge(record: &Record, log: &Log<'_>) -> (Vec<Verdict>, Vec<Outage>) {
-    World::with(record, log, |world| (verdicts(world), outages(world))).unwrap_or_default()
+pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Assessment {
+    let assess = |world: &World<'_>| Assessment {
+        verdicts: verdicts(world),
+        outages: outages(world),
+        availability: availability::measure(world),
+        ready_replicas: pod_outages::ready_replicas(world),
+    };
+    World::with(record, log, assess).unwrap_or_default()
 }
 
 fn outages(world: &World<'_>) -> Vec<Outage> {
@@ -126,16 +144,19 @@ fn outages(world: &World<'_>) -> Vec<Outage> {
 /// observations of clients and nodes, which a restore may have invalidated.
 const JUDGED_ACROSS_RESTORES: &[Guarantee] = {
     use Guarantee::*;
-    &[C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C76, C80, C81]
+    &[
+        C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C76, C80, C81, C112, C113,
+        C114,
+    ]
 };
 
 /// Checks the record of a restored cluster. Guarantees that cannot be checked there are vacuous.
-pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Vec<Verdict> {
-    let mut verdicts = World::with(record, log, verdicts).unwrap_or_default();
-    for verdict in verdicts.iter_mut().filter(|it| !JUDGED_ACROSS_RESTORES.contains(&it.guarantee)) {
+pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Assessment {
+    let mut assessment = judge(record, log);
+    for verdict in assessment.verdicts.iter_mut().filter(|it| !JUDGED_ACROSS_RESTORES.contains(&it.guarantee)) {
         *verdict = Findings::of(verdict.guarantee).verdict();
     }
-    verdicts
+    assessment
 }
 
 fn verdicts(world: &World<'_>) -> Vec<Verdict> {

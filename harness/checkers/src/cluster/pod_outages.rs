@@ -3,12 +3,12 @@
 //! A pod serves while the API reports it as ready and its containers actually run. The API alone is not enough, because
 //! it reports the pods of a dead node as ready for another 50 s.
 
-use super::facts::{PodLife, controller_uid, is_active, is_ready};
+use super::facts::{PODS, PodLife, controller_uid, is_active, is_ready};
 use super::nodes::c38_failover::{at, loses_nodes, replica_set_key, wants};
 use super::runs::instances;
 use super::{Object, Pod, World};
 use faults::{Kind, Ns};
-use record::{Outage, Recovery};
+use record::{Outage, PROBE_NAMESPACE, PROBE_SERVICE, Recovery};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -37,6 +37,16 @@ pub(crate) fn outages(world: &World<'_>) -> Vec<Outage> {
         outages.extend(all.filter(|outage| causes.insert(outage.strike)));
     }
     outages
+}
+
+/// Returns the number of pods that serve the probes' Service, at each change.
+pub(crate) fn ready_replicas(world: &World<'_>) -> Vec<(Ns, u32)> {
+    let prefix = format!("{PODS}{PROBE_NAMESPACE}/{PROBE_SERVICE}-");
+    let lives = world.lives.iter().filter(|life| life.key.starts_with(&prefix));
+    let times: Vec<Range<Ns>> = lives.flat_map(|life| uptimes(world, life)).map(|uptime| uptime.times).collect();
+    let changes: BTreeSet<Ns> = times.iter().flat_map(|it| [it.start, it.end]).collect();
+    let count = |at_ns: &Ns| (*at_ns, times.iter().filter(|it| it.contains(at_ns)).count() as u32);
+    changes.range(..world.record.ended_ns).map(count).collect()
 }
 
 fn uptimes<'a>(world: &World<'_>, life: &'a PodLife<'a>) -> Vec<Uptime<'a>> {

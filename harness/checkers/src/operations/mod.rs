@@ -6,13 +6,11 @@
 
 use crate::findings::Findings;
 use faults::Ns;
+use record::bounds::WRONG_CLOCK_S;
 use record::{AccessKind, Effect, Guarantee, Happening, ServerEvidence, Survey, Verdict};
 use std::collections::BTreeSet;
 
 pub(crate) type Happenings = [(Ns, Happening)];
-
-/// Minimum clock skew that `status` must report.
-const WRONG_CLOCK_S: u64 = 3600;
 
 /// The commands that make a new cluster from the data of another.
 const RESTORE_COMMANDS: [&str; 2] = ["seaworthy recover", "seaworthy snapshot restore"];

@@ -5,11 +5,8 @@ use super::leases::{Lease, seconds_ns};
 use crate::History;
 use crate::findings::Findings;
 use faults::Ns;
+use record::bounds::CHECKPOINT_NS;
 use record::{Guarantee, Operation, PROGRESS_NS, Record, Verdict};
-
-/// Interval at which a leader replicates the remaining time of each lease. A new leader may extend a lease by this
-/// much.
-const CHECKPOINT_NS: Ns = 5_000_000_000;
 
 pub(crate) fn check(h: &History<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C10);

@@ -3,13 +3,12 @@
 use crate::History;
 use crate::findings::Findings;
 use faults::{Ns, Scope};
+use record::bounds::STEP_DOWN_NS;
 use record::{Guarantee, Observation, Verdict};
 use std::collections::BTreeMap;
 
-/// Time within which a leader notices that no majority follows it: five elections.
-const STEP_DOWN_NS: Ns = 10_000_000_000;
-
-/// Checks that only one member ever claims to lead in a term or commits as its leader.
+/// Checks that only one member ever claims to lead in a term or commits as its leader. Each term that follows
+/// another counts as a test.
 pub(crate) fn check(h: &History<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C5);
     let mut leaders: BTreeMap<u64, u32> = BTreeMap::new();
@@ -24,14 +23,12 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
             | Observation::StepsDown { .. }
             | Observation::Process { .. } => continue,
         };
-        let leader = *leaders.entry(term).or_insert_with(|| {
-            findings.tested(1);
-            member
-        });
+        let leader = *leaders.entry(term).or_insert(member);
         if leader != member {
             findings.violated(at_ns, format!("member {member} {does} in term {term}, whose leader is member {leader}"));
         }
     }
+    findings.tested(leaders.len().saturating_sub(1) as u64);
     lingering_leaders(h, &mut findings);
     super::identities::one_cluster(h.record, &mut findings);
     findings.verdict()
@@ -84,7 +81,7 @@ mod tests {
 
     #[test]
     fn leaders_of_different_terms_pass() {
-        good().passes(Guarantee::C5, 2);
+        good().passes(Guarantee::C5, 1);
         HistoryBuilder::new().passes(Guarantee::C5, 0);
     }
 
@@ -111,6 +108,6 @@ mod tests {
         history.steps_down(2, seconds(20), 3);
         history.flags(Guarantee::C5, "member 2 kept leading term 3");
         history.strike(faults::Kind::Pause, seconds(3), seconds(19)).members = vec![2];
-        history.passes(Guarantee::C5, 3);
+        history.passes(Guarantee::C5, 2);
     }
 }

@@ -8,7 +8,7 @@ use super::timeline::{WorkingMajority, shown};
 use crate::History;
 use crate::findings::Findings;
 use faults::Ns;
-use record::{Guarantee, Observation, PROGRESS_NS, Record, Verdict};
+use record::{ELECTION_NS, Guarantee, Observation, PROGRESS_NS, Record, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Interval between the starts of windows that count as tests.
@@ -60,11 +60,11 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     findings.verdict()
 }
 
-/// Checks that each member applies in time all entries that any member had applied when the faults ended. Writes commit
-/// without a lagging member, but the next fault would stop them.
+/// Checks that [`PROGRESS_NS`] after the faults, no member is more than [`ELECTION_NS`] behind the newest entry that
+/// any member has applied. Writes commit without a lagging member, but the next fault would stop them.
 fn catching_up(record: &Record, findings: &mut Findings) {
-    let healed_ns = record.last_healed_ns();
-    let due_ns = healed_ns.saturating_add(PROGRESS_NS);
+    let due_ns = record.last_healed_ns().saturating_add(PROGRESS_NS);
+    let current_ns = due_ns.saturating_sub(ELECTION_NS + record.slack_ns);
     if record.ended_ns < due_ns {
         return;
     }
@@ -73,7 +73,7 @@ fn catching_up(record: &Record, findings: &mut Findings) {
         if let Observation::State { at_ns, member, applied, .. } = *observation
             && at_ns <= due_ns
         {
-            wanted = wanted.max(if at_ns <= healed_ns { applied } else { 0 });
+            wanted = wanted.max(if at_ns <= current_ns { applied } else { 0 });
             reached.insert(member, applied);
         }
     }
@@ -82,7 +82,7 @@ fn catching_up(record: &Record, findings: &mut Findings) {
         findings.tested(1);
         if applied < wanted {
             let text =
-                format!("member {member} is at index {applied}, and others were at {wanted} when the faults ended");
+                format!("s{} has not caught up: it is at index {applied}, and others were at {wanted}", member + 1);
             findings.violated(due_ns, text);
         }
     }
@@ -159,9 +159,11 @@ mod tests {
         history.end(seconds(29));
         history.passes(Guarantee::C6, 0);
         history.end(seconds(30));
-        history.flags(Guarantee::C6, "member 1 is at index 3, and others were at 9");
+        history.flags(Guarantee::C6, "s2 has not caught up: it is at index 3, and others were at 9");
         history.state(1, 9, 5, 0xa);
         history.passes(Guarantee::C6, 2);
+        history.observe(Observation::State { at_ns: seconds(25), member: 0, revision: 6, applied: 12, hash: 0xc });
+        history.flags(Guarantee::C6, "it is at index 9, and others were at 12");
     }
 
     #[test]

@@ -62,6 +62,7 @@ mod tests {
         history.commits(0, seconds(9), 1, 5, 1);
         history.strike(Kind::ClockDrift, seconds(8), seconds(30)).members = vec![0];
         history.disabled(0, seconds(10), seconds(20));
+        history.end(seconds(60));
         history
     }
 

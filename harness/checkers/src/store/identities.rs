@@ -8,22 +8,23 @@ use record::{Identity, PROGRESS_NS, Record};
 /// an ID that has voted before.
 pub(crate) fn ids_belong_to_disks(record: &Record, findings: &mut Findings) {
     let identities = &record.membership.identities;
-    for (place, &Identity { at_ns, member, raft_id, .. }) in identities.iter().enumerate() {
+    for (place, &Identity { at_ns, member, cluster_id, raft_id }) in identities.iter().enumerate() {
         let before = identities[..place].iter().rfind(|it| it.member == member);
         let change = record.membership.directory_of(member, at_ns);
         if let Some(before) = before
             && change.is_none_or(|change| change.at_ns < before.at_ns)
         {
-            let text = format!(
-                "member {member} lost its identity although its disk was intact: it had ID {}, and started again with \
-                 ID {raft_id}",
-                before.raft_id
-            );
+            let loss = if before.cluster_id == cluster_id {
+                format!("its member ID changed from {} to {raft_id}", before.raft_id)
+            } else {
+                format!("its cluster ID changed from {:x} to {cluster_id:x}", before.cluster_id)
+            };
+            let text = format!("s{} lost its data although no fault damaged its disk: {loss}", member + 1);
             findings.violated(at_ns, text);
         }
         let is_empty = change.is_some_and(|change| change.empty);
         if identities[..place].iter().any(|it| it.raft_id == raft_id && (is_empty || it.member != member)) {
-            findings.violated(at_ns, format!("member {member} has ID {raft_id}, which belongs to another disk"));
+            findings.violated(at_ns, format!("s{} has ID {raft_id}, which belongs to another disk", member + 1));
         }
     }
 }
@@ -32,7 +33,7 @@ pub(crate) fn ids_belong_to_disks(record: &Record, findings: &mut Findings) {
 pub(crate) fn one_cluster(record: &Record, findings: &mut Findings) {
     let Some((first, others)) = record.membership.identities.split_first() else { return };
     for Identity { at_ns, member, cluster_id, .. } in others.iter().filter(|it| it.cluster_id != first.cluster_id) {
-        let text = format!("member {member} is in cluster {cluster_id:x} instead of {:x}", first.cluster_id);
+        let text = format!("s{} is in cluster {cluster_id:x} instead of {:x}", member + 1, first.cluster_id);
         findings.violated(*at_ns, text);
     }
 }
@@ -82,7 +83,8 @@ mod tests {
     fn only_a_new_disk_has_a_new_id_and_it_joins_the_same_cluster() {
         returns(true, 7, 4).passes(C2, 0);
         returns(true, 7, 4).passes(C5, 0);
-        returns(false, 7, 4).flags(C2, "although its disk was intact");
+        returns(false, 7, 4).flags(C2, "s2 lost its data although no fault damaged its disk: its member ID");
+        returns(false, 8, 2).flags(C2, "its cluster ID changed from 7 to 8");
         returns(true, 7, 2).flags(C2, "belongs to another disk");
         returns(true, 8, 4).flags(C5, "in cluster 8 instead of 7");
     }
@@ -111,6 +113,7 @@ mod tests {
             history.read("a");
             history.wait(seconds(30));
             history.read("a");
+            history.end(seconds(101));
             history
         };
         stalled(with_voters(&[0], 0)).flags(C6, "members 0 were up and connected");

@@ -195,7 +195,7 @@ fn changes(record: &Record) -> Vec<(Ns, Change<'_>)> {
 }
 
 /// Returns the minimal majorities.
-fn majorities(members: u32, is_majority: impl Fn(Members) -> bool) -> Vec<Members> {
+pub(crate) fn majorities(members: u32, is_majority: impl Fn(Members) -> bool) -> Vec<Members> {
     if members > MAX_MEMBERS {
         return Vec::new();
     }

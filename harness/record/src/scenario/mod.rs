@@ -10,7 +10,12 @@
 //! **Invariant:** a file with a setting that is unknown or could have no effect is rejected with a one-sentence error
 //! that has the line number (`errors_name_the_line_field_and_allowed_values`).
 
+mod action;
+mod marks;
 mod strike;
+
+pub use marks::check_marks;
+pub use strike::example_strike;
 
 use crate::{Cluster, Config, FaultRules, Habit};
 use faults::{Fault, Kind, Ns, Swarm};
@@ -88,8 +93,11 @@ pub fn parse_scenario(path: &Path, text: &str, bases: &[Base]) -> Result<Config,
 fn parser_message(message: &str, text: &str, at: usize) -> String {
     let message = message.replace('\n', " ").replace("expected i64", "expected a whole number");
     let names_it = ["unknown field", "missing field", "unexpected keys"].iter().any(|it| message.starts_with(it));
-    let before = text.get(..at).unwrap_or_default().rsplit_once('=').map(|(before, _)| before.trim_end());
     let part = |c: char| !(c.is_alphanumeric() || "_-.\"".contains(c));
+    // The error is either in a key, which ends at the next `=`, or in the value after the previous one.
+    let rest = text.get(at..).unwrap_or_default().trim_start_matches(|c| !part(c)).trim_start();
+    let end = if rest.starts_with('=') { text.len() - rest.len() + 1 } else { at };
+    let before = text.get(..end).unwrap_or_default().rsplit_once('=').map(|(before, _)| before.trim_end());
     match before.and_then(|before| before.rsplit(part).next()).filter(|field| !field.is_empty() && !names_it) {
         Some(field) => format!("`{field}`: {message}"),
         None => message,
@@ -214,7 +222,7 @@ impl File {
         set("calm_seconds", calm_seconds, SECONDS, |s| config.calm_ns = Ns::from(s) * SECOND_NS)?;
         self.cluster(&mut config, name)?;
         let freeze = &self.faults.freeze_minority_permille;
-        if self.faults.kinds.is_some() || self.strikes.iter().any(|strike| strike.kind.get_ref().outlasts()) {
+        if self.faults.kinds.is_some() || self.strikes.iter().any(Strike::outlasts) {
             // A file with its own fault rules must enable frozen minorities explicitly.
             config.freeze_minority_permille = 0;
         }
@@ -337,6 +345,13 @@ impl Rules {
                 return Err(invalid_setting(kind, text));
             }
         }
+        let drawn = || Kind::all().chain(Kind::of_cloud());
+        // Kinds of real processes may stand beside others, as they do in the shipped files that users copy.
+        let draws_any = kinds.iter().flatten().any(|kind| drawn().any(|it| it == *kind.get_ref()));
+        if let Some(kind) = kinds.iter().flatten().find(|kind| !draws_any || !kind.get_ref().is_drawn()) {
+            let text = format!("`kinds` has {}, which is never drawn; add it to `[[strikes]]`", kind.get_ref().name());
+            return Err(invalid_setting(kind, text));
+        }
         match (kinds, without) {
             (Some(_), Some(without)) => {
                 let at = without.first().map_or(0, |kind| kind.span().start);
@@ -346,7 +361,7 @@ impl Rules {
             (Some(kinds), None) => {
                 // List each kind once, in the order in which schedules generate them.
                 let named = |kind: &Kind| kinds.iter().any(|it| it.get_ref() == kind);
-                swarm.kinds = Kind::all().chain(Kind::of_cloud()).filter(named).collect();
+                swarm.kinds = drawn().filter(named).collect();
             }
             (None, Some(without)) => swarm.kinds.retain(|kind| without.iter().all(|it| it.get_ref() != kind)),
             (None, None) => {}

@@ -1,68 +1,144 @@
 //! The faults that a scenario lists explicitly, and their validation.
 
-use super::{InvalidSetting, PERMILLE, SECOND_NS, check_kind_applies, invalid_setting};
+use super::action::{self, HostClass};
+use super::{InvalidSetting, SECOND_NS, check_kind_applies, invalid_setting};
 use crate::Config;
-use faults::{Component, Cut, DiskFault, Fault, FaultAction, Kind, MembershipFault, Ns, Target, Trigger};
-use serde::Deserialize;
-use std::ops::RangeInclusive;
+use faults::{FOREVER_NS, Fault, FaultAction, Kind, Ns, Target, Trigger};
+use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
-/// Number of callers that may flood an API server at once.
-const CALLERS: RangeInclusive<u32> = 1..=1_000;
+/// The kinds that do to a node what a kind of the store does to a member.
+const NODE_KINDS: &[Kind] = {
+    use Kind::*;
+    &[NodePartition, NodeLink, NodeKill, NodePowerLoss, ZoneLost, NodePause, NodeClock, NodeDisk]
+};
 
 /// A fault that is injected in every trial.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Strike {
-    pub(super) kind: Spanned<Kind>,
+    kind: Spanned<Kind>,
     at_seconds: Option<Spanned<f64>>,
     when: Option<Spanned<Trigger>>,
-    for_seconds: Spanned<f64>,
-    what: Spanned<FaultAction>,
+    for_seconds: Option<Spanned<f64>>,
+    /// Parsed once the kind is known, so that an error can show an example.
+    what: Spanned<toml::Value>,
 }
 
 impl Strike {
+    /// Returns whether the fault stays on after the fault phase.
+    pub(super) fn outlasts(&self) -> bool {
+        self.for_seconds.is_none() || self.kind.get_ref().outlasts()
+    }
+
     pub(super) fn fault(&self, id: u32, config: &Config) -> Result<Fault, InvalidSetting> {
         check_kind_applies(&self.kind, config)?;
-        let (kind, what) = (*self.kind.get_ref(), self.what.get_ref().clone());
-        if !kind.fits(&what) {
-            let text = format!(
-                "`what` is not an action of {}; faults/src/kind.rs lists the actions of each kind",
-                kind.name()
-            );
-            return Err(invalid_setting(&self.what, text));
-        }
-        check(&what, config).map_err(|text| invalid_setting(&self.what, text))?;
-        if kind.outlasts() && !is_minority(what.target(), config) {
-            let text =
-                format!("{} must target a minority of the members, so that the others keep a quorum", kind.name());
-            return Err(invalid_setting(&self.what, text));
-        }
-        let when = match (&self.at_seconds, &self.when) {
-            (Some(at), None) => Trigger::At(nanoseconds("at_seconds", at, config.faults_ns)?),
-            (None, Some(when)) => when.get_ref().clone(),
-            (Some(_), Some(_)) | (None, None) => {
-                let text = "a fault in `[[strikes]]` needs `at_seconds` or `when`, but not both".to_owned();
-                return Err(invalid_setting(&self.kind, text));
-            }
-        };
-        let (earliest_ns, faults_ns) = (when.earliest(), config.faults_ns);
-        if kind.outlasts() {
-            let max_ns = config.faults_ns + config.calm_ns;
-            let for_ns = nanoseconds("for_seconds", &self.for_seconds, max_ns)?;
-            return Ok(Fault { id, kind, when, for_ns, what });
-        }
-        let for_ns = nanoseconds("for_seconds", &self.for_seconds, faults_ns)?;
-        if earliest_ns.saturating_add(for_ns) > faults_ns {
-            let text = format!(
-                "this fault would end after {} s, when the fault phase is over; end it earlier, or set a larger \
-                 `faults_seconds`",
-                seconds(faults_ns)
-            );
-            return Err(invalid_setting(&self.for_seconds, text));
-        }
-        Ok(Fault { id, kind, when, for_ns, what })
+        let kind = *self.kind.get_ref();
+        let when = self.trigger(config)?;
+        let what = self.action(&when, config).map_err(|text| {
+            let example = inline(&kind.example().what);
+            invalid_setting(&self.what, format!("{text}; an example of {}: `what = {example}`", kind.name()))
+        })?;
+        let for_ns = self.duration(&when, &what, config)?;
+        Ok(Fault { id, kind: kind_for_target(kind, &when, &what), when, for_ns, what })
     }
+
+    fn trigger(&self, config: &Config) -> Result<Trigger, InvalidSetting> {
+        match (&self.at_seconds, &self.when) {
+            (Some(at), None) => Ok(Trigger::At(nanoseconds("at_seconds", at, config.faults_ns)?)),
+            (None, Some(when)) if when.get_ref().earliest() > config.faults_ns => {
+                Err(invalid_setting(when, too_late("start", config)))
+            }
+            (None, Some(when)) if matches!(when.get_ref(), Trigger::Effect { .. }) && config.cluster.is_none() => {
+                let text = "`when.Effect` needs an orchestrator, but `base` has none; allowed: At, Marked";
+                Err(invalid_setting(when, text.to_owned()))
+            }
+            (None, Some(when)) => Ok(when.get_ref().clone()),
+            (Some(_), Some(_)) | (None, None) => {
+                let text = "a fault in `[[strikes]]` needs `at_seconds` or `when`, but not both";
+                Err(invalid_setting(&self.kind, text.to_owned()))
+            }
+        }
+    }
+
+    fn action(&self, when: &Trigger, config: &Config) -> Result<FaultAction, String> {
+        let kind = *self.kind.get_ref();
+        let what = FaultAction::deserialize(self.what.get_ref().clone())
+            .map_err(|error| format!("`what`: {}", error.to_string().trim_end().replace('\n', " ")))?;
+        if !kind.fits(&what) {
+            return Err(format!("`what` is not an action of {}", kind.name()));
+        }
+        action::check(&what, when, config)?;
+        if kind.outlasts() && !is_minority(what.target(), config) {
+            let name = kind.name();
+            return Err(format!("{name} must target a minority of the members, so that the others keep a quorum"));
+        }
+        Ok(what)
+    }
+
+    fn duration(&self, when: &Trigger, what: &FaultAction, config: &Config) -> Result<Ns, InvalidSetting> {
+        let kind = *self.kind.get_ref();
+        let Some(given) = &self.for_seconds else {
+            let Some(reason) = action::why_it_ends(what) else { return Ok(FOREVER_NS) };
+            let text = format!("{} cannot last forever, because {reason}; add `for_seconds`", kind.name());
+            return Err(invalid_setting(&self.kind, text));
+        };
+        let max_ns = config.faults_ns + if kind.outlasts() { config.calm_ns } else { 0 };
+        let for_ns = nanoseconds("for_seconds", given, max_ns)?;
+        if for_ns == 0 && !action::acts_at_once(what) {
+            let text =
+                format!("`for_seconds` is 0, so {} would do nothing; raise it, or omit it for no end", kind.name());
+            return Err(invalid_setting(given, text));
+        }
+        if !kind.outlasts() && when.earliest() + for_ns > config.faults_ns {
+            return Err(invalid_setting(given, too_late("end", config)));
+        }
+        Ok(for_ns)
+    }
+}
+
+/// Returns a strike of this kind, as a scenario file has it.
+pub fn example_strike(kind: Kind) -> String {
+    let Fault { mut when, what, .. } = kind.example();
+    let start = match &mut when {
+        Trigger::At(_) => "at_seconds = 20".to_owned(),
+        Trigger::Marked { from, .. } | Trigger::Effect { from, .. } => {
+            *from = 20 * SECOND_NS;
+            format!("when = {}", inline(&when))
+        }
+    };
+    let duration = match action::why_it_ends(&what) {
+        Some(_) => "for_seconds = 10\n",
+        None if kind.outlasts() => "",
+        None => "for_seconds = 10  # without this line, the fault never ends\n",
+    };
+    format!("[[strikes]]\nkind = {:?}\n{start}\n{duration}what = {}\n", kind.name(), inline(&what))
+}
+
+/// Returns a value as TOML on one line.
+pub(super) fn inline(value: &impl Serialize) -> String {
+    let mut text = String::new();
+    value.serialize(toml::ser::ValueSerializer::new(&mut text)).expect("TOML can express every fault");
+    text
+}
+
+fn too_late(verb: &str, config: &Config) -> String {
+    format!(
+        "this fault would {verb} after {} s, when the fault phase is over; {verb} it earlier, or set a larger \
+         `faults_seconds`",
+        seconds(config.faults_ns)
+    )
+}
+
+/// Returns the kind under which checkers look for this fault: `power-loss` on a node is `node-power-loss`.
+fn kind_for_target(kind: Kind, when: &Trigger, what: &FaultAction) -> Kind {
+    let fits = |other: &Kind| other.fits(what);
+    let other = match HostClass::of(what.target(), when) {
+        HostClass::Node if Kind::of_store().any(|it| it == kind) => NODE_KINDS.iter().copied().find(fits),
+        HostClass::Member if NODE_KINDS.contains(&kind) => Kind::of_store().find(fits),
+        HostClass::Node | HostClass::Member | HostClass::Client => None,
+    };
+    other.unwrap_or(kind)
 }
 
 /// Converts seconds to nanoseconds. Rejects values above `max_ns`.
@@ -92,110 +168,4 @@ fn is_minority(target: &Target, config: &Config) -> bool {
         Target::Leaders | Target::Client(_) | Target::Node(_) | Target::Nodes(_) => return false,
     };
     members <= config.members.saturating_sub(1) as usize / 2
-}
-
-fn targets_members(target: &Target) -> bool {
-    match target {
-        Target::Member(_)
-        | Target::Members(_)
-        | Target::Leader
-        | Target::Leaders
-        | Target::Follower
-        | Target::Controllers
-        | Target::Scheduler
-        | Target::Marked => true,
-        Target::Client(_) | Target::Node(_) | Target::Nodes(_) => false,
-    }
-}
-
-/// Returns whether the targeted processes have this component.
-fn has_component(target: &Target, component: Component, config: &Config) -> bool {
-    match target {
-        Target::Client(_) => false,
-        Target::Node(_) | Target::Nodes(_) => Component::OF_NODES.contains(&component),
-        _ if config.cluster.is_none() => component == Component::Store,
-        _ => Component::OF_MEMBERS.contains(&component),
-    }
-}
-
-/// Checks that the target exists and that the numbers are valid.
-fn check(what: &FaultAction, config: &Config) -> Result<(), String> {
-    let nodes = config.cluster.as_ref().map_or(0, |cluster| cluster.nodes);
-    let (of, numbers, count): (&str, &[u32], u32) = match what.target() {
-        Target::Member(member) => ("Member", std::slice::from_ref(member), config.members),
-        Target::Members(members) => ("Members", members, config.members),
-        Target::Client(client) => ("Client", std::slice::from_ref(client), config.client_hosts),
-        Target::Node(node) => ("Node", std::slice::from_ref(node), nodes),
-        Target::Nodes(all) => ("Nodes", all, nodes),
-        Target::Leader
-        | Target::Leaders
-        | Target::Follower
-        | Target::Controllers
-        | Target::Scheduler
-        | Target::Marked => ("", &[], 0),
-    };
-    if let Some(nobody) = numbers.iter().find(|number| **number >= count) {
-        return Err(match count.checked_sub(1) {
-            Some(last) => format!("`{of}` has {nobody}; allowed: 0 to {last}"),
-            None => format!("`{of}` has {nobody}, but this scenario has no nodes"),
-        });
-    }
-    let permille = match what {
-        FaultAction::Loss { permille, .. } => Some(permille),
-        FaultAction::Disk { fault, .. } => match fault {
-            DiskFault::WriteErrors(permille) | DiskFault::SyncErrors(permille) | DiskFault::ReadErrors(permille) => {
-                Some(permille)
-            }
-            DiskFault::Stall | DiskFault::Slow(_) | DiskFault::Full => None,
-        },
-        FaultAction::ClockSteps { every_ns: 0, .. } => return Err("`every_ns` is 0; allowed: 1 or more".to_owned()),
-        FaultAction::ClockDrift { permille: 0, .. } => {
-            return Err("`permille` of a drift is 0; allowed: 1 or more (clock-freeze stops clocks)".to_owned());
-        }
-        FaultAction::Partition { cut: Cut::Bridge | Cut::Thread | Cut::Ring, .. } if config.members < 3 => {
-            return Err("`cut` needs at least three members; allowed: Symmetric, Outbound, Inbound, Peers".to_owned());
-        }
-        FaultAction::Flood { callers, .. } if !CALLERS.contains(callers) => {
-            let (least, most) = (CALLERS.start(), CALLERS.end());
-            return Err(format!("`callers` is {callers}; allowed: {least} to {most}"));
-        }
-        FaultAction::Flood { target, .. }
-        | FaultAction::Reconfigure { target, .. }
-        | FaultAction::StandStill { target }
-        | FaultAction::Membership { target, .. }
-        | FaultAction::FailWrites { target, .. }
-            if !targets_members(target) =>
-        {
-            return Err("this fault can only target members; allowed: Member, Members, Leader, Follower".to_owned());
-        }
-        FaultAction::Membership { target: Target::Members(_) | Target::Leaders, fault }
-            if *fault != MembershipFault::Remove =>
-        {
-            return Err("this fault targets one member at a time; allowed: Member, Leader, Follower".to_owned());
-        }
-        FaultAction::FailWrites { writes, .. } => Some(&writes.permille),
-        FaultAction::Crash { component, .. } if !component.crashes_alone() => {
-            return Err(format!("{component:?} cannot crash without its process; use the kind kill"));
-        }
-        FaultAction::Hang { target, component }
-        | FaultAction::Slow { target, component, .. }
-        | FaultAction::Crash { target, component }
-            if !has_component(target, *component, config) =>
-        {
-            let of_members = if config.cluster.is_some() { &Component::OF_MEMBERS[..] } else { &[Component::Store] };
-            let allowed = if targets_members(target) { of_members } else { &Component::OF_NODES };
-            return Err(format!("`component` is {component:?}, which the target does not run; allowed: {allowed:?}"));
-        }
-        FaultAction::Clog { to, .. } if *to >= config.members => {
-            return Err(format!("`to` has {to}; allowed: 0 to {}", config.members.saturating_sub(1)));
-        }
-        // The other actions accept any value.
-        _ => None,
-    };
-    match permille {
-        Some(permille) if !PERMILLE.contains(permille) => {
-            Err(format!("a probability is {permille}; allowed: 0 to 1000 thousandths"))
-        }
-        Some(_) | None => Ok(()),
-    }
 }

@@ -1,7 +1,7 @@
 //! Tests of reading scenarios.
 
 use super::*;
-use faults::{Actor, FaultAction, Target, Trigger};
+use faults::{Actor, FOREVER_NS, FaultAction, Target, Trigger};
 
 fn bases() -> Vec<Base> {
     let store = Config {
@@ -251,7 +251,7 @@ fn errors_name_the_line_field_and_allowed_values() {
         (
             strike("kind = \"kill\"\nat_seconds = 1\nfor_seconds = 1\nwhat.Kill = { target = \"Leader\", hard = 1 }"),
             6,
-            &["unexpected keys in table: hard, available keys: target"],
+            &["`what`", "hard", "target"],
         ),
     ];
     for (text, line, says) in cases {
@@ -265,4 +265,88 @@ fn errors_name_the_line_field_and_allowed_values() {
 fn error_names_the_missing_file() {
     let error = read_scenario(Path::new("/nonexistent/s.toml"), &bases()).expect_err("is not there").to_string();
     assert!(error.starts_with("cannot read /nonexistent/s.toml: "), "{error}");
+}
+
+/// Returns a squall with one strike at 1 s.
+fn squall_with(kind: &str, lines: &str) -> String {
+    format!("base = 'squall'\n[[strikes]]\nkind = '{kind}'\nat_seconds = 1\n{lines}")
+}
+
+fn first_strike(text: &str) -> Fault {
+    read_valid(text).rules.expect("it has strikes").strikes.remove(0)
+}
+
+#[test]
+fn a_strike_without_a_duration_never_ends() {
+    let text = squall_with("pause", "what.Pause.target = 'Leader'");
+    assert_eq!(first_strike(&text).for_ns, FOREVER_NS);
+    assert_eq!(read_valid(&text).freeze_minority_permille, 0);
+    assert!(read_error(&text.replace("at_seconds = 1", "when.At = 61000000000")).1.contains("start after 60 s"));
+}
+
+#[test]
+fn strikes_that_can_do_nothing_are_refused() {
+    for (kind, lines, says) in [
+        ("kill", "what.Kill.target.Members = []", "`Members` is empty"),
+        ("kill", "what.kill.target = 'leader'", "of kill: `what = { Kill = { target = \"Leader\" } }`"),
+        ("power-loss", "for_seconds = 1\nwhat.PowerLoss.target.Zone = 0", "`what`: unknown variant `Zone`"),
+        ("kill", "when.marked.from = 0", "`when.marked.from`: unknown variant"),
+        ("pause", "for_seconds = 0\nwhat.Pause.target = 'Leader'", "`for_seconds` is 0"),
+        ("container-sick", "what.Containers = { target = 'Leader', fault = 'Hang' }", "allowed: Node, Nodes"),
+        ("node-lost", "what.Lost.target.Members = [0, 1, 2]", "only target nodes"),
+        ("response-drop", "what.Fuse = { target.Node = 0, bytes = 0 }", "only target members"),
+        ("link-unclog", "what.Clog = { target.Member = 1, to = 1 }", "no link"),
+        ("partition-bridge", "what.Partition = { side.Members = [0, 1, 2], cut = 'Bridge' }", "no link"),
+        ("link-loss", "what.Loss = { target = 'Leader', permille = 0 }", "allowed: 1 to 1000"),
+        ("link-delay", "what.Delay = { target = 'Leader', delay_ns = 0, jitter_ns = 0 }", "`delay_ns` is 0"),
+        ("disk-stall", "what.Disk = { target = 'Leader', fault.Slow = 1 }", "2 or more"),
+        ("webhook-hang", "what.Webhook.timeout_seconds = 31", "allowed: 1 to 30"),
+        ("disk-wipe", "what.Membership = { target = 'Leader', fault = 'Wipe' }", "add `for_seconds`"),
+    ] {
+        let said = read_error(&squall_with(kind, lines)).1;
+        assert!(said.contains(says), "{lines}: {said}");
+    }
+    assert_eq!(first_strike(&squall_with("kill", "for_seconds = 0\nwhat.Kill.target = 'Leader'")).for_ns, 0);
+}
+
+#[test]
+fn kinds_that_are_never_drawn_are_refused() {
+    for kind in ["webhook-hang", "restart"] {
+        assert!(read_error(&format!("base = 'squall'\nfaults.kinds = ['{kind}']")).1.contains("never drawn"));
+    }
+    read_valid("base = 'squall'\nfaults.kinds = ['node-kill', 'node-restart']");
+}
+
+#[test]
+fn the_kind_follows_the_target() {
+    let kind = |kind, what| first_strike(&squall_with(kind, what)).kind;
+    assert_eq!(kind("power-loss", "what.PowerLoss.target.Node = 0"), Kind::NodePowerLoss);
+    assert_eq!(kind("node-kill", "what.Kill.target = 'Leader'"), Kind::Kill);
+    assert_eq!(kind("link-hold", "what.Hold.target.Node = 0"), Kind::LinkHold);
+}
+
+#[test]
+fn an_unknown_mark_is_refused_with_the_nearest() {
+    let when = "when.Marked = { from = 0, mark = 'vote grantd', delay_ns = 0 }";
+    let config = read_valid(&squall_with("kill", "what.Kill.target = 'Marked'").replace("at_seconds = 1", when));
+    assert!(check_marks(&config, &["vote refused", "vote granted"]).unwrap_err().ends_with("\"vote granted\""));
+    assert_eq!(check_marks(&config, &["vote grantd"]), Ok(()));
+}
+
+#[test]
+fn the_example_of_every_kind_is_accepted() {
+    for kind in Kind::TABLE {
+        let fault = first_strike(&format!("base = 'squall'\nworkload.habits = ['cloud']\n{}", example_strike(*kind)));
+        assert_eq!((fault.kind, fault.what), (*kind, kind.example().what));
+    }
+}
+
+#[test]
+fn every_cell_of_the_matrix_can_be_written_as_a_strike() {
+    for cell in faults::matrix::cells() {
+        let hosts = faults::Hosts { members: 3, client_hosts: 2, nodes: 4, zones: 2 };
+        let fault = cell.fault(FIRST_EXPLICIT_FAULT_ID, SECOND_NS, hosts);
+        let what = format!("what = {}", strike::inline(&fault.what));
+        assert_eq!(first_strike(&squall_with(fault.kind.name(), &what)), fault);
+    }
 }

@@ -5,6 +5,7 @@ pub mod build_hash;
 pub mod determinism;
 pub mod diff;
 pub mod drill;
+pub mod kinds;
 pub mod log;
 pub mod marks;
 pub mod merge;

@@ -174,7 +174,7 @@ fn a_run_leaves_a_report_and_compares_itself_with_the_one_before() {
     assert_eq!(first.code, Some(0), "{first:?}");
     assert!(first.out.ends_with("report: out/index.html\n"), "{first:?}");
     let text = |name: &str| fs::read_to_string(folder.0.join("out").join(name)).unwrap();
-    assert!(text("summary.md").starts_with("## All 2 trials held\n"));
+    assert!(text("summary.md").starts_with("## All 2 trials held; "));
     assert!(text("junit.xml").contains(" failures=\"0\" errors=\"0\" "));
     assert!(text("index.html").contains("There is no earlier run in this directory"));
     let facts: serde_json::Value = serde_json::from_str(&text("report.json")).unwrap();
@@ -192,7 +192,7 @@ fn the_first_trial_judges_a_failover_in_every_seed_and_shows_it_on_one_screen() 
     let folder = Folder::new("healing");
     let ended = folder.run(&["run", "--scenario", "self-healing", "--seeds", "2", "--out", "out"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    assert!(ended.out.lines().count() <= 32 && ended.out.lines().all(|line| line.len() <= 100), "{ended:?}");
+    assert!(ended.out.lines().count() <= 40 && ended.out.lines().all(|line| line.len() <= 100), "{ended:?}");
     assert!(ended.out.contains("C47 (quotas)"), "the names fit too: {ended:?}");
     let (_, failover) = ended.out.split_once(" 2  pods ran elsewhere after ").expect(&ended.out);
     let seconds: u32 = failover.split(' ').next().unwrap().parse().unwrap();
@@ -230,6 +230,7 @@ fn a_copy_from_before_an_upgrade_and_a_move_is_replaced() {
     let folder = Folder::new("old-copy");
     let mut scenario =
         "base = 'store'\ntime = { faults_seconds = 25, calm_seconds = 25 }\nfaults.kinds = []\n".to_owned();
+    scenario += "topology.members = 3\n";
     for (kind, at, lasting, what) in [
         ("rolling-upgrade", 3, 1, "Replace = { target.Member = 0, newer = true }"),
         ("rolling-upgrade", 5, 1, "Replace = { target.Member = 1, newer = true }"),
@@ -258,7 +259,7 @@ fn a_replay_draws_its_timeline_if_asked_to() {
     let ended = folder.run(&["replay", path.to_str().unwrap(), "--log", "5.log", "--html", "5.html"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     let html = fs::read_to_string(folder.0.join("5.html")).unwrap();
-    assert!(html.contains("<h1>Seed 5 held</h1>") && html.contains("leads in term"), "{html}");
+    assert!(html.contains("<h1>Seed 5 held; ") && html.contains("leads in term"), "{html}");
 }
 
 /// Writes a quiet trial to a file.
@@ -469,4 +470,36 @@ fn a_failing_script_is_shrunk_and_repeats_from_its_file() {
     for wrong in [["--case", "rest"], ["--case", "kubernetes/0"], ["--file", "absent"], ["--recordings", "a.yaml"]] {
         assert_eq!(folder.run(&["scripts", wrong[0], wrong[1]]).code, Some(2), "{wrong:?}");
     }
+}
+
+/// Replays a small, idle cluster with one strike that begins at 15 s and never ends.
+fn with_lasting_strike(kind: &str, what: &str, faults_seconds: u32) -> Ended {
+    let folder = Folder::new(kind);
+    let scenario = format!(
+        "base = 'squall'
+        topology = {{ members = 3, failover = 'fast' }}
+        workload = {{ habits = [], pods = 4, apps = 1, rate = 1 }}
+        time = {{ faults_seconds = {faults_seconds}, calm_seconds = 1 }}
+        faults.kinds = []
+        strikes = [{{ kind = '{kind}', at_seconds = 15, what.{what} }}]"
+    );
+    fs::write(folder.0.join("lasting.toml"), scenario).unwrap();
+    folder.run(&["replay", "--seed", "1", "--scenario", "lasting.toml"])
+}
+
+#[test]
+fn a_lasting_strike_that_nothing_judges_is_code_14() {
+    for (kind, what, seconds, cause) in [
+        ("kill", "Kill.target.Members = [0, 1, 2]", 85, "API writes was still open and unjudged"),
+        ("controllers", "Hang = { target = 'Controllers', component = 'Controllers' }", 20, "not on long enough"),
+    ] {
+        let ended = with_lasting_strike(kind, what, seconds);
+        assert!(ended.code == Some(14) && ended.out.contains(cause), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_webhook_that_delays_every_write_leaves_the_nodes_ready() {
+    let ended = with_lasting_strike("webhook-hang", "Webhook.timeout_seconds = 10", 50);
+    assert!(ended.code == Some(11) && ended.out.contains("API writes failed"), "{ended:?}");
 }

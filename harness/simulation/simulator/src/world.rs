@@ -277,9 +277,9 @@ impl World {
     /// second after the client did, which indicates a push and not a response. Connections whose data is already
     /// withheld are excluded. `nth` indexes the candidates, most recent push first, and wraps around.
     ///
-    /// Returns `None` if there is no candidate.
-    pub fn withhold(&self, host: HostId, port: u16, nth: u32) -> Option<Withheld> {
-        self.network(|network| network.withhold(host.0, port, nth))
+    /// Connections from the host `spared` are no candidates. Returns `None` if there is none.
+    pub fn withhold(&self, host: HostId, port: u16, nth: u32, spared: Option<HostId>) -> Option<Withheld> {
+        self.network(|network| network.withhold(host.0, port, nth, spared.map(|host| host.0)))
     }
 
     /// Delivers all of the connection's withheld data at once, followed by any withheld reset, and stops withholding.

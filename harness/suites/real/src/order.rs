@@ -10,7 +10,8 @@ use crate::process::name;
 use crate::runtime::Runtime;
 use crate::schedule;
 use crate::system::System;
-use faults::{Kind, Ns, Real, Schedule, Swarm};
+use faults::matrix::Cell;
+use faults::{FaultAction, Kind, Ns, Real, Schedule, Swarm};
 use hosts::Inventory;
 use record::{Cluster, Config, Vantage};
 use std::path::PathBuf;
@@ -92,16 +93,36 @@ impl Order {
         let most = u32::try_from(faults_ns / (60 * SECOND)).unwrap_or(u32::MAX);
         let own_permille = kinds.iter().map(|kind| (*kind, 1000)).collect();
         let swarm = Swarm { kinds: kinds.clone(), most, own_permille, ..Swarm::default() };
-        let Cluster { nodes, zones, .. } = self.cluster();
-        let hosts = faults::Hosts { members: self.config.members, client_hosts: 0, nodes, zones };
+        let hosts = self.hosts();
         let mut schedule = faults::draw(&swarm, self.seed, hosts, faults_ns);
         if self.runtime == Runtime::Containerd && kinds.contains(&Kind::NodeKill) {
-            schedule::kill_agents_alone(&mut schedule, nodes, faults_ns);
+            schedule::kill_agents_alone(&mut schedule, hosts.nodes, faults_ns);
         }
         // An attack may include faults of kinds that were not chosen.
         schedule.faults.retain(|fault| kinds.contains(&fault.kind) && is_supported(&fault.what));
         schedule.faults.sort_by_key(|fault| fault.when.earliest());
         Self { kinds, schedule, ..self }
+    }
+
+    /// Takes the faults of a cell of the matrix. They last for the whole fault phase, because a fault on a real host is
+    /// a lease, and the lost node's agent is killed. Returns `None` if real hosts lack the cell's fault.
+    pub fn with_cell(mut self, cell: Cell) -> Option<Self> {
+        self.schedule = cell.schedule(self.hosts());
+        for fault in &mut self.schedule.faults {
+            fault.for_ns = self.config.faults_ns - fault.when.earliest();
+            if fault.kind == Kind::NodeLost {
+                fault.kind = Kind::NodeKill;
+                fault.what = FaultAction::Kill { target: fault.what.target().clone() };
+            }
+        }
+        self.kinds = vec![cell.row.kind, Kind::NodeKill];
+        self.config.cluster = Some(Cluster { fast_failover: true, ..self.cluster() });
+        self.schedule.faults.iter().all(|it| kinds().contains(&it.kind) && is_supported(&it.what)).then_some(self)
+    }
+
+    fn hosts(&self) -> faults::Hosts {
+        let Cluster { nodes, zones, .. } = self.cluster();
+        faults::Hosts { members: self.config.members, client_hosts: 0, nodes, zones }
     }
 
     /// Observes the system only through its API and container runtimes.

@@ -43,12 +43,13 @@ use workloads::{RecordedHistory, Recorder, cluster};
 pub const SLACK_NS: Ns = SECOND;
 
 /// The guarantees that cannot be checked here, with the reasons.
-pub const NOT_JUDGED: [(&[Guarantee], &str); 4] = [
+pub const NOT_JUDGED: [(&[Guarantee], &str); 5] = [
     (
         &[Guarantee::C1, Guarantee::C6, Guarantee::C7, Guarantee::C9, Guarantee::C10, Guarantee::C12],
         "the stores of servers have no clients of their own; `cargo trial real --kills` judges them",
     ),
     (&[Guarantee::C40], "the requests that servers answer are not counted"),
+    (&[Guarantee::C115], "the testbed has no proxy through which it could call a Service"),
     (&[Guarantee::C66], "a production server makes no audits"),
     (&[Guarantee::C68, Guarantee::C69], "the starts and ends of containers are not observed exactly enough"),
 ];
@@ -205,7 +206,9 @@ fn users(order: &Order, recorder: &Recorder, api: ClientConfig) -> Vec<AbortOnDr
         has_disks: false,
     };
     let hosts = 0..order.config.client_hosts;
-    hosts.map(|host| rt::task::spawn("client host", cluster::run_host(setting.clone(), host)).abort_on_drop()).collect()
+    let probes = order.vantage.judges(Guarantee::C112).then(|| cluster::probe_api(setting.clone()));
+    let clients = hosts.map(|host| cluster::run_host(setting.clone(), host)).chain(probes);
+    clients.map(|client| rt::task::spawn("client host", client).abort_on_drop()).collect()
 }
 
 /// Injects faults until the fault phase is over and all of them are healed.
@@ -277,6 +280,7 @@ fn record(
             writes: history.writes,
             calls: history.calls,
             exchanges: history.exchanges,
+            probes: history.probes,
             vantage: order.vantage,
             ..ClusterHistory::default()
         },

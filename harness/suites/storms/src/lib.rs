@@ -45,12 +45,14 @@ mod stage;
 mod storm;
 mod suite;
 mod view;
+mod webhook;
 mod writes;
 
+use faults::matrix::{self, Cell};
 use faults::{Hosts, Kind, Ns, Schedule, Swarm};
 use record::{Backend, Cluster, Config, FaultRules, Record};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use workloads::themes::Theme;
 
 pub use simulator::{DiskLies, TaskCost};
@@ -185,6 +187,9 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
     if !config.faults || config.steps.is_some() {
         return Schedule::default();
     }
+    if config.is_matrix() {
+        return Cell::of(seed).schedule(hosts(config));
+    }
     let mut faults = match &config.rules {
         None => usual_faults(config, seed).faults,
         Some(FaultRules { swarm, strikes }) => {
@@ -192,7 +197,9 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
         }
     };
     let Config { freeze_minority_permille, faults_ns, calm_ns, .. } = *config;
-    faults.extend(faults::freeze(freeze_minority_permille, seed, hosts(config), faults_ns, calm_ns));
+    let frozen = faults::freeze(freeze_minority_permille, seed, hosts(config), faults_ns, calm_ns);
+    let sick = || matrix::sick_server(freeze_minority_permille, seed, hosts(config), faults_ns);
+    faults.extend(frozen.or_else(|| sick().filter(|_| config.rules.is_none())));
     // Each kind has its own random stream, so the remaining faults are the same with every backend.
     faults.retain(|fault| !config.backend.lacks().contains(&fault.kind));
     faults.retain(|fault| !external::is_used(config) || external::allows(fault.kind));
@@ -247,7 +254,7 @@ const CLUSTER_ON_PERMILLE: u32 = 300;
 const CLUSTER_QUIET_ON_PERMILLE: u32 = 50;
 
 /// Names and descriptions of all scenarios.
-pub const SCENARIOS: [(&str, &str); 12] = [
+pub const SCENARIOS: [(&str, &str); 13] = [
     ("store", "a store of 3 (now and then 4) members under all kinds of faults, 30 operations per second"),
     ("store-5", "the same with 5 members, so that two may be lost"),
     ("busy", "a store of 3 members under all kinds of faults, 300 operations per second"),
@@ -259,6 +266,7 @@ pub const SCENARIOS: [(&str, &str); 12] = [
     ("harbour", "the same, to which nothing happens"),
     ("squall", "a small one of 3 + 4 hosts, in three minutes; each seed concentrates on one part of the product"),
     ("self-healing", "a small one that suffers one fault of each family, and then loses a node"),
+    (matrix::SCENARIO, "a small one with a fault that never ends; each seed is one kind of fault on one role"),
     ("cloud", "a small one whose nodes, volumes and load balancers come from a cloud that has faults of its own"),
     ("operations", "the whole program with TLS, run by an administrator who makes mistakes"),
     ("conformance", "a small one to which nothing happens: all of Kubernetes' conformance tests that it can run"),
@@ -294,6 +302,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         "deployments" => Some(deployments(store)),
         "squall" => Some(squall(store)),
         "self-healing" => Some(self_healing(name, store)),
+        matrix::SCENARIO => Some(lasting_faults(store)),
         "cloud" => Some(cloud::scenario(store)),
         "conformance" => Some(Config { faults: false, calm_ns: SUITE_NS, ..suite(store, 0) }),
         "conformance-storm" => Some(suite(store, TESTS_PER_STORM)),
@@ -335,6 +344,23 @@ fn self_healing(name: &str, store: Config) -> Config {
     let base = Config { scenario: "squall".to_owned(), ..squall(store) };
     let swarm = swarm(&base);
     record::parse_scenario(name.as_ref(), text, &[(base, swarm)]).expect("a built-in scenario is valid")
+}
+
+/// Returns the trial of a cell of the matrix. Only the probes use the cluster, and with the fast preset the bounds for
+/// the lost node expire within two minutes.
+fn lasting_faults(store: Config) -> Config {
+    let squall = squall(store);
+    let idle = |it| Cluster { apps: 0, pods: 0, writes_per_ks: 0, calls_per_s: 0, fast_failover: true, ..it };
+    Config {
+        freeze_minority_permille: 0,
+        faults_ns: 65 * SECOND,
+        calm_ns: 50 * SECOND,
+        rate: 1,
+        themed: false,
+        habits: Some(BTreeSet::new()),
+        cluster: squall.cluster.clone().map(idle),
+        ..squall
+    }
 }
 
 /// Returns a trial that runs conformance tests: this many, or all if it is 0.

@@ -37,15 +37,15 @@ use workloads::habits::Habits;
 const POD_CIDR: &str = "10.128.0.0/9";
 
 /// Address of the host that floods API servers, outside the ranges of all other hosts.
-const CROWD_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 2, 1));
+pub(crate) const CROWD_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 2, 1));
 
 const DOMAIN: &str = "cluster.local";
 
 /// The nodes of a trial. There are none if it tests only a store.
 pub(crate) struct Nodes {
     pub(crate) ids: Vec<HostId>,
-    /// In trials of an orchestrator, the host that floods API servers and runs the sidecars of `disks`. It has no
-    /// faults.
+    /// In trials of an orchestrator, the host that probes and floods API servers, and runs the sidecars of `disks`.
+    /// It has no faults.
     pub(crate) crowd: Option<HostId>,
     /// The storage system, in trials whose users create volumes.
     pub(crate) disks: Option<Arc<Disks>>,
@@ -403,6 +403,7 @@ pub(crate) async fn run_client_host(
     let api = client::Client::with_servers(client::ClientConfig::new(Vec::new(), "kube-proxy"), &servers);
     let _proxy = rt::task::spawn("proxy", proxy::run(config, api)).abort_on_drop();
     let store = rt::task::spawn("store-clients", store).abort_on_drop();
+    let _probe = (host == 0).then(|| rt::task::spawn("probe", cluster::probe_service(users.clone())).abort_on_drop());
     cluster::run_host(users, host).await;
     // The trial records panics.
     let _ = store.await;

@@ -364,6 +364,9 @@ fn describe(line: &mut Line<'_>, happening: &RecorderEvent<'_>) {
         RecorderEvent::Wrote(write) => {
             line.word("wrote").word(&write.what).word(&write.object).debug(&write.outcome);
         }
+        RecorderEvent::Probed(attempt) => {
+            line.word("probed").debug(&(attempt.probe, attempt.client)).debug(&attempt.result);
+        }
         RecorderEvent::Called(call) => {
             match &call.to {
                 Callee::Service { name, .. } => line.word("called").word(name),

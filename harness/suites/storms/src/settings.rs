@@ -24,6 +24,9 @@ const STORE: StoreSetting = StoreSetting { snapshot_entries: 150, catch_up_entri
 const CLUSTER_STORE: StoreSetting =
     StoreSetting { snapshot_entries: 1_500, catch_up_entries: 500, segment_bytes: 2 * 1024 * 1024 };
 
+/// Size of a segment in a cell of the matrix, which writes too little to notice a full disk within a large one. The
+/// entry with the default roles must still fit.
+const MATRIX_SEGMENT_BYTES: u32 = 256 * 1024;
 /// Time after which history is compacted, and TTL of Events: one minute each instead of five and sixty. So both happen
 /// several times in a trial, and Events do not fill most of the members, snapshots and memory.
 const HISTORY: Duration = Duration::from_secs(60);
@@ -39,7 +42,8 @@ const MAX_PODS_WITH_KNOBS: u32 = 100;
 /// faults expect the default values.
 pub(crate) fn draws_knobs(trial: &crate::Trial) -> bool {
     let config = &trial.config;
-    let is_storm = config.faults && config.rules.as_ref().is_none_or(|rules| rules.strikes.is_empty());
+    let is_storm =
+        config.faults && !config.is_matrix() && config.rules.as_ref().is_none_or(|rules| rules.strikes.is_empty());
     let is_small = config.cluster.as_ref().is_none_or(|cluster| cluster.pods <= MAX_PODS_WITH_KNOBS);
     is_storm && is_small && config.tests.is_none() && rt::random::Random::from_seed(trial.seed).chance(500)
 }
@@ -50,7 +54,11 @@ pub(crate) struct Settings(pub(crate) u32);
 
 impl Settings {
     pub(crate) fn store(self, config: &Config, member: MemberConfig) -> MemberConfig {
-        let usual = if config.cluster.is_some() { CLUSTER_STORE } else { STORE };
+        let usual = match &config.cluster {
+            Some(_) if config.is_matrix() => StoreSetting { segment_bytes: MATRIX_SEGMENT_BYTES, ..CLUSTER_STORE },
+            Some(_) => CLUSTER_STORE,
+            None => STORE,
+        };
         MemberConfig {
             snapshot_entries: self.of(0, usual.snapshot_entries),
             catch_up_entries: self.of(1, usual.catch_up_entries),

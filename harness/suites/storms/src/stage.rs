@@ -61,6 +61,7 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
     stage.start_members();
     stage.start_nodes();
     stage.start_clients(&trial);
+    stage.hang_webhooks();
     for host in stage.topology.hosts().filter(|host| host.client().is_none()) {
         stage.world.spawn("supervisor", Arc::clone(&stage).supervise(host));
     }
@@ -167,6 +168,9 @@ impl Stage {
         let endpoints = (0..self.config.members).map(client_address).collect();
         let setting = Setting { recorder: self.recorder.clone(), endpoints, config: self.config.clone(), seed };
         let users = self.users_setting(seed);
+        if let Some((host, users)) = self.nodes.crowd.zip(users.clone()) {
+            self.world.spawn_on(host, "probe", workloads::cluster::probe_api(users));
+        }
         for (host, id) in (0..).zip(&self.clients) {
             let (setting, users) = (setting.clone(), users.clone());
             let (api_servers, suite) = (self.api_servers(), self.suite(seed));
@@ -333,7 +337,7 @@ impl Stage {
             }
             Action::EndFlood(host, fault) => drop(lock(&self.floods).remove(&(host, fault))),
             Action::Withhold(host, fault, nth) => {
-                let withheld = world.withhold(id(host), API_PORT, nth);
+                let withheld = world.withhold(id(host), API_PORT, nth, self.nodes.crowd);
                 lock(&self.withheld).extend(withheld.map(|withheld| ((host, fault), withheld)));
             }
             Action::Deliver(host, fault) => {
@@ -434,7 +438,8 @@ impl Stage {
         self.sample_members();
         self.checkpoint();
         let end = self.end_state();
-        let RecordedHistory { mut operations, watches, writes, calls, tests, exchanges } = self.recorder.finish();
+        let RecordedHistory { mut operations, watches, writes, calls, tests, exchanges, probes } =
+            self.recorder.finish();
         let membership = lock(&self.administrator).history.clone();
         operations.iter_mut().for_each(|operation| name_host(&membership, &mut operation.outcome));
         let seen = lock(&self.observer).close();
@@ -459,6 +464,8 @@ impl Stage {
                 readings: self.nodes.files.as_ref().map(|files| files.readings()).unwrap_or_default(),
                 volumes: self.nodes.volume_events(),
                 cloud: self.nodes.cloud.as_ref().map(|cloud| cloud.history()),
+                probes,
+                ..ClusterHistory::default()
             },
             membership,
             knobs: rt::knobs::extremes(),

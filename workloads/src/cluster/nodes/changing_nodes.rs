@@ -23,6 +23,7 @@ const REJOIN_DELAY_MS: [std::ops::Range<u64>; 3] = [200..3_000, 3_000..20_000, 2
 
 /// Prefix of the keys of this administrator's taints and labels.
 const PREFIX: &str = "example.com/";
+pub(crate) const TAINT: &str = "example.com/reserved";
 
 /// Maximum number of attempts to change taints while other clients also update the node.
 const ATTEMPTS: u32 = 5;
@@ -87,7 +88,7 @@ async fn unlabel_under_pod(setting: Setting, api: Client) {
 fn draw_taints(random: &mut Random) -> Vec<Taint> {
     let effects = EFFECTS.into_iter().filter(|_| random.chance(500));
     let taint = |effect: &str| Taint {
-        key: format!("{PREFIX}reserved"),
+        key: TAINT.to_owned(),
         value: Some("yes".to_owned()),
         effect: effect.to_owned(),
         time_added: None,

@@ -71,7 +71,7 @@ async fn pod_operator(setting: Setting, api: Client) {
 
 /// Deletes the pods of one node, so that several Services change at the same time. Skips apps that are never changed.
 async fn delete_pods_of_node(setting: &Setting, api: &Client, random: &mut Random) {
-    let Ok(mut pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
+    let Ok(mut pods) = api.list::<Pod>("", &users_pods()).await else { return };
     pods.items.retain(|pod| !app_of(pod).is_some_and(|app| is_never_changed_by_name(app)) && node_of(pod).is_some());
     if pods.items.is_empty() {
         return;
@@ -99,7 +99,7 @@ fn run_once(setting: &Setting, number: u32, random: &mut Random) -> ApiWrite {
 
 /// Deletes or evicts a few random pods of one app that may be changed.
 async fn delete_or_evict(setting: &Setting, api: &Client, random: &mut Random, evict: bool) {
-    let Ok(mut pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
+    let Ok(mut pods) = api.list::<Pod>("", &users_pods()).await else { return };
     pods.items.retain(|pod| !app_of(pod).is_some_and(|app| is_never_changed_by_name(app)));
     if pods.items.is_empty() {
         return;
@@ -119,12 +119,17 @@ async fn delete_or_evict(setting: &Setting, api: &Client, random: &mut Random, e
 
 /// Creates an object that is owned by a pod and must be garbage collected with it. Its kind has no Rust type.
 async fn note(setting: &Setting, api: &Client, random: &mut Random, number: u32) {
-    let Ok(pods) = api.list::<Pod>("", &ListOptions::default()).await else { return };
+    let Ok(pods) = api.list::<Pod>("", &users_pods()).await else { return };
     if pods.items.is_empty() {
         return;
     }
     let pod = &pods.items[random.below(pods.items.len() as u64) as usize];
     perform(setting, api, &ApiWrite::note(&format!("note-{number}"), pod)).await;
+}
+
+/// Selects all pods but those of the probes.
+fn users_pods() -> ListOptions {
+    ListOptions { label_selector: "!probe".to_owned(), ..ListOptions::default() }
 }
 
 fn node_of(pod: &Pod) -> Option<&String> {
@@ -143,7 +148,7 @@ async fn drain(setting: &Setting, api: &Client, random: &mut Random) {
         return;
     }
     perform(setting, api, &ApiWrite::cordon(node, true)).await;
-    let options = ListOptions { field_selector: format!("spec.nodeName={node}"), ..ListOptions::default() };
+    let options = ListOptions { field_selector: format!("spec.nodeName={node}"), ..users_pods() };
     for _ in 0..DRAIN_ROUNDS {
         let Ok(pods) = api.list::<Pod>("", &options).await else { break };
         let left: Vec<&Pod> = pods.items.iter().filter(|pod| !pod.is_terminating()).collect();

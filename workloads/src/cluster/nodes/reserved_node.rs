@@ -13,7 +13,7 @@ use futures::future::{join, join_all};
 use serde_json::json;
 
 /// Key of the taint. The node administrator does not touch it.
-const RESERVED: &str = "example.org/reserved";
+pub(crate) const RESERVED: &str = "example.org/reserved";
 
 /// Number of users.
 const USERS: u32 = 3;

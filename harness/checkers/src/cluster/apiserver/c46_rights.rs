@@ -1,22 +1,19 @@
 //! C46: a permission takes effect as soon as it is granted, and stops working soon after it is revoked.
 
-use crate::cluster::facts::{SECOND_NS, Timeline};
+use crate::cluster::facts::Timeline;
 use crate::cluster::{Object, World};
 use crate::findings::Findings;
 use faults::{Ns, Scope};
+use record::bounds::REVOCATION_NS;
 use record::{Answer, Callee, Guarantee, Verdict};
 use std::collections::BTreeSet;
 
 /// Registry prefix of roles and bindings.
 const GROUP: &str = "/registry/rbac.authorization.k8s.io/";
 
-/// Time for which a server may still honour a revoked permission. A server detects the loss of its leader within two
-/// election timeouts.
-const LAG_NS: Ns = 10 * SECOND_NS;
-
 /// Checks all requests of guest users:
-/// - If a read was allowed, the guest must have had the permission at some time between [`LAG_NS`] before the request
-///   and the response. A server that was paused, or whose disk stalled, may lag for longer.
+/// - If a read was allowed, the guest must have had the permission at some time between [`REVOCATION_NS`] before the
+///   request and the response. A server that was paused, or whose disk stalled, may lag for longer.
 /// - If a read was denied, the guest must have lacked the permission at some time between request and response.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C46);
@@ -27,10 +24,10 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             strike.kind.row().scope != Scope::Link
                 && strike.members.contains(member)
                 && strike.from_ns <= call.completed_ns
-                && call.invoked_ns <= strike.until_ns.saturating_add(LAG_NS)
+                && call.invoked_ns <= strike.until_ns.saturating_add(REVOCATION_NS)
         });
         let since_ns = strikes.map(|strike| strike.from_ns).fold(call.invoked_ns, Ns::min);
-        let from_ns = if call.answer.is_ok() { since_ns.saturating_sub(LAG_NS) } else { call.invoked_ns };
+        let from_ns = if call.answer.is_ok() { since_ns.saturating_sub(REVOCATION_NS) } else { call.invoked_ns };
         let (first, last) = world.revisions(from_ns, call.completed_ns);
         let first = first.max(acknowledged(world, from_ns));
         let rights = Rights { timeline, guest, namespace };

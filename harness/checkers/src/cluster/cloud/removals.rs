@@ -6,12 +6,10 @@ use super::of_kind;
 use crate::cluster::facts::{NODES, SECOND_NS, controller_uid, is_active, node_name, pod_node};
 use crate::cluster::{Pod, World};
 use crate::findings::Findings;
-use faults::{Kind, Ns};
+use faults::Kind;
+use record::bounds::NOTICE_NS;
 use record::{CLOUD_NS, CONVERGE_NS, CloudHistory, CloudKind, LostConnections};
 use std::collections::BTreeSet;
-
-/// Time in which a spot notice takes effect: one poll by the node and two by the controller.
-const NOTICE_NS: Ns = 20 * SECOND_NS;
 
 /// C97: while a machine is outdated, some machine is launched, drained or terminated within the bound.
 pub(crate) fn upgrades_end(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {

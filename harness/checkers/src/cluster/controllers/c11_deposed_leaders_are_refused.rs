@@ -18,7 +18,7 @@ const LEASES: &str = "/registry/coordination.k8s.io/leases/kube-system/";
 /// A write carries its epoch to the API server, which compares it with the fence in the write's own transaction. The
 /// store keeps no trace of an epoch that equals the fence, so only changes of the fence can be checked here. This check
 /// therefore detects an accepted write of a deposed leader only if it moved the fence back. Other such writes show only
-/// through their effects.
+/// through their effects. Only an election that deposes an earlier leader counts as a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C11);
     leases(world, &mut findings);
@@ -36,7 +36,6 @@ fn leases(world: &World<'_>, findings: &mut Findings) {
         let (uid, now) = (new.metadata.uid.as_deref().unwrap_or_default(), holder_and_epoch(new));
         if let Some(Object::Lease(old)) = commit.old.as_deref().filter(|old| old.uid() == uid) {
             let before = holder_and_epoch(old);
-            findings.tested(u64::from(before != now));
             if now.1 < before.1 {
                 let text = format!(
                     "{} went back from epoch {} to {} at revision {}",
@@ -70,7 +69,8 @@ fn elections(world: &World<'_>, findings: &mut Findings) {
     let mut elected: BTreeMap<(&str, i64), u32> = BTreeMap::new();
     for sight in &world.record.cluster.sights {
         let ClusterEvent::Elected { at_ns, member, lease, epoch, leads: true } = sight else { continue };
-        findings.tested(1);
+        let has_predecessor = elected.keys().any(|it| it.0 == lease.as_str() && it.1 < *epoch);
+        findings.tested(u64::from(has_predecessor));
         let first = *elected.entry((lease, *epoch)).or_insert(*member);
         if first != *member {
             let text =
@@ -83,7 +83,6 @@ fn elections(world: &World<'_>, findings: &mut Findings) {
 fn fences(world: &World<'_>, findings: &mut Findings) {
     let mut highest: BTreeMap<&str, u64> = BTreeMap::new();
     for fence in &world.fences {
-        findings.tested(1);
         let with =
             if fence.with.is_empty() { String::new() } else { format!(" together with {}", fence.with.join(", ")) };
         let said =
@@ -105,7 +104,6 @@ fn caches(world: &World<'_>, findings: &mut Findings) {
     for audit in &world.record.cluster.audits {
         for (component, (resource, cached)) in &audit.oldest_caches {
             let Some(elected) = election_revision(world, audit, component) else { continue };
-            findings.tested(1);
             if *cached < elected {
                 let leader = format!("{component} on s{}", audit.member + 1);
                 let text =
@@ -164,8 +162,7 @@ mod tests {
 
     #[test]
     fn increasing_epochs_pass() {
-        // Two changes of the holder, two elections, two changes of the fence.
-        history().passes(check, Guarantee::C11, 6);
+        history().passes(check, Guarantee::C11, 1);
     }
 
     #[test]
@@ -176,7 +173,7 @@ mod tests {
             history.record.cluster.audits.push(Audit { at_ns: u64::MAX, member: 1, oldest_caches, ..Audit::default() });
             history
         };
-        audited(6).passes(check, Guarantee::C11, 7);
+        audited(6).passes(check, Guarantee::C11, 1);
         audited(5).flags(check, "on s2 was elected at revision 6, but caches pods of revision 5");
     }
 
@@ -223,5 +220,14 @@ mod tests {
         let mut broken = history();
         fence(&mut broken, "x");
         broken.flags(check, "which is not an epoch");
+    }
+
+    #[test]
+    fn a_leader_without_a_successor_tests_nothing() {
+        let mut history = ClusterHistoryBuilder::new();
+        lease(&mut history, "s1", 0);
+        history.elected(0, LEASE, 0, true);
+        fence(&mut history, "0");
+        history.passes(check, Guarantee::C11, 0);
     }
 }

@@ -4,7 +4,8 @@
 use crate::cluster::World;
 use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS};
 use crate::findings::Findings;
-use faults::{Component, FaultAction, Kind, Ns, Scope};
+use faults::{Component, FaultAction, Kind, Ns};
+use record::bounds::MILD_LOSS_PERMILLE;
 use record::{ClusterEvent, Guarantee, Strike, Verdict};
 use std::collections::BTreeMap;
 
@@ -44,7 +45,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 let overlap_ns = before.until_ns.saturating_sub(belief.from_ns);
                 let is_taken_over = [CONTROLLERS, SCHEDULER].contains(&lease)
                     && overlap_ns <= MAX_LEADERSHIP_NS
-                    && may_be_silent(world, belief.from_ns);
+                    && was_disconnected(world, before.member, belief);
                 let excused = is_taken_over
                     || [before.member, belief.member].iter().any(|member| {
                         has_timing_fault(
@@ -143,18 +144,22 @@ fn leaderships<'a>(world: &World<'a>) -> BTreeMap<&'a str, Vec<Leadership>> {
     leaderships
 }
 
-/// Returns whether a fault may have disconnected a member from the store's leader. C111 lists the faults that must not.
-fn may_be_silent(world: &World<'_>, at_ns: Ns) -> bool {
-    world.strikes_between(at_ns.saturating_sub(FAULT_RECOVERY_NS), at_ns).any(|strike| {
-        let is_on_the_way = matches!(strike.kind.row().scope, Scope::Link | Scope::Disk | Scope::Host);
-        let of_store = matches!(
-            world.action(strike),
-            Some(
-                FaultAction::Hang { component: Component::Store, .. }
-                    | FaultAction::Slow { component: Component::Store, .. }
-            )
-        );
-        !strike.members.is_empty() && (is_on_the_way || of_store || strike.kind == Kind::Frozen)
+/// Returns whether a fault has disconnected `member` from its successor's server. Only the store's leader takes a Lease
+/// early, so that is the connection which counts.
+fn was_disconnected(world: &World<'_>, member: u32, successor: &Leadership) -> bool {
+    let ends = [member, successor.member];
+    let has_an_end = |members: &[u32]| members.iter().any(|it| ends.contains(it));
+    world.strikes_between(successor.from_ns.saturating_sub(FAULT_RECOVERY_NS), successor.from_ns).any(|strike| {
+        match world.action(strike) {
+            // Retransmissions can silence a link that does not count as severed.
+            Some(FaultAction::Loss { permille, .. }) => *permille > MILD_LOSS_PERMILLE && has_an_end(&strike.members),
+            // A store that stands still neither sends nor receives.
+            Some(FaultAction::Disk { .. } | FaultAction::Hang { .. } | FaultAction::Slow { .. }) => {
+                has_an_end(&strike.disabled)
+            }
+            Some(FaultAction::Membership { .. }) => has_an_end(&strike.members),
+            Some(_) | None => strike.severed.iter().any(|(from, to)| ends.contains(from) && ends.contains(to)),
+        }
     })
 }
 
@@ -307,15 +312,22 @@ mod tests {
     fn a_server_that_is_cut_off_may_lose_its_lease_early() {
         let mut endless = history();
         endless.at(50).elected(2, LEASE, 3, true).at(62).elected(0, LEASE, 2, false);
-        endless.strike(Kind::PartitionOne, 45, 70).members = vec![0];
+        endless.strike(Kind::PartitionOne, 45, 70).severed = vec![(0, 2)];
         endless.flags(check, "for another 12000 ms");
-        judge(
-            Kind::PartitionOne,
-            0,
-            52,
-            FaultAction::Partition { side: Target::Member(0), cut: faults::Cut::Peers },
-            true,
-        );
+        let mut brief = overlap();
+        brief.strike(Kind::PartitionOne, 45, 52).severed = vec![(0, 2)];
+        brief.passes(check, Guarantee::C11B, 2);
+    }
+
+    #[test]
+    fn a_fault_that_leaves_the_old_leader_connected_excuses_nothing() {
+        let mut history = overlap();
+        let strike = history.strike(Kind::PartitionOne, 45, 52);
+        strike.members = vec![1];
+        strike.severed = vec![(0, 1), (1, 0), (1, 2), (2, 1)];
+        history.flags(check, "member 2");
+        let delay = FaultAction::Delay { target: Target::Member(0), delay_ns: 1, jitter_ns: 0 };
+        judge(Kind::LinkDelay, 0, 52, delay, false);
     }
 
     #[test]

@@ -10,14 +10,14 @@ use std::collections::BTreeSet;
 const MAX_EXTRA_KEYS: u64 = 10_000;
 
 /// Checks the largest length of each queue, and the longest time that its first key had been due. Both were sampled
-/// every few seconds during the whole trial.
+/// every few seconds during the whole trial. A queue counts as a test only if a key could have waited for too long.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C41);
     let objects: BTreeSet<&str> = world.commits.iter().map(|commit| &*commit.key).collect();
     let most = MAX_EXTRA_KEYS + objects.len() as u64;
     let ended_ns = world.record.ended_ns;
     for (queue, (length, oldest_ns)) in &world.record.cluster.end.queues {
-        findings.tested(1);
+        findings.tested(u64::from(ended_ns > QUEUE_NS && !world.is_frozen(queue)));
         findings.took(*oldest_ns);
         // Nothing processes the queues of a frozen member.
         if *oldest_ns > QUEUE_NS && !world.is_frozen(queue) {
@@ -56,7 +56,14 @@ mod tests {
         history(1, QUEUE_NS + 1).flags(check, "a key waited 360000000001 ns in queue s1/x/pods");
         let mut frozen = history(1, QUEUE_NS + 1);
         frozen.strike(Kind::Frozen, 20, 600).members = vec![0];
-        frozen.passes(check, Guarantee::C41, 2);
+        frozen.passes(check, Guarantee::C41, 0);
         history(10_001, 1).flags(check, "queue s1/x/pods held 10001 keys");
+    }
+
+    #[test]
+    fn a_trial_within_the_bound_tests_nothing() {
+        let mut short = history(1, 1);
+        short.record.ended_ns = QUEUE_NS;
+        short.passes(check, Guarantee::C41, 0);
     }
 }

@@ -5,13 +5,11 @@ use crate::cluster::World;
 use crate::cluster::facts::{NODES, SECOND_NS, node_name};
 use crate::findings::Findings;
 use faults::Ns;
+use record::bounds::MAX_NODES;
 use record::{Guarantee, Outage, Recovery, Strike, TRAFFIC_NS, Verdict};
 
 /// Time for which a proxy must have known of a node's pods before the fault, so that the node has responded to a probe.
 const KNOWN_NS: Ns = 3 * SECOND_NS;
-
-/// Largest cluster in which each proxy probes every other node once per second.
-const MAX_NODES: u32 = 21;
 
 /// Checks each node that loses its power or its network while no other host has a fault. Checks it once for each other
 /// node whose kernel was routing some, but not all, of a Service's connections to it.
@@ -27,7 +25,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             continue;
         }
         for (from, left_ns) in reroute_times(world, strike, *lost) {
-            if world.troubles.longest_calm_ns(Some(from), since_ns, deadline_ns) < deadline_ns - since_ns {
+            if world.excuses.longest_calm_ns(Some(from), since_ns, deadline_ns) < deadline_ns - since_ns {
                 continue;
             }
             let left_ns = left_ns.unwrap_or(world.record.ended_ns);

@@ -3,14 +3,12 @@
 use crate::cluster::facts::{CONTROLLERS, NODES, SCHEDULER, SECOND_NS, node_condition, node_is_ready, node_name};
 use crate::cluster::{Object, World};
 use crate::findings::Findings;
-use faults::{DiskFault, FaultAction, Ns, Scope};
+use faults::{Component, DiskFault, FaultAction, Ns, Scope};
+use record::bounds::{MILD_DELAY_NS, MILD_DISK_SLOWDOWN, MILD_LOSS_PERMILLE, MILD_STALL_NS};
 use record::{CONVERGE_NS, Guarantee, Strike, Verdict};
 
-/// The limits of mild faults.
-const LOSS_PERMILLE: u32 = 50;
-const DELAY_NS: Ns = 200_000_000;
-const STALL_NS: Ns = 500_000_000;
-const DISK_SLOWDOWN: u32 = 50;
+/// Takeovers that fit into [`CONVERGE_NS`] if each leader gets twice the time of the last.
+const MAX_TAKEOVERS: usize = 3;
 
 /// Flags a Lease that is taken from its holder, a node that another node's proxy avoids, and a ready node that is
 /// marked unreachable, unless a fault that could cause this was active in the preceding [`CONVERGE_NS`]. Mild faults
@@ -25,6 +23,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         findings.tested(u64::from(is_judged(&of_servers) || is_judged(&of_hosts)));
     }
     for lease in [CONTROLLERS, SCHEDULER] {
+        repeated_takeovers(world, lease, &mut findings);
         for commit in world.timeline.history(&format!("/registry/coordination.k8s.io/leases/{lease}")) {
             let [old, new] = [&commit.old, &commit.new].map(|it| holder(it.as_deref()));
             if !old.is_empty() && !new.is_empty() && old != new && !is_excused(world, commit.at_ns, &of_servers) {
@@ -59,6 +58,25 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     findings.verdict()
 }
 
+/// Flags takeovers that do not back off while a component is equally slow on all servers, and nothing else is wrong.
+fn repeated_takeovers(world: &World<'_>, lease: &str, findings: &mut Findings) {
+    for strike in world.record.strikes.iter().filter(|it| it.members.len() == world.record.config.members as usize) {
+        let until_ns = strike.from_ns + CONVERGE_NS;
+        let is_slow = matches!(
+            world.action(strike),
+            Some(FaultAction::Slow { component: Component::Controllers | Component::Informers, .. })
+        );
+        if !is_slow || !world.is_alone(strike, until_ns, |other| !other.members.is_empty()) {
+            continue;
+        }
+        findings.tested(1);
+        let takeovers = world.elections_between(lease, strike.from_ns, until_ns);
+        if takeovers > MAX_TAKEOVERS {
+            findings.violated(until_ns, format!("{lease} changed hands {takeovers} times among equally slow servers"));
+        }
+    }
+}
+
 fn holder(object: Option<&Object>) -> &str {
     let Some(Object::Lease(lease)) = object else { return "" };
     lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default()
@@ -77,12 +95,12 @@ fn is_excused(world: &World<'_>, at_ns: Ns, counts: &dyn Fn(&Strike) -> bool) ->
 
 fn is_mild(world: &World<'_>, strike: &Strike) -> bool {
     match world.action(strike) {
-        Some(FaultAction::Loss { permille, .. }) => *permille <= LOSS_PERMILLE,
-        Some(FaultAction::Delay { delay_ns, jitter_ns, .. }) => delay_ns + jitter_ns <= DELAY_NS,
+        Some(FaultAction::Loss { permille, .. }) => *permille <= MILD_LOSS_PERMILLE,
+        Some(FaultAction::Delay { delay_ns, jitter_ns, .. }) => delay_ns + jitter_ns <= MILD_DELAY_NS,
         Some(FaultAction::Pause { .. } | FaultAction::Disk { fault: DiskFault::Stall, .. }) => {
-            strike.until_ns - strike.from_ns <= STALL_NS
+            strike.until_ns - strike.from_ns <= MILD_STALL_NS
         }
-        Some(FaultAction::Disk { fault: DiskFault::Slow(times), .. }) => *times <= DISK_SLOWDOWN,
+        Some(FaultAction::Disk { fault: DiskFault::Slow(times), .. }) => *times <= MILD_DISK_SLOWDOWN,
         Some(FaultAction::Flood { .. }) => true,
         Some(_) | None => false,
     }

@@ -1,7 +1,7 @@
 //! Checks the time bounds of failover, and that mild faults cause no failover.
 //!
-//! A bound is checked for a fault that hits one host of an otherwise healthy cluster. During several concurrent faults,
-//! only the longer bounds of the quiet phase apply.
+//! A bound is checked for a fault that hits one host of an otherwise healthy cluster. During several harmful faults,
+//! the longer bounds of the [probes](super::availability) apply.
 
 pub(crate) mod c107_leaders_move;
 pub(crate) mod c108_traffic_moves;
@@ -10,6 +10,7 @@ pub(crate) mod c110_fast_evictions;
 pub(crate) mod c111_no_needless_failover;
 
 use super::World;
+use super::excuses::harms;
 use super::facts::SECOND_NS;
 use faults::{Cut, FaultAction, Ns};
 use record::{Observation, Strike};
@@ -22,7 +23,8 @@ impl World<'_> {
     /// [`CALM_BEFORE_NS`] before its start until `until_ns`.
     fn is_alone(&self, strike: &Strike, until_ns: Ns, matters: impl Fn(&Strike) -> bool) -> bool {
         let mut near = self.strikes_between(strike.from_ns.saturating_sub(CALM_BEFORE_NS), until_ns);
-        strike.until_ns >= until_ns && near.all(|other| std::ptr::eq(other, strike) || !matters(other))
+        strike.until_ns >= until_ns
+            && near.all(|other| std::ptr::eq(other, strike) || !matters(other) || !harms(self.record, other))
     }
 
     /// Returns the faults that make a whole host unreachable.

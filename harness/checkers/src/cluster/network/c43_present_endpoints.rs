@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// are quarantined before reuse.
 ///
 /// Calls by cluster IP are skipped, because clients remember the addresses of deleted Services. So are responses from
-/// pods on a node that has since lost its disk, and with it its address allocations. A call counts as a test if the
-/// Service has a former endpoint that it must no longer route to.
+/// pods on a node that has since lost its disk, and with it its address allocations. A call counts as a test if it
+/// succeeds, and the Service has a former endpoint that it must no longer route to.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C43);
     let timeline = &world.timeline;
@@ -49,7 +49,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             node.is_some_and(|node| world.lost_disk(node, known_ns, call.completed_ns))
         };
         let wrong = call.answer.as_ref().ok().filter(|uid| !present.contains(uid.as_str()) && !forgot(uid));
-        if wrong.is_some() || past.difference(&present).next().is_some() {
+        if wrong.is_some() || (call.answer.is_ok() && past.difference(&present).next().is_some()) {
             findings.tested(1);
         }
         if let Some(uid) = wrong {
@@ -133,7 +133,7 @@ mod tests {
         history.passes(check, Guarantee::C43, 0);
         call(&mut history, 210, Ok("b"));
         call(&mut history, 210, Err("refused"));
-        history.passes(check, Guarantee::C43, 2);
+        history.passes(check, Guarantee::C43, 1);
     }
 
     #[test]

@@ -36,14 +36,14 @@ const MAX_TRANSIENT_SLOWDOWN_NS: Ns = 5 * SECOND_NS;
 ///
 /// If the pods tolerate the loss for less than the default, the limit is that much shorter. It is longer
 /// - by one taint interval (see C33) for each further node of the zone that is lost at the same time;
-/// - by the duration of control plane faults while the control plane has to act: until the node is tainted, and again
+/// - by the excused time of the servers while the control plane has to act: until the node is tainted, and again
 ///   when the tolerations expire. In those periods, each new leader of the controllers also adds the detection time,
 ///   and each new leader of the scheduler adds the time of an election;
 /// - by the skew of the clocks that determine the time of the taint.
 ///
 /// Skips losses during which nodes of the zone must not be tainted, and ReplicaSets that are scaled or deleted in the
-/// meantime. A missed deadline is also tolerated if, shortly before it, there were faults or some of the ReplicaSet's
-/// other pods were deleted, or if a pod fits on no node.
+/// meantime. A missed deadline is also tolerated if, shortly before it, the nodes were excused or some of the
+/// ReplicaSet's other pods were deleted, or if a pod fits on no node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C38);
     let timeline = &world.timeline;
@@ -64,6 +64,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 late_ns: lost.taint_wait_ns + late_ns(world, &lost, tolerated_ns),
                 tolerated_ns,
                 lost: &lost,
+                detection_ns: world.detection_ns(),
             });
             let alone = restrained
                 .iter()
@@ -98,6 +99,7 @@ impl LostNode<'_> {
 /// The loss of a node, for pods that tolerate it for a certain time.
 struct TimedLoss<'a> {
     lost: &'a LostNode<'a>,
+    detection_ns: Ns,
     tolerated_ns: Ns,
     /// Allowed delay of the eviction.
     late_ns: Ns,
@@ -106,18 +108,18 @@ struct TimedLoss<'a> {
 impl TimedLoss<'_> {
     /// Returns the time at which the pods' tolerations have expired.
     fn evicted_ns(&self) -> Ns {
-        (self.lost.from_ns + DETECTION_NS + self.tolerated_ns + MONITOR_SLACK_NS).saturating_add(self.late_ns)
+        (self.lost.from_ns + self.detection_ns + self.tolerated_ns + MONITOR_SLACK_NS).saturating_add(self.late_ns)
     }
 
     fn deadline_ns(&self) -> Ns {
-        (self.lost.from_ns + time_ns(self.tolerated_ns)).saturating_add(self.late_ns)
+        (self.lost.from_ns + time_ns(self.detection_ns, self.tolerated_ns)).saturating_add(self.late_ns)
     }
 }
 
 /// Returns the time limit for pods that tolerate the loss for `tolerated_ns`: [`FAILOVER_NS`], adjusted for a shorter
-/// toleration.
-fn time_ns(tolerated_ns: Ns) -> Ns {
-    FAILOVER_NS - DEFAULT_TOLERATION_NS + tolerated_ns
+/// detection and toleration.
+fn time_ns(detection_ns: Ns, tolerated_ns: Ns) -> Ns {
+    FAILOVER_NS - DETECTION_NS - DEFAULT_TOLERATION_NS + detection_ns + tolerated_ns
 }
 
 /// Returns whether a fault of this kind makes its nodes unavailable.
@@ -152,7 +154,7 @@ fn lost<'a>(world: &World<'a>) -> Vec<LostNode<'a>> {
 /// Returns the time for which components that handle the loss may have been delayed.
 fn late_ns(world: &World<'_>, lost: &LostNode<'_>, tolerated_ns: Ns) -> Ns {
     let from_ns = lost.from_ns;
-    let until_ns = from_ns + time_ns(tolerated_ns) + lost.taint_wait_ns;
+    let until_ns = from_ns + time_ns(world.detection_ns(), tolerated_ns) + lost.taint_wait_ns;
     let tainted = world.timeline.history(&format!("{NODES}{}", lost.node)).iter().filter(|commit| {
         let (old, new) = commit.nodes();
         let comes = new.is_some_and(is_tainted) && !old.is_some_and(is_tainted);
@@ -170,11 +172,10 @@ fn late_ns(world: &World<'_>, lost: &LostNode<'_>, tolerated_ns: Ns) -> Ns {
 
 /// Returns the time for which the control plane may have been delayed in this interval.
 fn control_plane_delay_ns(world: &World<'_>, from_ns: Ns, until_ns: Ns) -> Ns {
-    let of_members = world.strikes_between(from_ns, until_ns).filter(|strike| !strike.members.is_empty());
-    let struck_ns: Ns =
-        of_members.map(|strike| strike.until_ns.min(until_ns).saturating_sub(strike.from_ns.max(from_ns))).sum();
     let elections = |lease| world.elections_between(lease, from_ns, until_ns) as Ns;
-    struck_ns + LEADER_CHANGE_DELAY_NS * elections(CONTROLLERS) + ELECTION_NS * elections(SCHEDULER)
+    world.excuses.excused_ns((from_ns, until_ns))
+        + LEADER_CHANGE_DELAY_NS * elections(CONTROLLERS)
+        + ELECTION_NS * elections(SCHEDULER)
 }
 
 struct Owner<'a> {
@@ -273,7 +274,7 @@ fn judge(world: &World<'_>, owner: &Owner<'_>, loss: &TimedLoss<'_>, findings: &
         findings.tested(1);
         // Report the time as if the pods had default tolerations, for which the guarantee's bound is defined.
         let took_ns = (at_ns - from_ns).saturating_sub(loss.late_ns);
-        findings.took(took_ns + (DEFAULT_TOLERATION_NS - loss.tolerated_ns));
+        findings.took(took_ns + (FAILOVER_NS - time_ns(loss.detection_ns, loss.tolerated_ns)));
         return;
     }
     if is_excused(world, owner, loss) {
@@ -299,10 +300,16 @@ fn judge(world: &World<'_>, owner: &Owner<'_>, loss: &TimedLoss<'_>, findings: &
 /// Returns whether there is another reason why the pods are missing at the deadline.
 fn is_excused(world: &World<'_>, owner: &Owner<'_>, loss: &TimedLoss<'_>) -> bool {
     let deadline_ns = loss.deadline_ns();
-    let near_ns = deadline_ns - 2 * CONVERGE_NS;
-    let struck = world.strikes_between(near_ns, deadline_ns).any(|strike| {
-        !std::ptr::eq(strike, loss.lost.strike) && (!strike.nodes.is_empty() || !strike.members.is_empty())
-    });
+    let near_ns = deadline_ns.saturating_sub(2 * CONVERGE_NS).max(loss.lost.from_ns);
+    let can_run = |node| world.excuses.longest_calm_ns(Some(node), near_ns, deadline_ns) == deadline_ns - near_ns;
+    // A pod on another faulty node needs a failover of its own.
+    let mut nodes = owner
+        .pods
+        .iter()
+        .filter_map(|life| at(life, deadline_ns))
+        .filter(|pod| is_active(pod) && !loss.lost.is_lost(pod_node(pod)))
+        .filter_map(|pod| world.node_of(pod));
+    let struck = !nodes.all(can_run) || !(0..world.cluster.nodes).any(can_run);
     // A pod that was not on a lost node was deleted.
     let deleted = owner.pods.iter().any(|life| {
         let going = life.first(|pod| !is_active(pod)).map(|version| version.at_ns).or(life.gone.map(|gone| gone.0));
@@ -422,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn unschedulable_pods_and_later_faults_are_not_judged() {
+    fn unschedulable_pods_and_faults_of_all_other_nodes_are_not_judged() {
         let mut full = history();
         full.at(300);
         node(&mut full, "n3", "b", false);
@@ -430,6 +437,8 @@ mod tests {
         full.passes(check, Guarantee::C38, 0);
         let mut struck = history();
         struck.strike(Kind::ContainerSick, 400, 430).nodes = vec![2];
+        struck.flags(check, "1 of 2 ready pods");
+        struck.strike(Kind::ContainerSick, 400, 430).nodes = vec![1];
         struck.passes(check, Guarantee::C38, 0);
     }
 

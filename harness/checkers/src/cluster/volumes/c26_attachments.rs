@@ -5,12 +5,10 @@ use crate::cluster::facts::{NODES, SECOND_NS, node_is_ready, node_name, taints};
 use crate::cluster::runs::Runs;
 use crate::findings::Findings;
 use faults::Ns;
+use record::bounds::FORCED_AFTER_NS;
 use record::{Guarantee, Verdict, VolumeChange, VolumeEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Time for which a volume must have been unused before it is force-detached from an unready node, minus an allowance
-/// for fast clocks.
-const FORCED_AFTER_NS: Ns = 180 * SECOND_NS;
 /// Replaces `FORCED_AFTER_NS` if the seed has set the tunable `unmount timeout` to its extreme value.
 const FORCED_EARLY_NS: Ns = 10 * SECOND_NS;
 

@@ -34,6 +34,10 @@ use trials::{NightTrials, SEEDS_PER_NIGHT};
 /// The name of the suite.
 const NAME: &str = "nightly";
 
+/// The scenarios without `--scenario`.
+const DEFAULT_SCENARIOS: [&str; 6] =
+    ["store", "squall", faults::matrix::SCENARIO, "deployments", "operations", scripts::NAME];
+
 /// Minimum time for shrinking, which otherwise gets a tenth of the run time. A short trial needs about a CPU minute.
 const MIN_SHRINKING_TIME: Duration = Duration::from_secs(180);
 
@@ -53,7 +57,8 @@ Examples:
 
 A run begins with a canary: a trial on disks that lose synced data, which must fail. If it passes, the testbed is
 broken: nothing else runs, and the exit code is 1. Next come the seeds in harness/seatrial/regressions.toml, then new
-ones. The scenario `squall` is a short trial of a small cluster.
+ones. The scenario `squall` is a short trial of a small cluster. In `lasting-faults`, each seed is a cell of the
+matrix of faults that never end.
 
 The results are in DIR/index.html and DIR/summary.md. Failures set the exit code, as for `run`. Leads, which are alarms
 that may be harmless, and changes from the baseline do not. See docs/testbed/nightly.md.")]
@@ -74,7 +79,7 @@ pub struct Nightly {
     pub recordings: Option<PathBuf>,
     /// Scenarios to run, with equal shares of the CPU time; `scripts` stands for recorded and generated scripts
     #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',')]
-    #[arg(default_values_t = ["store", "squall", "deployments", "operations", scripts::NAME].map(String::from))]
+    #[arg(default_values_t = DEFAULT_SCENARIOS.map(String::from))]
     pub scenario: Vec<String>,
     /// Percentage of the time to reserve for a sample of the planted bugs; `mutants` tries all of them
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=90))]

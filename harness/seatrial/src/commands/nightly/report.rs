@@ -47,6 +47,11 @@ pub struct Scenario {
     lost_seeds: Vec<u64>,
     /// The failures, grouped by guarantee.
     findings: Vec<Finding>,
+    /// Faults that never fired and outages that nothing judged, as sentences.
+    gaps: Vec<String>,
+    /// For the matrix of lasting faults, the numbers of cells by result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    grid: Option<String>,
 }
 
 impl Scenario {
@@ -63,6 +68,8 @@ impl Scenario {
             failures: failures.map(|it| format!("seed {}: {}: {}", it.seed, it.what, it.text)).collect(),
             lost_seeds: summary.lost_seeds.iter().copied().collect(),
             findings: summary.findings(),
+            gaps: summary.gaps.sentences(),
+            grid: summary.matrix().map(|grid| grid.digest()),
         }
     }
 }
@@ -157,6 +164,8 @@ impl Report {
         }));
         notes.extend(self.scripts.iter().flat_map(scripts::Report::warnings));
         notes.extend(self.interrupted.then(|| "The night was interrupted before its time was over.".to_owned()));
+        let grids = self.scenarios.iter().filter_map(|it| Some((it.grid.as_ref()?, &it.name)));
+        notes.extend(grids.map(|(digest, name)| format!("{digest}. The grid is in {name}/index.html.")));
         let idle = self.scenarios.iter().filter(|it| it.trials == 0 && !self.interrupted);
         notes.extend(idle.map(|it| format!("No time was left for a trial of {}; increase --minutes.", it.name)));
         if let Some((score, _)) = &self.mutants {

@@ -127,7 +127,8 @@ impl Night {
     }
 
     fn exit(&self, interrupted: bool) -> Exit {
-        let merged = self.summary();
+        let mut merged = self.summary();
+        merged.leave_out_untestable_failover();
         let trials = match exit_of(&merged) {
             _ if interrupted => Exit::of(&merged).or_interrupted(true),
             // A scenario that ran no trial before the deadline counts as untested, not as passed.
@@ -144,12 +145,14 @@ impl Night {
 }
 
 /// Returns the exit code for all trials together. Untested orchestrator guarantees are tolerated if only a few trials
-/// had an orchestrator, however many store trials ran.
+/// had an orchestrator, however many trials of a store or of the matrix ran.
 fn exit_of(merged: &Summary) -> Exit {
-    let few_clusters = merged.clusters.is_some_and(|clusters| clusters.trials < VACUOUS_FROM);
+    let few_clusters = merged.clusters.is_some_and(|clusters| clusters.trials < VACUOUS_FROM + merged.grid.trials());
     let of_a_store = |id: &Guarantee| id.guaranteed().scope == Scope::Store;
     match Exit::of(merged) {
-        Exit::VACUOUS if few_clusters && !merged.vacuous().iter().any(of_a_store) => Exit::HELD,
+        Exit::VACUOUS if few_clusters && merged.gaps.is_empty() && !merged.vacuous().iter().any(of_a_store) => {
+            Exit::HELD
+        }
         exit => exit,
     }
 }
@@ -175,6 +178,17 @@ mod tests {
         assert_eq!(exit_of(&merged), Exit::VACUOUS, "stores were tried often enough");
         merged.crashed = 1;
         assert_eq!(exit_of(&merged), Exit::CRASH);
+    }
+
+    #[test]
+    fn a_gap_is_not_tolerated_however_few_trials_had_a_cluster() {
+        let gap = serde_json::json!({"trials": 1, "lowest_seed": 1, "remedy": "", "is_closed": false});
+        let gaps = serde_json::from_value(serde_json::json!({"a fault never fired": gap})).unwrap();
+        let mut merged = Summary { trials: 1, gaps, clusters: Some(<_>::default()), ..Summary::default() };
+        for guaranteed in record::GUARANTEES {
+            merged.guarantees.entry(guaranteed.id).or_default().tested = 1;
+        }
+        assert_eq!(exit_of(&merged), Exit::VACUOUS);
     }
 
     #[test]

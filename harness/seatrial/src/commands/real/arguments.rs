@@ -28,7 +28,7 @@ listed as left out: partitions, loss, delay and full disks need root, and clock 
 host ends its faults and processes by itself, even if this program is killed. See docs/testbed/real-trials.md.")]
 #[command(group = clap::ArgGroup::new("uses_hosts").args(["minutes", "clean"]))]
 #[command(group = clap::ArgGroup::new("store").args(["kills", "rate", "seconds"]).multiple(true)
-    .conflicts_with_all(["system", "hosts", "faults", "mutants", "dry_run", "clean", "keep"]))]
+    .conflicts_with_all(["system", "hosts", "faults", "cell", "mutants", "dry_run", "clean", "keep"]))]
 pub struct Real {
     /// Test a whole orchestrator instead of a store, and inject faults for this many minutes
     #[arg(long, value_name = "M", conflicts_with_all = ["kills", "rate", "seconds"])]
@@ -61,6 +61,9 @@ pub struct Real {
     /// Kinds of fault to inject [default: all]
     #[arg(long, value_name = "KIND,...", value_delimiter = ',', requires = "minutes", value_parser = real_kind())]
     pub faults: Vec<Kind>,
+    /// Inject the faults of the cell that --seed selects in the scenario `lasting-faults`, until the minutes are over
+    #[arg(long, requires = "minutes", conflicts_with = "faults")]
+    pub cell: bool,
     /// Bugs to plant in `seaworthy`, or to switch on in a --program that has them
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', requires = "minutes")]
     pub mutants: Vec<String>,
@@ -108,6 +111,7 @@ impl Real {
             Some(format!("real --minutes {minutes}")),
             (*runtime != Runtime::Hollow).then(|| format!("--runtime {}", runtime.name())),
             (self.system == System::Kubernetes).then(|| "--system kubernetes".to_owned()),
+            self.cell.then(|| "--cell".to_owned()),
             self.outside.then(|| "--outside".to_owned()),
             (!faults.is_empty()).then(|| format!("--faults {}", faults.join(","))),
             (!self.mutants.is_empty()).then(|| format!("--mutants {}", quoted(&self.mutants.join(",")))),

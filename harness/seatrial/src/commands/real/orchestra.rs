@@ -31,6 +31,9 @@ const LOAD_SCENARIO: &str = "squall";
 pub fn plan(arguments: &Real, minutes: u32, directory: &Path) -> anyhow::Result<(Order, Plan)> {
     let order = order(arguments, minutes, directory)?;
     let plan = Plan::new(&order)?;
+    if arguments.cell && !plan.left_out.is_empty() {
+        bail!("these hosts cannot stage the cell; choose another --seed or other hosts\n{}", left_out(&plan));
+    }
     if plan.schedule.faults.is_empty() && !arguments.dry_run {
         bail!("no fault would be injected; choose other --faults, another --seed or other hosts\n{}", left_out(&plan));
     }
@@ -124,6 +127,11 @@ fn order(arguments: &Real, minutes: u32, directory: &Path) -> anyhow::Result<Ord
     order.mutants.clone_from(&arguments.mutants);
     if arguments.outside || arguments.etcd.is_some() || arguments.system == arguments::System::Kubernetes {
         order = order.judged_from_outside();
+    }
+    if arguments.cell {
+        let cell = faults::matrix::Cell::of(arguments.seed);
+        let lacking = || format!("only the simulator has the fault {}; choose another --seed", cell.row.name());
+        return order.with_cell(cell).with_context(lacking);
     }
     Ok(if arguments.faults.is_empty() { order } else { order.with_kinds(&arguments.faults) })
 }

@@ -11,6 +11,7 @@ use crate::trial::{self, BUILD, CRASH, JudgedTrial};
 use anyhow::Context;
 use campaign::{Campaign, Exit, Flags, Limit, Outcome, Results, Runner, Settings, Suite, Verdict, usage};
 use clap::Args;
+use faults::matrix;
 use mutants::RunSummary;
 use record::{Config, Record};
 use reports::{Previous, Seeds, Summary, Timeline};
@@ -29,6 +30,7 @@ pub const DEFAULT_SEEDS: u64 = 4;
 Examples:
   cargo trial run                            four standard trials of a whole orchestrator, seeds 1 to 4
   cargo trial run --scenario self-healing    one fault of each type, and the loss of a node
+  cargo trial run --scenario lasting-faults  every fault that can last, on every role, never ended
   cargo trial run --scenario store --seeds 50   the store alone, which takes seconds
   cargo trial run --seeds 200 --jobs 8       seeds 1 to 200, eight at a time
   cargo trial run --seed 17                  only seed 17
@@ -40,7 +42,7 @@ Examples:
 
 Press Ctrl-C to stop early with a report of the trials completed so far. Press it again to quit immediately.")]
 pub struct Run {
-    /// Number of seeds [default: 4, or 1 with --seed]
+    /// Number of seeds [default: 4, one for each cell of `lasting-faults`, or 1 with --seed]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub seeds: Option<u64>,
     /// First seed; without --seeds, the only one [default: 1]
@@ -62,7 +64,9 @@ impl Run {
     /// Returns the requested seeds.
     pub fn seeds(&self) -> Range<u64> {
         let first = self.seed.unwrap_or(1);
-        let count = self.seeds.unwrap_or(if self.seed.is_some() { 1 } else { DEFAULT_SEEDS });
+        let usual =
+            if self.setting.scenario == matrix::SCENARIO { matrix::cells().count() as u64 } else { DEFAULT_SEEDS };
+        let count = self.seeds.unwrap_or(if self.seed.is_some() { 1 } else { usual });
         first..first.saturating_add(count)
     }
 }

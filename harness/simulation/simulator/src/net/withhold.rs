@@ -33,11 +33,12 @@ impl Network {
     /// Withholds the acceptor's data on one of the open connections that were accepted on `host` at `port` and have
     /// pushed data. `nth` indexes these candidates, most recent push first, and wraps around. Returns `None` if there
     /// is no candidate.
-    pub(crate) fn withhold(&mut self, host: u32, port: u16, nth: u32) -> Option<Withheld> {
+    pub(crate) fn withhold(&mut self, host: u32, port: u16, nth: u32, spared: Option<u32>) -> Option<Withheld> {
         let mut open: Vec<(Reverse<Ns>, u32)> = Vec::new();
         for (c, connection) in (0..).zip(&self.connections) {
             let server = &connection.ends[SERVER];
             let accepted = server.host == host && server.address.port() == port && server.alive && server.open;
+            let accepted = accepted && Some(connection.ends[CLIENT].host) != spared;
             let [asked_ns, said_ns] = [CLIENT, SERVER].map(|side| connection.pipes[side].wrote_ns);
             if connection.in_use && accepted && connection.withheld.is_none() && said_ns >= asked_ns + PUSH_THRESHOLD_NS
             {

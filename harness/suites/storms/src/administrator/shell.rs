@@ -95,7 +95,8 @@ impl Stage {
 
     /// Returns whether a fault that is due may be injected.
     pub(crate) fn admit(&self, fault: &Fault, hosts: &[Host]) -> bool {
-        if !matches!(fault.what, FaultAction::Membership { .. }) && !fault.kind.outlasts() {
+        let takes_members = fault.outlasts() && hosts.iter().any(|host| host.member().is_some());
+        if !matches!(fault.what, FaultAction::Membership { .. }) && !takes_members {
             return true;
         }
         self.sample_members();

@@ -81,8 +81,8 @@ impl Wanted {
                 self.power(host, Power::Killed);
                 self.host(host).setting = Some(*setting);
             }),
-            // `Stage::turn_cloud` applies it.
-            FaultAction::Cloud(_) => {}
+            // `Stage::turn_cloud` and `Stage::hang_webhooks` apply these.
+            FaultAction::Cloud(_) | FaultAction::Webhook { .. } => {}
             // The administrator does the rest.
             FaultAction::Membership { fault, .. } => {
                 hosts.filter(|_| fault.keeps_down()).for_each(|host| self.power(host, Power::Killed));

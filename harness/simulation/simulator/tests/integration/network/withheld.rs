@@ -16,7 +16,7 @@ async fn watched(scene: &Scene) -> (TcpStream, TcpStream) {
 pub async fn withheld_data_is_delivered_all_at_once(scene: Scene) {
     let (mut client, mut server) = watched(&scene).await;
     server.write_u8(b'1').await.unwrap();
-    let withheld = scene.world.withhold(scene.b, 80, 0).unwrap();
+    let withheld = scene.world.withhold(scene.b, 80, 0, None).unwrap();
     for byte in b"23" {
         server.write_u8(*byte).await.unwrap();
         scene.sleep(s(20)).await;
@@ -44,10 +44,10 @@ pub async fn pushes_are_withheld_on_one_connection_and_responses_on_none(scene: 
     asks.write_u8(b'?').await.unwrap();
     answers.write_u8(b'!').await.unwrap();
     asks.read_u8().await.unwrap();
-    assert_eq!(scene.world.withhold(scene.b, 81, 0), None);
-    assert_eq!(scene.world.withhold(scene.a, 80, 0), None);
+    assert_eq!(scene.world.withhold(scene.b, 81, 0, None), None);
+    assert_eq!(scene.world.withhold(scene.a, 80, 0, None), None);
     // The second connection pushed last and is number 0; the first one is number 1.
-    let withheld = scene.world.withhold(scene.b, 80, 3).unwrap();
+    let withheld = scene.world.withhold(scene.b, 80, 3, None).unwrap();
     let mut heard = Vec::new();
     for (mut listens, mut speaks) in [first, second, (asks, answers)] {
         speaks.write_u8(b'1').await.unwrap();
@@ -63,9 +63,9 @@ pub async fn pushes_are_withheld_on_one_connection_and_responses_on_none(scene: 
 
 pub async fn each_withholding_selects_a_different_connection(scene: Scene) {
     let mut pairs = [watched(&scene).await, watched(&scene).await];
-    let withheld = [1, 1].map(|nth| scene.world.withhold(scene.b, 80, nth).unwrap());
+    let withheld = [1, 1].map(|nth| scene.world.withhold(scene.b, 80, nth, None).unwrap());
     assert_ne!(withheld[0], withheld[1]);
-    assert_eq!(scene.world.withhold(scene.b, 80, 0), None, "there is no third one");
+    assert_eq!(scene.world.withhold(scene.b, 80, 0, None), None, "there is no third one");
     scene.world.deliver(withheld[1]);
     let mut heard = Vec::new();
     for (client, server) in &mut pairs {
@@ -77,14 +77,14 @@ pub async fn each_withholding_selects_a_different_connection(scene: Scene) {
 
 pub async fn the_end_of_a_stream_and_a_reset_are_withheld_too(scene: Scene) {
     let (mut client, server) = watched(&scene).await;
-    let withheld = scene.world.withhold(scene.b, 80, 0).unwrap();
+    let withheld = scene.world.withhold(scene.b, 80, 0, None).unwrap();
     drop(server);
     assert!(timeout(s(60), client.read_u8()).await.is_err());
     scene.world.deliver(withheld);
     assert_eq!(kind(client.read_u8().await), Some(ErrorKind::UnexpectedEof));
     drop(client);
     let (mut client, mut server) = watched(&scene).await;
-    let withheld = scene.world.withhold(scene.b, 80, 0).unwrap();
+    let withheld = scene.world.withhold(scene.b, 80, 0, None).unwrap();
     server.write_u8(b'1').await.unwrap();
     scene.world.kill(scene.b);
     scene.world.restart(scene.b);
@@ -97,7 +97,7 @@ pub async fn the_end_of_a_stream_and_a_reset_are_withheld_too(scene: Scene) {
 
 pub async fn a_client_that_closes_never_receives_withheld_data(scene: Scene) {
     let (client, mut server) = watched(&scene).await;
-    let withheld = scene.world.withhold(scene.b, 80, 0).unwrap();
+    let withheld = scene.world.withhold(scene.b, 80, 0, None).unwrap();
     server.write_u8(b'1').await.unwrap();
     drop(client);
     assert_eq!(kind(server.read_u8().await), Some(ErrorKind::UnexpectedEof));

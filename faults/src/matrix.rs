@@ -1,0 +1,281 @@
+//! The matrix of lasting faults: each kind that can last, on each role that it can hit.
+//!
+//! ```text
+//! 0 s            FAULT_NS                LOSS_NS                                  the end
+//! |-- start-up --|-- the fault, alone ---|-- the fault, and a node that is lost --|
+//! ```
+//!
+//! **Invariant:** every kind of fault has a row, or a reason why it has none (`every_kind_has_a_row_or_a_reason`).
+
+use crate::Component::{self, Informer};
+use crate::FaultAction::*;
+use crate::Informer::{AgentPods, ControllersNodes, ControllersPods, SchedulerPods};
+use crate::draw::{Draw, MS, SECOND, stream_seed};
+use crate::{ContainerFault, Cut, DiskFault, FOREVER_NS, FailingWrites, Fault, FaultAction, Hosts, Kind, Ns};
+use crate::{Schedule, Scope, Target, Trigger, WriteFailure, WrittenResource};
+use serde::{Deserialize, Serialize};
+
+/// Name of the scenario whose seeds are the cells.
+pub const SCENARIO: &str = "lasting-faults";
+/// Start of a cell's fault. The probes work by then.
+pub const FAULT_NS: Ns = 15 * SECOND;
+/// Time at which a node is lost, too. A Lease has expired by then.
+pub const LOSS_NS: Ns = 40 * SECOND;
+/// The node that [`Role::Node`] hits, whose zone [`Role::Zone`] hits.
+pub const SICK_NODE: u32 = 0;
+/// The node that is lost. It is in another zone.
+const LOST_NODE: u32 = 1;
+
+/// A column of the matrix: the hosts that a fault hits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Role {
+    Leader,
+    Follower,
+    Controllers,
+    Scheduler,
+    AllServers,
+    Node,
+    Zone,
+    AllNodes,
+}
+
+/// A row of the matrix: one action of a kind, at one strength.
+#[derive(Debug)]
+pub struct Row {
+    pub kind: Kind,
+    /// Tells the rows of one kind apart. May be empty.
+    variant: &'static str,
+    pub roles: &'static [Role],
+    pub action: fn(Target) -> FaultAction,
+}
+
+/// One trial of the matrix.
+#[derive(Clone, Copy, Debug)]
+pub struct Cell {
+    pub row: &'static Row,
+    pub role: Role,
+}
+
+const SERVER: &[Role] = &[Role::Leader, Role::Follower, Role::Controllers, Role::Scheduler];
+const LEADERS: &[Role] = &[Role::Controllers, Role::Scheduler];
+const CONTROLLERS: &[Role] = &[Role::Controllers];
+const SCHEDULER: &[Role] = &[Role::Scheduler];
+const NODES: &[Role] = &[Role::Node, Role::Zone];
+const API_CLIENTS: &[Role] = &[Role::Controllers, Role::Scheduler, Role::Node, Role::Zone];
+const EVERY_SERVER: &[Role] = &[Role::Leader, Role::Follower, Role::Controllers, Role::Scheduler, Role::AllServers];
+const EVERY_NODE: &[Role] = &[Role::Node, Role::Zone, Role::AllNodes];
+
+macro_rules! rows {
+    ($($kind:ident $variant:literal $roles:expr => $action:expr;)*) => {
+        &[$(Row { kind: Kind::$kind, variant: $variant, roles: $roles, action: $action }),*]
+    };
+}
+
+/// The rows, in the order in which seeds select them.
+pub const ROWS: &[Row] = rows! {
+    PartitionOne "" SERVER => |side| Partition { side, cut: Cut::Symmetric };
+    PartitionOne "peers" SERVER => |side| Partition { side, cut: Cut::Peers };
+    PartitionOneWay "out" SERVER => |side| Partition { side, cut: Cut::Outbound };
+    PartitionOneWay "in" SERVER => |side| Partition { side, cut: Cut::Inbound };
+    PartitionBridge "" SERVER => |side| Partition { side, cut: Cut::Thread };
+    LinkHold "" SERVER => |target| Hold { target };
+    LinkLoss "30 %" SERVER => |target| Loss { target, permille: 300 };
+    LinkDelay "0.5 s" SERVER => |target| Delay { target, delay_ns: 500 * MS, jitter_ns: 0 };
+    LinkRate "128 KiB/s" SERVER => |target| Rate { target, bytes_per_second: 128 << 10 };
+    Kill "" SERVER => |target| Kill { target };
+    PowerLoss "" SERVER => |target| PowerLoss { target };
+    Pause "" SERVER => |target| Pause { target };
+    ClockOffset "1 h" SERVER => |target| ClockOffset { target, offset_ns: HOUR_NS };
+    ClockDrift "x2" SERVER => |target| ClockDrift { target, permille: 2000 };
+    ClockSteps "" SERVER => |target| ClockSteps { target, step_ns: -HOUR_NS, every_ns: 2 * SECOND };
+    ClockFreeze "" SERVER => |target| ClockFreeze { target };
+    DiskError "" SERVER => |target| Disk { target, fault: DiskFault::SyncErrors(1000) };
+    DiskStall "" SERVER => |target| Disk { target, fault: DiskFault::Stall };
+    DiskStall "slow" SERVER => |target| Disk { target, fault: DiskFault::Slow(500) };
+    DiskFull "" SERVER => |target| Disk { target, fault: DiskFault::Full };
+    ComponentHang "" SERVER => |target| Hang { target, component: Component::Store };
+    ApiLag "" SERVER => |target| Lag { target };
+    ApiServer "" SERVER => |target| Hang { target, component: Component::ApiServer };
+    ApiWatches "" EVERY_SERVER => |target| Hang { target, component: Component::ApiNews };
+    ApiWatches "slow" EVERY_SERVER => |target| Slow { target, component: Component::ApiNews, delay_ns: SLOW_NS };
+    ApiStale "" SERVER => |target| StandStill { target };
+    ApiWrites "" SERVER => |target| FailWrites { target, writes: LOST_WRITES };
+    EventsWithheld "" SERVER => |target| Withhold { target, nth: 0 };
+    WebhookHang "" &[Role::AllServers] => |_| Webhook { timeout_seconds: 3 };
+    Controllers "" CONTROLLERS => |target| Hang { target, component: Component::Controllers };
+    Controllers "crash" CONTROLLERS => |target| Crash { target, component: Component::Controllers };
+    Controllers "slow" &[Role::Controllers, Role::AllServers] =>
+        |target| Slow { target, component: Component::Controllers, delay_ns: SLOW_NS };
+    Election "" CONTROLLERS => |target| Hang { target, component: Component::Election };
+    Scheduler "" SCHEDULER => |target| Hang { target, component: Component::Scheduler };
+    Informer "pods" LEADERS => |target| Hang { component: pod_informer(&target), target };
+    PodsLag "4 s" LEADERS => |target| Slow { component: pod_informer(&target), target, delay_ns: 4 * SECOND };
+    Informers "slow" LEADERS => |target| Slow { target, component: Component::Informers, delay_ns: 1800 * MS };
+    KindLag "nodes" CONTROLLERS => |target| Hang { target, component: Informer(ControllersNodes) };
+    Informers "" API_CLIENTS => |target| Hang { target, component: Component::Informers };
+    CredentialsExpired "" &[Role::Controllers, Role::Scheduler, Role::Node, Role::Zone, Role::AllNodes] =>
+        |target| Expire { target };
+    Informer "agent" NODES => |target| Crash { target, component: Informer(AgentPods) };
+    NodePartition "" NODES => |side| Partition { side, cut: Cut::Symmetric };
+    NodePartition "servers" EVERY_NODE => |side| Partition { side, cut: Cut::ControlPlane };
+    NodeLink "30 % loss" NODES => |target| Loss { target, permille: 300 };
+    NodeKill "" NODES => |target| Kill { target };
+    NodePowerLoss "" &[Role::Node] => |target| PowerLoss { target };
+    ZoneLost "" &[Role::Zone] => |target| PowerLoss { target };
+    NodePause "" NODES => |target| Pause { target };
+    NodeClock "1 h" NODES => |target| ClockOffset { target, offset_ns: HOUR_NS };
+    NodeDisk "stall" NODES => |target| Disk { target, fault: DiskFault::Stall };
+    NodeDisk "full" NODES => |target| Disk { target, fault: DiskFault::Full };
+    ContainerSick "" NODES => |target| Containers { target, fault: ContainerFault::Hang };
+    ContainerSlow "" NODES => |target| Containers { target, fault: ContainerFault::Slow(300) };
+    ImagePull "" NODES => |target| Containers { target, fault: ContainerFault::NoPulls };
+    ContainerRuntime "down" NODES => |target| Containers { target, fault: ContainerFault::RuntimeDown };
+    ContainerRuntime "mute" NODES => |target| Containers { target, fault: ContainerFault::RuntimeMute };
+    NodePods "" NODES => |target| Hang { target, component: Component::Pods };
+    NodeStatus "" NODES => |target| Hang { target, component: Component::Statuses };
+    NodeLease "" NODES => |target| Hang { target, component: Component::NodeLease };
+    NodeProbes "" NODES => |target| Hang { target, component: Component::Probes };
+    NodeProxy "" NODES => |target| Hang { target, component: Component::Proxy };
+};
+
+const HOUR_NS: i64 = 3600 * SECOND as i64;
+/// Delay of each step of a slow component: long enough that it counts as stalled, although it still does its work.
+const SLOW_NS: Ns = 7 * SECOND;
+const LOST_WRITES: FailingWrites =
+    FailingWrites { resource: WrittenResource::Any, failure: WriteFailure::Lost, permille: 1000 };
+
+/// The kinds that have no row, with the reasons.
+pub const REASONS: &[(&str, &[Kind])] = {
+    use Kind::*;
+    &[
+        ("happens once, and cannot last", &[ClockJump, ContainerCrash, Reset, ResponseDrop, WatchCut]),
+        ("if it never ends, it is `kill`", &[RollingUpgrade, ConfigChange, Restart, CrashPoint, SchedulerCrashPoint]),
+        ("if it never ends, it is `node-kill`", &[NodeRestart, NodeCrashPoint, ProxyCrashPoint]),
+        ("if it never ends, it is a part of `link-hold`", &[LinkUnclog]),
+        ("with three servers, it is another row", &[PartitionMinority, PartitionRing, PartitionPrimaries, Frozen]),
+        ("it is `pods-lag` or `kind-lag` on other caches", &[WorkloadLag, CacheSkew]),
+        ("leaves no majority that could heal", &[PartitionMajority]),
+        ("every cell has it", &[NodeLost]),
+        ("a simulated flood ends after 3,000 requests", &[ApiOverload]),
+        ("an administrator ends it", &[DiskWipe, BitRot, WrongDirectory, MemberRemoval, AddressChange, Restore]),
+        ("hits a cloud's API, which no role stands for", &[CloudStale, CloudResponse, CloudThrottling, CloudRefusal]),
+        ("needs a cloud", &[CloudVolume, CloudCapacity, CloudZone, CloudTermination, CloudSpot, CloudUpgrade]),
+    ]
+};
+
+fn pod_informer(leader: &Target) -> Component {
+    Informer(if *leader == Target::Scheduler { SchedulerPods } else { ControllersPods })
+}
+
+/// Returns all cells, in the order of their seeds.
+pub fn cells() -> impl Iterator<Item = Cell> {
+    ROWS.iter().flat_map(|row| row.roles.iter().map(move |role| Cell { row, role: *role }))
+}
+
+/// With this probability in thousandths, returns the fault of a random cell for one server of an orchestrator. It
+/// begins in the second half of the fault phase. A wrong clock is left out, because it voids the deadlines of users'
+/// objects.
+pub fn sick_server(permille: u32, seed: u64, hosts: Hosts, faults_ns: Ns) -> Option<Fault> {
+    let mut draw = Draw::new(Kind::Frozen, stream_seed(seed, "sick server"), hosts, faults_ns);
+    if hosts.nodes == 0 || hosts.members < 3 || !draw.chance(permille) {
+        return None;
+    }
+    let fits = |cell: &Cell| cell.role.is_one_server() && cell.row.kind.row().scope != Scope::Clock;
+    let cell = draw.take(&mut cells().filter(fits).collect());
+    Some(cell.fault(draw.next_id(), draw.between(faults_ns / 2, faults_ns), hosts))
+}
+
+impl Cell {
+    /// Returns the cell of a seed. Seed 1 is the first cell, and after the last they begin again.
+    pub fn of(seed: u64) -> Self {
+        let count = cells().count() as u64;
+        cells().nth(((seed % count + count - 1) % count) as usize).expect("the index is below the count")
+    }
+
+    /// Returns the cell's fault, which starts at `at_ns` and never ends.
+    pub fn fault(self, id: u32, at_ns: Ns, hosts: Hosts) -> Fault {
+        let what = (self.row.action)(self.role.target(hosts));
+        Fault { id, kind: self.row.kind, when: Trigger::At(at_ns), for_ns: FOREVER_NS, what }
+    }
+
+    /// Returns the faults of the cell's trial.
+    pub fn schedule(self, hosts: Hosts) -> Schedule {
+        let what = Lost { target: Target::Node(LOST_NODE) };
+        let loss = Fault { id: 1, kind: Kind::NodeLost, when: Trigger::At(LOSS_NS), for_ns: FOREVER_NS, what };
+        Schedule { faults: vec![self.fault(0, FAULT_NS, hosts), loss] }
+    }
+}
+
+impl Row {
+    /// Returns the name that reports show.
+    pub fn name(&self) -> String {
+        format!("{} {}", self.kind.name(), self.variant).trim_end().to_owned()
+    }
+}
+
+impl Role {
+    /// Returns the name that reports show.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Leader => "store leader",
+            Self::Follower => "follower",
+            Self::Controllers => "controllers",
+            Self::Scheduler => "scheduler",
+            Self::AllServers => "all servers",
+            Self::Node => "node",
+            Self::Zone => "zone",
+            Self::AllNodes => "all nodes",
+        }
+    }
+
+    /// Returns whether the role is a single server.
+    pub fn is_one_server(self) -> bool {
+        SERVER.contains(&self)
+    }
+
+    fn target(self, hosts: Hosts) -> Target {
+        match self {
+            Self::Leader => Target::Leader,
+            Self::Follower => Target::Follower,
+            Self::Controllers => Target::Controllers,
+            Self::Scheduler => Target::Scheduler,
+            Self::AllServers => Target::Members((0..hosts.members).collect()),
+            Self::Node => Target::Node(SICK_NODE),
+            Self::Zone => Target::Nodes((SICK_NODE..hosts.nodes).step_by(hosts.zones.max(1) as usize).collect()),
+            Self::AllNodes => Target::Nodes((0..hosts.nodes).collect()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_kind_has_a_row_or_a_reason() {
+        for kind in Kind::TABLE {
+            let has_row = ROWS.iter().any(|row| row.kind == *kind);
+            let has_reason = REASONS.iter().any(|(_, kinds)| kinds.contains(kind));
+            assert!(has_row != has_reason, "{} needs either a row or a reason", kind.name());
+        }
+    }
+
+    #[test]
+    fn consecutive_seeds_select_every_cell_once() {
+        let count = cells().count();
+        for first in [0, 1, u64::MAX - 1000] {
+            let names = (first..).take(count).map(Cell::of).map(|cell| (cell.row.name(), cell.role));
+            assert_eq!(names.collect::<BTreeSet<_>>().len(), count);
+        }
+    }
+
+    #[test]
+    fn every_fault_fits_its_kind_and_never_ends() {
+        let hosts = Hosts { members: 3, client_hosts: 1, nodes: 4, zones: 2 };
+        for fault in cells().flat_map(|cell| cell.schedule(hosts).faults) {
+            assert!(fault.kind.fits(&fault.what) && fault.outlasts(), "{fault:?}");
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! C112 to C115: no probe fails for longer than its bound, while [nothing excuses it](super::excuses).
+
+use super::World;
+use super::excuses::{Period, gaps, longest_overlap_ns};
+use super::facts::{SECOND_NS, is_active};
+use super::runs::instances;
+use crate::findings::Findings;
+use faults::aim::Host;
+use faults::{Ns, Work};
+use record::{Availability, CONVERGE_NS, Probe, ProbeAttempt, ProbeOutage, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(crate) fn writes(world: &World<'_>) -> Verdict {
+    check(world, Probe::Write)
+}
+
+pub(crate) fn watches(world: &World<'_>) -> Verdict {
+    check(world, Probe::Watch)
+}
+
+pub(crate) fn pods(world: &World<'_>) -> Verdict {
+    check(world, Probe::Pod)
+}
+
+pub(crate) fn calls(world: &World<'_>) -> Verdict {
+    check(world, Probe::Call)
+}
+
+/// Checks each outage. An attempt counts as a test if an outage from then on could have exceeded the bound.
+fn check(world: &World<'_>, probe: Probe) -> Verdict {
+    let mut findings = Findings::of(probe.guarantee());
+    let bound_ns = probe.guarantee().guaranteed().bound_ns.expect("a probe has a bound") + world.record.slack_ns;
+    let expected = expected(world, probe);
+    let could_fail = |it: &&ProbeAttempt| longest_overlap_ns(&expected, (it.from_ns, Ns::MAX)) > bound_ns;
+    findings.tested(attempts(world, probe).filter(could_fail).count() as u64);
+    for (outage, error) in outages(world, probe, &expected) {
+        findings.took(outage.judged_ns);
+        if outage.judged_ns > bound_ns {
+            let [from_s, until_s, judged_s] =
+                [outage.from_ns, outage.until_ns, outage.judged_ns].map(|ns| ns / SECOND_NS);
+            let until = if outage.is_open { "the end".to_owned() } else { format!("{until_s} s") };
+            let text =
+                format!("{} failed from {from_s} s to {until}, {judged_s} s without an excuse: {error}", probe.name());
+            findings.violated(outage.from_ns + bound_ns, text);
+        }
+    }
+    findings.verdict()
+}
+
+/// Returns the outages and the excused time of each probe that ran.
+pub(crate) fn measure(world: &World<'_>) -> Vec<Availability> {
+    let of_probe = |probe| {
+        let expected = expected(world, probe);
+        let outages = outages(world, probe, &expected).into_iter().map(|(outage, _)| outage).collect();
+        // The start of the cluster is neither probed nor excused.
+        let start = (0, attempts(world, probe).next()?.until_ns);
+        Some(Availability { probe, outages, excused: gaps(expected.into_iter().chain([start]), world.record.ended_ns) })
+    };
+    Probe::ALL.into_iter().filter_map(of_probe).collect()
+}
+
+fn attempts<'a>(world: &World<'a>, probe: Probe) -> impl Iterator<Item = &'a ProbeAttempt> + use<'a> {
+    world.record.cluster.probes.iter().filter(move |attempt| attempt.probe == probe)
+}
+
+/// Returns the outages in order of their start, each with its last error.
+fn outages<'a>(world: &World<'a>, probe: Probe, expected: &[Period]) -> Vec<(ProbeOutage, &'a str)> {
+    let mut attempts: Vec<&ProbeAttempt> = attempts(world, probe).collect();
+    attempts.sort_by_key(|attempt| (attempt.client, attempt.from_ns));
+    let runs = attempts.chunk_by(|one, next| one.client == next.client && one.result.is_err());
+    let outage = |run: &[&'a ProbeAttempt]| {
+        let error = run.iter().rev().find_map(|attempt| attempt.result.as_ref().err())?;
+        let last = run.last()?;
+        let from_ns = run.first()?.from_ns;
+        let judged_ns = longest_overlap_ns(expected, (from_ns, last.until_ns));
+        Some((
+            ProbeOutage { from_ns, until_ns: last.until_ns, judged_ns, is_open: last.result.is_err() },
+            error.as_str(),
+        ))
+    };
+    let mut outages: Vec<_> = runs.filter_map(outage).collect();
+    outages.sort_by_key(|(outage, _)| outage.from_ns);
+    outages
+}
+
+/// Returns the periods in which a probe has to succeed.
+fn expected(world: &World<'_>, probe: Probe) -> Vec<Period> {
+    let excuses = &world.excuses;
+    let nodes = (0..world.cluster.nodes).map(Host::Node);
+    let periods: BTreeSet<Period> = match probe {
+        Probe::Write => excuses.able(Work::Writing, &[]).into_iter().collect(),
+        Probe::Watch => excuses.able(Work::Watching, &[]).into_iter().collect(),
+        Probe::Pod => nodes.flat_map(|node| excuses.able(Work::Reconciling, &[node])).collect(),
+        Probe::Call => {
+            let served = served(world);
+            // A Service must come up at all, and get new pods once the faults are over.
+            let steady = nodes.filter(|_| served.is_empty()).flat_map(|node| excuses.steady(&[node, Host::Client(0)]));
+            let settled = steady.chain([(world.quiet_ns, world.record.ended_ns)]).map(|it| (it.0 + CONVERGE_NS, it.1));
+            settled.filter(|(from_ns, until_ns)| from_ns < until_ns).chain(served.iter().copied()).collect()
+        }
+    };
+    periods.into_iter().collect()
+}
+
+/// Returns the periods from a pod's response to a call for as long as its container runs, the caller can reach it, and
+/// it is not deleted.
+fn served(world: &World<'_>) -> Vec<Period> {
+    let mut responses: BTreeMap<&str, Vec<Ns>> = BTreeMap::new();
+    for attempt in attempts(world, Probe::Call) {
+        attempt.result.iter().for_each(|uid| responses.entry(uid).or_default().push(attempt.from_ns));
+    }
+    let mut periods = Vec::new();
+    for (life, responses) in world.lives.iter().filter_map(|life| Some((life, responses.get(life.uid)?))) {
+        let deleted_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
+        let containers = life.born().pod.spec.iter().flat_map(|spec| &spec.containers);
+        for run in containers.flat_map(|container| instances(&world.runs, life.uid, &container.name)) {
+            for (from_ns, until_ns) in world.excuses.reachable(0, run.container.node) {
+                let times = from_ns.max(run.from_ns)..until_ns.min(run.until_ns).min(deleted_ns);
+                periods.extend(responses.iter().find(|at_ns| times.contains(at_ns)).map(|at_ns| (*at_ns, times.end)));
+            }
+        }
+    }
+    periods
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use faults::Kind;
+    use serde_json::json;
+    use std::ops::Range;
+
+    /// Returns a history in which the pod `a` runs on n1, and a probe's first client fails in these seconds.
+    fn failing(probe: Probe, seconds: &Range<u64>) -> ClusterHistoryBuilder {
+        let mut history = ClusterHistoryBuilder::new();
+        let pod = json!({"spec": {"nodeName": "n1", "containers": [{"name": "main"}]}});
+        history.object("core/pods", "a", None, pod).starts(0, "a", "main", "1");
+        for (second, client) in (2..600).flat_map(|second| [(second, 0), (second, 1)]) {
+            let result = if client == 0 && seconds.contains(&second) { Err("refused".into()) } else { Ok("a".into()) };
+            let at_ns = second * SECOND_NS;
+            history.record.cluster.probes.push(ProbeAttempt { probe, client, from_ns: at_ns, until_ns: at_ns, result });
+        }
+        history
+    }
+
+    /// Returns which probes may fail from 10 s to 90 s, while these servers and nodes have no power.
+    fn excused(members: &[u32], nodes: &[u32]) -> [bool; 4] {
+        Probe::ALL.map(|probe| {
+            let mut history = failing(probe, &(10..90));
+            let strike = history.strike(Kind::PowerLoss, 10, 90);
+            strike.members = members.to_vec();
+            strike.nodes = nodes.to_vec();
+            history.read(|world| check(world, probe)).violations.is_empty()
+        })
+    }
+
+    #[test]
+    fn a_probe_is_excused_only_if_nobody_could_serve_it() {
+        assert_eq!(excused(&[0], &[1, 2]), [false; 4]);
+        assert_eq!(excused(&[0, 1], &[]), [true, true, true, false]);
+        assert_eq!(excused(&[], &[0, 1, 2]), [false, false, true, true]);
+    }
+
+    #[test]
+    fn one_clients_outage_is_bounded_although_others_succeed() {
+        assert_eq!(failing(Probe::Write, &(10..30)).read(writes).violations, []);
+        failing(Probe::Write, &(10..31)).flags(writes, "from 10 s to 31 s, 21 s without an excuse: refused");
+    }
+
+    #[test]
+    fn a_service_that_never_responds_is_flagged_after_the_faults() {
+        let mut history = failing(Probe::Call, &(0..600));
+        history.record.cluster.probes.retain(|attempt| attempt.client == 0);
+        history.flags(calls, "from 2 s to the end");
+    }
+}

@@ -1,0 +1,224 @@
+//! The one rule for excused time. Work is expected whenever a healthy, connected majority of the servers exists and,
+//! if the work needs another host, that host is healthy and connected to this majority.
+//!
+//! ```text
+//! injected faults, with their strength ── faults::harm ──▶ impaired hosts, severed links ──▶ periods without an excuse
+//! ```
+//!
+//! The rule reads no status, Lease or log, so the product cannot excuse itself.
+
+use crate::store::timeline::majorities;
+use faults::aim::{Host, Topology};
+use faults::{Harm, Ns, Work};
+use record::{ClusterEvent, Record, Strike, Vantage};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The start and the end of a period.
+pub(crate) type Period = (Ns, Ns);
+
+/// The harm that a trial's hosts have suffered.
+pub(crate) struct Excuses {
+    injuries: Vec<Injury>,
+    /// Each minimal majority of the servers, with the periods in which it was no quorum.
+    majorities: Vec<(Vec<Host>, Vec<Period>)>,
+    ended_ns: Ns,
+    /// The results of [`Self::steady`] by node, because checkers ask for each container.
+    steady: RefCell<BTreeMap<Option<u32>, Vec<Period>>>,
+}
+
+struct Injury {
+    period: Period,
+    hosts: Vec<Host>,
+    impaired: Option<Work>,
+    severed: BTreeSet<(Host, Host)>,
+}
+
+impl Excuses {
+    pub(crate) fn new(record: &Record) -> Self {
+        let servers = || (0..record.config.members).map(Host::Member).collect();
+        let down = |period, hosts| Injury { period, hosts, impaired: Some(Work::Voting), severed: BTreeSet::new() };
+        let mut injuries = Vec::new();
+        for strike in record.strikes.iter().filter(|strike| harms(record, strike)) {
+            let period = (strike.from_ns, strike.until_ns + record.cluster.vantage.backoff_ns());
+            let Harm { impaired, severed } = harm(record, strike);
+            injuries.push(Injury { period, hosts: hosts(strike), impaired, severed: severed.into_iter().collect() });
+            // Kubernetes sets no bound while a server is faulty.
+            if record.cluster.vantage == Vantage::Kubernetes && !strike.members.is_empty() {
+                injuries.push(down(period, servers()));
+            }
+        }
+        // The history before a restore is incomplete.
+        injuries.extend(record.membership.restores.last().map(|restore| down((0, restore.at_ns), servers())));
+        injuries.extend(absences(record).map(|(node, period)| down(period, vec![Host::Node(node)])));
+        Self { injuries, majorities: quorums(record), ended_ns: record.ended_ns, steady: RefCell::default() }
+    }
+
+    /// Returns the periods throughout which one and the same majority could do `work` together with `others`. Those of
+    /// different majorities overlap.
+    pub(crate) fn able(&self, work: Work, others: &[Host]) -> Vec<Period> {
+        let of_majority = |(majority, outvoted): &(Vec<Host>, Vec<Period>)| {
+            gaps(self.harmed(work, &[majority, others].concat()).chain(outvoted.iter().copied()), self.ended_ns)
+        };
+        self.majorities.iter().flat_map(of_majority).collect()
+    }
+
+    /// Returns the periods in which a client could call the containers of a node, which takes no server.
+    pub(crate) fn reachable(&self, client: u32, node: u32) -> Vec<Period> {
+        gaps(self.harmed(Work::Serving, &[Host::Client(client), Host::Node(node)]), self.ended_ns)
+    }
+
+    /// Returns the periods in which the servers could keep pace together with `others`, split wherever another server
+    /// is harmed. This is for bounds that leave room for only one takeover.
+    pub(crate) fn steady(&self, others: &[Host]) -> Vec<Period> {
+        let of_servers = self.injuries.iter().filter(|it| it.hosts.iter().any(|host| host.member().is_some()));
+        let starts = of_servers.map(|it| (it.period.0, it.period.0));
+        let excused = gaps(self.able(Work::KeepingPace, others), self.ended_ns);
+        gaps(excused.into_iter().chain(starts), self.ended_ns)
+    }
+
+    /// Returns the longest [steady](Self::steady) time in an interval, for a node or for the servers alone.
+    pub(crate) fn longest_calm_ns(&self, node: Option<u32>, from_ns: Ns, until_ns: Ns) -> Ns {
+        let mut known = self.steady.borrow_mut();
+        let periods = known.entry(node).or_insert_with(|| self.steady(node.map(Host::Node).as_slice()));
+        longest_overlap_ns(periods, (from_ns, until_ns))
+    }
+
+    /// Returns the time within a period for which the servers alone were excused from keeping pace.
+    pub(crate) fn excused_ns(&self, within: Period) -> Ns {
+        gaps(self.able(Work::KeepingPace, &[]), self.ended_ns).iter().map(|it| overlap_ns(*it, within)).sum()
+    }
+
+    /// Returns the periods in which one of these hosts could not do `work`, or could not reach another.
+    fn harmed(&self, work: Work, hosts: &[Host]) -> impl Iterator<Item = Period> {
+        let hits = move |injury: &&Injury| {
+            let is_impaired = |host| injury.impaired.is_some_and(|it| it <= work) && injury.hosts.contains(host);
+            hosts.iter().any(|host| is_impaired(host) || hosts.iter().any(|to| injury.severed.contains(&(*host, *to))))
+        };
+        self.injuries.iter().filter(hits).map(|injury| injury.period)
+    }
+}
+
+/// Returns whether a fault is strong enough to excuse anything.
+pub(crate) fn harms(record: &Record, strike: &Strike) -> bool {
+    harm(record, strike) != Harm::default()
+}
+
+fn harm(record: &Record, strike: &Strike) -> Harm {
+    let config = &record.config;
+    let nodes = config.cluster.as_ref().map_or(0, |cluster| cluster.nodes);
+    let topology = Topology { members: config.members, client_hosts: config.client_hosts, nodes };
+    let unknown = || Harm { impaired: Some(Work::Serving), severed: Vec::new() };
+    crate::action(record, strike).map_or_else(unknown, |what| faults::harm(what, &hosts(strike), topology))
+}
+
+fn hosts(strike: &Strike) -> Vec<Host> {
+    let members = strike.members.iter().copied().map(Host::Member);
+    let clients = strike.clients.iter().copied().map(Host::Client);
+    members.chain(clients).chain(strike.nodes.iter().copied().map(Host::Node)).collect()
+}
+
+/// Returns the periods in which the harness ran no agent on a node.
+fn absences(record: &Record) -> impl Iterator<Item = (u32, Period)> {
+    let mut absences: BTreeMap<u32, Vec<Period>> = BTreeMap::new();
+    for sight in &record.cluster.sights {
+        let ClusterEvent::Agent { at_ns, node, up } = sight else { continue };
+        let periods = absences.entry(*node).or_default();
+        match (up, periods.last_mut()) {
+            // A fault hit a host whose agent had not started yet.
+            (false, Some(last)) if last.1 == record.ended_ns => {}
+            (false, _) => periods.push((*at_ns, record.ended_ns)),
+            (true, Some(last)) => last.1 = *at_ns,
+            // The agent joins late.
+            (true, None) => periods.push((0, *at_ns)),
+        }
+    }
+    absences.into_iter().flat_map(|(node, periods)| periods.into_iter().map(move |period| (node, period)))
+}
+
+/// Returns the sets of servers that were ever a minimal majority, each with the periods in which it was no quorum.
+fn quorums(record: &Record) -> Vec<(Vec<Host>, Vec<Period>)> {
+    let members = record.config.members;
+    let changes = &record.membership.quorums;
+    let is_quorum = |quorum: &record::Quorum, set: u32| quorum.is_met(|member| set & (1 << member) != 0);
+    let mut sets = BTreeSet::from_iter(majorities(members, |set| set.count_ones() > members / 2));
+    sets.extend(changes.iter().flat_map(|quorum| majorities(members, |set| is_quorum(quorum, set))));
+    // Large clusters have too many majorities to list.
+    sets.insert((1 << members) - 1);
+    let with_periods = |set: u32| {
+        let ends = changes.iter().skip(1).map(|next| next.at_ns).chain([record.ended_ns]);
+        let outvoted = changes.iter().zip(ends).filter(|(quorum, _)| !is_quorum(quorum, set));
+        let hosts = (0..members).filter(|member| set & (1 << member) != 0).map(Host::Member);
+        (hosts.collect(), outvoted.map(|(quorum, until_ns)| (quorum.at_ns, until_ns)).collect())
+    };
+    sets.into_iter().map(with_periods).collect()
+}
+
+/// Returns the parts of a trial that none of the periods covers, in order. An empty period splits a part.
+pub(crate) fn gaps(periods: impl IntoIterator<Item = Period>, ended_ns: Ns) -> Vec<Period> {
+    let mut periods: Vec<Period> = periods.into_iter().chain([(ended_ns, Ns::MAX)]).collect();
+    periods.sort_unstable();
+    let mut covered_ns = 0;
+    let mut gaps = Vec::new();
+    for (from_ns, until_ns) in periods {
+        gaps.extend((covered_ns < from_ns).then_some((covered_ns, from_ns)));
+        covered_ns = covered_ns.max(until_ns);
+    }
+    gaps
+}
+
+/// Returns the longest time that one of the periods shares with `within`.
+pub(crate) fn longest_overlap_ns(periods: &[Period], within: Period) -> Ns {
+    periods.iter().map(|period| overlap_ns(*period, within)).max().unwrap_or(0)
+}
+
+fn overlap_ns(one: Period, other: Period) -> Ns {
+    one.1.min(other.1).saturating_sub(one.0.max(other.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::facts::SECOND_NS;
+    use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use faults::{Component, Cut, FaultAction, Kind, Target};
+
+    /// Returns the excused seconds, if a fault hits these servers from 10 s to 50 s.
+    fn excused(members: &[u32], action: impl Fn(Target) -> FaultAction, work: Work) -> Vec<Period> {
+        let mut history = ClusterHistoryBuilder::new();
+        history.injects(Kind::Kill, action(Target::Members(members.to_vec())), 10, 50).members = members.to_vec();
+        let excused = gaps(Excuses::new(&history.record).able(work, &[]), history.record.ended_ns);
+        excused.iter().map(|(from_ns, until_ns)| (from_ns / SECOND_NS, until_ns / SECOND_NS)).collect()
+    }
+
+    #[test]
+    fn only_the_lack_of_a_healthy_connected_majority_excuses() {
+        let kill = |target| FaultAction::Kill { target };
+        assert_eq!(excused(&[0], kill, Work::KeepingPace), []);
+        assert_eq!(excused(&[0, 1], kill, Work::Writing), [(10, 50)]);
+        assert_eq!(excused(&[0, 1], |side| FaultAction::Partition { side, cut: Cut::Peers }, Work::Writing), []);
+    }
+
+    #[test]
+    fn calm_time_excludes_a_nodes_faults_and_restarts_at_those_of_a_server() {
+        let mut history = ClusterHistoryBuilder::new();
+        history.strike(Kind::PartitionOne, 100, 120).members = vec![0];
+        history.strike(Kind::NodeLink, 150, 200).nodes = vec![1];
+        history.at(220).agent(0, false).at(230).agent(0, true);
+        let calm_s = |record: &Record, node| {
+            Excuses::new(record).longest_calm_ns(node, 90 * SECOND_NS, 300 * SECOND_NS) / SECOND_NS
+        };
+        assert_eq!([None, Some(0), Some(1)].map(|node| calm_s(&history.record, node)), [200, 120, 100]);
+        assert_eq!(calm_s(&history.on_kubernetes().record, None), 120);
+    }
+
+    #[test]
+    fn a_fault_excuses_only_what_its_strength_can_stop() {
+        let delay = |delay_ns| move |target| FaultAction::Delay { target, delay_ns, jitter_ns: 0 };
+        assert_eq!(excused(&[0, 1, 2], delay(1), Work::KeepingPace), []);
+        assert_eq!(excused(&[0, 1, 2], delay(50_000_000), Work::KeepingPace), [(10, 50)]);
+        let hang = |target| FaultAction::Hang { target, component: Component::ApiNews };
+        assert_eq!(excused(&[0, 1, 2], hang, Work::Writing), []);
+        assert_eq!(excused(&[0, 1, 2], hang, Work::Watching), [(10, 50)]);
+    }
+}

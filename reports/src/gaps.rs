@@ -1,0 +1,213 @@
+//! The reasons why trials that held prove less than they seem to: a fault that never fired, or an outage that nothing
+//! judged. Each gives exit code 14.
+
+use crate::healing::seconds;
+use crate::triage::counted;
+use faults::{Fault, Trigger};
+use record::{Availability, CONVERGE_NS, Ns, Outage, PROGRESS_NS, ProbeOutage, Record, Recovery, Strike};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The gaps of some trials, by their cause. A cause names its scenario, so that those of a night stay apart.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gaps(BTreeMap<String, Gap>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Gap {
+    trials: u64,
+    lowest_seed: u64,
+    remedy: String,
+    /// True if a trial made up for the others: a fault that waits for an event need fire only once in a run.
+    is_closed: bool,
+}
+
+impl Gaps {
+    /// Returns a sentence for each gap, with its cause and a remedy.
+    pub fn sentences(&self) -> Vec<String> {
+        let sentence = |(cause, Gap { trials, lowest_seed, remedy, .. }): (&String, &Gap)| {
+            format!("{cause} ({}, first seed {lowest_seed}); {remedy}.", counted(*trials, "trial"))
+        };
+        self.0.iter().filter(|(_, gap)| !gap.is_closed).map(sentence).collect()
+    }
+
+    /// Returns true if there is no gap.
+    pub fn is_empty(&self) -> bool {
+        self.0.values().all(|gap| gap.is_closed)
+    }
+
+    pub(crate) fn add(&mut self, record: &Record) {
+        self.add_written_faults(record);
+        if let Some(needed_ns) = record.outages.iter().filter_map(|it| needed_calm_ns(record, it)).max() {
+            let cause = format!("the calm phase was too short to judge an outage that may take {}", seconds(needed_ns));
+            self.note(record, &cause, "set `calm_seconds` higher than that", false);
+        }
+        for availability in &record.cluster.availability {
+            let Some(remedy) = remedy_for_open_outage(record, availability) else { continue };
+            let cause = format!("an outage of {} was still open and unjudged at the end", availability.probe.name());
+            self.note(record, &cause, remedy, false);
+        }
+    }
+
+    fn add_written_faults(&mut self, record: &Record) {
+        for (number, fault) in (1..).zip(written_faults(record)) {
+            let cause = format!("strike {number}, {}, never fired", fault.kind.name());
+            if record.config.backend.lacks().contains(&fault.kind) {
+                self.note(record, &format!("{cause} on this backend"), "use the default backend", false);
+            }
+            // A shrunk trial keeps its configuration, but only some of its faults.
+            if record.schedule.faults.iter().all(|it| it.id != fault.id) {
+                continue;
+            }
+            let strike = record.strikes.iter().find(|it| it.fault == fault.id);
+            if let Some(bound_ns) = strike.and_then(|it| unreached_bound_ns(record, it)) {
+                let cause = format!("strike {number}, {}, was not on long enough to be judged", fault.kind.name());
+                self.note(
+                    record,
+                    &cause,
+                    &format!("let the trial go on for more than {} after it", seconds(bound_ns)),
+                    false,
+                );
+            }
+            let has_fired = strike.is_some();
+            let remedy = match fault.when {
+                Trigger::At(_) if has_fired => continue,
+                Trigger::At(_) => "move it to a time in the fault phase when no other fault prevents it",
+                Trigger::Marked { .. } => "check its mark with `marks`, or raise `faults_seconds` or --seeds",
+                Trigger::Effect { .. } => "lower its `nth` or `index`, or raise `faults_seconds` or --seeds",
+            };
+            self.note(record, &cause, remedy, has_fired);
+        }
+    }
+
+    fn note(&mut self, record: &Record, cause: &str, remedy: &str, is_closed: bool) {
+        let gap = Gap { trials: 1, lowest_seed: record.seed, remedy: remedy.to_owned(), is_closed };
+        self.merge(&Self([(format!("In {}, {cause}", record.config.scenario), gap)].into()));
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        for (cause, more) in &other.0 {
+            let gap = self.0.entry(cause.clone()).or_insert_with(|| Gap { trials: 0, ..more.clone() });
+            gap.trials += more.trials;
+            gap.lowest_seed = gap.lowest_seed.min(more.lowest_seed);
+            gap.is_closed |= more.is_closed;
+        }
+    }
+}
+
+/// Returns the calm that is needed to judge an open outage of a fault that ended, if the trial had less.
+fn needed_calm_ns(record: &Record, outage: &Outage) -> Option<Ns> {
+    let needed_ns = match outage.recovery {
+        Recovery::Election => PROGRESS_NS,
+        Recovery::Failover | Recovery::PodsReady | Recovery::Controllers | Recovery::Traffic => CONVERGE_NS,
+    };
+    let is_open = outage.until_ns.is_none() && !never_ends(record, record.strikes.get(outage.strike)?);
+    (is_open && record.ended_ns < record.last_healed_ns() + needed_ns).then_some(needed_ns)
+}
+
+fn written_faults(record: &Record) -> impl Iterator<Item = &Fault> {
+    record.config.rules.iter().filter(|_| record.config.faults).flat_map(|it| &it.strikes)
+}
+
+/// Returns the longest bound of the probes, if a fault that never ends was on for less than that.
+fn unreached_bound_ns(record: &Record, strike: &Strike) -> Option<Ns> {
+    let bound_ns =
+        record.cluster.availability.iter().filter_map(|it| it.probe.guarantee().guaranteed().bound_ns).max()?;
+    (never_ends(record, strike) && record.ended_ns <= strike.from_ns + bound_ns).then_some(bound_ns)
+}
+
+/// Returns a remedy if a probe has an open outage that nothing judged. The matrix shows those that are excused for good
+/// as its limits.
+fn remedy_for_open_outage(record: &Record, availability: &Availability) -> Option<&'static str> {
+    let guarantee = availability.probe.guarantee();
+    let has_failed = record.verdicts.iter().any(|it| it.guarantee == guarantee && !it.violations.is_empty());
+    availability.outages.iter().filter(|it| it.is_open && !has_failed).find_map(|outage| {
+        if !is_excused_for_good(record, availability, outage) {
+            return Some("raise `calm_seconds` until it ends or exceeds its bound");
+        }
+        written_faults(record)
+            .any(Fault::outlasts)
+            .then_some("give the strikes `for_seconds`, or spare a majority of the servers and a node")
+    })
+}
+
+/// Returns whether an outage is open, and its end is excused under a fault that never ends.
+pub(crate) fn is_excused_for_good(record: &Record, availability: &Availability, outage: &ProbeOutage) -> bool {
+    outage.is_open
+        && availability.excused.last().is_some_and(|(_, until_ns)| *until_ns >= outage.until_ns)
+        && record.strikes.iter().any(|it| never_ends(record, it))
+}
+
+/// Returns whether a fault is meant to stay. Without a calm phase, an ordinary one can last until the end, too.
+fn never_ends(record: &Record, strike: &Strike) -> bool {
+    let fault = record.schedule.faults.iter().find(|it| it.id == strike.fault);
+    strike.is_frozen(record.ended_ns) && fault.is_none_or(Fault::outlasts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::probes::tests::{S, outage, probed};
+    use crate::summary::tests::violated;
+    use crate::{Summary, exit_code};
+    use faults::{FOREVER_NS, FaultAction, Kind, Swarm, Target};
+    use record::{FaultRules, Probe};
+
+    fn code(trials: &[&Record]) -> u8 {
+        let mut summary = Summary::default();
+        trials.iter().for_each(|it| summary.merge(&Summary::of(it, 1)));
+        exit_code(&summary)
+    }
+
+    fn written(when: Trigger, has_fired: bool) -> Record {
+        let what = FaultAction::Kill { target: Target::Leader };
+        let mut trial = probed(4);
+        trial.schedule.faults = vec![Fault { id: 9, kind: Kind::Kill, when, for_ns: S, what }];
+        trial.config.rules = Some(FaultRules { swarm: Swarm::default(), strikes: trial.schedule.faults.clone() });
+        trial.strikes[0].fault = if has_fired { 9 } else { 0 };
+        trial
+    }
+
+    #[test]
+    fn a_timed_fault_must_fire_in_every_trial_unless_shrinking_removed_it() {
+        let fired = written(Trigger::At(S), true);
+        let mut missed = written(Trigger::At(S), false);
+        assert_eq!([code(&[&fired]), code(&[&fired, &missed])], [0, 14]);
+        let verdict = Summary::of(&missed, 1).verdict("", &|_| String::new());
+        assert!(verdict.contains("In store, strike 1, kill, never fired (1 trial, first seed 4); move"), "{verdict}");
+        missed.schedule.faults.clear();
+        assert_eq!(code(&[&missed]), 0);
+    }
+
+    #[test]
+    fn a_fault_at_a_mark_must_fire_in_one_trial_of_its_scenario() {
+        let when = Trigger::Marked { from: 0, mark: "vote granted".into(), delay_ns: 0 };
+        let mut fired = written(when.clone(), true);
+        let missed = written(when, false);
+        assert_eq!([code(&[&missed]), code(&[&missed, &fired]), code(&[&fired, &missed])], [14, 0, 0]);
+        fired.config.scenario = "other".into();
+        assert_eq!(code(&[&missed, &fired]), 14);
+    }
+
+    #[test]
+    fn an_open_outage_must_fail_or_be_excused_by_a_fault_that_never_ends() {
+        for (judged_s, until_ns, expected) in [(10, S, 14), (10, FOREVER_NS, 14), (0, S, 14), (0, FOREVER_NS, 0)] {
+            let mut trial = probed(1);
+            trial.strikes[0].until_ns = until_ns;
+            outage(&mut trial, Probe::Call, 90..100, judged_s);
+            assert_eq!(code(&[&trial]), expected);
+            assert_eq!(Summary::of(&trial, 1).open_excused().is_some(), expected == 0);
+            violated(&mut trial, Probe::Call.guarantee(), S, "late");
+            assert!(Summary::of(&trial, 1).gaps.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_short_calm_phase_is_a_gap_only_with_an_open_outage() {
+        for (calm_s, until_ns, expected) in [(1, None, 14), (1, Some(S), 0), (110, None, 0)] {
+            let mut trial = probed(1);
+            trial.ended_ns = trial.healed_ns + calm_s * S;
+            trial.outages.push(Outage { strike: 0, recovery: Recovery::PodsReady, from_ns: 0, until_ns });
+            assert_eq!(code(&[&trial]), expected);
+        }
+    }
+}

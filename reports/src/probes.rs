@@ -1,0 +1,159 @@
+//! What users saw: the longest outage of each probe, its failed attempts, and the time that was excused.
+
+use crate::blocks::Block;
+use crate::gaps::is_excused_for_good;
+use crate::healing::seconds;
+use crate::summary::Summary;
+use crate::table::percent;
+use record::{Availability, Ns, Probe, ProbeOutage, Record};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The results of one probe in some trials.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProbeTally {
+    /// The longest outage, as users saw it.
+    pub longest: Option<Longest>,
+    /// The longest part of an outage without an excuse, which the guarantee bounds.
+    pub longest_unexcused: Option<Longest>,
+    pub attempts: u64,
+    pub failed_attempts: u64,
+    /// The excused part of `fault_phase_ns`.
+    pub excused_ns: Ns,
+    pub fault_phase_ns: Ns,
+    /// Outages that a fault which never ends still excused at the end of their trial.
+    pub open_excused: u64,
+}
+
+/// The longest of some times. Among equals, the lowest seed wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Longest {
+    pub ns: Ns,
+    /// True if the trial ended first.
+    pub is_open: bool,
+    pub seed: Reverse<u64>,
+}
+
+/// Adds the probes of a checked trial.
+pub(crate) fn add(probes: &mut BTreeMap<Probe, ProbeTally>, record: &Record) {
+    for availability in &record.cluster.availability {
+        probes.entry(availability.probe).or_default().merge(&ProbeTally::of(record, availability));
+    }
+}
+
+impl ProbeTally {
+    pub(crate) fn of(record: &Record, availability: &Availability) -> Self {
+        let Availability { probe, outages, excused } = availability;
+        let seed = Reverse(record.seed);
+        let whole = |it: &ProbeOutage| Longest { ns: it.until_ns - it.from_ns, is_open: it.is_open, seed };
+        let unexcused = |it: &ProbeOutage| Longest { ns: it.judged_ns, is_open: false, seed };
+        let attempts = || record.cluster.probes.iter().filter(|it| it.probe == *probe);
+        Self {
+            longest: outages.iter().map(whole).max(),
+            longest_unexcused: outages.iter().map(unexcused).filter(|it| it.ns > 0).max(),
+            attempts: attempts().count() as u64,
+            failed_attempts: attempts().filter(|it| it.result.is_err()).count() as u64,
+            excused_ns: excused.iter().map(|(from, until)| record.healed_ns.min(*until).saturating_sub(*from)).sum(),
+            fault_phase_ns: record.healed_ns,
+            open_excused: outages.iter().filter(|it| is_excused_for_good(record, availability, it)).count() as u64,
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.longest = self.longest.max(other.longest);
+        self.longest_unexcused = self.longest_unexcused.max(other.longest_unexcused);
+        self.attempts += other.attempts;
+        self.failed_attempts += other.failed_attempts;
+        self.excused_ns += other.excused_ns;
+        self.fault_phase_ns += other.fault_phase_ns;
+        self.open_excused += other.open_excused;
+    }
+}
+
+impl Summary {
+    /// Returns the table of the probes with its note, for a document.
+    pub(crate) fn probe_blocks(&self) -> impl Iterator<Item = Block> {
+        self.probe_table().map(Block::Table).into_iter().chain(self.open_excused().map(Block::Text))
+    }
+
+    /// Returns a header and a row for each probe, or `None` if no probe ran.
+    pub(crate) fn probe_table(&self) -> Option<Vec<Vec<String>>> {
+        let describe = |longest: Option<Longest>| {
+            let Some(Longest { ns, is_open, seed }) = longest else { return "none".to_owned() };
+            let seed = if self.trials > 1 { format!(", seed {}", seed.0) } else { String::new() };
+            format!("{}{}{seed}", if is_open { "over " } else { "" }, seconds(ns))
+        };
+        let header = ["What users saw", "longest outage", "unexcused", "bound", "failed", "time excused"];
+        let rows = self.probes.iter().map(|(probe, tally)| {
+            vec![
+                probe.name().to_owned(),
+                describe(tally.longest),
+                describe(tally.longest_unexcused),
+                probe.guarantee().guaranteed().bound_ns.map(seconds).unwrap_or_default(),
+                format!("{} of {}", tally.failed_attempts, tally.attempts),
+                percent(tally.excused_ns, tally.fault_phase_ns),
+            ]
+        });
+        (!self.probes.is_empty()).then(|| [header.map(String::from).into()].into_iter().chain(rows).collect())
+    }
+
+    pub(crate) fn has_failed(&self, probe: Probe) -> bool {
+        self.guarantees.get(&probe.guarantee()).is_some_and(|it| it.failed > 0)
+    }
+
+    /// Returns a sentence about the outages that are excused for good, if there are any.
+    pub(crate) fn open_excused(&self) -> Option<String> {
+        let count: u64 = self.probes.values().map(|it| it.open_excused).sum();
+        (count > 0).then(|| format!("Outages still open at the end, and excused by a fault that never ends: {count}"))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::summary::tests::record;
+    use record::{ProbeAttempt, Verdict};
+
+    pub(crate) const S: Ns = 1_000_000_000;
+
+    /// Returns a trial of 100 s, of which 80 s have faults. Each probe succeeds once a second.
+    pub(crate) fn probed(seed: u64) -> Record {
+        let mut trial = Record { healed_ns: 80 * S, ..record(seed) };
+        for probe in Probe::ALL {
+            let attempt = |at| ProbeAttempt { probe, client: 0, from_ns: at, until_ns: at + S, result: Ok("a".into()) };
+            trial.cluster.probes.extend((0..100).map(|second| attempt(second * S)));
+            trial.cluster.availability.push(Availability { probe, outages: vec![], excused: vec![] });
+            let guarantee = probe.guarantee();
+            trial.verdicts.push(Verdict { guarantee, tested: 1, violations: vec![], largest_ns: None });
+        }
+        trial
+    }
+
+    /// Adds an outage, of which all after the first `judged_s` is excused.
+    pub(crate) fn outage(trial: &mut Record, probe: Probe, seconds: std::ops::Range<u64>, judged_s: u64) {
+        let from_ns = seconds.start * S;
+        let until_ns = seconds.end * S;
+        let judged_ns = judged_s * S;
+        let availability = &mut trial.cluster.availability[probe as usize];
+        availability.outages.push(ProbeOutage { from_ns, until_ns, judged_ns, is_open: until_ns == trial.ended_ns });
+        availability.excused.extend((from_ns + judged_ns < until_ns).then_some((from_ns + judged_ns, until_ns)));
+        let attempts = trial.cluster.probes.iter_mut().filter(|it| it.probe == probe);
+        attempts.filter(|it| seconds.contains(&(it.from_ns / S))).for_each(|it| it.result = Err("timeout".into()));
+    }
+
+    #[test]
+    fn each_longest_time_has_its_own_seed_and_only_the_fault_phase_counts_as_excused() {
+        let mut summary = Summary::default();
+        for (seed, seconds, judged_s) in [(1, 54..90, 2), (3, 10..17, 7), (2, 10..17, 7)] {
+            let mut trial = probed(seed);
+            outage(&mut trial, Probe::Write, seconds, judged_s);
+            summary.merge(&Summary::of(&trial, 1));
+        }
+        let table = summary.probe_table().unwrap();
+        assert_eq!(table[1], ["API writes", "36 s, seed 1", "7.0 s, seed 2", "20 s", "50 of 300", "10.0 %"]);
+        assert_eq!(table[2][1..3], ["none", "none"]);
+        let start = r#"{"probes":{"write":{"longest":{"ns":36000000000,"is_open":false,"seed":1}"#;
+        assert!(summary.json().starts_with(start), "{}", summary.json());
+    }
+}

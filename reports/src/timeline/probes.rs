@@ -1,0 +1,71 @@
+//! The lanes of what users saw: the success of each probe, and the ready replicas.
+
+use super::{Lane, Mark, Sort, words};
+use crate::triage::counted;
+use record::{Availability, Ns, Probe, ProbeAttempt, Record};
+use std::collections::BTreeMap;
+
+/// Height in pixels that the clients of a probe share.
+const BARS: u32 = 12;
+
+/// Space in pixels above and below them, in which excused time shows.
+const MARGIN: u32 = 4;
+
+/// Height in pixels of the largest number of ready replicas.
+const REPLICAS: u32 = 36;
+
+pub(super) fn lanes(record: &Record) -> Vec<Lane> {
+    record.cluster.availability.iter().map(|it| lane(record, it)).chain(replicas(record)).collect()
+}
+
+fn lane(record: &Record, Availability { probe, excused, .. }: &Availability) -> Lane {
+    let height = BARS + 2 * MARGIN;
+    let mut marks = Vec::new();
+    for &(from_ns, until_ns) in excused {
+        let text = "excused, because faults left nobody to do the work";
+        marks.push(Mark { height, ..mark(Sort::Excused, "shaded", from_ns, until_ns.min(record.ended_ns), text) });
+    }
+    let mut clients: BTreeMap<u32, Vec<&ProbeAttempt>> = BTreeMap::new();
+    for attempt in record.cluster.probes.iter().filter(|it| it.probe == *probe) {
+        clients.entry(attempt.client).or_default().push(attempt);
+    }
+    for (row, (client, attempts)) in (0..).zip(&clients) {
+        let height = (BARS / clients.len() as u32).max(1);
+        let mut runs = attempts.chunk_by(|a, b| a.result.is_ok() == b.result.is_ok()).peekable();
+        while let Some(run) = runs.next() {
+            let until_ns = run[run.len() - 1].until_ns.max(runs.peek().map_or(0, |next| next[0].from_ns));
+            let shade = if run[0].result.is_ok() { "succeeded" } else { "failed" };
+            let why = run[0].result.as_ref().err().map(|why| format!(": {why}")).unwrap_or_default();
+            let count = counted(run.len() as u64, "attempt");
+            let text = format!("{}, {count} of client {client} {shade}{why}", probe.name());
+            let y = MARGIN + row * height;
+            marks.push(Mark { y, height, ..mark(Sort::Probe, shade, run[0].from_ns, until_ns, &text) });
+        }
+    }
+    let name = match probe {
+        Probe::Write => "writes",
+        Probe::Watch => "watches",
+        Probe::Pod => "new pod",
+        Probe::Call => "Service",
+    };
+    Lane { name: name.to_owned(), height, marks }
+}
+
+fn replicas(record: &Record) -> Option<Lane> {
+    let changes = &record.cluster.ready_replicas;
+    let most = changes.iter().map(|(_, ready)| *ready).max()?.max(1);
+    let ends = changes.iter().skip(1).map(|(at_ns, _)| *at_ns).chain([record.ended_ns]);
+    let marks = changes.iter().zip(ends).map(|(&(from_ns, ready), until_ns)| {
+        let height = (REPLICAS * ready / most).max(1);
+        let step = mark(Sort::Replicas, "counted", from_ns, until_ns, &counted(ready.into(), "ready replica"));
+        Mark { y: REPLICAS - height, height, label: ready.to_string(), ..step }
+    });
+    Some(Lane { name: "replicas".to_owned(), height: REPLICAS, marks: marks.collect() })
+}
+
+/// Returns a mark that has no place in its lane yet.
+fn mark(sort: Sort, shade: &str, from_ns: Ns, until_ns: Ns, text: &str) -> Mark {
+    let until_ns = until_ns.max(from_ns);
+    let title = words::limited(&format!("{} to {}: {text}", words::at(from_ns), words::at(until_ns)));
+    Mark { sort, shade: shade.to_owned(), from_ns, until_ns, y: 0, height: 0, label: String::new(), title }
+}
