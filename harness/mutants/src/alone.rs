@@ -81,11 +81,14 @@ impl<'a> Alone<'a> {
         // A file left by an earlier search would wrongly show that this search reached the bug.
         let _ = fs::remove_file(&reached);
         let SearchLimits { seeds, budget_s } = self.setting.effort;
-        let (mut summary, mut first, mut unsound) = (RunSummary::default(), 1, None);
-        while first <= seeds && summary.cpu_s < budget_s as f64 {
+        let mut summary = RunSummary::default();
+        let mut unsound = None;
+        let mut first = patch.seed.map_or(1, u64::from);
+        let end = first + seeds;
+        while first < end && summary.cpu_s < budget_s as f64 {
             let mut command = self.command(&patch.scenario, variant, &directory);
             command.env(switch::BUG, &patch.name).env(switch::REACHED, &reached).arg("--until-failure");
-            command.args(["--seed", &first.to_string(), "--seeds", &(seeds + 1 - first).to_string()]);
+            command.args(["--seed", &first.to_string(), "--seeds", &(end - first).to_string()]);
             command.args(["--budget", &(budget_s - summary.cpu_s as u64).to_string()]);
             let more = finish(command, &directory)?;
             summary = RunSummary { trials: summary.trials + more.trials, cpu_s: summary.cpu_s + more.cpu_s, ..more };

@@ -78,8 +78,17 @@ const BLIND_DIRECTORIES: [&str; 3] = ["faults", "workloads", "harness/checkers"]
 pub const STORES: [&str; 4] = ["store", "store-5", "busy", "calm"];
 
 /// Scenarios of a whole orchestrator.
-pub const CLUSTERS: [&str; 8] =
-    ["deployments", "harbour", "squall", "self-healing", "cloud", "operations", "conformance", "conformance-storm"];
+pub const CLUSTERS: [&str; 9] = [
+    "deployments",
+    "harbour",
+    "squall",
+    "self-healing",
+    "lasting-faults",
+    "cloud",
+    "operations",
+    "conformance",
+    "conformance-storm",
+];
 
 /// Name of the failure in which product code panicked or a process died.
 pub const CRASH: &str = "crash";

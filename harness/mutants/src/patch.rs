@@ -46,6 +46,8 @@ pub struct Patch {
     pub source: String,
     /// Scenario in which it is tried alone if the default search misses it.
     pub scenario: String,
+    /// First seed to try there, if not 1.
+    pub seed: Option<u32>,
     /// Description of the change.
     pub mechanism: String,
     pub files: Vec<FilePatch>,
@@ -146,6 +148,7 @@ pub fn parse(name: &str, text: &str) -> Result<Patch, String> {
         round: number("Round")?,
         source: field("Source")?,
         scenario: field("Scenario").unwrap_or_default(),
+        seed: number("Seed")?,
         mechanism: field("Mechanism")?,
         files: parse_files(body)?,
     };
