@@ -24,14 +24,16 @@ const LEGEND: &str = "Seconds without service, rounded up, in the worst seed. Th
     ready again, if longer. ✗ failed, † a limit, ∞ never healed, · not run.";
 
 impl Grid {
-    /// Returns the numbers of cells by result, in one line.
+    /// Returns the numbers of cells by result, in one line. Names the cell if only one ran.
     pub fn digest(&self) -> String {
         let all = cells().count();
         let ran = self.ran().count();
         let held = self.ran().filter(|(_, it)| it.worst.state == State::Held).count();
         let failed = self.failed().len();
         let limits = counted((ran - held - failed) as u64, "limit");
-        format!("Lasting faults: {ran} of {all} cells ran; {held} held, {limits}, {failed} failed")
+        let only = self.ran().next().filter(|_| ran == 1);
+        let which = only.map_or_else(|| format!("{ran} of {all} cells ran"), |(cell, _)| name(cell));
+        format!("Lasting faults: {which}; {held} held, {limits}, {failed} failed")
     }
 
     /// Names the cells that failed, each with its seed.
