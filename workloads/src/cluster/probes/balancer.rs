@@ -8,6 +8,7 @@ use crate::cluster::{REQUEST_TIMEOUT, Setting};
 use client::{Client, ClientConfig, JSON, Method};
 use futures::future::{Either, join_all, select};
 use rt::Live;
+use rt::time::Instant;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -60,6 +61,14 @@ impl Server {
             self.is_ready.set(response.ok().map(|it| it.code == 200));
             rt::time::sleep(if is_calm(setting) { CALM_CHECK_INTERVAL } else { CHECK_INTERVAL }).await;
         }
+    }
+
+    /// Returns whether the server says that it has started since `then`. Only the response to a watch has its uptime.
+    pub(super) async fn has_restarted(&self, then: Instant) -> bool {
+        let path = "/api/v1/namespaces?watch=true&timeoutSeconds=1&fieldSelector=metadata.name%3Ddefault";
+        let response = self.api.request(Method::GET, path, JSON, <_>::default()).await;
+        let uptime_ms = response.ok().and_then(|it| it.headers.get("seaworthy-uptime")?.to_str().ok()?.parse().ok());
+        uptime_ms.is_some_and(|ms| Duration::from_millis(ms) < then.elapsed())
     }
 
     /// Awaits an exchange with this server, unless the load balancer closes its connection first.

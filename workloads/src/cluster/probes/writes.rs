@@ -1,15 +1,16 @@
 //! The probes of writes and watches. Each client changes a ConfigMap of its own, and watches it.
 
-use super::balancer::Balancer;
+use super::balancer::{Balancer, Server};
 use super::{Attempts, RETRY_DELAY};
 use crate::cluster::Setting;
 use api::core::v1::{ConfigMap, Namespace};
 use api::{ObjectExt, ObjectMeta};
 use client::{Client, Error, WatchEvent, WatchOptions};
-use futures::future::join;
+use futures::future::{Either, join, select};
 use record::{PROBE_NAMESPACE, Probe};
 use rt::Live;
-use rt::time::{sleep, timeout};
+use rt::time::{Instant, sleep, timeout};
+use std::pin::pin;
 use std::time::Duration;
 
 /// Time between two writes of a client.
@@ -25,6 +26,8 @@ struct Watched {
     server: String,
     /// Version of the ConfigMap that it delivered last.
     revision: i64,
+    /// The last version that it did not deliver within the timeout.
+    missed: i64,
 }
 
 /// Runs one client.
@@ -81,8 +84,24 @@ async fn delivery(watched: &Live<Watched>, revision: i64) -> Result<String, Stri
         }
     };
     let result = timeout(DELIVERY_TIMEOUT, delivered).await;
+    if result.is_err() {
+        watched.set(Watched { missed: revision, ..watched.get() });
+    }
     let Watched { server, .. } = watched.get();
     result.map(|()| server.clone()).map_err(|_| format!("the watch on {server} lacks revision {revision}"))
+}
+
+/// Completes if the watch is late because its server has restarted. A reboot between two checks of the load balancer
+/// leaves a half-open connection that no server can end, and the simulator has no TCP keepalive to find it.
+async fn reset(server: &Server, watched: &Live<Watched>) {
+    let silent_since = Instant::now();
+    loop {
+        watched.changed().await;
+        let Watched { revision, missed, .. } = watched.get();
+        if revision < missed && server.has_restarted(silent_since).await {
+            return;
+        }
+    }
 }
 
 /// Watches the ConfigMap forever, and resumes from the last version whenever a watch ends.
@@ -99,7 +118,7 @@ async fn watch(balancer: &Balancer, client: u32, name: &str, watched: &Live<Watc
         watched.set(Watched { server: server.address.clone(), ..watched.get() });
         let follow = async {
             let mut events = server.api.watch::<ConfigMap>(PROBE_NAMESPACE, &options).await?;
-            while let Some(event) = events.next().await {
+            while let Either::Left((Some(event), _)) = select(pin!(events.next()), pin!(reset(server, watched))).await {
                 if let WatchEvent::Added(map) | WatchEvent::Modified(map) = event? {
                     map.resource_version().clone_into(&mut options.resource_version);
                     watched.set(Watched { revision: revision(&map), ..watched.get() });
