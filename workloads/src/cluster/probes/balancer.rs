@@ -23,6 +23,7 @@ pub(super) struct Balancer(Vec<Server>);
 pub(super) struct Server {
     pub(super) address: String,
     pub(super) api: Client,
+    config: ClientConfig,
     /// The result of the last check; `None` without a response.
     is_ready: Live<Option<bool>>,
 }
@@ -30,8 +31,9 @@ pub(super) struct Server {
 impl Balancer {
     pub(super) fn new(config: &ClientConfig) -> Self {
         let server = |address: &String| {
-            let api = Client::new(ClientConfig { endpoints: vec![address.clone()], ..config.clone() });
-            Server { address: address.clone(), api: api.with_limits(REQUEST_TIMEOUT, 1), is_ready: Live::default() }
+            let config = ClientConfig { endpoints: vec![address.clone()], ..config.clone() };
+            let api = Client::new(config.clone()).with_limits(REQUEST_TIMEOUT, 1);
+            Server { address: address.clone(), api, config, is_ready: Live::default() }
         };
         Self(config.endpoints.iter().map(server).collect())
     }
@@ -66,7 +68,9 @@ impl Server {
     /// Returns whether the server says that it has started since `then`. Only the response to a watch has its uptime.
     pub(super) async fn has_restarted(&self, then: Instant) -> bool {
         let path = "/api/v1/namespaces?watch=true&timeoutSeconds=1&fieldSelector=metadata.name%3Ddefault";
-        let response = self.api.request(Method::GET, path, JSON, <_>::default()).await;
+        // A timeout of the shared client would end its watches, and so hide a stuck one.
+        let api = Client::new(self.config.clone()).with_limits(REQUEST_TIMEOUT, 1);
+        let response = api.request(Method::GET, path, JSON, <_>::default()).await;
         let uptime_ms = response.ok().and_then(|it| it.headers.get("seaworthy-uptime")?.to_str().ok()?.parse().ok());
         uptime_ms.is_some_and(|ms| Duration::from_millis(ms) < then.elapsed())
     }
