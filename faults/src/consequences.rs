@@ -53,7 +53,7 @@ pub enum Work {
     KeepingPace,
 }
 
-/// What a fault takes away while it is active. The default is a fault too weak to matter.
+/// The effects of an active fault on hosts and links. The default is a fault too weak to matter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Harm {
     /// The first work that its hosts cannot be expected to do.

@@ -1,4 +1,4 @@
-//! What users saw: the longest outage of each probe, its failed attempts, and the time that was excused.
+//! Summarizes the longest outage of each probe, its failed attempts, and the time that was excused.
 
 use crate::blocks::Block;
 use crate::gaps::is_excused_for_good;

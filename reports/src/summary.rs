@@ -71,7 +71,7 @@ pub struct Summary {
     pub lacking: BTreeSet<String>,
     /// Faults that the hosts or the system of a real trial do not support, with the reasons.
     pub left_out: BTreeMap<String, String>,
-    /// What users saw. Probes that never ran are missing.
+    /// The results of each probe. Probes that never ran are missing.
     #[serde(default)]
     pub probes: BTreeMap<Probe, ProbeTally>,
     /// The cells of the matrix of lasting faults.

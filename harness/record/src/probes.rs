@@ -1,4 +1,4 @@
-//! What users see of a cluster: the attempts of four probes, and the outages among them.
+//! The availability of a cluster to its users: the attempts of four probes, and the outages among them.
 
 use crate::Guarantee;
 use faults::Ns;
