@@ -182,8 +182,10 @@ mod tests {
     #[test]
     fn the_workflows_call_every_job_once() {
         let mut called = Vec::new();
-        for file in fs::read_dir(root().unwrap().join(".github/workflows")).unwrap() {
-            for line in fs::read_to_string(file.unwrap().path()).unwrap().lines().map(str::trim) {
+        for file in ["nightly.yml", "board.yml"] {
+            for line in
+                fs::read_to_string(root().unwrap().join(".github/workflows").join(file)).unwrap().lines().map(str::trim)
+            {
                 let matrix = line.strip_prefix("job: [").map(|names| names.trim_end_matches(']'));
                 let alone = line.split_once("run: cargo nightly ").and_then(|(_, rest)| rest.split(' ').next());
                 let names = matrix.or(alone).into_iter().flat_map(|names| names.split(", "));

@@ -1,0 +1,41 @@
+# Runs the lints, all tests and some trials; see docs/contributing/builds.md.
+name: ci
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-latest
+    container:
+      # The version is fixed, because each release of Clippy has new lints.
+      image: rust:1.95-bookworm
+      # Tests create mounts, networks and cgroups, and leave orphans that must be reaped.
+      options: --privileged --cgroupns=host --init
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - name: Trust the checkout, which belongs to another user
+        run: git config --global --add safe.directory '*'
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs
+          path: |
+            target/ci-*.log
+            target/trials
+          if-no-files-found: ignore
+          retention-days: 7

@@ -1,0 +1,53 @@
+# Builds and tests the archive of a tag, and attaches it and its checksum to the tag's release.
+name: release
+
+on:
+  push:
+    tags: ["**"]
+
+permissions:
+  contents: read
+
+jobs:
+  archive:
+    runs-on: ubuntu-latest
+    container:
+      # `seatrial` needs a glibc as new as this image's.
+      image: rust:1.95-bookworm
+      # The test of the archive creates mounts and a network.
+      options: --privileged --init
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - name: Trust the checkout, which belongs to another user
+        run: git config --global --add safe.directory '*'
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: cargo nightly archive
+      - uses: actions/upload-artifact@v4
+        with:
+          name: archive
+          path: target/dist/*.tar.gz
+          if-no-files-found: error
+          overwrite: true
+          retention-days: 7
+
+  # A separate job, so that no build script runs with the right to write.
+  publish:
+    needs: archive
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+      GH_REPO: ${{ github.repository }}
+      TAG: ${{ github.ref_name }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: archive
+      - run: sha256sum seaworthy-*.tar.gz > SHA256SUMS
+      - run: gh release view "$TAG" || gh release create "$TAG" --verify-tag --notes "See CHANGELOG.md."
+      - run: gh release upload "$TAG" seaworthy-*.tar.gz SHA256SUMS --clobber
