@@ -6,9 +6,12 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{env, fs, io};
 
-const LOCK_FILE: &str = "../../Cargo.lock";
+const WORKSPACE: &str = "../..";
+/// Names the directory of `k8s-openapi`, for builds in which cargo cannot be asked.
+const OVERRIDE: &str = "SEAWORTHY_K8S_OPENAPI";
 /// The module of the feature that the workspace enables.
 const MODULE: &str = "src/v1_35";
 
@@ -17,12 +20,7 @@ type Descriptions = BTreeMap<(String, String), String>;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut descriptions = Descriptions::new();
-    match sources() {
-        Some(directory) => collect(&directory, &mut descriptions)?,
-        None => println!(
-            "cargo::warning=no sources of k8s-openapi in CARGO_HOME or vendor/: kubectl explain will lack descriptions"
-        ),
-    }
+    collect(&sources()?.join(MODULE), &mut descriptions)?;
     let rows: Vec<_> = descriptions.iter().map(|(key, literal)| format!("({key:?}, {literal})")).collect();
     fs::write(Path::new(&env::var("OUT_DIR")?).join("descriptions.rs"), format!("&[{}]", rows.join(",\n")))?;
     // The text belongs to the version of Kubernetes, which changes only with MODULE.
@@ -30,14 +28,33 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Finds the locked version. `cargo metadata` would download the dependencies of all other crates and platforms.
-fn sources() -> Option<PathBuf> {
-    let lock = fs::read_to_string(LOCK_FILE).ok()?;
-    let (version, _) = lock.split_once("name = \"k8s-openapi\"\nversion = \"")?.1.split_once('"')?;
-    let home = env::var_os("CARGO_HOME").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".cargo")))?;
-    let registries = fs::read_dir(home.join("registry/src")).into_iter().flatten().flatten();
-    let packages = registries.map(|registry| registry.path().join(format!("k8s-openapi-{version}")));
-    packages.chain([PathBuf::from("../../vendor/k8s-openapi")]).map(|it| it.join(MODULE)).find(|it| it.is_dir())
+/// Asks cargo for the directory of `k8s-openapi`, by way of a package with that one dependency. For the workspace, it
+/// would need the dependencies of all other crates and tests too.
+fn sources() -> Result<PathBuf, Box<dyn Error>> {
+    if let Some(directory) = env::var_os(OVERRIDE) {
+        return Ok(directory.into());
+    }
+    let workspace = fs::read_to_string(format!("{WORKSPACE}/Cargo.toml"))?;
+    let dependency = workspace.lines().find(|line| line.starts_with("k8s-openapi =")).ok_or("no k8s-openapi")?;
+    let manifest = Path::new(&env::var("OUT_DIR")?).join("Cargo.toml");
+    let package = "package.name = 'query'\nlib.path = 'descriptions.rs'\n[workspace]";
+    fs::write(&manifest, format!("{package}\n[dependencies]\n{dependency}\n"))?;
+    let lock = manifest.with_extension("lock");
+    fs::write(&lock, fs::read(format!("{WORKSPACE}/Cargo.lock"))?)?;
+
+    let mut cargo = Command::new(env::var("CARGO")?);
+    cargo.args(["metadata", "--offline", "--format-version=1", "--filter-platform", &env::var("TARGET")?]);
+    let mut output = cargo.arg("--manifest-path").arg(manifest).output()?;
+    if !output.status.success() {
+        // `cargo install` without `--locked` has downloaded other versions.
+        fs::remove_file(lock)?;
+        output = cargo.output()?;
+    }
+    eprint!("{}", String::from_utf8_lossy(&output.stderr));
+    let metadata = String::from_utf8(output.stdout)?;
+    let manifests = metadata.split("\"manifest_path\":\"").skip(1).filter_map(|rest| rest.split('"').next());
+    let found = manifests.filter_map(|path| Path::new(path).parent()).find(|it| it.join(MODULE).is_dir());
+    Ok(found.ok_or(format!("cargo does not find k8s-openapi; set {OVERRIDE} to its absolute path"))?.to_owned())
 }
 
 fn collect(directory: &Path, descriptions: &mut Descriptions) -> io::Result<()> {
