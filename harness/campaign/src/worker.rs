@@ -87,7 +87,7 @@ fn respond<J: Job>() -> anyhow::Result<()> {
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut line = String::new();
     BufReader::new(&socket).read_line(&mut line)?;
-    let job: J = serde_json::from_str(&line).context("cannot parse the job")?;
+    let job: J = serde_json::from_slice(line.as_bytes()).context("cannot parse the job")?;
     let prepared = job.prepare();
     end_with_runner(socket.try_clone()?, J::GRACE_PERIOD);
     let outcome: Outcome<J> = prepared.and_then(|()| job.run()).map_err(|error| format!("{error:#}"));

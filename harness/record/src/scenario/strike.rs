@@ -63,8 +63,13 @@ impl Strike {
 
     fn action(&self, when: &Trigger, config: &Config) -> Result<FaultAction, String> {
         let kind = *self.kind.get_ref();
-        let what = FaultAction::deserialize(self.what.get_ref().clone())
-            .map_err(|error| format!("`what`: {}", error.to_string().trim_end().replace('\n', " ")))?;
+        // By way of text, because serde would compile another parser of all faults for `toml::Value`.
+        let what = toml::de::ValueDeserializer::parse(&inline(self.what.get_ref()))
+            .and_then(FaultAction::deserialize)
+            .map_err(|mut error| {
+                error.set_input(None);
+                format!("`what`: {}", error.to_string().trim_end().replace('\n', " "))
+            })?;
         if !kind.fits(&what) {
             return Err(format!("`what` is not an action of {}", kind.name()));
         }

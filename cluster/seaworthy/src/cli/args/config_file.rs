@@ -8,10 +8,12 @@
 //!
 //! The command line takes precedence over the file. Errors name the file and the line.
 
+use serde::de::value::{MapAccessDeserializer, MapDeserializer};
 use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt::{self, Display};
 use toml::Spanned;
+use toml::de::{DeTable, ValueDeserializer};
 
 /// The contents of a server's configuration file.
 #[derive(Debug, Default, Deserialize)]
@@ -217,10 +219,19 @@ impl Source {
     /// # Errors
     /// Returns the parse error, with the file and the line.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, String> {
-        toml::from_str(&self.text).map_err(|error| {
+        // `toml::from_str` would compile the parser of a large struct four times: also for arrays, dates and spans.
+        let mut key_at = 0;
+        let settings = DeTable::parse(&self.text).and_then(|table| {
+            let entries = table.into_inner().into_iter().map(|(key, value)| {
+                key_at = key.span().start;
+                (key.into_inner(), ValueDeserializer::from(value))
+            });
+            T::deserialize(MapAccessDeserializer::new(MapDeserializer::new(entries)))
+        });
+        settings.map_err(|error| {
             // The parser's messages can have several lines, with the expected names at the end.
             let what = error.message().replace('\n', " ");
-            self.at(error.span().map_or(0, |span| span.start), &what)
+            self.at(error.span().map_or(key_at, |span| span.start), &what)
         })
     }
 
