@@ -88,6 +88,9 @@ pub(crate) fn current() -> &'static dyn Backend {
     SELECTED.get().unwrap_or(&Real)
 }
 
+/// The real backend. Another backend may use its files, whose system calls then run by [`Backend::unblock`].
+pub const REAL: &dyn Backend = &Real;
+
 pub(crate) fn is_real() -> bool {
     SELECTED.get().is_none()
 }

@@ -42,6 +42,15 @@ struct File {
     file: Arc<fs::File>,
 }
 
+struct Lock(fs::File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting has a copy of the descriptor until its exec.
+        let _ = rustix::fs::flock(&self.0, rustix::fs::FlockOperation::Unlock);
+    }
+}
+
 impl Dir {
     pub(super) async fn open(path: &str) -> io::Result<Self> {
         let path: Arc<str> = path.into();
@@ -84,7 +93,7 @@ impl backend::Dir for Dir {
             let file = options.open(path)?;
             rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
             // The kernel releases the lock with the descriptor, however the process exits.
-            Ok(Box::new(file) as backend::Lock)
+            Ok(Box::new(Lock(file)) as backend::Lock)
         })
         .await
     }

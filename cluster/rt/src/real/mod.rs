@@ -195,7 +195,7 @@ fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> {
     async fn run<T: 'static>(work: Work) -> io::Result<T> {
-        downcast(on_blocking_thread(work).await.ok_or_else(|| io::Error::other("the runtime is shutting down"))?)
+        downcast(backend::current().unblock("files", work).await)
     }
     run(Box::new(move || Box::new(work())))
 }

@@ -229,7 +229,7 @@ fn written_data_is_sent_without_a_flush() {
         let wait = async { drop(reader.read(&mut [0; 8]).await) };
         let read = async {
             let mut bytes = vec![0; written];
-            timeout(50 * SHORT_WAIT, theirs.read_exact(&mut bytes)).await.expect("all of it comes").unwrap();
+            timeout(needs::TIMEOUT, theirs.read_exact(&mut bytes)).await.expect("all of it comes").unwrap();
             bytes
         };
         let bytes = tokio::select! {
@@ -305,7 +305,7 @@ fn connection_closes_when_the_client_authority_is_no_longer_trusted() {
         let (mut idle, _client) = connect(Some(old.client("ann", "dev"))).await;
         let others = [connect(Some(new.client("bob", "dev"))).await, connect(None).await];
         let retire = async { server.renew(&ServerTls::new(&new.server, &new.authority.certificate).unwrap()) };
-        let (read, ()) = tokio::join!(timeout(Duration::from_secs(5), idle.read_u8()), retire);
+        let (read, ()) = tokio::join!(timeout(needs::TIMEOUT, idle.read_u8()), retire);
         assert_eq!(read.unwrap().unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
         assert!(idle.write_u8(1).await.is_err());
         for (mut accepted, mut client) in others {

@@ -6,8 +6,8 @@ use crate::signer::HashSigner;
 use crate::{Executor, net, turmoil};
 use async_trait::async_trait;
 use rt::backend::{
-    Backend, Cryptography, Dir, FileSystem, KernelChange, Network, Output, Process, Signer, Stream, Supervision, Task,
-    TcpListener, TcpStream, Timer, UdpSocket, UnixListener, Work,
+    Backend, Cryptography, Dir, FileSystem, KernelChange, Network, Output, Process, REAL, Signer, Stream, Supervision,
+    Task, TcpListener, TcpStream, Timer, UdpSocket, UnixListener, Work,
 };
 use rt::process;
 use rt::random::Random;
@@ -28,6 +28,10 @@ fn node() -> Arc<NodeContext> {
 /// Like [`node`], but avoids the clone. For frequent calls.
 fn with_node<R>(read: impl FnOnce(&NodeContext) -> R) -> R {
     context::with(read).expect(HAS_CONTEXT)
+}
+
+fn has_real_files() -> bool {
+    with_node(|node| node.world.is_test_host())
 }
 
 #[async_trait]
@@ -87,11 +91,15 @@ impl Backend for Simulated {
     }
 
     async fn open_dir(&self, path: &str) -> io::Result<Arc<dyn Dir>> {
-        Ok(Arc::new(node().disk.open_dir(&process::absolute(path)?).await?))
+        let path = process::absolute(path)?;
+        if has_real_files() {
+            return REAL.open_dir(&path).await;
+        }
+        Ok(Arc::new(node().disk.open_dir(&path).await?))
     }
 
     fn file_system(&self) -> Arc<dyn FileSystem> {
-        node().disk.clone()
+        if has_real_files() { REAL.file_system() } else { node().disk.clone() }
     }
 
     fn cryptography(&self) -> Option<&'static dyn Cryptography> {
@@ -123,6 +131,9 @@ impl Process for Simulated {
 
     fn read_input(&self, path: &str) -> io::Result<String> {
         let (path, disk) = (process::absolute(path)?, node().disk.clone());
+        if has_real_files() {
+            return REAL.read_input(&path);
+        }
         let bytes = match disk.read_path(&path, 0, usize::MAX) {
             Some(bytes) => bytes,
             None => disk.inspect_files(|files| files.content(&path).map(<[u8]>::to_vec))?,

@@ -53,6 +53,7 @@ mod profile;
 mod seeds;
 mod signer;
 mod task_faults;
+mod test_host;
 mod timers;
 mod turmoil;
 mod world;
@@ -75,6 +76,7 @@ pub(crate) use process::Executor;
 pub use profile::TaskCost;
 pub use task_faults::TaskFault;
 pub(crate) use task_faults::TaskFaults;
+pub use test_host::{TestHost, block_on};
 pub use timers::ClockState;
 pub use world::{HostId, Stats, Withheld, World};
 
@@ -154,7 +156,7 @@ where
 {
     let _watch = panics::watch_thread();
     let runtime = Runtime::with_seed_and_config(config.executor_seed, madsim::Config::default());
-    let world = runtime.block_on(async { World::new(config) });
+    let world = runtime.block_on(async { World::new(config, false) });
     let result = {
         let world = world.clone();
         catch_unwind(AssertUnwindSafe(|| {
@@ -167,17 +169,17 @@ where
         }))
     };
     let result = result.unwrap_or_else(|payload| Err(panicked(&world, &*payload)));
-    // The executor drops tasks only after everything that holds them has released them.
-    let cleared = catch_unwind(AssertUnwindSafe(|| {
-        runtime.block_on(async {
-            world.close();
-            madsim::time::sleep(Duration::from_millis(1)).await;
-        });
-    }));
+    let cleared = catch_unwind(AssertUnwindSafe(|| runtime.block_on(close(&world))));
     match cleared {
         Ok(()) => result,
         Err(payload) => result.and_then(|_| Err(panicked(&world, &*payload))),
     }
+}
+
+/// Ends all tasks. The executor drops them only after everything that holds them has released them.
+async fn close(world: &World) {
+    world.close();
+    madsim::time::sleep(Duration::from_millis(1)).await;
 }
 
 /// Runs `main` on the harness's host until it returns or one of the harness's tasks panics.

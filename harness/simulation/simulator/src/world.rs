@@ -28,7 +28,7 @@ use super::{Backend, Config};
 use rt::lock;
 
 /// The harness's own host. It is added first, and faults never affect it.
-const HARNESS: HostId = HostId(0);
+pub(crate) const HARNESS: HostId = HostId(0);
 /// Address of the harness's host, from the block reserved for documentation so that it does not collide with the hosts
 /// of a test.
 const HARNESS_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
@@ -55,6 +55,8 @@ pub struct Withheld {
 pub struct World(Arc<Inner>);
 
 struct Inner {
+    /// True for the world of a [`TestHost`](crate::TestHost).
+    is_test_host: bool,
     config: Config,
     madsim: Handle,
     time: TimeHandle,
@@ -85,7 +87,7 @@ pub struct Stats {
 
 impl World {
     /// Creates a simulation that has only the harness's host. Must be called inside madsim's runtime.
-    pub(super) fn new(config: Config) -> World {
+    pub(super) fn new(config: Config, is_test_host: bool) -> World {
         let (madsim, time) = (Handle::current(), TimeHandle::current());
         let world = World(Arc::new(Inner {
             timers: Arc::new(Mutex::new(Timers::new(time.clone()))),
@@ -96,11 +98,12 @@ impl World {
             panics: Mutex::default(),
             failure: Mutex::default(),
             spawned: Mutex::default(),
+            is_test_host,
             config,
             madsim,
             time,
         }));
-        world.add_host("harness", HARNESS_ADDRESS);
+        world.add_host("harness", if is_test_host { Ipv4Addr::LOCALHOST.into() } else { HARNESS_ADDRESS });
         let node = world.begin(HARNESS);
         let timers = world.0.timers.clone();
         node.spawn(
@@ -424,6 +427,10 @@ impl World {
 
     pub(super) fn has_tls(&self) -> bool {
         self.0.config.tls
+    }
+
+    pub(super) fn is_test_host(&self) -> bool {
+        self.0.is_test_host
     }
 
     pub(super) fn disk_config(&self) -> DiskConfig {

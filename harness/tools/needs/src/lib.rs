@@ -47,3 +47,6 @@ mod tests {
         super::programs(&["sh", "no-such-program", "/bin/sh", "/no/such/program"]);
     }
 }
+
+/// Real time after which a test counts as hung. It is no expectation of speed: the machine may be slow and busy.
+pub const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);

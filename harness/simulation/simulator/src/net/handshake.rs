@@ -35,8 +35,7 @@ impl Network {
         let now = self.now();
         let (there, back) = (self.link(from, to), self.link(to, from));
         let local = SocketAddr::new(self.hosts[from as usize].address, self.free_port(from));
-        let remote =
-            if at.ip().is_loopback() { SocketAddr::new(self.hosts[to as usize].address, at.port()) } else { at };
+        let remote = SocketAddr::new(self.bound_ip(to, at.ip()), at.port());
         let (client, server) = (End::new(from, local, true), End::new(to, remote, false));
         let c = self.free.pop().unwrap_or(self.connections.len() as u32);
         let generation = self.connections.get(c as usize).map_or(0, |old| old.generation);
@@ -52,8 +51,7 @@ impl Network {
 
     /// Adds a listener on `host` and returns its address; port 0 selects any free port.
     pub(super) fn listen(&mut self, host: u32, at: SocketAddr) -> io::Result<SocketAddr> {
-        let ours = self.hosts[host as usize].address;
-        let ip = if at.ip().is_unspecified() || at.ip().is_loopback() { ours } else { at.ip() };
+        let ip = self.bound_ip(host, at.ip());
         if !self.can_bind(host, ip) {
             return Err(ErrorKind::AddrNotAvailable.into());
         }

@@ -153,7 +153,14 @@ impl Network {
     /// Returns whether a listener of `host` may bind this address.
     pub(super) fn can_bind(&self, host: u32, address: IpAddr) -> bool {
         let host = &self.hosts[host as usize];
-        address == host.address || host.kernel.addresses.contains(&address)
+        address == host.address || address.is_loopback() || host.kernel.addresses.contains(&address)
+    }
+
+    /// Returns the address that a socket of `host` gets for `address`. Only a host that itself is on loopback keeps
+    /// loopback addresses apart; on others they all stand for the host's address.
+    pub(super) fn bound_ip(&self, host: u32, address: IpAddr) -> IpAddr {
+        let ours = self.hosts[host as usize].address;
+        if address.is_unspecified() || (address.is_loopback() && !ours.is_loopback()) { ours } else { address }
     }
 
     /// Clears the settings of a host's kernel and resolver when it boots.

@@ -73,8 +73,7 @@ impl Datagrams {
 
 impl Network {
     fn open_udp(&mut self, host: u32, at: SocketAddr) -> io::Result<Key> {
-        let ours = self.hosts[host as usize].address;
-        let ip = if at.ip().is_unspecified() || at.ip().is_loopback() { ours } else { at.ip() };
+        let ip = self.bound_ip(host, at.ip());
         if !self.can_bind(host, ip) {
             return Err(ErrorKind::AddrNotAvailable.into());
         }
@@ -94,7 +93,8 @@ impl Network {
         let Some(there) = self.host_at(host, to.ip()).filter(|_| self.hosts[host as usize].epoch == epoch) else {
             return;
         };
-        let to = if to.ip().is_loopback() { SocketAddr::new(from.ip(), to.port()) } else { to };
+        let to =
+            if to.ip().is_loopback() && !from.ip().is_loopback() { SocketAddr::new(from.ip(), to.port()) } else { to };
         let link = self.link(host, there);
         self.datagrams.last = self.datagrams.last.wrapping_add(1);
         let number = self.datagrams.last;
@@ -181,7 +181,7 @@ impl backend::UdpSocket for Socket {
     async fn connect(&self, address: &str) -> io::Result<()> {
         let node = crate::context::current().ok_or(ErrorKind::Unsupported)?;
         let mut peer = first(&node, address).await?;
-        if peer.ip().is_loopback() {
+        if peer.ip().is_loopback() && !self.key.2.ip().is_loopback() {
             peer.set_ip(self.key.2.ip());
         }
         if let Some(inbox) = lock(&self.network).datagrams.inboxes.get_mut(&self.key) {
