@@ -17,7 +17,13 @@
 //! In a trial, the simulator's subscriber counts the marks, uses them to time faults, and checks leadership with them.
 //!
 //! **Invariant:** the text of a mark is a literal, so that a scan of the source can list the marks that no trial ever
-//! reached (`harness/seatrial/build.rs`).
+//! reached (`harness/trials/build.rs`).
+
+// This crate is compiled before all that use Linux's interfaces, so the error is the only one.
+#[cfg(not(target_os = "linux"))]
+compile_error!(
+    "Seaworthy needs Linux. Run this command in a container: docker run -it -v \"$PWD\":/src -w /src rust:1"
+);
 
 /// Target of [`sometimes!`].
 pub const MARK: &str = "mark";

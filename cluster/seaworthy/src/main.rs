@@ -19,8 +19,8 @@ fn main() -> ExitCode {
     ExitCode::from(rt::task::block_on(cli::run(std::env::args_os().collect(), program)))
 }
 
-/// Returns the commit and its date, as set by the build script.
+/// Returns the commit and its date. The library does not know them, because trials must not depend on them.
 fn build() -> Build {
-    let (commit, date) = option_env!("SEAWORTHY_BUILD").and_then(|build| build.split_once(' ')).unwrap_or_default();
+    let (commit, date) = commit::describe!().and_then(|build| build.split_once(' ')).unwrap_or_default();
     Build { commit: commit.to_owned(), date: date.to_owned() }
 }

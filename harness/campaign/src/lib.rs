@@ -19,6 +19,7 @@
 //! Its program calls [`serve`] for each type of [`Job`] at the start of `main`. Work that is not a case, such as a run
 //! without faults or an attempt to shrink, uses [`Workers`] directly.
 
+pub mod cargo;
 mod directory;
 mod exit;
 mod interrupt;
@@ -31,6 +32,7 @@ mod shard;
 mod suite;
 #[cfg(test)]
 mod tests;
+pub mod trial;
 mod worker;
 
 pub use directory::{

@@ -1,6 +1,7 @@
 //! The arguments of `cargo mutants`, some of which it shares with the trials that it runs.
 
 use crate::patch::Patch;
+pub(crate) use campaign::trial::{Backend, Policy};
 use clap::{Args, ValueEnum};
 
 /// A method of the default search.
@@ -59,43 +60,6 @@ impl Method {
             Self::Squall => true,
         }
     }
-}
-
-/// The policy by which faults are chosen.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub enum Policy {
-    /// Pick a random subset of the fault kinds for each trial, and inject each once or a few times
-    // `guided` was a separate policy in an earlier release.
-    #[default]
-    #[value(alias = "guided")]
-    Swarm,
-    /// Inject every kind of fault once in each trial
-    Uniform,
-}
-
-impl Policy {
-    /// All policies, in order.
-    pub const ALL: [Self; 2] = [Self::Swarm, Self::Uniform];
-
-    /// Returns the name in arguments.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Swarm => "swarm",
-            Self::Uniform => "uniform",
-        }
-    }
-}
-
-/// The simulator that runs the hosts.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum Backend {
-    /// madsim, with Seaworthy's own network model
-    #[default]
-    Madsim,
-    /// tokio under turmoil, to cross-check scenarios of the store alone
-    Turmoil,
-    /// Both, one after the other, followed by the seeds on which they disagree; only for `run` and `mutants`
-    Both,
 }
 
 /// Default CPU time for a mutant that is selected by name, in seconds. 400 trials of a store take a minute, and as many

@@ -93,9 +93,9 @@ pub fn json(rows: &Rows) -> serde_json::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Policy;
     use crate::patch::Patch;
     use crate::{RunSummary, SearchLimits};
+    use campaign::trial::Policy;
     use record::Backend;
     use std::collections::BTreeMap;
 

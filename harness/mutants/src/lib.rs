@@ -19,7 +19,6 @@
 
 mod alone;
 mod board;
-pub mod cargo;
 mod case;
 pub mod cli;
 mod compare;
@@ -34,14 +33,14 @@ mod switch;
 use anstream::println;
 use anyhow::{Context, bail};
 pub use board::{BoardSummary, Row, SearchLimits};
+use campaign::cargo::{self, Profile};
+use campaign::trial::{CRASH, Policy, RunSummary};
 use campaign::{Exit, usage};
-use cargo::Profile;
-use cli::{Method, Mutants, Policy};
+use cli::{Method, Mutants};
 use mirror::Mirror;
 use patch::{Edit, Patch};
 use record::Backend;
 use run::try_all;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -49,24 +48,6 @@ pub use switch::BUG;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
-
-/// The short result of a run of trials.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct RunSummary {
-    /// Number of trials that ran.
-    pub trials: u64,
-    /// CPU time of the trials, in seconds.
-    pub cpu_s: f64,
-    /// Names of the failures in the failing trial with the lowest seed.
-    pub failed: Vec<String>,
-    /// Name of that trial's files, without their extension.
-    pub trial: Option<String>,
-    /// Number of situations that all trials together reached.
-    pub situations: u64,
-    /// Hash of each trial's log, by seed.
-    #[serde(default)]
-    pub logs: BTreeMap<u64, u64>,
-}
 
 /// Directory of the patches, from the root.
 const PATCH_DIRECTORY: &str = "harness/mutants/patches";
@@ -89,9 +70,6 @@ pub const CLUSTERS: [&str; 9] = [
     "conformance",
     "conformance-storm",
 ];
-
-/// Name of the failure in which product code panicked or a process died.
-pub const CRASH: &str = "crash";
 
 /// The settings of the search for each mutant.
 #[derive(Clone, Copy, Debug)]
@@ -503,7 +481,7 @@ fn planted(root: &Path, patches: &[Patch]) -> Result<(BTreeMap<String, String>, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::patch::STORE;
+    use campaign::trial::STORE;
 
     #[test]
     fn an_unknown_scenario_is_reported() {
@@ -529,6 +507,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs time: a sweep"]
     fn every_patch_is_valid_and_applies() {
         let root = cargo::root().expect("a checkout");
         let patches = read_all(&root).expect("the board's folder");

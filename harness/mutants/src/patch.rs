@@ -16,13 +16,8 @@
 //! **Invariant:** a patch changes the lines that its author saw, or nothing: every line of context must be there, at
 //! the given place or at exactly one other (`a_hunk_that_fits_at_two_places_is_refused`).
 
+use campaign::trial::{STORE, STORE_FOLDERS};
 use std::ops::Range;
-
-/// Scenario of a store alone.
-pub const STORE: &str = "store";
-
-/// Directories with the code that a trial of a store alone can reach.
-pub const STORE_FOLDERS: [&str; 3] = ["cluster/raft/", "cluster/rt/", "cluster/store/"];
 
 /// Stands for every guarantee in a header.
 pub const ANY: &str = "any";

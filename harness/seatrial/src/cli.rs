@@ -1,12 +1,12 @@
 //! The command line.
 
 use crate::commands::{
-    bench, determinism, diff, drill, kinds, log, merge, nightly, operator, real, recovery, replay, run, scripts,
-    shrink, why,
+    bench, determinism, diff, drill, kinds, log, merge, nightly, operator, real, recovery, replay, scripts, shrink, why,
 };
 use clap::{CommandFactory, Parser, Subcommand};
 use mutants::cli::Mutants;
 use std::ffi::OsString;
+use trials::run;
 
 /// Test Seaworthy in a deterministic simulator that injects network, disk, clock and process faults
 #[derive(Debug, Parser)]
@@ -61,7 +61,6 @@ To get started:
 pub enum Command {
     /// Test whether your application survives lost nodes and zones, drains and rollouts
     Drill(drill::Arguments),
-    /// Run a simulated cluster under random faults for each seed, and check the guarantees
     Run(run::Run),
     /// Run short sequences of API requests, and compare the results with Kubernetes and with fault-free runs
     Scripts(scripts::Scripts),
@@ -111,7 +110,7 @@ pub enum Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::setting::Policy;
+    use trials::setting::Policy;
 
     fn run(words: &[&str]) -> run::Run {
         match Cli::try_parse_from([&["cargo trial", "run"], words].concat()).expect("good arguments").command {

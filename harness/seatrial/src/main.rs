@@ -11,44 +11,33 @@
 //! | `merge`, `nightly`, `determinism`, `log`, `scripts` | in `commands`: campaigns and scripts |
 //! | `why`, `diff`, `shrink`, `replay` | in `commands`: investigating one trial |
 //! | `recovery`, `real` | in `commands`: real processes |
-//! | `bench`, `run`, `operator`, `drill`, `kinds`, `marks`, `build_hash` | in `commands`: the others |
-//! | `report`, `difference` | reports of trials, and comparisons of their logs |
-//! | `trial`, `canary`, `setting` | one simulated trial |
-//! | `machine`, `invocation` | this process |
-//! | `scan` | a part of the build script |
+//! | `bench`, `operator`, `drill`, `kinds`, `marks`, `build_hash` | in `commands`: the others |
+//! | `difference` | comparisons of logs |
+//! | `linked` | the code that only some scenarios run |
+//!
+//! The command `run` is in the crate [`trials`].
 //!
 //! **Invariant:** there are no import cycles (`the_testbeds_modules_import_one_way`).
 
-mod canary;
 mod cli;
 mod commands;
 mod difference;
-mod invocation;
-mod machine;
-mod report;
-#[cfg(test)]
-mod scan;
-mod setting;
-mod trial;
+mod linked;
 
 use campaign::Exit;
 use cli::{Cli, Command};
 use std::process::ExitCode;
-
-/// Trials of an orchestrator spend a third of their time in malloc and free, mostly for small pieces of JSON. Version 2
-/// of mimalloc is as fast as version 3, and really returns freed memory to the system, which saves a sixth of a trial's
-/// memory.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use trials::{invocation, trial};
 
 fn main() -> ExitCode {
+    storms::link(linked::ALL);
     serve_jobs();
     Exit::of_command(dispatch(invocation::parse::<Cli>(cli::parser()).command)).into()
 }
 
 /// Runs a job and exits, if this process is a worker.
 fn serve_jobs() {
-    campaign::serve::<commands::run::Job>();
+    campaign::serve::<trials::run::Job>();
     campaign::serve::<commands::scripts::Job>();
     campaign::serve::<commands::real::Job>();
     campaign::serve::<commands::bench::Job>();
@@ -59,7 +48,7 @@ fn serve_jobs() {
 
 fn dispatch(command: Command) -> anyhow::Result<Exit> {
     match command {
-        Command::Run(arguments) => commands::run::run(&arguments),
+        Command::Run(arguments) => trials::run::run(&arguments),
         Command::Drill(arguments) => commands::drill::drill(&arguments),
         Command::Scripts(arguments) => commands::scripts::command(&arguments),
         Command::Replay(arguments) => commands::replay::replay(&arguments),

@@ -6,7 +6,8 @@
 //! └─ python ─ licences ──────────┘                 └─ simulated trials, determinism ─┘
 //! ```
 //!
-//! The lanes of a stage run in parallel. In the last stage, two lanes mostly wait, and the third uses the idle CPUs.
+//! The lanes of a stage run in parallel, and so do the test programs of a step. In the last stage, two lanes mostly
+//! wait, and the third uses the idle CPUs.
 //!
 //! Most of the time goes into compiling, so lints, tests and trials share one build. That requires all of them to use
 //! the same features of each dependency (`tests_reuse_the_build_of_the_programs`).
@@ -196,6 +197,7 @@ fn stages(once: bool) -> Vec<Stage> {
     } else {
         cargo("clippy", "clippy --all-targets -- -D warnings")
     };
+    let tests = Step::new(Runner::Bash, CARGO_TEST, ".ci/side-by-side cargo test --no-fail-fast");
     let ignored = Step::new(Runner::Bash, "ignored tests", ".ci/ignored-tests");
     // The step `ignored tests` already includes this test.
     let network = cargo("real network", "test --test network -- --ignored");
@@ -207,7 +209,7 @@ fn stages(once: bool) -> Vec<Stage> {
                 Step::new(Runner::Bash, "licences", "harness/xtask/deny.sh licenses sources"),
             ]],
         },
-        Stage { shown: vec![cargo(CARGO_TEST, "test --no-fail-fast")], logged: vec![] },
+        Stage { shown: vec![Step { environment, ..tests }], logged: vec![] },
         Stage {
             shown: vec![
                 Step { needs: &IGNORED_TESTS, environment, ..ignored },
@@ -491,6 +493,14 @@ mod tests {
         let of_tests = compiled(&root, &["--edges", "normal,build,dev"]);
         let again: Vec<_> = of_programs.difference(&of_tests).collect();
         assert!(of_programs.len() > 100 && again.is_empty(), "tests need other features: {again:?}");
+    }
+
+    #[test]
+    #[ignore = "needs time: a sweep"]
+    fn the_tests_of_each_crate_alone_reuse_that_build() {
+        let root = root().expect("a workspace");
+        let of_programs = compiled(&root, &["--edges", "normal,build"]);
+        let of_tests = compiled(&root, &["--edges", "normal,build,dev"]);
         let users = compiled(&root, &["--edges", "dev", "--depth", "1", "--invert", "features"]);
         assert!(users.len() > 20, "{users:?}");
         for name in users.iter().filter_map(|user| user.split(' ').next()).filter(|name| !name.is_empty()) {
@@ -508,6 +518,16 @@ mod tests {
         let linked = compiled(&root().expect("a workspace"), &["--edges", "normal", "--package", "seaworthy"]);
         let has = |name| linked.iter().any(|it| it.split(' ').next() == Some(name));
         assert_eq!(["rt", "simulator", "madsim", "turmoil"].map(has), [true, false, false, false]);
+    }
+
+    #[test]
+    fn the_first_trial_compiles_no_other_suite() {
+        let linked = compiled(&root().expect("a workspace"), &["--edges", "normal", "--package", "trials"]);
+        let suites: Vec<_> = linked.iter().filter(|it| it.contains("/harness/suites/")).collect();
+        assert!(suites.len() == 1 && suites[0].starts_with("storms "), "{suites:?}");
+        for name in ["seaworthy ", "conformance ", "mutants ", "scripts "] {
+            assert!(!linked.iter().any(|it| it.starts_with(name)), "{name}");
+        }
     }
 
     #[test]

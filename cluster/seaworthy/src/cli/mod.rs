@@ -46,6 +46,12 @@ pub fn run(arguments: Vec<OsString>, program: Program) -> BoxFuture<'static, u8>
     })
 }
 
+/// Like [`run`], for a caller that has set up logging itself. The arguments lack the program's name.
+pub fn run_embedded(arguments: Vec<String>) -> BoxFuture<'static, u8> {
+    let arguments = ["seaworthy".to_owned()].into_iter().chain(arguments).map(Into::into).collect();
+    run(arguments, Program { build: Build::default(), path: None, start_logs: |_, _| Ok(()) })
+}
+
 /// Returns the description of all commands and flags. Its version names no commit.
 pub fn command() -> clap::Command {
     Cli::command()

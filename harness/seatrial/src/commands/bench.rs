@@ -5,9 +5,6 @@
 //! The third has the profiler on, which shows where the time goes but adds overhead. For several cluster sizes, a final
 //! table shows the scaling. Absolute figures depend on the machine; the ratios do not.
 
-use crate::machine;
-use crate::setting::{DEFAULT_SCENARIO, Setting};
-use crate::trial::{self, seconds};
 use anstream::println;
 use anyhow::anyhow;
 use campaign::{Exit, Progress, Workers, usage};
@@ -19,6 +16,9 @@ use std::time::Duration;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
+use trials::machine;
+use trials::setting::{DEFAULT_SCENARIO, Setting};
+use trials::trial::{self, seconds};
 
 /// Operations per simulated second of the quiet trial, the baseline.
 const QUIET_RATE: u32 = 1;

@@ -3,16 +3,16 @@
 
 use crate::commands::scripts;
 use crate::difference::first_difference;
-use crate::setting::Setting;
-use crate::{machine, trial};
 use anstream::println;
 use anyhow::{Context, bail};
+use campaign::cargo::{self, Profile};
 use campaign::{Exit, Progress, usage};
 use clap::Args;
-use mutants::cargo::{self, Profile};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use trials::setting::Setting;
+use trials::{machine, trial};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -105,7 +105,7 @@ fn run_both(builds: &[PathBuf; 2], seed: u64, setting: &Setting, logs: &[PathBuf
     if let Some(status) = statuses.iter().find(|status| !status.success()) {
         bail!(
             "seed {seed} ended without a log ({status}); `{} replay --seed {seed}` shows why",
-            crate::invocation::command()
+            trials::invocation::command()
         );
     }
     let read = |at: usize| fs::read(&logs[at]).with_context(|| format!("cannot read {}", logs[at].display()));

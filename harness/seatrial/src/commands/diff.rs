@@ -7,8 +7,6 @@
 
 use crate::commands::replay;
 use crate::difference::{self, Difference};
-use crate::setting::Setting;
-use crate::trial;
 use anstream::{print, println};
 use anyhow::Context;
 use campaign::{Exit, usage};
@@ -16,6 +14,8 @@ use clap::Args;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use trials::setting::Setting;
+use trials::trial;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -2,11 +2,11 @@
 
 use crate::commands::replay::{log_of, write_log};
 use crate::commands::scripts::{NAME, log as script_log};
-use crate::setting::Setting;
-use crate::trial;
 use campaign::Exit;
 use clap::Args;
 use std::path::PathBuf;
+use trials::setting::Setting;
+use trials::trial;
 
 #[derive(Debug, Args)]
 pub struct Log {

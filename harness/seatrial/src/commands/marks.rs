@@ -1,8 +1,8 @@
 //! `marks`: lists the marks in the product's source.
 
-use crate::trial::MARKS;
 use anstream::println;
 use campaign::Exit;
+use trials::trial::MARKS;
 
 /// Prints each mark with its source location.
 pub fn marks() -> Exit {

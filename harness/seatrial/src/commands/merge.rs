@@ -1,10 +1,10 @@
 //! `merge`: makes one report from the shards of a campaign.
 
 use crate::commands::{nightly, real, scripts};
-use crate::report::{Trials, move_earlier_records};
-use crate::trial::BUILD;
 use campaign::{Exit, Flags, Results, Shards, usage};
 use std::path::PathBuf;
+use trials::report::{Trials, move_earlier_records};
+use trials::trial::BUILD;
 
 const EXAMPLES: &str = "\
 Examples:

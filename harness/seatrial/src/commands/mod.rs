@@ -14,7 +14,6 @@ pub mod operator;
 pub mod real;
 pub mod recovery;
 pub mod replay;
-pub mod run;
 pub mod scripts;
 pub mod shrink;
 pub mod why;

@@ -6,9 +6,9 @@
 
 use crate::commands::real::kubernetes_programs;
 use anyhow::{Context, anyhow};
+use campaign::cargo;
 use campaign::{Exit, create_directory, write_file};
 use clap::{Args, value_parser};
-use mutants::cargo;
 use real::{Order, Plan, Runtime, System};
 use recovery::{Comparison, Run, Timeouts};
 use std::path::{Path, PathBuf};

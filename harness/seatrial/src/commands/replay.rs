@@ -1,8 +1,5 @@
 //! `replay`: runs one trial again, and compares it with its record.
 
-use crate::canary;
-use crate::setting::Setting;
-use crate::trial::{self, BUILD, JudgedTrial};
 use anstream::println;
 use anyhow::Context;
 use campaign::{Exit, usage};
@@ -10,6 +7,9 @@ use clap::Args;
 use record::{Case, Record};
 use reports::Summary;
 use std::path::{Path, PathBuf};
+use trials::canary;
+use trials::setting::Setting;
+use trials::trial::{self, BUILD, JudgedTrial};
 use workloads::themes::Theme;
 
 #[derive(Debug, Args)]
@@ -52,7 +52,7 @@ pub fn replay(arguments: &Replay) -> anyhow::Result<Exit> {
     let path = arguments.log.clone().unwrap_or_else(|| PathBuf::from(format!("target/trials/{seed}.log")));
     write_log(&path, &log.unwrap_or_default())?;
     let repeat = match &arguments.record {
-        Some(path) => format!("{} replay {}", crate::invocation::command(), reports::quoted(&path.to_string_lossy())),
+        Some(path) => format!("{} replay {}", trials::invocation::command(), reports::quoted(&path.to_string_lossy())),
         None => trial::repeat(&config, seed),
     };
     let failed_ns = reports::Failure::first_of(&record).map_or(record.ended_ns, |failure| failure.at_ns);

@@ -13,7 +13,6 @@
 //! (`a_passing_trial_is_not_shrunk` in tests/integration/commands.rs).
 
 use crate::commands::shrink;
-use crate::trial::{self, CRASH, JudgedTrial, Rerun};
 use anstream::println;
 use campaign::{Exit, Workers, usage};
 use clap::Args;
@@ -22,6 +21,7 @@ use record::{Backend, Case, SAMPLE_NS, Strike};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use storms::Swerve;
+use trials::trial::{self, CRASH, JudgedTrial, Rerun};
 
 /// Width of a full bar.
 const BAR: usize = 30;

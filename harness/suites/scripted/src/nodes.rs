@@ -64,7 +64,7 @@ impl Agents {
             cluster: cluster.clone(),
             runtimes: hosts.iter().map(|_| HollowFaults::new()).collect(),
             files: Files::new(world, &hosts),
-            disks: Disks::new(world, 0),
+            disks: Disks::new(world, 0, Some(scripts::ID)),
             evidence: evidence.clone(),
             pods: Mutex::default(),
             modes: Mutex::default(),

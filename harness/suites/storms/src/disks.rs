@@ -42,6 +42,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The storage system of a trial.
 pub struct Disks {
+    /// The namespace of the script that runs on the cluster, if one does.
+    script: Option<&'static str>,
     world: World,
     /// Time until which the driver loses calls and responses.
     faults_ns: Ns,
@@ -83,8 +85,8 @@ pub struct NodeSide {
 
 impl Disks {
     /// Creates a storage system without disks, whose driver has faults until `faults_ns`.
-    pub fn new(world: &World, faults_ns: Ns) -> Arc<Self> {
-        Arc::new(Self { world: world.clone(), faults_ns, state: Mutex::default() })
+    pub fn new(world: &World, faults_ns: Ns, script: Option<&'static str>) -> Arc<Self> {
+        Arc::new(Self { world: world.clone(), faults_ns, script, state: Mutex::default() })
     }
 
     /// Returns the events of all volumes so far.
@@ -132,7 +134,9 @@ impl Disks {
             let (caches, mut has_failed) = (following.caches(), false);
             let claims: Vec<_> = caches.all::<PersistentVolumeClaim>().cloned().collect();
             for claim in claims {
-                let Some(new) = new_volume(&claim).filter(|_| !provisioned.contains(claim.uid())) else { continue };
+                let Some(new) = new_volume(&claim, self.script).filter(|_| !provisioned.contains(claim.uid())) else {
+                    continue;
+                };
                 match client.create(&new).await {
                     Err(error) if !error.is_already_exists() => has_failed = true,
                     Ok(_) | Err(_) => drop(provisioned.insert(claim.uid().to_owned())),
@@ -208,10 +212,10 @@ fn is_held(attachment: &VolumeAttachment) -> bool {
 }
 
 /// Returns the volume for a claim that waits for this driver.
-fn new_volume(claim: &PersistentVolumeClaim) -> Option<PersistentVolume> {
+fn new_volume(claim: &PersistentVolumeClaim, script: Option<&str>) -> Option<PersistentVolume> {
     claim.annotations().get("volume.kubernetes.io/storage-provisioner").filter(|name| *name == DISK_DRIVER)?;
     // The script runner recognises its objects by their name prefix, and masks generated names.
-    let generate_name = (claim.namespace() == scripts::ID).then(|| format!("{}-pvc-", scripts::ID));
+    let generate_name = script.filter(|id| claim.namespace() == *id).map(|id| format!("{id}-pvc-"));
     let name = match &generate_name {
         Some(prefix) => format!("{prefix}{:.5}", claim.uid()),
         None => format!("pvc-{}", claim.uid()),

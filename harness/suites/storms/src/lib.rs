@@ -31,6 +31,7 @@ mod encryption;
 mod external;
 mod files;
 mod kernels;
+mod linked;
 mod listener;
 mod log;
 mod metrics;
@@ -55,7 +56,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use workloads::themes::Theme;
 
+pub use linked::{Linked, link, needs_linked};
 pub use simulator::{DiskLies, TaskCost};
+pub use suite::Suite;
 
 /// The parts of this crate with which other suites build a record for the same checkers.
 pub mod parts {

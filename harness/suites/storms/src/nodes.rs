@@ -90,7 +90,7 @@ impl Nodes {
         let has = |habit| crowd.is_some() && config.tests.is_none() && habits.has(habit);
         Self {
             crowd,
-            disks: has(Habit::Disks).then(|| Disks::new(world, config.faults_ns)),
+            disks: has(Habit::Disks).then(|| Disks::new(world, config.faults_ns, None)),
             cloud: config.cluster.as_ref().filter(|_| has(Habit::Cloud)).map(|it| Cloud::new(world, it.zones, seed)),
             files: (has(Habit::Configuration) || has(Habit::MemoryPressure)).then(|| Files::new(world, &ids)),
             agents: ids.iter().map(|_| Mutex::default()).collect(),

@@ -3,31 +3,24 @@
 use crate::stage::Stage;
 use api::core::v1::Node;
 use api::is_node_ready;
-use conformance::{Behaviour, Needs, Settings, Storm, Verdict};
 use faults::{Kind, Ns};
-use record::TestRun;
-use rt::random::Random;
-use rt::time::Instant;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use workloads::{Recorder, cluster};
 
 /// The tests of a trial.
 #[derive(Clone)]
-pub(crate) struct Suite {
-    recorder: Recorder,
-    api_servers: Vec<String>,
-    tests: Vec<&'static Behaviour>,
+pub struct Suite {
+    pub recorder: Recorder,
+    /// The administrator's access to the cluster.
+    pub api: client::ClientConfig,
+    /// Number of tests to choose from `seed`, or 0 for all.
+    pub count: u32,
+    pub seed: u64,
     /// Duration of the faults, if there are any.
-    storm_ns: Option<Ns>,
+    pub storm_ns: Option<Ns>,
     nodes: u32,
 }
-
-/// Number of tests that run at the same time.
-const PARALLEL: usize = 16;
-
-/// Separates the choice of tests from the other random choices that follow from a trial's seed.
-const TESTS: u64 = 0x0074_6573_7473;
 
 /// Stands for the certificate of the cluster's authority, which no simulated connection needs.
 pub const AUTHORITY: &str = "simulated connections need no certificate";
@@ -52,25 +45,12 @@ impl Stage {
     /// Returns the tests of this trial, if it runs any.
     pub(crate) fn suite(&self, seed: u64) -> Option<Suite> {
         let count = self.config.tests?;
-        let runs = |behaviour: &&Behaviour| {
-            behaviour.test.is_some() && behaviour.needs <= Needs::Pods && !behaviour.needs_programs()
-        };
-        let mut tests: Vec<&'static Behaviour> = conformance::all().iter().filter(runs).collect();
-        if count > 0 {
-            // These wait longer than a trial with faults lasts.
-            tests.retain(|behaviour| !behaviour.name.contains("[Slow]"));
-            // These wait for ticks of clocks that faults set ahead by hours.
-            tests.retain(|it| !it.name.starts_with("CronJob") || it.name.ends_with("API operations"));
-            let mut random = Random::from_seed(seed ^ TESTS);
-            while tests.len() > count as usize {
-                tests.swap_remove(random.below(tests.len() as u64) as usize);
-            }
-        }
         let storm_ns = self.config.faults.then_some(self.config.faults_ns);
         Some(Suite {
             recorder: self.recorder.clone(),
-            api_servers: self.api_servers(),
-            tests,
+            api: client::ClientConfig::new(self.api_servers(), cluster::ADMINISTRATOR),
+            count,
+            seed,
             storm_ns,
             nodes: self.nodes.count(),
         })
@@ -79,20 +59,8 @@ impl Stage {
 
 /// Runs the tests.
 pub(crate) async fn run(suite: Suite) {
-    let Suite { recorder, api_servers, tests, storm_ns, nodes } = suite;
-    let settles = Duration::from_nanos(record::CONVERGE_NS);
-    let api = client::ClientConfig::new(api_servers, cluster::ADMINISTRATOR);
-    wait_for_nodes(&client::Client::new(api.clone()), nodes).await;
-    let storm = storm_ns.map(|storm_ns| Storm { ends: Instant::now() + Duration::from_nanos(storm_ns), settles });
-    let settings = Settings { api, run: "trial".to_owned(), storm, programs: None };
-    conformance::run(&settings, &tests, PARALLEL, |report| {
-        let failure = match &report.verdict {
-            Verdict::Failed(why) => Some(why.clone()),
-            Verdict::Passed | Verdict::NotWritten => None,
-        };
-        recorder.tested(TestRun { name: report.behaviour.name.to_owned(), ended_ns: recorder.now_ns(), failure });
-    })
-    .await;
+    wait_for_nodes(&client::Client::new(suite.api.clone()), suite.nodes).await;
+    (crate::linked::get().conformance)(suite).await;
 }
 
 /// Waits until the cluster can be tested.

@@ -3,7 +3,6 @@
 pub(super) mod files;
 mod kubectl;
 
-use crate::{invocation, trial};
 use campaign::{Exit, Output, Runner};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, value_parser};
@@ -12,6 +11,7 @@ use drill::input::{self, InputError, Snapshot};
 use drill::suite::{Invocation, Suite};
 use reports::quoted;
 use std::path::{Path, PathBuf};
+use trials::{invocation, trial};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("input").args(["filename", "kubeconfig", "context"]).required(true).multiple(true))]

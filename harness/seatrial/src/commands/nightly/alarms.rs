@@ -2,14 +2,14 @@
 
 use super::known::Known;
 use super::subdirectory;
-use crate::commands::run::TrialResult;
 use crate::commands::scripts::{self, NightScripts};
 use crate::commands::shrink::{self, Deadline};
-use crate::trial;
 use campaign::Runner;
 use record::Config;
 use reports::{Alarm, Alarms, CRASH, DIVERGENCE, GroupKey, Standing};
 use std::time::{Duration, Instant};
+use trials::run::TrialResult;
+use trials::trial;
 
 /// Number of cases among which the remaining time for shrinking is divided. Later cases get any time that is left.
 const TIME_SHARES: usize = 3;

@@ -2,14 +2,14 @@
 //!
 //! The worker, the checkers, the printed line, the record on disk and the exit code must each report its failure.
 
-use crate::canary;
-use crate::commands::run::{Storms, TrialResult};
-use crate::trial::BUILD;
 use campaign::{Exit, Interrupted, Output, Runner};
 use record::{Guarantee, Side};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use trials::canary;
+use trials::run::{Storms, TrialResult};
+use trials::trial::BUILD;
 
 /// Seeds to try. With each of them, all members lose their files and start from scratch.
 const SEEDS: Range<u64> = 1..4;
@@ -20,7 +20,7 @@ const SEEDS: Range<u64> = 1..4;
 /// Fails if the machine cannot start workers or write files, and after Ctrl-C.
 pub fn run(runner: &Runner) -> anyhow::Result<Result<String, String>> {
     let out = runner.out.join(canary::NAME);
-    crate::report::move_earlier_records(&out)?;
+    trials::report::move_earlier_records(&out)?;
     let mut runner = runner.clone();
     runner.output = Output::Quiet;
     // Every shard runs the whole canary, to verify the testbed on its own machine.
@@ -66,8 +66,8 @@ fn is_safety(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trial;
     use std::collections::BTreeSet;
+    use trials::trial;
 
     #[test]
     fn the_canary_fails_only_on_disks_that_lose_data() {

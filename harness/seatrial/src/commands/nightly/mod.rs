@@ -12,14 +12,12 @@ mod canary;
 mod known;
 mod report;
 mod results;
-mod trials;
+mod suite;
 
 pub use report::remove_earlier;
 pub use results::Night;
 
 use crate::commands::scripts::{self, Baseline, NightScripts};
-use crate::machine;
-use crate::trial::BUILD;
 use anyhow::Context;
 use campaign::{Exit, Flags, Interrupted, Output, Runner, Settings, Shard, is_interrupted, usage};
 use clap::Args;
@@ -29,7 +27,9 @@ use report::Report;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use trials::{NightTrials, SEEDS_PER_NIGHT};
+use suite::{NightTrials, SEEDS_PER_NIGHT};
+use trials::machine;
+use trials::trial::BUILD;
 
 /// The name of the suite.
 const NAME: &str = "nightly";
@@ -127,7 +127,7 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     machine::warn_if_unoptimised();
     remove_earlier(&flags.out)?;
     let mut runner = Runner::start(&Flags { retry: None, ..flags.clone() }, BUILD, NAME)?;
-    let program = crate::invocation::command();
+    let program = trials::invocation::command();
     runner.output.line(&format!("seed {seed}; repeat this run with: {program} {command}{}", options(arguments)));
     // The report shows a failure until the run completes, in case this command is terminated early.
     let known = &trials.retried.0;

@@ -2,14 +2,14 @@
 
 use super::known;
 use crate::commands::scripts::{self, Baseline};
-use crate::report::move_earlier_records;
-use crate::{canary, invocation, trial};
 use campaign::{Campaign, Exit};
 use mutants::{BoardSummary, Row};
 use reports::junit::{Case, Verdict};
 use reports::{Alarms, Finding, Group, Standing, Summary, Triage};
 use serde::Serialize;
 use std::path::Path;
+use trials::report::move_earlier_records;
+use trials::{canary, invocation, trial};
 
 /// The report of a nightly run.
 #[derive(Debug, Serialize)]

@@ -4,7 +4,6 @@ use super::known::{self, Known};
 use super::report::{Report, Scenario};
 use super::subdirectory;
 use crate::commands::scripts;
-use crate::report::Trials;
 use campaign::{Exit, Output, Results, Runner};
 use mutants::{BoardSummary, Row};
 use record::{Guarantee, Scope};
@@ -12,6 +11,7 @@ use reports::{Alarms, Summary, VACUOUS_FROM};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use trials::report::Trials;
 
 /// The results of a nightly run in which the canary failed as expected.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -161,7 +161,7 @@ fn exit_of(merged: &Summary) -> Exit {
 mod tests {
     use super::super::alarms::Retried;
     use super::*;
-    use crate::commands::run;
+    use trials::run;
 
     #[test]
     fn few_cluster_trials_may_leave_guarantees_untested() {

@@ -2,8 +2,6 @@
 
 use super::files::{Objects, read_objects};
 use crate::commands::drill::files;
-use crate::invocation;
-use crate::trial::BUILD;
 use campaign::{Exit, Flags, Runner, Settings, usage};
 use drill::input::{Options, Snapshot, Source};
 use operator_checks::fault::{self, Fault};
@@ -15,6 +13,8 @@ use reports::quoted;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use trials::invocation;
+use trials::trial::BUILD;
 
 /// Default number of concurrent trials for each core. A trial mostly waits.
 const JOBS_PER_CORE: usize = 6;

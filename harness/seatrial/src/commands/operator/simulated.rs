@@ -1,15 +1,15 @@
 //! Builds the crate of a kube-rs operator for the simulator, and runs its program, which does the rest.
 
-use crate::invocation;
-use crate::trial::{self, BUILD};
 use anyhow::Context;
+use campaign::cargo;
 use campaign::{Exit, Flags};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use mutants::cargo;
 use operator_checks::{Orders, StrikeKind};
 use reports::quoted;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
+use trials::invocation;
+use trials::trial::{self, BUILD};
 
 /// Manifest of the example.
 const EXAMPLE: &str = "workloads/replicated/Cargo.toml";

@@ -13,15 +13,15 @@ pub use arguments::Real;
 pub use orchestra::kubernetes_programs;
 pub use results::RealTrials;
 
-use crate::invocation;
-use crate::trial::BUILD;
 use anyhow::Context;
+use campaign::cargo;
 use campaign::{Exit, Interrupted, Outcome, Output, Results, Runner, Settings, Suite, Verdict, usage};
-use mutants::cargo;
 use results::Judged;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
+use trials::invocation;
+use trials::trial::BUILD;
 
 /// Time allowed beyond the fault phase, for starting, healing and checking. Long enough for emulated machines.
 const OVERHEAD_TIMEOUT: Duration = Duration::from_secs(3600);

@@ -9,7 +9,6 @@
 //! Events are observed a little after they happen, and the last events of a killed member are never observed. State
 //! hashes and commits cannot be observed at all, so guarantees that depend on them alone are not tested here.
 
-use crate::trial::Clock;
 use faults::Ns;
 use record::{ClusterEvent, Observation, Outcome, Request, SAMPLE_NS, WatchEvent};
 use rt::lock;
@@ -22,6 +21,7 @@ use store::types::{
     ClientError, Event, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RefusedKind, StatusResponse, WatchRequest,
     WatchResponse,
 };
+use trials::trial::Clock;
 use workloads::RecorderEvent;
 
 /// Delay between a broken watch and the next one.

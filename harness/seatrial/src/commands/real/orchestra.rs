@@ -7,9 +7,6 @@
 
 use super::arguments::{self, Real};
 use super::{Job, Judged};
-use crate::commands::run::write;
-use crate::machine;
-use crate::trial::{self, BUILD, JudgedTrial};
 use anyhow::{Context, bail};
 use campaign::Exit;
 use hosts::{HostsFile, Inventory};
@@ -20,6 +17,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use trials::machine;
+use trials::run::write;
+use trials::trial::{self, BUILD, JudgedTrial};
 
 /// Scenario that provides the store clients' load for the simulated rerun. The real trial has no store clients.
 const LOAD_SCENARIO: &str = "squall";

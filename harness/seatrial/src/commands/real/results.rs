@@ -1,13 +1,13 @@
 //! The results of real trials, and their report.
 
-use crate::invocation;
-use crate::report::with_details;
 use campaign::{Exit, Report, Results, Runner};
 use reports::junit::{Case, Verdict};
 use reports::{Block, Summary, counted};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use trials::invocation;
+use trials::report::with_details;
 
 /// The result of one trial.
 #[derive(Serialize, Deserialize)]

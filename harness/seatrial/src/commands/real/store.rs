@@ -8,9 +8,6 @@
 
 use super::observe::Observer;
 use super::{Job, Judged, Real};
-use crate::commands::run;
-use crate::machine;
-use crate::trial::{self, BUILD, Clock, seconds};
 use anyhow::{Context, bail};
 use campaign::Exit;
 use faults::{Fault, FaultAction, Kind, Ns, Schedule, Target, Trigger};
@@ -22,6 +19,9 @@ use std::path::Path;
 use std::time::Duration;
 use store::client::{Client, ClientConfig};
 use store::types::RangeRequest;
+use trials::machine;
+use trials::run;
+use trials::trial::{self, BUILD, Clock, seconds};
 use workloads::Recorder;
 use workloads::store::Setting;
 

@@ -16,12 +16,12 @@ pub use case::{Job, log};
 pub use night::NightScripts;
 pub use report::Report;
 
-use crate::trial::BUILD;
 use anstream::{print, println};
 use campaign::{Exit, Flags, Runner, Suite, usage};
 use case::{Case, Oracle};
 use search::Search;
 use std::path::PathBuf;
+use trials::trial::BUILD;
 
 /// The scenario name that selects scripts in `nightly` and `determinism`.
 pub const NAME: &str = "scripts";

@@ -2,15 +2,15 @@
 
 use super::Scripts;
 use super::case::{Case, Checked, Failure, Oracle, PANIC, Shrunk};
-use crate::invocation;
+use campaign::trial::RunSummary;
 use campaign::{Campaign, Exit, Results, Runner};
-use mutants::RunSummary;
 use reports::junit::{self, Verdict};
 use reports::{Block, Standing, counted, titled};
 use scripted::changes::CHANGE;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use trials::invocation;
 
 /// Number of further cases that the verdict names for a cause. The JSON has all.
 const MAX_NAMED: usize = 5;

@@ -11,7 +11,6 @@
 mod reduce;
 
 use crate::commands::replay;
-use crate::trial::{self, BUILD, CRASH, Rerun};
 use anstream::println;
 use anyhow::Context;
 use campaign::{Exit, Workers, is_interrupted, usage};
@@ -25,6 +24,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use trials::trial::{self, BUILD, CRASH, Rerun};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -80,7 +80,7 @@ pub fn shrink(arguments: &Shrink) -> anyhow::Result<Exit> {
     let ended = if is_minimal { "nothing more can be removed" } else { "increase --tries to reduce it further" };
     println!("from {}\nto   {}", size(&case), schedule(&best));
     println!("{} tries; {ended}", arguments.tries - shrinking.tries_left);
-    println!("repeat it with: {} replay {}", crate::invocation::command(), reports::quoted(&out.to_string_lossy()));
+    println!("repeat it with: {} replay {}", trials::invocation::command(), reports::quoted(&out.to_string_lossy()));
     Ok(Exit::HELD)
 }
 

@@ -180,7 +180,7 @@ fn summary(reports: &[Report], beyond: usize, lacking: &str) -> bool {
 fn fresh(runtime: Runtime) -> anyhow::Result<FreshCluster> {
     runtime.check()?;
     let own = std::env::current_exe().context("cannot find this program")?;
-    let path = mutants::cargo::build_seaworthy(&mutants::cargo::root()?)?;
+    let path = campaign::cargo::build_seaworthy(&campaign::cargo::root()?)?;
     let directory = own.with_file_name(format!("conformance-{}", std::process::id()));
     let program = Program { path, before: vec![own.clone().into(), TETHER.into()] };
     let archives;

@@ -8,7 +8,6 @@ use rt::lock;
 use rt::process::Stream;
 use rt::task::AbortOnDrop;
 use rt::time::{sleep, timeout};
-use seaworthy::cli::{self, Program};
 use simulator::{Child, Environment, ExitReason, ExitStatus, HostId, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -169,10 +168,7 @@ impl Shell {
     }
 
     fn spawn(&self, host: Host, words: Vec<String>, variables: BTreeMap<String, String>) -> Child {
-        // The trial's subscriber writes warnings to the standard error of their process.
-        let program = Program { build: Default::default(), path: None, start_logs: |_, _| Ok(()) };
-        let words = ["seaworthy".to_owned()].into_iter().chain(words).map(Into::into).collect();
-        let main = Box::pin(async move { cli::run(words, program).await });
+        let main = (crate::linked::get().program)(words);
         self.world.execute(self.id(host), Environment { variables, directory: HOME.to_owned() }, main)
     }
 

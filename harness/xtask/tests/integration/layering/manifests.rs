@@ -12,6 +12,7 @@ pub struct Layer {
 
 /// The table of layers. Every crate of the workspace has a row, and every row a crate.
 pub const LAYERS: &[Layer] = &[
+    Layer { folder: "cluster/commit", may_use: &[] },
     Layer { folder: "cluster/mark", may_use: &[] },
     Layer { folder: "cluster/remedy", may_use: &[] },
     Layer { folder: "cluster/rt", may_use: &["mark"] },
@@ -84,6 +85,7 @@ pub const LAYERS: &[Layer] = &[
     Layer {
         folder: "cluster/seaworthy",
         may_use: &[
+            "commit",
             "roles",
             "mark",
             "remedy",
@@ -196,12 +198,9 @@ pub const LAYERS: &[Layer] = &[
             "hollow",
             "linux",
             "roles",
-            "seaworthy",
             "faults",
             "record",
             "workloads",
-            "conformance",
-            "scripts",
             "simulator",
             "simcloud",
             "simcluster",
@@ -219,6 +218,7 @@ pub const LAYERS: &[Layer] = &[
             "client",
             "faults",
             "hosts",
+            "campaign",
             "mutants",
             "record",
             "recovery",
@@ -233,9 +233,12 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "harness/tools/mockapi", may_use: &["rt", "client"] },
     Layer { folder: "harness/tools/fuzz", may_use: &["rt", "streams", "api", "cel", "dns", "apiserver"] },
     Layer { folder: "harness/mutants", may_use: &["campaign", "record"] },
+    Layer { folder: "harness/trials", may_use: &["faults", "record", "campaign", "checkers", "storms", "reports"] },
     Layer {
         folder: "harness/seatrial",
         may_use: &[
+            "trials",
+            "conformance",
             "mark",
             "rt",
             "raft",

@@ -2,11 +2,15 @@
 
 use super::{root, sources};
 
-/// Checks a crate under cluster/, apart from the files of its binary.
-fn check(name: &str, binary: &[&str]) {
-    let folder = format!("cluster/{name}/src/");
-    let cluster = sources::read_cluster(&root());
-    let files = cluster.iter().filter_map(|(path, text)| Some((path.strip_prefix(&folder)?, text.as_str())));
+/// Checks a crate, apart from the files of its binary.
+fn check(directory: &str, binary: &[&str]) {
+    let folder = format!("{directory}/src/");
+    let all = if directory.starts_with("cluster/") {
+        sources::read_cluster(&root())
+    } else {
+        sources::read_workspace(&root())
+    };
+    let files = all.iter().filter_map(|(path, text)| Some((path.strip_prefix(&folder)?, text.as_str())));
     let files = files.filter(|(path, _)| !binary.contains(path));
     let (lib, modules): (Vec<_>, Vec<_>) = files.partition(|(path, _)| *path == "lib.rs");
     let violations = violations(&documented_order(lib[0].1), &modules);
@@ -48,22 +52,23 @@ fn core_methods(text: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn a_request_flows_one_way() {
-    check("apiserver", &[]);
+    check("cluster/apiserver", &[]);
 }
 
 #[test]
 fn the_kubelets_modules_import_one_way() {
-    check("kubelet", &[]);
+    check("cluster/kubelet", &[]);
 }
 
 #[test]
 fn the_programs_modules_import_one_way() {
-    check("roles", &[]);
-    check("seaworthy", &["main.rs", "allocator.rs", "logs.rs", "resolver.rs"]);
+    check("cluster/roles", &[]);
+    check("cluster/seaworthy", &["main.rs", "allocator.rs", "logs.rs", "resolver.rs"]);
 }
 
 #[test]
 fn the_testbeds_modules_import_one_way() {
+    check("harness/trials", &["main.rs"]);
     let workspace = sources::read_workspace(&root());
     let own = workspace.iter().filter_map(|(path, text)| Some((path.strip_prefix("harness/seatrial/src/")?, text)));
     // Each command counts as a top-level module.

@@ -74,7 +74,8 @@ const BY_PATH: &[&str] = &["self", "create_dir_all", "space"];
 
 /// Returns the violations in `file`, a path relative to the root.
 pub fn violations(file: &str, text: &str) -> Vec<String> {
-    if file.starts_with("cluster/rt/") {
+    // `commit` runs only in the compiler.
+    if file.starts_with("cluster/rt/") || file.starts_with("cluster/commit/") {
         return Vec::new();
     }
     let allowed: &[&[&str]] = if file.starts_with("cluster/linux/") {

@@ -9,7 +9,7 @@ pub const ALIAS: &str = "cargo trial";
 pub fn command() -> &'static str {
     static COMMAND: LazyLock<String> = LazyLock::new(|| {
         // `cargo run` sets this variable for the program that it runs.
-        if std::env::var("CARGO_PKG_NAME").is_ok_and(|name| name == env!("CARGO_PKG_NAME")) {
+        if std::env::var("CARGO_PKG_NAME").is_ok_and(|name| name == "trials" || name == "seatrial") {
             return ALIAS.to_owned();
         }
         reports::quoted(&std::env::args_os().next().unwrap_or_default().to_string_lossy())

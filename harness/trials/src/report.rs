@@ -2,8 +2,8 @@
 
 use crate::invocation;
 use crate::trial::{BUILD, MARKS};
+use campaign::trial::STORE_FOLDERS;
 use campaign::{EARLIER, Exit, Output, REPORT, Report, Results, Runner};
-use mutants::patch::STORE_FOLDERS;
 use record::Case;
 use reports::{Previous, Run, Shrunk, Summary, Timeline, Trial};
 use serde::{Deserialize, Serialize};

@@ -9,10 +9,10 @@ use crate::report::{Trials, is_record, move_earlier_records};
 use crate::setting::{Backend, Setting};
 use crate::trial::{self, BUILD, CRASH, JudgedTrial};
 use anyhow::Context;
+use campaign::trial::RunSummary;
 use campaign::{Campaign, Exit, Flags, Limit, Outcome, Results, Runner, Settings, Suite, Verdict, usage};
 use clap::Args;
 use faults::matrix;
-use mutants::RunSummary;
 use record::{Config, Record};
 use reports::{Previous, Seeds, Summary, Timeline};
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,7 @@ use std::time::Duration;
 /// Number of trials without `--seeds` and `--seed`: a minute's work on two cores.
 pub const DEFAULT_SEEDS: u64 = 4;
 
+/// Run a simulated cluster under random faults for each seed, and check the guarantees
 #[derive(Debug, Args)]
 #[command(mut_arg("out", |it| it.default_value("target/trials")))]
 #[command(after_help = "\
@@ -330,7 +331,6 @@ pub fn write(out: &Path, stem: &str, record: &Record, log: Option<&str>) -> anyh
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::replay;
     use std::fs;
 
     fn job(name: &str) -> Job {
@@ -363,10 +363,10 @@ mod tests {
     fn check_failure(job: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) {
         let result = attempt(job, repeat).expect("a folder");
         let file = |extension: &str| job.out.join(format!("{}.{extension}", job.seed));
-        let (again, recorded) = replay::given(&file("json")).expect("a record");
+        let record = record::read(&file("json"), BUILD).expect("a record");
         let log = fs::read_to_string(file("log")).expect("a log");
         fs::remove_dir_all(&job.out).expect("it is there");
-        assert_eq!((again.seed, recorded.expect("a record").log_hash), (job.seed, result.log_hash));
+        assert_eq!((record.seed, record.log_hash), (job.seed, result.log_hash));
         assert!(!log.is_empty());
         assert_eq!(result.situations.is_empty(), !job.for_board);
         let (line, end) =

@@ -47,7 +47,11 @@ pub fn build_seatrial(root: &Path, profile: Profile, target_dir: &Path) -> anyho
     build(root, "seatrial", profile, target_dir)
 }
 
-pub(crate) fn build(root: &Path, name: &str, profile: Profile, target_dir: &Path) -> anyhow::Result<PathBuf> {
+/// Builds a program of the workspace at `root` into `target_dir`.
+///
+/// # Errors
+/// Returns the output of cargo and the compiler.
+pub fn build(root: &Path, name: &str, profile: Profile, target_dir: &Path) -> anyhow::Result<PathBuf> {
     let mut command = command(root);
     command.args(["build", "--profile", profile.name(), "--bin", name, "--target-dir"]).arg(target_dir);
     if matches!(profile, Profile::Trial) {
@@ -88,10 +92,16 @@ fn command(root: &Path) -> Command {
 }
 
 fn cargo() -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut command = as_called();
     for name in FLAGS {
         command.env_remove(name);
     }
+    command
+}
+
+/// Returns cargo with the environment in which the user called `cargo run`, so that it continues the same build.
+pub fn as_called() -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     // `cargo run` sets variables that describe this package. The build script of ring watches them, so passing them on
     // would recompile ring, and with it the whole product.
     command.env_remove("OUT_DIR");

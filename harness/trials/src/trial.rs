@@ -2,9 +2,9 @@
 
 use crate::setting::{self, DEFAULT_SCENARIO, Policy, Setting};
 use crate::{canary, machine};
+pub use campaign::trial::CRASH;
+pub use campaign::trial::STORE;
 use faults::{Ns, Swarm};
-pub use mutants::CRASH;
-pub use mutants::patch::STORE;
 use record::{Backend, Base, Case, Config, FaultRules, Record};
 use reports::Failure;
 use serde::{Deserialize, Serialize};
@@ -280,8 +280,8 @@ impl Clock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use campaign::cargo;
     use faults::Kind;
-    use mutants::cargo;
 
     #[test]
     fn the_mutants_crate_knows_every_scenario() {

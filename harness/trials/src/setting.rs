@@ -1,7 +1,7 @@
 //! The flags that describe a trial, which several commands share.
 
+pub use campaign::trial::{Backend, Policy};
 use clap::{Args, ValueEnum};
-pub use mutants::cli::{Backend, Policy};
 
 /// Default scenario: the standard trial of a whole orchestrator.
 pub const DEFAULT_SCENARIO: &str = "deployments";

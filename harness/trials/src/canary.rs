@@ -14,7 +14,7 @@ const SECOND_NS: Ns = 1_000_000_000;
 
 /// Returns the scenario. The power loss is its only fault.
 pub fn config() -> Config {
-    let store = storms::scenario(mutants::patch::STORE).expect("the scenario is built in");
+    let store = storms::scenario(campaign::trial::STORE).expect("the scenario is built in");
     let what = FaultAction::PowerLoss { target: Target::Members((0..store.members).collect()) };
     let outage = Fault { id: 1, kind: Kind::PowerLoss, when: Trigger::At(10 * SECOND_NS), for_ns: SECOND_NS / 5, what };
     let swarm = Swarm { kinds: vec![], ..Swarm::default() };

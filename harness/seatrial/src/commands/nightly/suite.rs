@@ -6,10 +6,7 @@
 use super::alarms::Retried;
 use super::known::{self, Known};
 use super::{Night, subdirectory};
-use crate::commands::run::{Job, Storms};
 use crate::commands::scripts;
-use crate::setting::Setting;
-use crate::trial;
 use campaign::{Campaign, Flags, Limit, Outcome, Runner, Suite, Verdict};
 use record::Config;
 use reports::Alarms;
@@ -17,6 +14,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
+use trials::run::{Job, Storms};
+use trials::setting::Setting;
+use trials::trial;
 
 /// Size of the seed range of one nightly run: more seeds than it can try.
 pub const SEEDS_PER_NIGHT: u64 = 1 << 20;

@@ -1,0 +1,69 @@
+//! The settings and results that pass between the command `run` and the board of mutants, which starts it.
+
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Name of the failure in which product code panicked or a process died.
+pub const CRASH: &str = "crash";
+
+/// Scenario of a store alone.
+pub const STORE: &str = "store";
+
+/// Directories with the code that a trial of a store alone can reach.
+pub const STORE_FOLDERS: [&str; 3] = ["cluster/raft/", "cluster/rt/", "cluster/store/"];
+
+/// The short result of a run of trials.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RunSummary {
+    /// Number of trials that ran.
+    pub trials: u64,
+    /// CPU time of the trials, in seconds.
+    pub cpu_s: f64,
+    /// Names of the failures in the failing trial with the lowest seed.
+    pub failed: Vec<String>,
+    /// Name of that trial's files, without their extension.
+    pub trial: Option<String>,
+    /// Number of situations that all trials together reached.
+    pub situations: u64,
+    /// Hash of each trial's log, by seed.
+    #[serde(default)]
+    pub logs: BTreeMap<u64, u64>,
+}
+
+/// The policy by which faults are chosen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Policy {
+    /// Pick a random subset of the fault kinds for each trial, and inject each once or a few times
+    // `guided` was a separate policy in an earlier release.
+    #[default]
+    #[value(alias = "guided")]
+    Swarm,
+    /// Inject every kind of fault once in each trial
+    Uniform,
+}
+
+impl Policy {
+    /// All policies, in order.
+    pub const ALL: [Self; 2] = [Self::Swarm, Self::Uniform];
+
+    /// Returns the name in arguments.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Swarm => "swarm",
+            Self::Uniform => "uniform",
+        }
+    }
+}
+
+/// The simulator that runs the hosts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Backend {
+    /// madsim, with Seaworthy's own network model
+    #[default]
+    Madsim,
+    /// tokio under turmoil, to cross-check scenarios of the store alone
+    Turmoil,
+    /// Both, one after the other, followed by the seeds on which they disagree; only for `run` and `mutants`
+    Both,
+}

@@ -1,0 +1,27 @@
+//! Simulated trials, from their settings to their report. `seatrial` builds its other commands on them.
+//!
+//! | modules | purpose |
+//! |---|---|
+//! | `run` | the command `run` |
+//! | `report` | reports of trials |
+//! | `trial`, `canary`, `setting` | one simulated trial |
+//! | `machine`, `invocation` | this process |
+//! | `scan` | a part of the build script |
+//!
+//! **Invariant:** a module uses only those that follow it in the table (`the_testbeds_modules_import_one_way`).
+
+pub mod canary;
+pub mod invocation;
+pub mod machine;
+pub mod report;
+pub mod run;
+#[cfg(test)]
+mod scan;
+pub mod setting;
+pub mod trial;
+
+/// Trials of an orchestrator spend a third of their time in malloc and free, mostly for small pieces of JSON. Version 2
+/// of mimalloc is as fast as version 3, and really returns freed memory to the system, which saves a sixth of a trial's
+/// memory.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
