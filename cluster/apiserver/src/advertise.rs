@@ -156,7 +156,7 @@ fn merge(object: &mut Value, wanted: Value) {
 mod tests {
     use super::*;
     use crate::{AllowAll, Config, MemoryStore, Store};
-    use rt::task::block_on;
+    use simulator::block_on;
     use std::sync::Arc;
 
     const ONE: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);

@@ -1,12 +1,13 @@
-//! Tests of the running scheduler over real sockets: election, bindings, reported failures, and bindings of unknown
+//! Tests of the running scheduler over HTTP: election, bindings, reported failures, and bindings of unknown
 //! outcome.
 
 // The same small API server as in the client's own tests.
 
 use mockapi::{Api, Fault, until};
-use rt::task::{AbortOnDrop, block_on};
+use rt::task::AbortOnDrop;
 use scheduler::{SchedulerConfig, SchedulerHandle};
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_full_queue_loses_events_and_counts_them() {
-        rt::task::block_on(async {
+        simulator::block_on(async {
             let policy = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: None}]}".parse().unwrap();
             let log = AuditLog::new(AuditConfig {
                 policy,

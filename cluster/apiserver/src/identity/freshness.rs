@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn a_connected_store_is_fresh_only_for_a_while_after_a_confirmation() {
-        rt::task::block_on(async {
+        simulator::block_on(async {
             let (store, freshness) = (MemoryStore::new(), Freshness::default());
             assert!(store.is_connected() && !freshness.holds(&store));
             freshness.confirm(&store).await.unwrap();

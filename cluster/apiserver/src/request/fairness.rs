@@ -451,7 +451,7 @@ mod tests {
     }
 
     fn in_a_runtime(test: impl FnOnce() + Send) {
-        rt::task::block_on(async { test() });
+        simulator::block_on(async { test() });
     }
 
     /// Creates queues with one seat at each level, and takes that of the default level.
@@ -521,7 +521,7 @@ mod tests {
 
     #[test]
     fn a_request_that_waits_too_long_is_refused_and_dequeued() {
-        rt::task::block_on(async {
+        simulator::block_on(async {
             let (mut fairness, seat) = full();
             fairness.max_wait = Duration::from_millis(1);
             let status = fairness.enter(Level::GlobalDefault, user("late")).await.expect_err("nobody leaves");

@@ -3,8 +3,8 @@
 use crate::common::{Answer, Api, brief, pod};
 use apiserver::Config;
 use expect_test::{Expect, expect};
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 
 const NAMESPACE: &str = "/api/v1/namespaces/a";
 const PODS: &str = "/api/v1/namespaces/a/pods";

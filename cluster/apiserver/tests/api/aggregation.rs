@@ -3,8 +3,8 @@
 use crate::common::{Answer, Api};
 use crate::outside::Outside;
 use apiserver::Config;
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 
 const SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 

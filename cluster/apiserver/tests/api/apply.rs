@@ -2,8 +2,8 @@
 
 use crate::common::{Answer, Api, brief, pod};
 use expect_test::expect;
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 
 const MAP: &str = "/api/v1/namespaces/a/configmaps/m";
 

@@ -4,8 +4,8 @@ use crate::common::{Answer, Api, brief};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use expect_test::{Expect, expect};
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n";
 

@@ -99,7 +99,7 @@ const BOTH: Streams = Streams { stdin: true, stdout: true, stderr: false, tty: f
 
 #[test]
 fn a_log_is_streamed_while_it_is_written_and_takes_no_seat() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let cluster = Cluster::start().await;
         let mut following = cluster.follow().await;
         let short = cluster.call("GET", &format!("{PODS}/b/log?tailLines=2&container=c"), "").await;
@@ -112,7 +112,7 @@ fn a_log_is_streamed_while_it_is_written_and_takes_no_seat() {
 
 #[test]
 fn a_log_comes_through_a_websocket_too() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let cluster = Cluster::start().await;
         let mut stream = cluster.dial().await;
         let request = format!(
@@ -146,7 +146,7 @@ impl Authorizer for Reader {
 
 #[test]
 fn a_read_only_user_cannot_run_commands() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let store = Arc::new(MemoryStore::new());
         let server = ApiServer::start(Config::new("127.0.0.1:0"), store, Arc::new(AllowAll), Arc::new(Reader)).await;
         let cluster = Cluster { server: server.expect("a free port"), agent: Agent::start().await };
@@ -159,7 +159,7 @@ fn a_read_only_user_cannot_run_commands() {
 
 #[test]
 fn containers_for_debugging_are_only_added() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let cluster = Cluster::start().await;
         let at = format!("{PODS}/b/ephemeralcontainers");
         let patch = |name, image| {
@@ -179,7 +179,7 @@ fn containers_for_debugging_are_only_added() {
 
 #[test]
 fn log_errors_are_explained() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let cluster = Cluster::start().await;
         let containers = json!([{"name": "c", "image": "i"}, {"name": "broken", "image": "i"}]);
         let two = json!({"metadata": {"name": "two"}, "spec": {"containers": containers}}).to_string();
@@ -213,7 +213,7 @@ fn log_errors_are_explained() {
 
 #[test]
 fn a_command_is_run_by_the_agent() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let cluster = Cluster::start().await;
         let at = format!("{PODS}/b/exec?command=echo&command=a%20b&stdin=true&stdout=true");
         let opened = streams::open_session(cluster.dial().await, &at, BOTH).await;
@@ -233,7 +233,7 @@ fn a_command_is_run_by_the_agent() {
 
 #[test]
 fn a_terminal_ends_with_its_server() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let cluster = Cluster::start().await;
         let at = format!("{PODS}/b/attach?stdin=true&stdout=true");
         let opened = streams::open_session(cluster.dial().await, &at, BOTH).await;
@@ -249,7 +249,7 @@ fn a_terminal_ends_with_its_server() {
 
 #[test]
 fn a_port_is_forwarded_by_the_agent() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let cluster = Cluster::start().await;
         let opened = streams::open_port(cluster.dial().await, &format!("{PODS}/b/portforward"), 80).await;
         let (mut connection, driver) = opened.expect("it is upgraded");
@@ -264,7 +264,7 @@ fn a_port_is_forwarded_by_the_agent() {
 
 #[test]
 fn requests_go_through_to_nodes_pods_and_services() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let cluster = Cluster::start().await;
         let port = cluster.agent.address.port();
         let own = format!("{PODS}/b:{port}/proxy");

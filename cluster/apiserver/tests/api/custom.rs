@@ -3,8 +3,8 @@
 use crate::common::{Api, brief};
 use crate::outside::{Outside, Received};
 use expect_test::expect;
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 
 pub const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 pub const DEFINITION: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/boats.sea.example";

@@ -1,4 +1,4 @@
-//! Tests over real sockets.
+//! Tests over HTTP.
 
 use apiserver::{AllowAll, ApiServer, Config, MemoryStore};
 use rt::net::TcpStream;
@@ -38,7 +38,7 @@ async fn send_until(stream: &mut TcpStream, request: &str, end: &str) -> String 
 
 #[test]
 fn a_connection_serves_one_request_after_another_and_a_watch() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let server = start().await;
         let mut stream = connect(&server).await;
         let version = send_until(&mut stream, "GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "}").await;
@@ -62,7 +62,7 @@ fn a_connection_serves_one_request_after_another_and_a_watch() {
 
 #[test]
 fn a_body_that_is_too_large_is_refused() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let server = start().await;
         let mut stream = connect(&server).await;
         let length = 4 << 20;

@@ -2,8 +2,8 @@
 
 use crate::common::{Api, brief, pod};
 use expect_test::{Expect, expect};
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 
 const ACCOUNTS: &str = "/api/v1/namespaces/a/serviceaccounts";
 const PODS: &str = "/api/v1/namespaces/a/pods";

@@ -2,23 +2,15 @@
 
 use crate::common::{Api, pod};
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 use store::server::{Member, MemberAddress, MemberConfig};
 
 #[test]
 fn a_server_over_a_member_serves_until_the_member_stops() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let dir = std::env::temp_dir().join(format!("seaworthy-apiserver-{}", std::process::id()));
-        let free = || TcpListener::bind("127.0.0.1:0").expect("there is a free port");
-        let (peer, client) = (free(), free());
-        let address = |listener: &TcpListener| listener.local_addr().expect("it listens").to_string();
-        let members = BTreeMap::from([(
-            1,
-            MemberAddress { name: "s1".to_owned(), peer: address(&peer), client: address(&client) },
-        )]);
-        drop((peer, client));
+        let members = BTreeMap::from([(1, MemberAddress::new("s1", "127.0.0.1:2380", "127.0.0.1:2379"))]);
         let config = MemberConfig::new(1, members, dir.to_str().expect("its name is text"));
         let member = Member::start(config).await.expect("a member starts");
         let api = Api::over(Arc::new(member.local()));

@@ -5,10 +5,10 @@ use apiserver::{MemoryStore, Peer, handle, reconcile_policy};
 use bytes::Bytes;
 use expect_test::expect;
 use http_body_util::BodyExt;
-use rt::task::block_on;
 use rt::time::Timestamp;
 use rt::tls::Subject;
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::net::SocketAddr;
 use std::sync::Arc;
 

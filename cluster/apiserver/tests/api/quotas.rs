@@ -3,8 +3,9 @@
 use crate::common::{Answer, Api, brief};
 use apiserver::{BoxFuture, Store};
 use expect_test::expect;
-use rt::task::{block_on, yield_now};
+use rt::task::yield_now;
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::sync::Arc;
 use store::mvcc::Tree;
 use store::{ClientError, TxnRequest, TxnResponse};

@@ -5,8 +5,8 @@ use ::http::Request;
 use apiserver::{Authenticator, ClusterAuthorizer, Config, ConnectionInfo, Core, MemoryStore, User, handle};
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::net::SocketAddr;
 use std::sync::Arc;
 

@@ -4,8 +4,8 @@ use crate::common::{Answer, Api, brief, pod};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use expect_test::{Expect, expect};
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 
 const ACCOUNTS: &str = "/api/v1/namespaces/a/serviceaccounts";
 const SELF_REVIEWS: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";

@@ -23,6 +23,8 @@ async fn agent(listener: TcpListener) {
             assert_ne!(stream.read_buf(&mut request).await.expect("a request"), 0);
         }
         assert!(request.starts_with(b"GET /metrics/resource HTTP/1.1\r\n"));
+        // Readings are a second apart. With this delay, the container has started after the previous one.
+        rt::time::sleep(std::time::Duration::from_millis(10)).await;
         let ms = Timestamp::now().unix_ns / 1_000_000;
         let labels = "{container=\"c\",namespace=\"a\",pod=\"b\"}";
         let text = format!(
@@ -50,7 +52,7 @@ async fn call(server: &ApiServer, method: &str, path: &str, body: &Value) -> (u1
 
 #[test]
 fn node_and_pod_usage_is_read_on_demand() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let _agent = rt::task::spawn("agent", agent(listener)).abort_on_drop();

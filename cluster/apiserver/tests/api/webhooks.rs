@@ -6,8 +6,8 @@ use crate::outside::{Outside, Received, redirect};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use expect_test::expect;
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::sync::Arc;
 use tokio::sync::Notify;
 

@@ -1,7 +1,7 @@
 //! Tests of bodies and responses in YAML.
 
 use crate::common::{Answer, Api, brief};
-use rt::task::block_on;
+use simulator::block_on;
 
 const MAPS: &str = "/api/v1/namespaces/a/configmaps";
 

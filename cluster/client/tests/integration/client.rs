@@ -1,4 +1,4 @@
-//! The client over real sockets: choice of the API server, repeated requests, and errors.
+//! The client over HTTP: choice of the API server, repeated requests, and errors.
 
 use api::core::v1::ConfigMap;
 use api::{ObjectExt, ObjectMeta};
@@ -6,8 +6,8 @@ use client::{Client, ClientConfig, DeleteOptions, Error, Fence, ListOptions, Met
 use http::header::{ACCEPT, FROM, HeaderValue};
 use mockapi::{Api, Fault};
 use rt::net::TcpListener;
-use rt::task::block_on;
 use serde_json::json;
+use simulator::block_on;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

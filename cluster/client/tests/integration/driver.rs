@@ -1,4 +1,4 @@
-//! The driver over real sockets: elections, the barrier, and writes whose responses are lost.
+//! The driver over HTTP: elections, the barrier, and writes whose responses are lost.
 
 use api::apps::v1::{ReplicaSet, ReplicaSetSpec};
 use api::coordination::v1::Lease;
@@ -11,9 +11,10 @@ use client::{
     run_controllers,
 };
 use mockapi::{Api, Fault, until};
-use rt::task::{AbortOnDrop, block_on};
+use rt::task::AbortOnDrop;
 use rt::time::Instant;
 use serde_json::json;
+use simulator::block_on;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

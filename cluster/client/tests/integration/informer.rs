@@ -1,11 +1,11 @@
-//! Informers over real sockets: pages, watches that end, and expired versions.
+//! Informers over HTTP: pages, watches that end, and expired versions.
 
 use api::core::v1::ConfigMap;
 use client::{Change, Client, ClientConfig, Informers, Servers, Subscription};
 use mockapi::{Api, Fault};
-use rt::task::block_on;
 use rt::time::timeout;
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::time::Duration;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -5,8 +5,8 @@ use crate::{refusal, scripted};
 use cloud::aws::{Aws, Config, Network};
 use cloud::{Change, Cloud, Error, ErrorKind, Tags};
 use expect_test::expect;
-use rt::task::block_on;
 use rt::time::{Instant, Timestamp};
+use simulator::block_on;
 use std::time::Duration;
 
 const LOST: String = String::new();
@@ -86,7 +86,8 @@ fn a_listing_is_complete_or_an_error() {
 #[test]
 fn the_date_header_distinguishes_clock_skew_from_expired_credentials() {
     let dated = |code, offset: i64| {
-        let time = jiff::Timestamp::from_second(Timestamp::now().unix_ns / 1_000_000_000 + offset).unwrap();
+        let time = jiff::Timestamp::from_second(block_on(async { Timestamp::now() }).unix_ns / 1_000_000_000 + offset)
+            .unwrap();
         refusal(400, code).replacen("\r\n", &format!("\r\nDate: {}\r\n", time.strftime("%a, %d %b %Y %T GMT")), 1)
     };
     let error = error_after(&[dated("AuthFailure", 3600)]);
@@ -110,15 +111,15 @@ fn the_last_credentials_outlast_the_metadata_service() {
         calls += 1;
         Some(if calls == 1 { refusal(401, "AuthFailure") } else { page("") })
     });
-    block_on(async { Aws::connect(mock.config()).await.unwrap().volumes().await.unwrap() });
+    block_on(async { Aws::connect(mock.await.config()).await.unwrap().volumes().await.unwrap() });
 }
 
 #[test]
 fn missing_metadata_role_or_network_is_reported() {
     block_on(async {
-        let error = Aws::connect(Mock::start(|_| Some(reply(403, ""))).config()).await.unwrap_err().to_string();
+        let error = Aws::connect(Mock::start(|_| Some(reply(403, ""))).await.config()).await.unwrap_err().to_string();
         assert!(error.contains("/latest/api/token: 403 Forbidden. Check that the machine is an EC2"), "{error}");
-        let mock = Mock::start(|request| request.line.contains("/iam/").then(|| reply(404, "")));
+        let mock = Mock::start(|request| request.line.contains("/iam/").then(|| reply(404, ""))).await;
         let aws = Aws::connect(Config { network: Network::default(), ..mock.config() }).await.unwrap();
         assert_eq!(aws.volumes().await.unwrap_err().message, "the instance has no IAM role");
         let error = aws.apply(&Change::CreateSecurityGroup { name: "n".into(), tags: Tags::new() }).await.unwrap_err();

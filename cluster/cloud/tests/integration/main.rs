@@ -16,7 +16,11 @@ fn scripted(responses: &[String], test: impl AsyncFnOnce(&Aws)) -> Vec<Request> 
     let mock = Mock::start(move |request| {
         (!request.is_for_metadata()).then(|| left.pop_front().unwrap_or_else(|| reply(418, "")))
     });
-    rt::task::block_on(async { test(&Aws::connect(mock.config()).await.unwrap()).await });
+    let mock = simulator::block_on(async {
+        let mock = mock.await;
+        test(&Aws::connect(mock.config()).await.unwrap()).await;
+        mock
+    });
     assert_eq!(mock.requests().len(), responses.len(), "number of requests");
     mock.requests()
 }

@@ -1,10 +1,10 @@
 //! The metadata service and the endpoints of AWS on one loopback port.
 
 use cloud::aws::{Config, Network};
+use rt::net::{TcpListener, TcpStream};
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 const IDENTITY: &str = r#"{"instanceId": "i-1", "accountId": "123456789012", "region": "eu-west-1",
     "availabilityZone": "eu-west-1a", "instanceType": "m7g.large", "privateIp": "127.0.0.1", "kernelId": null}"#;
@@ -31,16 +31,16 @@ pub struct Mock {
 impl Mock {
     /// Serves the raw responses of `respond`. An empty one simulates a lost response, and `None` selects the metadata
     /// of `i-1`.
-    pub fn start(mut respond: impl FnMut(&Request) -> Option<String> + Send + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    pub async fn start(mut respond: impl FnMut(&Request) -> Option<String> + Send + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mock = Self { url: format!("http://{}", listener.local_addr().unwrap()), requests: Arc::default() };
         let (requests, mut keys) = (mock.requests.clone(), 0);
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                let Some(request) = read(&stream) else { continue };
+        rt::task::spawn("aws", async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let Some(request) = read(&mut stream).await else { continue };
                 let response = respond(&request).unwrap_or_else(|| metadata(&request, &mut keys));
                 requests.lock().unwrap().extend(Some(request).filter(|request| !request.is_for_metadata()));
-                let _ = stream.write_all(response.as_bytes());
+                let _ = stream.write_all(response.as_bytes()).await;
             }
         });
         mock
@@ -74,14 +74,17 @@ pub fn reply(status: u16, body: &str) -> String {
     format!("HTTP/1.1 {status} \r\nETag: \"tag\"\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
-fn read(stream: &TcpStream) -> Option<Request> {
-    let mut reader = BufReader::new(stream);
-    let mut lines = reader.by_ref().lines().map_while(Result::ok);
-    let line = lines.next()?.strip_suffix(" HTTP/1.1")?.to_owned();
-    let header = |line: String| line.split_once(": ").map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let headers: BTreeMap<_, _> = lines.map_while(header).collect();
+async fn read(stream: &mut TcpStream) -> Option<Request> {
+    let mut lines = BufReader::new(stream).lines();
+    let line = lines.next_line().await.ok()??.strip_suffix(" HTTP/1.1")?.to_owned();
+    let mut headers = BTreeMap::new();
+    while let Some((name, value)) = lines.next_line().await.ok()??.split_once(": ") {
+        headers.insert(name.to_owned(), value.to_owned());
+    }
     let length = headers.get("content-length").map_or(0, |length| length.parse().unwrap());
-    Some(Request { line, headers, body: std::io::read_to_string(reader.take(length)).ok()? })
+    let mut body = String::new();
+    lines.into_inner().take(length).read_to_string(&mut body).await.ok()?;
+    Some(Request { line, headers, body })
 }
 
 /// Responds as IMDSv2 does. Each request for credentials gets the next key.

@@ -120,8 +120,8 @@ fn a_spot_notice_is_read_even_after_the_session_has_expired() {
     let notice = reply(200, r#"{"action": "terminate", "time": "2017-09-18T08:22:00Z"}"#);
     let mut responses = [reply(404, ""), reply(401, ""), notice].into_iter();
     let mock = Mock::start(move |request| request.line.ends_with("/spot/instance-action").then(|| responses.next())?);
-    rt::task::block_on(async {
-        let aws = Aws::connect(mock.config()).await.unwrap();
+    simulator::block_on(async {
+        let aws = Aws::connect(mock.await.config()).await.unwrap();
         assert_eq!(aws.spot_notice().await, Ok(None));
         assert_eq!(aws.spot_notice().await.unwrap().unwrap().unix_ns, 1_505_722_920_000_000_000);
     });

@@ -2,9 +2,9 @@
 
 use apiserver::{AllowAll, ApiServer, MemoryStore};
 use client::{Client, ClientConfig, DriverConfig, JSON, LeaseConfig, Method, Response, run_controllers};
-use rt::task::block_on;
 use rt::time::{sleep, timeout};
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tests of the name server over real sockets, and of slow scenarios in the simulator.
+//! Tests of the name server over UDP and TCP.
 
 // The same small API server as in the client's own tests.
 mod fixtures;
@@ -7,8 +7,8 @@ use dns::{DnsConfig, DnsError};
 use fixtures::{Behavior, Other, Server, config, silent_api};
 use futures::future::join_all;
 use mockapi::Api;
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::time::Duration;
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
@@ -173,7 +173,7 @@ fn idle_connections_do_not_delay_answers() {
 #[ignore = "needs root"]
 fn a_successor_answers_only_once_it_knows_the_cluster() {
     needs::root();
-    block_on(async {
+    rt::task::block_on(async {
         let api = Api::start().await;
         create_service(&api, "web", &json!({"clusterIP": "10.96.0.7"}));
         let old = Server::of(&api, &[]).await;

@@ -27,6 +27,7 @@ pub fn run(test: impl AsyncFnOnce(Etcd)) {
 pub fn run_on(real: Option<String>, test: impl AsyncFnOnce(Etcd)) {
     let prefix = format!("/test-{}", random_id());
     let dir = format!("{}{prefix}", env!("CARGO_TARGET_TMPDIR"));
+    let is_real = real.is_some();
     let whole = async {
         let (dialer, endpoint, _member): (Arc<dyn Dialer>, _, _) = match real {
             Some(endpoint) => (Arc::new(Remote::default()), endpoint, None),
@@ -43,7 +44,12 @@ pub fn run_on(real: Option<String>, test: impl AsyncFnOnce(Etcd)) {
         test(Etcd { config: Config { dialer, endpoints: vec![endpoint], prefix, compaction_interval: None }, other })
             .await;
     };
-    rt::task::block_on(timeout(Duration::from_secs(60), whole)).unwrap();
+    let limited = async { timeout(Duration::from_secs(60), whole).await.unwrap() };
+    if is_real {
+        rt::task::block_on(limited)
+    } else {
+        simulator::block_on(limited)
+    }
     let _ = std::fs::remove_dir_all(dir);
 }
 

@@ -3,8 +3,8 @@
 use crate::world::{LOOPBACK, Pod, Wire, World, create_ingress, create_service};
 use ingress::IngressConfig;
 use mockapi::Api;
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 
 /// Serves these rules and annotations. Returns the response to a request for `path`, which echoes what the pod
 /// received.

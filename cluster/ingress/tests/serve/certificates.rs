@@ -4,10 +4,10 @@ use crate::world::{LOOPBACK, Pod, TIMEOUT, Wire, World, create_ingress, create_s
 use ingress::IngressConfig;
 use mockapi::Api;
 use rt::net::TcpStream;
-use rt::task::block_on;
 use rt::time::{Instant, Timestamp, sleep};
 use rt::tls::{CertificateRequest, ClientTls, Pair, Usage, Validity, authority, issue};
 use serde_json::json;
+use simulator::block_on;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
@@ -83,7 +83,7 @@ async fn curl(world: &World, arguments: &str) -> String {
 #[test]
 #[ignore = "needs curl"]
 fn clients_may_speak_http2_and_see_a_self_signed_certificate_for_other_hosts() {
-    block_on(async {
+    rt::task::block_on(async {
         // Echoes the fields that HTTP/2 encodes differently.
         let pod = Pod::answering(|head, body| {
             let known = head.lines().filter(|line| line.starts_with("host") || line.starts_with("cookie"));
@@ -106,7 +106,7 @@ fn clients_may_speak_http2_and_see_a_self_signed_certificate_for_other_hosts() {
 #[test]
 #[ignore = "needs curl"]
 fn a_truncated_response_is_an_error_over_http2_too() {
-    block_on(async {
+    rt::task::block_on(async {
         let pod = Pod::start(async |mut wire: Wire| {
             wire.message().await;
             wire.send("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nbegin\r\n").await;

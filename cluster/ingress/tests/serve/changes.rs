@@ -2,7 +2,8 @@
 
 use crate::world::{Pod, Wire, World, add_pod, remove_pod};
 use mockapi::until;
-use rt::task::{JoinHandle, block_on, spawn};
+use rt::task::{JoinHandle, spawn};
+use simulator::block_on;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -24,6 +25,8 @@ fn request_until(last: u32, method: &'static str, world: &World, responses: &Arc
             assert!(head.starts_with("HTTP/1.1 200 "), "{method} {head}{body}");
             responses.newest.fetch_max(body.parse().unwrap(), Ordering::Relaxed);
             responses.answers.fetch_add(1, Ordering::Relaxed);
+            // Requests take almost no simulated time.
+            rt::time::sleep(std::time::Duration::from_millis(1)).await;
         }
     })
 }

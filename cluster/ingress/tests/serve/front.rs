@@ -4,9 +4,9 @@ use crate::world::{LOOPBACK, Pod, TIMEOUT, Wire, World, create_ingress, create_s
 use ingress::{IngressConfig, TrustedProxies};
 use mockapi::Api;
 use rt::net::{Range, TcpStream};
-use rt::task::block_on;
 use rt::time::{sleep, timeout};
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::time::Duration;
 
 /// Sends each prefix byte by byte, and then a request with the headers, to an Ingress that requires HTTPS. Expects the

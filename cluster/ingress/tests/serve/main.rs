@@ -1,4 +1,4 @@
-//! Tests the whole controller over real sockets, with a mock API server, scripted pods and clients.
+//! Tests the whole controller over HTTP, with a mock API server, scripted pods and clients.
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod advisories;
@@ -11,7 +11,7 @@ mod streams;
 mod world;
 
 use expect_test::{Expect, expect};
-use rt::task::block_on;
+use simulator::block_on;
 use world::{Pod, Wire, World};
 
 /// Sends `request` to an Ingress whose pod echoes it. Checks the response.

@@ -4,9 +4,10 @@ use crate::world::{LOOPBACK, Pod, TIMEOUT, Wire, World, create_ingress, create_s
 use ingress::{IngressConfig, run};
 use mockapi::{Api, until};
 use rt::net::TcpListener;
-use rt::task::{block_on, spawn};
+use rt::task::spawn;
 use rt::time::timeout;
 use serde_json::json;
+use simulator::block_on;
 use tokio::sync::oneshot;
 
 #[test]
@@ -101,7 +102,7 @@ fn an_ingress_problem_is_reported_as_an_event() {
 #[ignore = "needs root"]
 fn a_successor_takes_over_without_losing_a_request() {
     needs::root();
-    block_on(async {
+    rt::task::block_on(async {
         let (api, pod) = (Api::start().await, Pod::answering(|_, _| "here".to_owned()).await);
         create_service(&api, "web", &[&pod]);
         create_ingress(&api, "a/>web", json!([]), json!({}));

@@ -3,8 +3,8 @@
 use crate::world::{LOOPBACK, Pod, Wire, World, create_ingress, create_service};
 use ingress::IngressConfig;
 use mockapi::Api;
-use rt::task::block_on;
 use serde_json::{Map, json};
+use simulator::block_on;
 
 /// Returns the status of a plain request to an Ingress with annotations in the notation `name=value name=value`.
 fn status(annotations: &str) -> u16 {

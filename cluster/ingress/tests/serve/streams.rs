@@ -3,8 +3,8 @@
 use crate::world::{LOOPBACK, Pod, Wire, World, create_ingress, create_service};
 use ingress::IngressConfig;
 use mockapi::Api;
-use rt::task::block_on;
 use serde_json::json;
+use simulator::block_on;
 
 /// Starts a pod that reads the header of a request and then calls `serve`, and connects a client to its Ingress.
 async fn connect_to_pod<F>(serve: impl Fn(Wire, String) -> F + Clone + Send + Sync + 'static) -> (Wire, Pod, World)

@@ -79,15 +79,17 @@ mod tests {
 
     #[test]
     fn reads_and_writes_count_as_activity() {
-        rt::task::block_on(async {
+        simulator::block_on(async {
             let (near, mut far) = tokio::io::duplex(8);
             let (mut io, activity) = Watched::new(near);
             let last = || *activity.0.lock().unwrap();
             let opened = last();
+            rt::time::sleep(Duration::from_secs(1)).await;
             far.write_u8(1).await.unwrap();
             assert_eq!(last(), opened);
             io.read_u8().await.unwrap();
             let read = last();
+            rt::time::sleep(Duration::from_secs(1)).await;
             io.write_u8(2).await.unwrap();
             assert!(opened < read && read < last());
             activity.idle_for(Duration::ZERO).await;

@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn another_port_is_taken_if_one_is_not_free() {
-        rt::task::block_on(async {
+        simulator::block_on(async {
             let held = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let wanted = held.local_addr().unwrap();
             let instead = listen(wanted).await.unwrap().local_addr().unwrap();

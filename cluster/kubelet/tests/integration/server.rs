@@ -82,7 +82,7 @@ fn with_server<F: Future<Output = ()>>(number: u32, test: impl FnOnce(SocketAddr
     let process = std::process::id();
     let dir = std::env::temp_dir().join(format!("kubelet-server-{process}-{number}"));
     let path = dir.to_str().unwrap().to_owned();
-    rt::task::block_on(async move {
+    simulator::block_on(async move {
         let ip = Ipv4Addr::LOCALHOST.into();
         let config = HollowConfig::new("n1", ip, &path);
         let hollow = Hollow::open(config, Arc::new(StandardPrograms), HollowFaults::new()).await.unwrap();

@@ -1,4 +1,4 @@
-//! The policies of a node against an API server over real sockets, and a kernel that records its filters.
+//! The policies of a node against an API server over HTTP, and a kernel that records its filters.
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 // The same small API server as in the client's own tests.
@@ -7,9 +7,10 @@ use api::core::v1::Pod;
 use mockapi::{Api, until};
 use networkpolicy::{HostFilter, ListRunning, Policies, PolicyConfig, RunningPod};
 use rt::net::Filter;
-use rt::task::{BoxFuture, block_on};
+use rt::task::BoxFuture;
 use rt::time::timeout;
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};

@@ -1,8 +1,8 @@
 //! Past Kubernetes vulnerabilities that need whole processes to test. docs/cluster/advisories.md lists the advisories.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::{block_on, until};
 use client::{Client, ClientConfig, JSON, Method, Token};
-use rt::task::block_on;
 use serde_json::{Value, json};
 use std::fs;
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ fn a_node_cannot_name_a_server_as_its_agent() {
 
 #[test]
 fn the_most_verbose_logs_have_no_credentials() {
-    let mut c = Cluster::new("verbose-logs");
+    let mut c = Cluster::real("verbose-logs");
     c.found(&["s1"], "--log trace");
     c.agent("n1", "s1", "--log trace");
     c.node_ready("s1", "n1");

@@ -26,7 +26,7 @@ const INSTANCE: &str = "<reservationSet><item><instancesSet><item><instanceId>i-
     </item></instancesSet></item></reservationSet>";
 
 /// Starts an account whose only instance is missing from the first lookup, and returns a server in it.
-fn account(place: &Place) -> (Mock, ServerProcessConfig) {
+async fn account(place: &Place) -> (Mock, ServerProcessConfig) {
     let (authority, mut lookups) = (place.path("s1/authority.pem"), 0);
     let mock = Mock::start(move |request| {
         if request.line == "GET /data/ca.crt" {
@@ -43,7 +43,8 @@ fn account(place: &Place) -> (Mock, ServerProcessConfig) {
             _ => "",
         };
         (!request.is_for_metadata()).then(|| reply(200, &format!("<{action}Response>{output}</{action}Response>")))
-    });
+    })
+    .await;
     let (mut server, settings) = (place.server(), ServerSettings::new(mock.config()));
     let (node_roles, discovery_bucket) = (vec!["node".to_owned()], Some("keys".to_owned()));
     server.options.aws = Some(ServerSettings { node_roles, discovery_bucket, ..settings });
@@ -71,8 +72,9 @@ async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
 #[test]
 fn an_instance_joins_by_its_role_and_only_as_itself() {
     let place = Place::new("aws-join");
-    let (mock, config) = account(&place);
-    rt::task::block_on(async {
+    simulator::block_on(async {
+        let (mock, config) = account(&place).await;
+
         let server = ServerProcess::start(config.clone()).await.unwrap();
         let aws = Some(NodeSettings { client: mock.config(), authority: Some("s3://data/ca.crt".to_owned()) });
         let named = AgentProcessConfig { aws, ..place.agent(&config, None) };
@@ -118,12 +120,13 @@ async fn a_refused_login_to_ecr_is_an_event(admin: &Client) {
 #[test]
 fn a_pod_gets_the_role_of_its_account_and_the_keys_are_published() {
     let place = Place::new("aws-roles");
-    let (mock, config) = account(&place);
-    let published = async |key: &str| {
-        let find = async || mock.requests().into_iter().find(|it| it.line == format!("PUT /keys/{key}"));
-        serde_json::from_str::<Value>(&eventually(find).await.body).unwrap()
-    };
-    rt::task::block_on(async {
+    simulator::block_on(async {
+        let (mock, config) = account(&place).await;
+        let published = async |key: &str| {
+            let find = async || mock.requests().into_iter().find(|it| it.line == format!("PUT /keys/{key}"));
+            serde_json::from_str::<Value>(&eventually(find).await.body).unwrap()
+        };
+
         let server = ServerProcess::start(config.clone()).await.unwrap();
         let admin = client(&place, &config, "ann", "system:masters").await;
         let (document, keys) = (published(".well-known/openid-configuration").await, published("openid/v1/jwks").await);

@@ -1,14 +1,14 @@
-//! Tests snapshots, restores and recovery with real processes.
+//! Tests snapshots, restores and recovery.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::{accepts, block_on, now, until};
 use client::{Client, ClientConfig, JSON, Method, Token};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::TcpStream;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const DEFAULT: &str = "/api/v1/namespaces/default";
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
@@ -48,14 +48,16 @@ fn a_snapshot_under_load_restores_the_cluster_on_other_addresses() {
     assert!(c.request("s7", "GET", &watch, "").1.contains(r#""code":410"#));
     c.ok("rotate service-account-key retire --data-dir s7 --yes");
 
-    // The agent has kept running, and finds the new cluster at the address of s2.
+    // The restored member is still named s2 when it first becomes ready.
+    c.logged("s7", "the members have changed");
+// The agent has kept running, and finds the new cluster at the address of s2.
     start(&mut c, "s2", Some("s7"));
-    let began = Instant::now();
-    until("the unknown pod stops", || TcpStream::connect(&lost_address).is_err());
+    let began = now();
+    until("the unknown pod stops", || !accepts(&lost_address));
     let (latest, _) = serving_pod(&c, "s7", "new");
-    assert!(began.elapsed() < Duration::from_secs(60));
+    assert!(now() - began < Duration::from_secs(60));
     assert_eq!(get(&c, "s7", "pods/kept")["metadata"]["uid"], kept["metadata"]["uid"]);
-    TcpStream::connect(kept_address).unwrap();
+    assert!(accepts(&kept_address));
     start(&mut c, "s8", Some("s7"));
     c.kill("s7");
     c.create("s8", "without-the-first", 1);
@@ -165,6 +167,7 @@ fn up_takes_scheduled_snapshots_and_is_restored_from_one() {
 /// Never replace it: add one for each new format.
 fn with_kept_snapshot(test: &str) -> Cluster {
     let c = Cluster::new(test);
+    crate::host::set_time(crate::kept::AFTER_SAVING);
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept");
     fs::copy(kept.join("version-1.snapshot"), c.path("good")).unwrap();
     fs::copy(kept.join("version-1.token"), c.path("token")).unwrap();
@@ -283,14 +286,14 @@ fn serving_pod(c: &Cluster, server: &str, name: &str) -> (Value, String) {
     let spec = r#"{"containers": [{"name": "web", "image": "nginx", "ports": [{"containerPort": 8080}]}]}"#;
     let pod = post(c, server, "pods", &format!(r#"{{"metadata": {{"name": "{name}"}}, "spec": {spec}}}"#));
     let address = || get(c, server, &format!("pods/{name}"))["status"]["podIP"].as_str().map(|ip| format!("{ip}:8080"));
-    until(&format!("pod {name} serves"), || address().is_some_and(|address| TcpStream::connect(address).is_ok()));
+    until(&format!("pod {name} serves"), || address().is_some_and(|address| accepts(&address)));
     (pod, address().unwrap())
 }
 
 fn authenticates(c: &Cluster, server: &str, token: &str) -> bool {
     let config = ClientConfig { token: Some(Token(token.to_owned())), ..c.client_config(server) };
     let request = async { Client::new(config).request(Method::GET, "/api", JSON, Vec::new().into()).await };
-    rt::task::block_on(request).unwrap().code == 200
+    block_on(request).unwrap().code == 200
 }
 
 fn assert_reveals_nothing(c: &Cluster, snapshot: &str) {

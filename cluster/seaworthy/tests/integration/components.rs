@@ -1,6 +1,7 @@
 //! Tests the flags that replace built-in components and the issuer, across restarts of one cluster.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::until;
 use serde_json::{Value, json};
 
 const CORE: &str = "/api/v1/namespaces/default";

@@ -3,7 +3,8 @@
 #[path = "../../../../harness/xtask/src/commands.rs"]
 mod commands;
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::until;
 use std::fs;
 use std::process::Command;
 
@@ -26,7 +27,7 @@ fn documented_commands_are_understood() {
 
 #[test]
 fn the_files_of_the_production_guide_make_a_cluster() {
-    let mut cluster = Cluster::new("production");
+    let mut cluster = Cluster::real("production");
     for name in ["s1", "s2", "s3"] {
         let file = guide_file(&cluster, "server.toml").replace(r#"name = "s1""#, &format!(r#"name = "{name}""#));
         fs::write(cluster.path(&format!("{name}.toml")), file).unwrap();

@@ -1,6 +1,7 @@
-//! Tests of encryption at rest, by searching the data directories of real servers.
+//! Tests of encryption at rest, by searching the data directories of servers.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::until;
 use serde_json::json;
 use std::fs;
 
@@ -37,7 +38,7 @@ fn grep(cluster: &Cluster, server: &str, text: &str) -> String {
 
 #[test]
 fn a_new_cluster_encrypts_its_first_secret() {
-    let mut cluster = Cluster::new("encrypted");
+    let mut cluster = Cluster::real("encrypted");
     cluster.up("s1", "");
     cluster.ready("s1");
     create(&cluster, "first");

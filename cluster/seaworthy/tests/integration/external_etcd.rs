@@ -1,9 +1,9 @@
 //! Servers on an external etcd. The ignored tests start the program that `ETCD` names;
 //! `harness/simulation/simetcd/real.sh` runs them.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::{block_on, until};
 use etcd::{Connection, Dialer, Remote};
-use rt::task::block_on;
 use serde_json::{Value, json};
 use std::fs;
 use std::process::Command;
@@ -70,7 +70,7 @@ fn unready(cluster: &Cluster, name: &str, message: &str) {
 #[test]
 #[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn servers_join_rotate_keys_and_are_removed() {
-    let mut cluster = Cluster::new("etcd-servers");
+    let mut cluster = Cluster::real("etcd-servers");
     let etcd = start(&mut cluster, "ETCD", "e9", "");
     cluster.found(&["s1", "s2"], &etcd);
     cluster.server("s3", &["s3"], &etcd);
@@ -109,7 +109,7 @@ fn servers_join_rotate_keys_and_are_removed() {
 #[test]
 #[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn a_cluster_moves_to_etcd_and_back_without_restarting_a_pod() {
-    let mut cluster = Cluster::new("etcd-move");
+    let mut cluster = Cluster::real("etcd-move");
     let etcd = start(&mut cluster, "ETCD", "e9", "");
     cluster.found(&["s1"], "");
     cluster.agent("n2", "s1", "");
@@ -151,7 +151,7 @@ fn a_cluster_moves_to_etcd_and_back_without_restarting_a_pod() {
 #[test]
 #[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn a_server_is_not_ready_while_etcd_is_unreachable_or_full() {
-    let mut cluster = Cluster::new("etcd-unready");
+    let mut cluster = Cluster::real("etcd-unready");
     cluster.up("s1", &format!("--etcd-endpoints http://{}", cluster.api("e9")));
     unready(&cluster, "s1", "Connection refused");
     start(&mut cluster, "ETCD", "e9", "--quota-backend-bytes 4000000");
@@ -170,7 +170,7 @@ fn a_server_is_not_ready_while_etcd_is_unreachable_or_full() {
 #[test]
 #[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn a_missing_permission_is_named_with_its_remedy() {
-    let mut cluster = Cluster::new("etcd-permissions");
+    let mut cluster = Cluster::real("etcd-permissions");
     let (plain, secure) = (cluster.api("e9"), cluster.api("e8"));
     let run = |cluster: &Cluster, line: &str| {
         let output = Command::new("sh").args(["-c", line]).current_dir(cluster.path("")).output().unwrap();
@@ -216,7 +216,7 @@ fn a_missing_permission_is_named_with_its_remedy() {
 #[test]
 #[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn an_unsuitable_etcd_is_refused() {
-    let mut cluster = Cluster::new("etcd-refused");
+    let mut cluster = Cluster::real("etcd-refused");
     for (variable, name, flags, code, message) in [
         ("OLD_ETCD", "e7", "", 1, "can omit changes from a watch"),
         ("ETCD", "e8", "--max-txn-ops 64", 1, "--max-txn-ops 128"),
@@ -234,7 +234,7 @@ fn an_unsuitable_etcd_is_refused() {
 #[ignore = "nightly: needs etcd; harness/simulation/simetcd/real.sh runs it"]
 fn servers_stop_if_etcd_goes_back_in_time() {
     for (is_overtaken, is_compacted) in [(false, false), (true, false), (true, true)] {
-        let mut cluster = Cluster::new("etcd-back");
+        let mut cluster = Cluster::real("etcd-back");
         let etcd = start(&mut cluster, "ETCD", "e9", "");
         cluster.found(&["s1"], &etcd);
         cluster.create("s1", "early", 1);

@@ -1,24 +1,21 @@
-//! Clusters of real processes, operated through the command line.
+//! Clusters of processes, operated through the command line.
 //!
 //! A process has a name such as `s2`, which is also its data directory. The number in the name selects its ports.
 //! Arguments are split at white space, and paths in them are relative to the cluster's directory.
 
+use crate::host::{self, Process, Simulation, block_on, until};
 use api::ObjectExt;
 use api::core::v1::{ConfigMap, Node};
 use client::{Client, ClientConfig, JSON, ListOptions, MERGE_PATCH, Method};
-use rt::task::block_on;
+use rt::time::Instant;
 use seaworthy::PodRange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
-
-/// Timeout of every wait. Leases expire after 15 s, and compilers may be running on the same machine.
-const TIMEOUT: Duration = Duration::from_secs(90);
+use std::thread;
+use std::time::Duration;
 
 /// The first port of a cluster. Its ports are below the ephemeral ones, so they stay free while a process is down.
 const FIRST_PORT: u16 = 9300;
@@ -32,10 +29,12 @@ pub struct Cluster {
     pub program: PathBuf,
     pub pods: PodRange,
     dir: PathBuf,
-    /// Keeps other tests from taking the cluster's address.
-    claim: TcpListener,
+    ip: Ipv4Addr,
+    /// Keeps other tests from taking the address of a real cluster.
+    _claim: Option<TcpListener>,
+    _simulation: Option<Simulation>,
     /// The last process of each name, with its arguments.
-    processes: BTreeMap<String, (Child, String)>,
+    processes: BTreeMap<String, (Process, String)>,
 }
 
 /// The result of a command.
@@ -46,24 +45,32 @@ pub struct Output {
     pub stderr: String,
 }
 
-/// Waits until a condition holds.
-#[track_caller]
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < TIMEOUT, "timed out waiting until {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
-}
-
 impl Cluster {
+    /// Returns a cluster whose processes, network and time are simulated.
     pub fn new(test: &str) -> Self {
+        Self::at(test, Ipv4Addr::new(127, 0, 2, 1), "127.1.0.0/16".parse().unwrap(), None)
+    }
+
+    /// Returns a cluster of real processes.
+    pub fn real(test: &str) -> Self {
+        let subnet = (std::process::id() % 250 + 2) as u8;
+        let mut addresses = (1..255).map(|host| Ipv4Addr::new(127, 0, subnet, host));
+        let (ip, claim) = addresses.find_map(|ip| Some((ip, TcpListener::bind((ip, FIRST_PORT)).ok()?))).unwrap();
+        Self::at(test, ip, crate::pod_range(), Some(claim))
+    }
+
+    fn at(test: &str, ip: Ipv4Addr, pods: PodRange, claim: Option<TcpListener>) -> Self {
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("cluster-{test}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let subnet = (std::process::id() % 250 + 2) as u8;
-        let claim = (1..255).find_map(|host| TcpListener::bind((Ipv4Addr::new(127, 0, subnet, host), FIRST_PORT)).ok());
-        let program = env!("CARGO_BIN_EXE_seaworthy").into();
-        Self { program, pods: crate::pod_range(), dir, claim: claim.unwrap(), processes: BTreeMap::new() }
+        Self {
+            program: env!("CARGO_BIN_EXE_seaworthy").into(),
+            pods,
+            dir: dir.canonicalize().unwrap(),
+            ip,
+            _simulation: claim.is_none().then(Simulation::start),
+            _claim: claim,
+            processes: BTreeMap::new(),
+        }
     }
 
     pub fn path(&self, file: &str) -> PathBuf {
@@ -82,7 +89,7 @@ impl Cluster {
 
     fn address(&self, name: &str, offset: u16) -> String {
         let number: u16 = name.trim_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(0);
-        format!("{}:{}", self.claim.local_addr().unwrap().ip(), FIRST_PORT + 10 * number + offset)
+        format!("{}:{}", self.ip, FIRST_PORT + 10 * number + offset)
     }
 
     /// Returns the `--server` flags for these servers.
@@ -124,7 +131,7 @@ impl Cluster {
     pub fn start(&mut self, name: &str, arguments: &str) {
         self.kill(name);
         let log = File::create(self.path(&format!("{name}.log"))).unwrap();
-        let child = self.command(arguments).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+        let child = Process::start(&self.program, arguments, &self.dir, [log.try_clone().unwrap(), log]);
         self.processes.insert(name.to_owned(), (child, arguments.to_owned()));
     }
 
@@ -135,16 +142,14 @@ impl Cluster {
 
     pub fn kill(&mut self, name: &str) {
         if let Some((child, _)) = self.processes.get_mut(name) {
-            child.kill().unwrap();
-            child.wait().unwrap();
+            child.kill();
         }
     }
 
     /// Stops a process with SIGTERM.
     #[track_caller]
     pub fn stop(&mut self, name: &str) {
-        let signal = format!("kill -TERM {}", self.processes[name].0.id());
-        assert!(Command::new("sh").args(["-c", &signal]).status().unwrap().success());
+        self.processes[name].0.terminate();
         assert_eq!(self.exited(name), 0);
     }
 
@@ -158,12 +163,13 @@ impl Cluster {
     #[track_caller]
     pub fn exited(&mut self, name: &str) -> i32 {
         let (child, _) = self.processes.get_mut(name).unwrap();
-        until(&format!("{name} exits"), || child.try_wait().unwrap().is_some());
-        child.wait().unwrap().code().unwrap_or(-1)
+        until(&format!("{name} exits"), || child.has_exited());
+        child.wait()
     }
 
     /// Returns the output of a process since its last start.
     pub fn log(&self, name: &str) -> String {
+        self.processes[name].0.flush();
         String::from_utf8_lossy(&fs::read(self.path(&format!("{name}.log"))).unwrap()).into_owned()
     }
 
@@ -205,9 +211,12 @@ impl Cluster {
 
     /// Runs a command to completion.
     pub fn run(&self, arguments: &str) -> Output {
-        let output = self.command(arguments).output().unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        Output { code: output.status.code().unwrap_or(-1), stdout: text(output.stdout), stderr: text(output.stderr) }
+        let paths = ["stdout", "stderr"].map(|stream| self.dir.with_extension(stream));
+        let files = paths.each_ref().map(|path| File::create(path).unwrap());
+        let code = Process::start(&self.program, arguments, &self.dir, files).wait();
+        let [stdout, stderr] = paths.each_ref().map(|path| fs::read_to_string(path).unwrap());
+        paths.iter().for_each(|path| fs::remove_file(path).unwrap());
+        Output { code, stdout, stderr }
     }
 
     /// Runs a command that must succeed, and returns its standard output.
@@ -216,13 +225,6 @@ impl Cluster {
         let Output { code, stdout, stderr } = self.run(arguments);
         assert_eq!(code, 0, "seaworthy {arguments}\n{stdout}{stderr}");
         stdout
-    }
-
-    fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(&self.program);
-        command.args(arguments.split_whitespace()).current_dir(&self.dir).stdin(Stdio::null());
-        command.env_remove("KUBECONFIG").env_remove("SEAWORTHY_TOKEN").env("XDG_DATA_HOME", &self.dir);
-        command
     }
 
     /// Takes all three steps of a rotation of the authority.
@@ -248,14 +250,17 @@ impl Cluster {
 
     /// Sends one request as the administrator. Returns the status code and the body, or 0 and the error.
     pub fn request(&self, server: &str, method: &str, path: &str, json: &str) -> (u16, String) {
-        block_on(async {
-            let client = Client::new(ClientConfig { max_attempts: 1, ..self.client_config(server) });
-            let content_type = if method == "PATCH" { MERGE_PATCH } else { JSON };
-            match client.request(method.parse().unwrap(), path, content_type, json.to_owned().into()).await {
-                Ok(response) => (response.code, String::from_utf8_lossy(&response.body).into_owned()),
-                Err(error) => (0, error.to_string()),
-            }
-        })
+        block_on(self.send(server, method, path, json))
+    }
+
+    /// Like [`Self::request`], for concurrent requests.
+    pub async fn send(&self, server: &str, method: &str, path: &str, json: &str) -> (u16, String) {
+        let client = Client::new(ClientConfig { max_attempts: 1, ..self.client_config(server) });
+        let content_type = if method == "PATCH" { MERGE_PATCH } else { JSON };
+        match client.request(method.parse().unwrap(), path, content_type, json.to_owned().into()).await {
+            Ok(response) => (response.code, String::from_utf8_lossy(&response.body).into_owned()),
+            Err(error) => (0, error.to_string()),
+        }
     }
 
     /// Creates the ConfigMaps `PREFIX-0`, `PREFIX-1` and so on.
@@ -266,7 +271,7 @@ impl Cluster {
                 while let Err(error) = create(&client, &name).await
                     && !error.is_already_exists()
                 {
-                    assert!(began.elapsed() < TIMEOUT, "cannot create {name}: {error}");
+                    assert!(began.elapsed() < host::timeout(), "cannot create {name}: {error}");
                 }
             }
         });
@@ -285,7 +290,8 @@ impl Cluster {
         let config = ClientConfig { endpoints, max_attempts: 1, ..self.client_config(servers[0]) };
         let written = Arc::new(Mutex::new(Written::default()));
         let shared = Arc::clone(&written);
-        let write = async move {
+        let (sender, result) = tokio::sync::oneshot::channel();
+        host::spawn(async move {
             let (client, mut last) = (Client::new(config), Instant::now());
             // Stops once the `Load` has dropped its reference.
             for number in (0..u64::MAX).take_while(|_| Arc::strong_count(&shared) > 1) {
@@ -299,9 +305,9 @@ impl Cluster {
                     last = Instant::now();
                 }
             }
-            shared.lock().unwrap().clone()
-        };
-        Load { written, writer: thread::spawn(|| block_on(write)) }
+            let _ = sender.send(shared.lock().unwrap().clone());
+        });
+        Load { written, result }
     }
 }
 
@@ -329,7 +335,7 @@ async fn create(client: &Client, name: &str) -> Result<(), client::Error> {
 /// A client that writes until this is dropped.
 pub struct Load {
     written: Arc<Mutex<Written>>,
-    writer: JoinHandle<Written>,
+    result: tokio::sync::oneshot::Receiver<Written>,
 }
 
 /// The writes of a [`Load`].
@@ -349,6 +355,6 @@ impl Load {
 
     pub fn finish(self) -> Written {
         drop(self.written);
-        self.writer.join().unwrap()
+        block_on(self.result).unwrap()
     }
 }

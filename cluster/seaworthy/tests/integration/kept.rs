@@ -1,6 +1,8 @@
 //! Tests that this program opens data directories of earlier releases without losing anything.
 //! `tests/kept/make.sh` makes them.
 
+use crate::fixture::Cluster;
+use crate::host::{block_on, set_time};
 use api::ObjectExt;
 use api::apps::v1::Deployment;
 use api::core::v1::{ConfigMap, Pod, Secret};
@@ -9,34 +11,33 @@ use rt::time::{Timestamp, sleep, timeout};
 use seaworthy::{
     AgentProcess, AgentProcessConfig, Authority, Named, RuntimeConfig, ServerProcess, ServerProcessConfig, Up, UpConfig,
 };
-use std::fs;
-use std::net::TcpListener;
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-/// The directories of one release, removed at the end.
-struct SavedRelease(PathBuf);
+/// 2 January 2027, when the certificates of all saved directories are valid.
+pub const AFTER_SAVING: Timestamp = Timestamp { unix_ns: 1_798_848_000 * 1_000_000_000 };
+
+/// Unpacks some directories of an archive, and sets the clock to suit them.
+pub fn unpack(cluster: &Cluster, archive: &str, directories: &[&str]) {
+    needs::programs(&["tar", "gzip"]);
+    let archive = format!("{}/tests/kept/{archive}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let unpacked = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(cluster.path("")).args(directories).status();
+    assert!(unpacked.unwrap().success());
+    set_time(AFTER_SAVING);
+}
+
+/// The directories of one release.
+struct SavedRelease(Cluster);
 
 impl SavedRelease {
-    fn unpack(release: &str, test: &str) -> Self {
-        needs::programs(&["tar", "gzip"]);
-        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("kept-{test}-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        let archive = format!("{}/tests/kept/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-        let unpacked = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(&dir).status().unwrap();
-        assert!(unpacked.success());
-        Self(dir)
+    fn unpack(archive: &str, test: &str) -> Self {
+        let cluster = Cluster::new(&format!("kept-{archive}-{test}"));
+        unpack(&cluster, archive, &["up", "s1", "n1"]);
+        Self(cluster)
     }
 
     fn path(&self, name: &str) -> String {
-        self.0.join(name).to_str().unwrap().to_owned()
-    }
-}
-
-impl Drop for SavedRelease {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        self.0.path(name).to_str().unwrap().to_owned()
     }
 }
 
@@ -72,10 +73,9 @@ async fn start_up(kept: &SavedRelease, pods: &str) -> Up {
 }
 
 #[test]
-#[ignore = "needs tar and gzip"]
 fn an_up_cluster_of_12580ff_resumes() {
     let kept = SavedRelease::unpack("12580ff", "up");
-    rt::task::block_on(async {
+    block_on(async {
         let up = start_up(&kept, "127.211.0.0/16").await;
         // It predates RBAC, so its users keep their permissions until an administrator removes this binding.
         let binding = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/seaworthy:before-roles";
@@ -86,10 +86,9 @@ fn an_up_cluster_of_12580ff_resumes() {
 }
 
 #[test]
-#[ignore = "needs tar and gzip"]
 fn an_up_cluster_of_store_format_3_resumes_with_its_managed_fields() {
     let kept = SavedRelease::unpack("format-3", "managed");
-    rt::task::block_on(async {
+    block_on(async {
         let up = start_up(&kept, "127.213.0.0/16").await;
         let map: ConfigMap = up.admin().with_managed_fields().get("default", "kept").await.unwrap();
         let [entry] = &map.metadata.managed_fields.unwrap()[..] else { panic!("it has one manager") };
@@ -103,15 +102,25 @@ fn an_up_cluster_of_store_format_3_resumes_with_its_managed_fields() {
 }
 
 #[test]
-#[ignore = "needs tar and gzip"]
-fn a_server_and_an_agent_of_12580ff_resume() {
-    let kept = SavedRelease::unpack("12580ff", "apart");
-    rt::task::block_on(async {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let api = format!("127.0.0.1:{port}");
+fn an_up_cluster_of_store_format_4_resumes() {
+    let kept = SavedRelease::unpack("format-4", "up");
+    block_on(async { start_up(&kept, "127.215.0.0/16").await.shutdown().await });
+}
+
+#[test]
+fn a_server_and_an_agent_of_each_store_format_resume() {
+    resume_apart("12580ff", "127.212.0.0/16");
+    resume_apart("format-3", "127.214.0.0/16");
+    resume_apart("format-4", "127.216.0.0/16");
+}
+
+fn resume_apart(archive: &str, pods: &str) {
+    let kept = SavedRelease::unpack(archive, "apart");
+    block_on(async {
+        let api = "127.0.0.1:6443".to_owned();
         let own = Named { name: "s1".to_owned(), peer: "127.0.0.1:17380".to_owned(), api: api.clone() };
         let server = ServerProcess::start(ServerProcessConfig {
-            pods: Some("127.212.0.0/16".parse().unwrap()),
+            pods: Some(pods.parse().unwrap()),
             ..ServerProcessConfig::new("s1", &kept.path("s1"), vec![own])
         });
         let server = server.await.unwrap();

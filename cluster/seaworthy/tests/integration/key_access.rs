@@ -1,10 +1,10 @@
 //! Tests which credentials allow fetching keys from a server.
 
 use crate::fixture::Cluster;
+use crate::host::{block_on, unix_seconds};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::{Client, ClientConfig, JSON, Method, Token};
-use rt::task::block_on;
 use rt::time::Timestamp;
 use rt::tls::{CertificateRequest, ClientTls, Pair, Usage, Validity};
 use serde_json::json;
@@ -42,7 +42,7 @@ fn a_name_alone_yields_no_keys() {
         ("seaworthy:join:agent", "dev", JOIN_AGENT, 365),
         ("system:node:n1", "system:nodes", JOIN_AGENT, 365),
     ] {
-        let from = Timestamp::now().unix_ns / 1_000_000_000 - 300;
+        let from = unix_seconds() - 300;
         let [from, until] = [from, from + days * 86_400].map(|seconds| Timestamp { unix_ns: seconds * 1_000_000_000 });
         let pair: Pair = rt::tls::issue(&authority, &subject(user, group), Validity { from, until }).unwrap();
         let tls = ClientTls::new(&authority.certificate, Some(&pair)).unwrap();

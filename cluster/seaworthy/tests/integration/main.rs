@@ -1,4 +1,4 @@
-//! Tests of the program and its roles on a real machine, with hollow nodes.
+//! Tests of the program and its roles with hollow nodes. Most run in simulated time, and all on real files.
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod access;
@@ -12,6 +12,7 @@ mod docs;
 mod encryption;
 mod external_etcd;
 mod fixture;
+mod host;
 mod kept;
 mod key_access;
 mod membership;
@@ -31,7 +32,7 @@ mod upgrade;
 use seaworthy::PodRange;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Returns loopback addresses for pods that no other test of this process uses. Those of [`kept`] are above 127.200/16.
+/// Returns loopback addresses for pods that no other test of this process uses.
 fn pod_range() -> PodRange {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     // Another process that runs these tests at the same time starts elsewhere.

@@ -1,9 +1,10 @@
-//! Servers as real processes that lose their disks, join, move and leave.
+//! Servers that lose their disks, join, move and leave.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::{block_on, until};
+use rt::net::TcpListener;
 use seaworthy::{ClusterStatus, MemberList, MemberRole};
 use std::fs;
-use std::net::TcpListener;
 use std::process::Command;
 
 const THREE: [&str; 3] = ["s1", "s2", "s3"];
@@ -59,7 +60,7 @@ fn a_server_without_its_disk_neither_votes_nor_founds_a_cluster() {
 
 #[test]
 fn every_server_is_replaced_under_load_and_nothing_acknowledged_is_lost() {
-    let mut cluster = Cluster::new("replace");
+    let mut cluster = Cluster::real("replace");
     cluster.found(&THREE, "");
     let id = members(&cluster, "s1").cluster_id;
     let load = cluster.load(&THREE);
@@ -150,14 +151,9 @@ fn a_cluster_of_up_grows_to_three_servers_moves_one_and_shrinks_again() {
 }
 
 #[test]
-#[ignore = "needs tar and gzip"]
 fn a_directory_of_up_with_store_format_3_grows_by_a_list_of_three() {
-    needs::programs(&["tar", "gzip"]);
     let mut cluster = Cluster::new("grow-kept");
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kept/format-3.tar.gz");
-    assert!(
-        Command::new("tar").args(["-xzf", archive, "-C"]).arg(cluster.path("")).arg("up").status().unwrap().success()
-    );
+    crate::kept::unpack(&cluster, "format-3", &["up"]);
     rename(&cluster, "up", "s1");
     fs::remove_file(cluster.path("s1/kubeconfig")).unwrap();
     cluster.found(&["s1"], "");
@@ -209,13 +205,13 @@ fn foreign_incomplete_and_old_directories_are_refused() {
 #[test]
 fn a_single_server_without_its_data_refuses_to_start() {
     let mut cluster = Cluster::new("single");
-    let taken = TcpListener::bind(cluster.peer("s1")).unwrap();
+    let taken = block_on(TcpListener::bind(&cluster.peer("s1"))).unwrap();
     cluster.found(&["s1"], "");
     join(&mut cluster, "s2", "s1", "--name s2");
     assert_fails(&mut cluster, "s2", 1, "s1 takes no further servers, because it cannot listen");
     cluster.server("s2", &["s2"], "");
     assert_fails(&mut cluster, "s2", 2, "set --join");
-    drop(taken);
+    block_on(async { drop(taken) });
 
     // A restart must work on a full disk, so it writes nothing outside the store.
     let written = |cluster: &Cluster| {

@@ -1,15 +1,15 @@
 //! The identity of nodes, and agents whose servers change or go back in time.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::{accepts, block_on, until};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::{Client, ClientConfig, JSON, Method};
-use rt::task::block_on;
 use rt::time::timeout;
 use rt::tls::{CertificateRequest, ClientTls, Pair, ServerTls, Usage};
 use serde_json::{Value, json};
 use std::fs;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
@@ -113,14 +113,10 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
         assert_eq!(c.request("s1", "POST", "/seaworthy/join/agent", &request).0, code);
     }
 
-    let join = |server, machine| {
-        c.request(server, "POST", "/seaworthy/join/agent", &json!({"name": "n9", "machine": machine}).to_string()).0
+    let join = async |server, machine| {
+        c.send(server, "POST", "/seaworthy/join/agent", &json!({"name": "n9", "machine": machine}).to_string()).await.0
     };
-    let mut codes = std::thread::scope(|scope| {
-        [("s1", "a"), ("s2", "b")]
-            .map(|(server, machine)| scope.spawn(move || join(server, machine)))
-            .map(|it| it.join().unwrap())
-    });
+    let mut codes = block_on(futures::future::join_all([join("s1", "a"), join("s2", "b")]));
     codes.sort_unstable();
     assert_eq!(codes, [200, 409]);
 
@@ -143,10 +139,15 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
     assert!(counts());
     assert!(c.run("node revoke n2 --data-dir s1").stderr.contains("there is no node n2"));
     let second = agent_state(&c, "second");
-    block_on(async {
-        let (client, limit) = (client(&second, "agent_network", c.api("s2")), Duration::from_secs(20));
-        let mut watch = client.lines(&format!("{SERVICES}?watch=true"), 2 * limit).await.unwrap();
-        assert!(c.ok("node revoke n1 --data-dir s1").contains("rotate agent-token"));
+    let limit = Duration::from_secs(20);
+    let watching = block_on(async {
+        let client = client(&second, "agent_network", c.api("s2"));
+        let watch = client.lines(&format!("{SERVICES}?watch=true"), 2 * limit).await.unwrap();
+        (client, watch)
+    });
+    assert!(c.ok("node revoke n1 --data-dir s1").contains("rotate agent-token"));
+    block_on(async move {
+        let (_client, mut watch) = watching;
         timeout(limit, async { while watch.next_line().await.is_some() {} }).await.expect("the watch ends");
     });
     assert!(!counts());
@@ -168,7 +169,7 @@ fn a_name_belongs_to_one_machine_until_it_is_deleted_or_revoked() {
 #[ignore = "needs openssl"]
 fn no_node_certificate_is_accepted_as_a_server_certificate() {
     needs::programs(&["openssl"]);
-    let mut c = Cluster::new("node-certificates");
+    let mut c = Cluster::real("node-certificates");
     c.found(&["s1", "s2"], "--tls-name api.example");
     let (shared, own) = (c.api("s1").parse::<SocketAddr>().unwrap().ip(), c.pods.node(7));
     join_as(&mut c, "beside", "api.example", &shared.to_string());
@@ -256,7 +257,7 @@ fn agents_follow_a_server_whose_older_copy_is_put_back() {
     c.restart("s1");
     c.ready("s1");
     run_pod(&c, "s1", "n1", "new");
-    until("the unknown pod has stopped", || TcpStream::connect(lost).is_err());
+    until("the unknown pod has stopped", || !accepts(&lost));
     until("the deleted pod serves again", || {
         c.request("s1", "GET", &format!("{PODS}/returns:8080/proxy/"), "").0 == 200
     });
@@ -284,11 +285,11 @@ fn a_majority_of_former_servers_neither_keeps_nor_wins_back_an_agent() {
     c.start("s3", &format!("server --name s3 --data-dir s3 --address {},{}", c.peer("s4"), c.api("s3")));
     c.ready("s3");
     let current = run_pod(&c, "s3", "n1", "current");
-    until("the former cluster's pod has stopped", || TcpStream::connect(former).is_err());
+    until("the former cluster's pod has stopped", || !accepts(&former));
 
     c.kill("s3");
     c.restart("n1");
     c.logged("n1", "no server is available");
     c.ready("s1");
-    assert!(TcpStream::connect(current).is_ok());
+    assert!(accepts(&current));
 }

@@ -136,7 +136,7 @@ async fn whoami(up: &Up, token: &str) -> String {
 #[test]
 fn oidc_tokens_stay_valid_across_key_rotation_and_provider_outages() {
     let dir = std::path::PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("oidc-{}", std::process::id()));
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let (old, new, foreign) = (new_key(), new_key(), new_key());
         let provider = Provider::start(old.clone()).await;
         let config = UpConfig {

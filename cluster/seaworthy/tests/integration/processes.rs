@@ -1,4 +1,4 @@
-//! Tests a server and an agent on a real machine: which credentials allow joining, and what they authorize afterwards.
+//! Tests a server and an agent: which credentials allow joining, and what they authorize afterwards.
 
 use api::core::v1::Node;
 use client::{Client, ClientConfig, Error, JSON, ListOptions, Method, Token};
@@ -10,7 +10,6 @@ use seaworthy::{
     PreparedCluster, RuntimeConfig, ServerProcess, ServerProcessConfig, ServerProcessError,
 };
 use std::fs;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
@@ -73,10 +72,10 @@ pub async fn client(place: &Place, server: &ServerProcessConfig, user: &str, gro
     Client::new(ClientConfig { tls, ..ClientConfig::new(vec![server.servers[0].api.clone()], user) })
 }
 
-/// Returns a server with free ports.
+/// Returns a server whose ports follow from the number in its name.
 fn named(name: &str) -> Named {
-    let port = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    Named { name: name.to_owned(), peer: format!("127.0.0.1:{}", port()), api: format!("127.0.0.1:{}", port()) }
+    let number = &name[1..];
+    Named { name: name.to_owned(), peer: format!("127.0.0.1:238{number}"), api: format!("127.0.0.1:644{number}") }
 }
 
 /// Waits until the node is ready.
@@ -97,7 +96,7 @@ pub async fn ready(client: &Client) {
 #[test]
 fn an_agent_joins_by_its_token_and_needs_none_afterwards() {
     let place = Place::new("joins");
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let config = place.server();
         let server = ServerProcess::start(config.clone()).await.unwrap();
         let admin = client(&place, &config, "ann", "system:masters").await;
@@ -113,7 +112,7 @@ fn an_agent_joins_by_its_token_and_needs_none_afterwards() {
 #[test]
 fn servers_with_prepared_secrets_start_in_any_order_and_return_with_an_empty_disk() {
     let place = Place::new("prepared");
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let prepared = PreparedCluster::create(Timestamp::now()).unwrap();
         let config = ServerProcessConfig { servers: ["s1", "s2", "s3"].map(named).to_vec(), ..place.server() };
         let mut servers = Vec::new();
@@ -144,7 +143,7 @@ fn servers_with_prepared_secrets_start_in_any_order_and_return_with_an_empty_dis
 #[test]
 fn joining_requires_the_right_token() {
     let place = Place::new("token");
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let config = place.server();
         let server = ServerProcess::start(config.clone()).await.unwrap();
         let refused = |token| {
@@ -175,7 +174,7 @@ fn joining_requires_the_right_token() {
 #[test]
 fn join_tokens_only_allow_joining_and_nodes_are_not_administrators() {
     let place = Place::new("roles");
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let config = place.server();
         let server = ServerProcess::start(config.clone()).await.unwrap();
         let api = vec![config.servers[0].api.clone()];
@@ -216,7 +215,7 @@ fn join_tokens_only_allow_joining_and_nodes_are_not_administrators() {
 #[test]
 fn store_members_accept_only_other_members() {
     let place = Place::new("peers");
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let config = ServerProcessConfig { servers: vec![named("s1"), named("s2")], ..place.server() };
         let server = ServerProcess::start(config.clone()).await.unwrap();
         let text = fs::read_to_string(place.dir.join("s1/authority.pem")).unwrap();

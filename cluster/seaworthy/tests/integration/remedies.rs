@@ -1,8 +1,8 @@
 //! Mistakes with clocks, keys, files and copies of machines: each is reported with a remedy, and that remedy works.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::{unix_seconds, until};
 use remedy::Remedy;
-use rt::task::block_on;
 use rt::time::Timestamp;
 use rt::tls::{CertificateRequest, ServerTls, Usage, Validity};
 use seaworthy::ClusterStatus;
@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Returns a validity in days from now.
 fn days(from: i64, until: i64) -> Validity {
-    let now = Timestamp::now().unix_ns / 1_000_000_000;
+    let now = unix_seconds();
     let [from, until] = [from, until].map(|days| Timestamp { unix_ns: (now + days * 86_400) * 1_000_000_000 });
     Validity { from, until }
 }
@@ -86,33 +86,23 @@ fn a_certificate_outside_its_validity_is_blamed_on_a_clock() {
     let ahead = api::Timestamp::from_second(days(2, 2).from.unix_ns / 1_000_000_000).unwrap();
     let date = ahead.strftime("%a, %d %b %Y %H:%M:%S GMT");
     let response = format!("HTTP/1.1 200 OK\r\ndate: {date}\r\ncontent-length: 0\r\n\r\n");
-    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let serve = async move {
+    crate::host::spawn(async move {
         let listener = rt::net::TcpListener::bind(&address).await.unwrap();
         let tls = ServerTls::new(&early, &authority.certificate).unwrap();
-        let handshakes = async {
-            while let Ok((stream, _)) = listener.accept().await {
-                let Ok(mut stream) = stream.secure(&tls).await else { continue };
-                drop(stream.read(&mut [0; 1024]).await);
-                drop(stream.write_all(response.as_bytes()).await);
-                drop(stream.shutdown().await);
-            }
-        };
-        tokio::select! {
-            biased;
-            _ = stopped => {}
-            () = handshakes => {}
+
+        while let Ok((stream, _)) = listener.accept().await {
+            let Ok(mut stream) = stream.secure(&tls).await else { continue };
+            drop(stream.read(&mut [0; 1024]).await);
+            drop(stream.write_all(response.as_bytes()).await);
+            drop(stream.shutdown().await);
         }
-    };
-    let server = std::thread::spawn(|| block_on(serve));
+    });
     until("s2 counts as running", || !problems(&c).contains("does not answer"));
     for printed in [problems(&c), c.run("status --kubeconfig s2/kubeconfig").stderr] {
         assert!(printed.contains("2 days ahead of") && Remedy::find(&printed) == [Remedy::CorrectClock], "{printed}");
     }
     c.restart("s9");
     c.logged("s9", "the member named s2 still runs");
-    drop(stop);
-    server.join().unwrap();
 }
 
 #[test]

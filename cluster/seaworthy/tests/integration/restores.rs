@@ -1,6 +1,7 @@
-//! An administrator's mistakes with restores, copies and flags, on real processes.
+//! An administrator's mistakes with restores, copies and flags.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::until;
 use remedy::Remedy;
 use seaworthy::{ClusterStatus, PodRange};
 use std::fs;

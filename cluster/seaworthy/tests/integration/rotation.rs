@@ -1,8 +1,8 @@
-//! Rotations of tokens and keys in clusters of real processes.
+//! Rotations of tokens and keys.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::{block_on, until};
 use client::{Client, ClientConfig, JSON, Method, Token};
-use rt::task::block_on;
 use serde_json::{Value, json};
 use std::fs;
 

@@ -1,6 +1,7 @@
 //! Runs the commands of docs/cluster/runbook.md in order, and follows its comments to stop or wait for a process.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::until;
 use std::process::Command;
 
 const RUNBOOK: &str = include_str!("../../../../docs/cluster/runbook.md");
@@ -9,7 +10,7 @@ const RUNBOOK: &str = include_str!("../../../../docs/cluster/runbook.md");
 #[ignore = "needs kubectl"]
 fn the_commands_of_the_runbook_work() {
     needs::programs(&["kubectl"]);
-    let mut cluster = Cluster::new("runbook");
+    let mut cluster = Cluster::real("runbook");
     let blocks = RUNBOOK.split("```").skip(1).step_by(2).map(|block| block.strip_prefix("sh\n").unwrap());
     for line in blocks.flat_map(str::lines) {
         println!("{line}");

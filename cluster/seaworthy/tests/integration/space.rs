@@ -1,11 +1,12 @@
 //! A store over its quota, and a server on a full disk.
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::{now, until};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const DEFAULT: &str = "/api/v1/namespaces/default";
 const APPS: &str = "/apis/apps/v1/namespaces/default";
@@ -46,9 +47,9 @@ fn over_the_quota_every_deletion_completes() {
     assert_eq!(cluster.request("s1", "PATCH", DEFAULT, r#"{"metadata":{"labels":{"a":"b"}}}"#).0, 500);
 
     assert_eq!(cluster.request("s1", "DELETE", &format!("{DEFAULT}/configmaps?labelSelector=bulk"), "").0, 200);
-    let deleted = Instant::now();
+    let deleted = now();
     until("writes work", || write(&cluster, 1).0 == 201);
-    assert!(deleted.elapsed() < Duration::from_secs(20));
+    assert!(now() - deleted < Duration::from_secs(20));
     cluster.logged("s1", r#""verb":"deletecollection""#);
 }
 
@@ -95,7 +96,7 @@ exec unshare -rm sh -ec 'mkdir disk; mount -t tmpfs -o size=256m none disk; ln -
 fn a_server_with_a_full_disk_is_not_ready_and_recovers() {
     let unshared = Command::new("unshare").args(["-rm", "true"]).status();
     assert!(unshared.is_ok_and(|status| status.success()), "this test needs unshare, and root or user namespaces");
-    let mut cluster = Cluster::new("full-disk");
+    let mut cluster = Cluster::real("full-disk");
     let script = cluster.path("on-small-disk");
     fs::write(&script, ON_SMALL_DISK.replace("PROGRAM", cluster.program.to_str().unwrap())).unwrap();
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();

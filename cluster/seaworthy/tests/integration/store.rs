@@ -9,8 +9,6 @@ use std::time::{Duration, Instant};
 use store::{Client, ClientConfig, PutRequest};
 
 const SEAWORTHY: &str = env!("CARGO_BIN_EXE_seaworthy");
-/// Timeout of every wait. Compilers may be running on the same machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A single member. Dropping it kills it and removes its directory.
 struct Store {
@@ -45,7 +43,11 @@ impl Store {
     fn until(&self, arguments: &[&str], text: &str) {
         let began = Instant::now();
         while !self.kv(arguments).is_some_and(|printed| printed.contains(text)) {
-            assert!(began.elapsed() < TIMEOUT, "{arguments:?} never says {text:?}, but {:?}", self.kv(arguments));
+            assert!(
+                began.elapsed() < needs::TIMEOUT,
+                "{arguments:?} never says {text:?}, but {:?}",
+                self.kv(arguments)
+            );
             sleep(Duration::from_millis(50));
         }
     }

@@ -1,4 +1,4 @@
-//! Tests `Up` on a real machine: who has access, which ports are open, and what is refused.
+//! Tests `Up`: who has access, which ports are open, and what is refused.
 
 use api::core::v1::Endpoints;
 use base64::Engine;
@@ -39,17 +39,24 @@ impl Drop for Place {
 
 /// Starts a cluster, waits until it is ready, does `work` and stops it.
 pub fn with<T>(config: UpConfig, work: impl AsyncFnOnce(&Up) -> T) -> T {
-    rt::task::block_on(async {
-        let up = Up::start(config).await.unwrap();
-        timeout(Duration::from_secs(60), up.ready()).await.unwrap();
-        let done = work(&up).await;
-        assert_eq!(up.shutdown().await, StopReason::Shutdown);
-        done
-    })
+    simulator::block_on(run(config, work))
+}
+
+/// Like [`with`], with real sockets and time.
+fn with_real<T>(config: UpConfig, work: impl AsyncFnOnce(&Up) -> T) -> T {
+    rt::task::block_on(run(config, work))
+}
+
+async fn run<T>(config: UpConfig, work: impl AsyncFnOnce(&Up) -> T) -> T {
+    let up = Up::start(config).await.unwrap();
+    timeout(needs::TIMEOUT, up.ready()).await.unwrap();
+    let done = work(&up).await;
+    assert_eq!(up.shutdown().await, StopReason::Shutdown);
+    done
 }
 
 fn refused(config: UpConfig) -> UpError {
-    rt::task::block_on(Up::start(config)).expect_err("it must not start")
+    simulator::block_on(Up::start(config)).expect_err("it must not start")
 }
 
 /// Returns the value of a line `key: value` in a kubeconfig.
@@ -106,7 +113,7 @@ fn listeners() -> Vec<String> {
 fn ports_and_file_permissions_are_minimal() {
     let place = Place::new("open");
     let config = place.config();
-    with(config, async |up| {
+    with_real(config, async |up| {
         let mut paths = Vec::new();
         walk(&place.0.join("data"), &mut paths);
         assert!(paths.len() > 8, "{paths:?}");
@@ -235,7 +242,7 @@ fn a_port_in_use_leaves_no_directory_behind() {
     let place = Place::new("port");
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap().to_string();
-    let error = refused(UpConfig { listen: listen.clone(), ..place.config() });
+    let error = rt::task::block_on(Up::start(UpConfig { listen: listen.clone(), ..place.config() })).unwrap_err();
     assert!(matches!(&error, UpError::Listen(error) if error.address == listen), "{error}");
     assert!(!place.0.exists());
 }
@@ -282,7 +289,7 @@ fn an_authority_that_expires_soon_is_kept() {
     with(place.config(), async |_| ());
     let file = place.0.join("data/authority.pem");
     let soon = {
-        let now = Timestamp::now().unix_ns / 1_000_000_000 * 1_000_000_000;
+        let now = simulator::block_on(async { Timestamp::now() }).unix_ns / 1_000_000_000 * 1_000_000_000;
         let at = |seconds: i64| Timestamp { unix_ns: now + seconds * 1_000_000_000 };
         rt::tls::authority("seaworthy-ca", rt::tls::Validity { from: at(-60), until: at(30 * 24 * 3600) }).unwrap()
     };
@@ -314,7 +321,7 @@ fn an_administrator_has_full_access_and_an_unknown_user_has_none() {
 fn clients_choose_tls_and_http_versions_and_may_send_an_untrusted_certificate_with_a_token() {
     needs::programs(&["curl"]);
     let place = Place::new("versions");
-    with(place.config(), async |up| {
+    with_real(place.config(), async |up| {
         let text = fs::read_to_string(up.kubeconfig()).unwrap();
         let file = |name: &str| place.0.join(name).to_str().unwrap().to_owned();
         fs::write(file("ca"), STANDARD.decode(value(&text, "certificate-authority-data")).unwrap()).unwrap();

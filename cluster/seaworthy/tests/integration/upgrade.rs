@@ -4,7 +4,8 @@
 //! SEAWORTHY_OLD=/path/to/old/seaworthy cargo nightly upgrade
 //! ```
 
-use crate::fixture::{Cluster, until};
+use crate::fixture::Cluster;
+use crate::host::until;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use store::Format;
@@ -15,7 +16,7 @@ const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 #[test]
 #[ignore = "nightly: needs the program of the last release in SEAWORTHY_OLD"]
 fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
-    let mut cluster = Cluster::new("upgrade");
+    let mut cluster = Cluster::real("upgrade");
     let old =
         PathBuf::from(std::env::var_os("SEAWORTHY_OLD").expect("SEAWORTHY_OLD is the old program's absolute path"));
     let new = std::mem::replace(&mut cluster.program, old.clone());

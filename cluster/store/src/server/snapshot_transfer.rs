@@ -234,7 +234,7 @@ mod tests {
 
     /// Returns the result of receiving these chunks if `length` bytes were announced. `change` may damage each chunk.
     fn check(length: u64, change: impl Fn(usize, &mut Chunk)) -> Result<Vec<u8>, String> {
-        rt::task::block_on(async {
+        simulator::block_on(async {
             let (ours, theirs) = tokio::io::duplex(1 << 20);
             let (reader, mut writer) = tokio::io::split(ours);
             let (_acks, mut sender) = tokio::io::split(theirs);

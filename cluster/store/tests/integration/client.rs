@@ -103,7 +103,7 @@ fn spawn_put(client: &Client, key: &'static str) -> rt::task::JoinHandle<Result<
 
 #[test]
 fn requests_share_a_connection_and_responses_come_in_any_order() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
         let first = spawn_put(&client, "a");
@@ -120,7 +120,7 @@ fn requests_share_a_connection_and_responses_come_in_any_order() {
 
 #[test]
 fn a_write_of_unknown_outcome_is_not_sent_again() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
         let pending = spawn_put(&client, "a");
@@ -139,7 +139,7 @@ fn a_write_of_unknown_outcome_is_not_sent_again() {
 
 #[test]
 fn write_without_effect_is_retried_on_another_member() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let (one, other) = (Member::new().await, Member::new().await);
         let client = client(&[&one, &other]);
         let pending = spawn_put(&client, "a");
@@ -160,7 +160,7 @@ fn write_without_effect_is_retried_on_another_member() {
 
 #[test]
 fn a_refusal_is_final() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
         let pending = spawn_put(&client, "a");
@@ -173,7 +173,7 @@ fn a_refusal_is_final() {
 
 #[test]
 fn read_is_retried_when_its_connection_breaks() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
         let pending = {
@@ -198,7 +198,7 @@ fn read_is_retried_when_its_connection_breaks() {
 
 #[test]
 fn protocol_version_mismatch_is_reported() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let member = Member::new().await;
         let config = ClientConfig { request_timeout: Duration::from_millis(200), ..ClientConfig::default() };
         let client = Client::new(vec![member.address.clone()], config);
@@ -221,7 +221,7 @@ fn protocol_version_mismatch_is_reported() {
 
 #[test]
 fn watch_resumes_after_the_last_received_revision() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
         let request = WatchRequest { key: "k".into(), start_revision: 5, ..WatchRequest::default() };
@@ -263,7 +263,7 @@ fn watch_resumes_after_the_last_received_revision() {
 
 #[test]
 fn a_dropped_watch_is_cancelled_at_its_next_message() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let member = Member::new().await;
         let client = client(&[&member]);
         let mut watch = client.watch(WatchRequest { key: "k".into(), ..WatchRequest::default() });

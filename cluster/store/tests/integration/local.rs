@@ -50,7 +50,7 @@ async fn put(local: &Local, key: &'static str, value: &'static str) -> i64 {
 
 #[test]
 fn local_requests_behave_like_client_requests() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let alone = SingleMember::start().await;
         let local = alone.member.local();
         let pinned = local.latest();
@@ -70,7 +70,7 @@ fn local_requests_behave_like_client_requests() {
 
 #[test]
 fn stopped_member_reports_unavailable() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let alone = SingleMember::start().await;
         let local = alone.member.local();
         let mut following = local.follow();
@@ -90,7 +90,7 @@ fn stopped_member_reports_unavailable() {
 
 #[test]
 fn subscription_coalesces_new_revisions() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let alone = SingleMember::start().await;
         let local = alone.member.local();
         let mut following = local.follow();

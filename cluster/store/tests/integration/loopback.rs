@@ -1,4 +1,4 @@
-//! Tests of three members in one process, with real sockets, disks and time.
+//! Tests of three members in one process, on the real disk. Those about ports have real sockets too.
 
 use rt::time::{Instant, sleep, timeout};
 use std::collections::BTreeMap;
@@ -86,7 +86,7 @@ async fn put(client: &Client, key: &str, value: &str) -> i64 {
 
 #[test]
 fn three_members_serve_and_keep_everything_over_restarts() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let place = TestDir::new();
         let members = addresses();
         let endpoints: Vec<String> = members.values().map(|member| member.client.clone()).collect();
@@ -174,7 +174,7 @@ fn the_ports_are_free_once_a_shutdown_has_returned() {
 
 #[test]
 fn one_member_alone_is_a_cluster() {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let place = TestDir::new();
         let members: BTreeMap<_, _> = addresses().into_iter().take(1).collect();
         let client = Client::new(vec![members[&1].client.clone()], ClientConfig::default());

@@ -8,8 +8,8 @@ use apiserver::{
     AuditConfig, AuditFile, AuditFormat, AuditMode, BoxFuture, ClusterAuthorizer, Config, Core, Credentials, Extension,
     ExtensionRequest, ExtensionResponse,
 };
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -204,7 +204,7 @@ fn only_the_strict_mode_refuses_requests_while_the_log_cannot_be_written() {
 #[ignore = "needs gzip"]
 fn full_files_are_rotated_compressed_and_removed() {
     needs::programs(&["gzip"]);
-    block_on(async {
+    rt::task::block_on(async {
         let audited = Audited::start("rotation", EVERYTHING, AuditMode::Blocking).await;
         for name in ["a", "b", "c", "d", "e"] {
             assert_eq!(audited.create(name, 300_000).await, 201);

@@ -7,8 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use rt::task::block_on;
 use serde_json::{Value, json};
+use simulator::block_on;
 
 pub const JSON: &str = "application/json";
 const METADATA: &str = ";as=PartialObjectMetadata;g=meta.k8s.io;v=v1";

@@ -21,7 +21,7 @@ fn get(port: u16, path: &str, headers: &[(&str, &str)]) -> Result<Get, String> {
 
 /// Probes a server that sends `responses`, one on each connection. Returns the outcome, and all that the server read.
 fn probe(path: &str, headers: &[(&str, &str)], responses: &[&str]) -> (String, String) {
-    rt::task::block_on(async {
+    simulator::block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, mut read) = (listener.local_addr().unwrap(), Vec::new());
         let server = async {
