@@ -20,7 +20,7 @@ fn report(directory: &Folder) -> Value {
 fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !condition() {
-        assert!(begun.elapsed() < Duration::from_secs(300), "never: {what}");
+        assert!(begun.elapsed() < needs::TIMEOUT, "never: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -33,10 +33,9 @@ fn start_long_run(directory: &Folder) -> (Child, Vec<PathBuf>) {
     let child = command.current_dir(&directory.0).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut workers = Vec::new();
     wait_until("two workers run", || {
-        // Each thread has its own children.
-        let threads = fs::read_dir(format!("/proc/{}/task", child.id())).unwrap().flatten();
-        let children: String = threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
-        workers = children.split_whitespace().map(|pid| PathBuf::from("/proc").join(pid)).collect();
+        let parent = format!("\nPPid:\t{}\n", child.id());
+        let is_worker = |it: &PathBuf| fs::read_to_string(it.join("status")).is_ok_and(|it| it.contains(&parent));
+        workers = fs::read_dir("/proc").unwrap().flatten().map(|it| it.path()).filter(is_worker).collect();
         // A worker starts its second thread once it has its job.
         workers.iter().filter(|it| fs::read_dir(it.join("task")).is_ok_and(|it| it.count() > 1)).count() == 2
     });
@@ -74,7 +73,7 @@ fn workers_end_with_a_run_that_is_killed() {
 
 #[test]
 fn a_failure_is_replayed_from_its_record_and_retried_from_its_report() {
-    let directory = Folder::new("retry");
+    let directory = Folder::quiet("retry");
     assert_eq!(run(&directory, "run --scenario canary --seed 2 --out out").code, Some(10));
     assert_eq!(report(&directory)["campaign"]["failing"], json!([2]));
     for replay in ["replay out/2.json", "replay --scenario canary --seed 2"] {
@@ -83,12 +82,12 @@ fn a_failure_is_replayed_from_its_record_and_retried_from_its_report() {
     }
 
     fs::write(directory.0.join("out/7.json"), "a file of the user").unwrap();
-    let other = run(&directory, "run --scenario calm --retry out/report.json --out out");
+    let other = run(&directory, "run --scenario quiet.toml --retry out/report.json --out out");
     assert!(other.code == Some(2) && other.err.contains("pass --scenario canary"), "{other:?}");
     let retried = run(&directory, "run --scenario canary --seed 5 --retry out/report.json --out out");
     assert_eq!(retried.code, Some(10), "{retried:?}");
     assert_eq!(report(&directory)["run"]["seeds"], json!([[2, 2], [5, 5]]));
-    assert_eq!(run(&directory, "run --scenario calm --rate 1 --seed 5 --out out").code, Some(0));
+    assert_eq!(run(&directory, "run --scenario quiet.toml --rate 1 --seed 5 --out out").code, Some(0));
     let exists = |name: &str| directory.0.join("out").join(name).exists();
     assert_eq!(["2.json", "2.log", "earlier/2.json", "7.json"].map(exists), [false, false, true, true]);
 }
@@ -111,17 +110,17 @@ fn files_of_the_user_are_moved_aside() {
 
 #[test]
 fn a_saved_json_output_does_not_make_the_users_page_a_report() {
-    let directory = Folder::new("saved");
-    let saved = run(&directory, "run --scenario calm --seed 1 --json --out first");
+    let directory = Folder::quiet("saved");
+    let saved = run(&directory, "run --scenario quiet.toml --seed 1 --json --out first");
     fs::write(directory.0.join("report.json"), saved.out).unwrap();
     fs::write(directory.0.join("index.html"), "mine").unwrap();
-    run(&directory, "run --scenario calm --seed 1 --out .");
+    run(&directory, "run --scenario quiet.toml --seed 1 --out .");
     assert_eq!(fs::read_to_string(directory.0.join("earlier/index.html")).unwrap(), "mine");
 }
 
 #[test]
 fn unusable_seeds_and_outputs_are_errors() {
-    let directory = Folder::new("unusable");
+    let directory = Folder::quiet("unusable");
     fs::write(directory.0.join("file"), "").unwrap();
     for (line, message) in [
         ("run --out file", "file is not a directory"),
@@ -132,7 +131,7 @@ fn unusable_seeds_and_outputs_are_errors() {
         assert!(ended.code == Some(2) && ended.err.contains(message), "{line}: {ended:?}");
     }
     let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
-    command.args("run --scenario calm --rate 1 --seed 1 --json --out out".split(' ')).current_dir(&directory.0);
+    command.args("run --scenario quiet.toml --rate 1 --seed 1 --json --out out".split(' ')).current_dir(&directory.0);
     let full = fs::File::options().write(true).open("/dev/full").unwrap();
     let ended = Ended::from(&command.stdout(full).output().unwrap());
     assert!(ended.code == Some(1) && ended.err.contains("cannot write to standard output"), "{ended:?}");

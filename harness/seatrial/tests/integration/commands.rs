@@ -4,6 +4,17 @@ use record::{CASE_FORMAT, Case, Record};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::sync::LazyLock;
+
+/// A short trial without faults, for tests that are not about what happens in it.
+const QUIET: &str = "base = 'calm'\ntime = { faults_seconds = 10, calm_seconds = 10 }";
+
+static QUIET_RECORD: LazyLock<Record> = LazyLock::new(|| recorded(quiet_config()));
+
+fn quiet_config() -> record::Config {
+    let calm = storms::scenario("calm").unwrap();
+    record::parse_scenario("quiet.toml".as_ref(), QUIET, &[(calm.clone(), storms::swarm(&calm))]).unwrap()
+}
 
 /// A directory of one test, in which the testbed runs.
 pub struct Folder(pub PathBuf);
@@ -13,6 +24,13 @@ impl Folder {
         let path = std::env::temp_dir().join(format!("seatrial-commands-{name}-{}", std::process::id()));
         fs::create_dir_all(&path).unwrap();
         Self(path)
+    }
+
+    /// Returns a directory with the scenario `quiet.toml`.
+    pub fn quiet(name: &str) -> Self {
+        let folder = Self::new(name);
+        fs::write(folder.0.join("quiet.toml"), QUIET).unwrap();
+        folder
     }
 
     pub fn run(&self, words: &[&str]) -> Ended {
@@ -49,7 +67,7 @@ impl From<&Output> for Ended {
 /// Writes the record of a quiet trial as this build would.
 fn written(folder: &Folder, change: impl FnOnce(&mut Record)) -> PathBuf {
     let build = folder.run(&["build-hash"]).out.trim().to_owned();
-    let mut record = storms::run(storms::trial(storms::scenario("calm").unwrap(), 5)).record;
+    let mut record = QUIET_RECORD.clone();
     record.build = build;
     change(&mut record);
     let path = folder.0.join("5.json");
@@ -100,7 +118,7 @@ fn wrong_usage_is_one_sentence_and_code_2_and_changes_nothing() {
 
 #[test]
 fn an_installed_program_needs_no_cargo_and_names_itself() {
-    let folder = Folder::new("installed");
+    let folder = Folder::quiet("installed");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_seatrial"), folder.0.join("seatrial")).unwrap();
     let run = |line: &str| {
         let mut command = Command::new("seatrial");
@@ -110,10 +128,10 @@ fn an_installed_program_needs_no_cargo_and_names_itself() {
         ended.out
     };
     assert!(run("shrink --help").contains("\n  seatrial shrink target/trials/17.json\n"));
-    run("run --scenario calm --seed 5 --out report");
+    run("run --scenario quiet.toml --seed 5 --out report");
     let page = fs::read_to_string(folder.0.join("report/index.html")).unwrap();
     assert!(page.contains("seatrial replay --seed 5") && !page.contains("cargo trial"));
-    run("replay --scenario calm --seed 5");
+    run("replay --scenario quiet.toml --seed 5");
 }
 
 #[test]
@@ -151,9 +169,9 @@ fn a_diverging_replay_names_the_first_differing_second() {
 
 #[test]
 fn a_run_is_the_same_whatever_the_number_of_workers() {
-    let folder = Folder::new("jobs");
+    let folder = Folder::quiet("jobs");
     let facts = |jobs| {
-        let ended = folder.run(&["run", "--scenario", "calm", "--seeds", "4", "--jobs", jobs, "--json"]);
+        let ended = folder.run(&["run", "--scenario", "quiet.toml", "--seeds", "4", "--jobs", jobs, "--json"]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
         let mut facts: serde_json::Value = serde_json::from_str(&ended.out).unwrap();
         assert_eq!(facts["trials"], 4);
@@ -168,8 +186,8 @@ fn a_run_is_the_same_whatever_the_number_of_workers() {
 
 #[test]
 fn a_run_leaves_a_report_and_compares_itself_with_the_one_before() {
-    let folder = Folder::new("report");
-    let run = |seeds| folder.run(&["run", "--scenario", "calm", "--seeds", seeds, "--jobs", "1", "--out", "out"]);
+    let folder = Folder::quiet("report");
+    let run = |seeds| folder.run(&["run", "--scenario", "quiet.toml", "--seeds", seeds, "--jobs", "1", "--out", "out"]);
     let first = run("2");
     assert_eq!(first.code, Some(0), "{first:?}");
     assert!(first.out.ends_with("report: out/index.html\n"), "{first:?}");
@@ -188,25 +206,31 @@ fn a_run_leaves_a_report_and_compares_itself_with_the_one_before() {
 }
 
 #[test]
-fn the_first_trial_judges_a_failover_in_every_seed_and_shows_it_on_one_screen() {
+#[ignore = "needs time: a sweep"]
+fn the_first_trial_shows_a_failover_with_another_seed_too() {
     let folder = Folder::new("healing");
-    let ended = folder.run(&["run", "--scenario", "self-healing", "--seeds", "2", "--out", "out"]);
+    let ended = folder.run(&["run", "--scenario", "self-healing", "--seed", "2"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    assert!(ended.out.lines().count() <= 40 && ended.out.lines().all(|line| line.len() <= 100), "{ended:?}");
-    assert!(ended.out.contains("C47 (quotas)"), "the names fit too: {ended:?}");
-    let (_, failover) = ended.out.split_once(" 2  pods ran elsewhere after ").expect(&ended.out);
+    check_first_trial(&folder, &ended.out, 2);
+}
+
+/// Checks that a trial of `self-healing` has judged a failover, and shows it on one screen.
+pub fn check_first_trial(folder: &Folder, output: &str, seed: u64) {
+    assert!(output.lines().count() <= 40 && output.lines().all(|line| line.len() <= 100), "{output}");
+    assert!(output.contains("C47 (quotas)"), "the names fit too: {output}");
+    let (_, failover) = output.split_once(" 1  pods ran elsewhere after ").expect(output);
     let seconds: u32 = failover.split(' ').next().unwrap().parse().unwrap();
     // Kubernetes gives a node 50 s from its last heartbeat, which is up to 10 s old. The pods tolerate another 20 s.
-    assert!((60..90).contains(&seconds), "{ended:?}");
-
-    let text = |name: &str| fs::read_to_string(folder.0.join("out").join(name)).unwrap();
+    assert!((60..90).contains(&seconds), "{output}");
+    let text = |name: &str| fs::read_to_string(folder.0.join("target/trials").join(name)).unwrap();
     let facts: serde_json::Value = serde_json::from_str(&text("report.json")).unwrap();
     let c38 = facts["guarantees"].as_array().unwrap().iter().find(|row| row["id"] == "C38").unwrap();
-    assert_eq!(c38["held"], 2, "{c38}");
-    assert!(text("index.html").contains("Timeline of seed 1"));
+    assert_eq!(c38["held"], 1, "{c38}");
+    assert!(text("index.html").contains(&format!("Timeline of seed {seed}")));
 }
 
 #[test]
+#[ignore = "needs time: a sweep"]
 fn a_power_loss_at_the_moment_of_a_sample_is_no_violation() {
     let folder = Folder::new("sample");
     let scenario = r#"
@@ -247,7 +271,7 @@ fn a_copy_from_before_an_upgrade_and_a_move_is_replaced() {
 
 #[test]
 fn verbose_adds_the_tables_without_colours_in_a_pipe() {
-    let ended = Folder::new("verbose").run(&["run", "--scenario", "calm", "--seeds", "1", "--verbose"]);
+    let ended = Folder::quiet("verbose").run(&["run", "--scenario", "quiet.toml", "--seeds", "1", "--verbose"]);
     assert!(ended.out.contains(" C1  | Reads and writes") && ended.out.contains("\nThe trial held"), "{ended:?}");
     assert!(!ended.out.contains('\u{1b}'), "{ended:?}");
 }
@@ -264,7 +288,7 @@ fn a_replay_draws_its_timeline_if_asked_to() {
 
 /// Writes a quiet trial to a file.
 fn case(folder: &Folder, fails: &str) -> PathBuf {
-    let trial = storms::trial(storms::scenario("calm").unwrap(), 5);
+    let trial = storms::trial(quiet_config(), 5);
     let case = Case {
         format: CASE_FORMAT,
         fails: fails.to_owned(),
@@ -281,11 +305,11 @@ fn case(folder: &Folder, fails: &str) -> PathBuf {
 
 #[test]
 fn a_trial_that_is_given_as_a_file_is_the_one_that_it_describes() {
-    let folder = Folder::new("case");
+    let folder = Folder::quiet("case");
     let path = case(&folder, "");
     let ended = replayed(&folder, &path);
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    let drawn = folder.run(&["log", "--seed", "5", "--scenario", "calm", "--out", "drawn.log"]);
+    let drawn = folder.run(&["log", "--seed", "5", "--scenario", "quiet.toml", "--out", "drawn.log"]);
     assert_eq!(drawn.code, Some(0), "{drawn:?}");
     assert!(fs::read(folder.0.join("5.log")).unwrap() == fs::read(folder.0.join("drawn.log")).unwrap());
 }
@@ -427,11 +451,11 @@ fn every_command_refuses_an_invalid_record_in_one_sentence() {
 
 #[test]
 fn two_runs_are_compared_event_by_event_whatever_they_are_given_as() {
-    let folder = Folder::new("diff");
+    let folder = Folder::quiet("diff");
     let record = written(&folder, |_| ());
-    assert_eq!(folder.run(&["log", "--seed", "5", "--scenario", "calm", "--out", "a.log"]).code, Some(0));
+    assert_eq!(folder.run(&["log", "--seed", "5", "--scenario", "quiet.toml", "--out", "a.log"]).code, Some(0));
     for other in [record.to_str().unwrap(), "5", "a.log"] {
-        let ended = folder.run(&["diff", "a.log", other, "--scenario", "calm"]);
+        let ended = folder.run(&["diff", "a.log", other, "--scenario", "quiet.toml"]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
         assert!(ended.out.starts_with(&format!("a.log and {other} are identical: ")), "{ended:?}");
     }

@@ -8,6 +8,7 @@
 #[path = "../../../xtask/src/commands.rs"]
 mod commands;
 
+use crate::commands::{Folder, check_first_trial};
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
@@ -37,7 +38,8 @@ fn documented_commands_parse() {
 
 #[test]
 fn the_guide_to_self_healing_shows_real_output() {
-    follow("self-healing.md");
+    let (folder, outputs) = follow("self-healing.md");
+    check_first_trial(&folder, &outputs[0], 1);
 }
 
 #[test]
@@ -61,23 +63,22 @@ fn an_ellipsis_stands_for_any_text_and_the_rest_must_be_equal() {
     }
 }
 
-/// Runs the examples of a guide in order.
-fn follow(guide: &str) {
+/// Runs the examples of a guide in order. Returns their directory and their outputs.
+fn follow(guide: &str) -> (Folder, Vec<String>) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides").join(guide);
     let page = fs::read_to_string(&path).unwrap();
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("guide-{guide}-{}", std::process::id()));
-    fs::create_dir_all(&directory).unwrap();
+    let folder = Folder::new(guide);
     // Prose and blocks alternate.
     let mut parts: Vec<String> = page.split("```").map(str::to_owned).collect();
-    let mut examples = 0;
+    let mut outputs = Vec::new();
     for at in (1..parts.len()).step_by(2) {
         if let Some((name, content)) = parts[at].strip_prefix("toml\n# ").and_then(|it| it.split_once('\n')) {
-            fs::write(directory.join(name), content).unwrap();
+            fs::write(folder.0.join(name), content).unwrap();
         }
         let Some(sample) = parts[at].strip_prefix("text\n") else { continue };
         let script = parts[at - 2].strip_prefix("sh\n").expect("an output follows its commands");
-        let output = run(script, &directory);
-        examples += 1;
+        let output = run(script, &folder.0);
+        outputs.push(output.clone());
         if !matches(sample, &output) {
             assert!(
                 env::var_os("UPDATE_EXPECT").is_some(),
@@ -88,8 +89,8 @@ fn follow(guide: &str) {
             fs::write(&path, parts.join("```")).unwrap();
         }
     }
-    assert!(examples > 0, "{guide} has no example");
-    fs::remove_dir_all(directory).unwrap();
+    assert!(!outputs.is_empty(), "{guide} has no example");
+    (folder, outputs)
 }
 
 /// Runs shell commands, checks their exit code, and returns their standard output.

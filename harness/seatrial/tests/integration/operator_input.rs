@@ -76,11 +76,12 @@ fn invalid_input_is_refused_before_the_operator_starts() {
 #[test]
 fn an_operator_that_does_not_start_or_exits_is_reported_with_its_log() {
     let folder = Folder::new("operator-start");
-    let run = |operator: &[&str]| run(&folder, &["--jobs", "1", "--timeout", "2"], operator);
+    let asleep = run(&folder, &["--jobs", "1", "--timeout", "2"], &["sh", "-c", "echo asleep; sleep 600"]);
+    assert_unusable(&asleep, &["made no request", "asleep"]);
+    let run = |operator: &[&str]| run(&folder, &["--jobs", "1"], operator);
     assert_unusable(&run(&["./missing"]), &["cannot start the operator ./missing"]);
     let exited = run(&["sh", "-c", r"printf 'no \033]0;config\n' >&2; exit 3"]);
     assert_unusable(&exited, &["the operator exited without a fault (exit status: 3)", "no \u{fffd}]0;config"]);
-    assert_unusable(&run(&["sh", "-c", "echo asleep; sleep 600"]), &["made no request", "asleep"]);
 }
 
 #[test]

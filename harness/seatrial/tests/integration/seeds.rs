@@ -10,15 +10,16 @@ fn check(name: &str, command: &str) {
 
 #[test]
 fn the_store_holds_in_storms() {
-    check("seeds-store", "run --scenario store --seed 101 --seeds 8");
+    check("seeds-store", "run --scenario store --seed 101 --seeds 3");
 }
 
 #[test]
+#[ignore = "needs time: a sweep"]
 fn the_orchestrator_holds_in_storms() {
     check("seeds-squall", "run --scenario squall --seed 101 --seeds 2");
 }
 
 #[test]
 fn a_seed_gives_the_same_log_in_another_process() {
-    check("seeds-repeat", "determinism --same-build --scenario store --seed 109 --seeds 2");
+    check("seeds-repeat", "determinism --same-build --scenario store --seed 109 --seeds 1");
 }

@@ -39,7 +39,10 @@ fn check_merge(folder: &Folder, command: &str) -> Ended {
 
 #[test]
 fn merged_shards_equal_one_run() {
-    let merged = check_merge(&Folder::new("shards"), "run --scenario store --rate 10 --seed 3 --seeds 6");
+    let folder = Folder::new("shards");
+    fs::write(folder.0.join("short.toml"), "base = 'store'\ntime = { faults_seconds = 15, calm_seconds = 20 }")
+        .unwrap();
+    let merged = check_merge(&folder, "run --scenario short.toml --rate 10 --seed 3 --seeds 6");
     assert!(merged.out.starts_with("All 6 trials held"), "{merged:?}");
 }
 
@@ -57,8 +60,8 @@ fn equal_failures_are_grouped_and_a_shard_may_be_empty() {
 
 #[test]
 fn a_merge_names_what_is_wrong_and_writes_nothing() {
-    let folder = Folder::new("bad-shards");
-    let shard = |more: &str| run(&folder, &format!("run --scenario calm --rate 1 {more}"));
+    let folder = Folder::quiet("bad-shards");
+    let shard = |more: &str| run(&folder, &format!("run --scenario quiet.toml --rate 1 {more}"));
     shard("--seed 1 --shard 0/2 --out a");
     shard("--seed 1 --shard 1/2 --out b");
     shard("--seed 2 --shard 1/2 --out seeds");
@@ -70,7 +73,7 @@ fn a_merge_names_what_is_wrong_and_writes_nothing() {
         fs::write(folder.0.join(directory).join("shard.json"), text).unwrap();
     }
     for (arguments, message) in [
-        ("a", "shard 1/2 of `run --seed 1 --seeds 1 --scenario calm --rate 1` is missing"),
+        ("a", "shard 1/2 of `run --seed 1 --seeds 1 --scenario quiet.toml --rate 1` is missing"),
         ("count", "0 to 1, 3 are missing"),
         ("a old", "shard 1/2 in old is from build 0123"),
         ("a cut", "cut/shard.json is damaged"),

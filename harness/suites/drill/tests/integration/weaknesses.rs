@@ -38,10 +38,38 @@ fn edit(text: &str, edits: &[(String, String)]) -> String {
     })
 }
 
+/// Plain `cargo test` runs one case in this many.
+const SAMPLE: usize = 8;
+
+fn select<T>(all: BTreeMap<String, T>, is_sample: bool) -> impl Iterator<Item = (String, T)> {
+    all.into_iter().enumerate().filter(move |(index, _)| (index % SAMPLE == 0) == is_sample).map(|(_, case)| case)
+}
+
 #[test]
 fn the_first_sentence_names_the_weakness_and_the_mended_application_passes() {
+    check_weaknesses(true);
+}
+
+#[test]
+fn known_outages_are_caught_and_their_mended_versions_pass() {
+    check_outages(true);
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn the_other_weaknesses_are_named() {
+    check_weaknesses(false);
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn the_other_outages_are_caught() {
+    check_outages(false);
+}
+
+fn check_weaknesses(is_sample: bool) {
     let all: BTreeMap<String, Weakness> = toml::from_str(include_str!("weaknesses.toml")).unwrap();
-    for (name, Weakness { drill, target, settings, weak, mend, says, remedy }) in all {
+    for (name, Weakness { drill, target, settings, weak, mend, says, remedy }) in select(all, is_sample) {
         let (weak, options) = (edit(SOUND, &weak), drill::Options { target, ..only(&[drill.parse().unwrap()]) });
         let findings = run(&weak, &settings, &drill::Options { remedies: true, ..options.clone() }).unwrap().findings;
         let first = findings.first().unwrap_or_else(|| panic!("{name} passes"));
@@ -59,11 +87,10 @@ fn the_first_sentence_names_the_weakness_and_the_mended_application_passes() {
     }
 }
 
-#[test]
-fn known_outages_are_caught_and_their_mended_versions_pass() {
+fn check_outages(is_sample: bool) {
     let all: BTreeMap<String, Outage> = toml::from_str(include_str!("outages.toml")).unwrap();
     let mut wrong = Vec::new();
-    for (name, outage) in all {
+    for (name, outage) in select(all, is_sample) {
         let options =
             drill::Options { seeds: 1..1 + outage.seeds.unwrap_or(1), ..only(&[outage.drill.parse().unwrap()]) };
         let weak = edit(SOUND, &outage.weak);

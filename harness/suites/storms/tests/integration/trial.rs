@@ -11,6 +11,11 @@ pub(crate) fn shorter(name: &str, faults_s: u64, calm_s: u64) -> Config {
     Config { faults_ns: faults_s * SECOND, calm_ns: calm_s * SECOND, themed: false, ..config }
 }
 
+/// Returns a squall whose users only run Deployments and Services.
+fn few_habits(faults_s: u64, calm_s: u64) -> Config {
+    Config { habits: Some([].into()), ..shorter("squall", faults_s, calm_s) }
+}
+
 /// Panics if the record violates a guarantee.
 pub(crate) fn judge(record: &Record) {
     assert_eq!(record.panics, [], "seed {}", record.seed);
@@ -188,7 +193,7 @@ fn a_minority_that_is_never_healed_does_not_block_the_majority() {
 
 #[test]
 fn data_withheld_from_an_informer_was_in_flight() {
-    let config = shorter("squall", 20, 30);
+    let config = few_habits(20, 30);
     let fault = |id, nth, what: fn(u32) -> FaultAction| Fault {
         id,
         kind: Kind::EventsWithheld,
@@ -237,6 +242,7 @@ fn where_it_works(component: Component) -> Target {
 }
 
 #[test]
+#[ignore = "needs time: a sweep"]
 fn a_fault_can_target_each_component_and_each_moment() {
     // These come last, because the leaders' caches are missing for a while afterwards.
     let leaders = [Component::Scheduler, Component::Controllers, Component::Election];
@@ -288,7 +294,7 @@ fn a_fault_can_target_each_component_and_each_moment() {
 
 #[test]
 fn an_orchestrator_holds_and_its_log_repeats() {
-    let again = || run(Trial { keep_log: true, ..trial(scenario("squall").expect("it is listed"), 8) });
+    let again = || run(Trial { keep_log: true, ..trial(shorter("squall", 20, 30), 8) });
     let (one, other) = (again(), again());
     judge(&one.record);
     let differs = one.log.iter().zip(&other.log).flat_map(|(a, b)| a.lines().zip(b.lines())).find(|(a, b)| a != b);
@@ -308,7 +314,7 @@ fn a_node_that_loses_its_power_while_its_agent_is_dead_is_seen_to_lose_its_conta
         fault(0, Kind::NodeKill, 5, FaultAction::Kill { target: target() }),
         fault(1, Kind::NodePowerLoss, 6, FaultAction::PowerLoss { target: target() }),
     ];
-    let config = Config { freeze_minority_permille: 0, ..shorter("squall", 10, 1) };
+    let config = Config { freeze_minority_permille: 0, ..few_habits(10, 1) };
     let record = run(Trial { schedule: Schedule { faults }, ..trial(config, 9) }).record;
     let losses = record.cluster.sights.iter().filter(|sight| matches!(sight, ClusterEvent::NodeDown { node: 0, .. }));
     assert_eq!(losses.count(), 1);

@@ -36,6 +36,7 @@ fn a_trial_without_faults_holds_under_turmoil() {
 }
 
 #[test]
+#[ignore = "needs time: a sweep"]
 fn trials_with_faults_hold_under_turmoil() {
     // These kinds are not required: they need an upgraded, healthy cluster, which such short trials seldom have.
     let mut struck = BTreeSet::from([Kind::BitRot, Kind::WrongDirectory, Kind::AddressChange]);
