@@ -30,6 +30,8 @@ jobs:
         with:
           init-shell: none
       - run: .ci/run
+        # Shorter than that of the job, so that the logs are still uploaded.
+        timeout-minutes: 85
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

@@ -49,5 +49,10 @@ jobs:
         with:
           name: archive
       - run: sha256sum seaworthy-*.tar.gz > SHA256SUMS
-      - run: gh release view "$TAG" || gh release create "$TAG" --verify-tag --notes "See CHANGELOG.md."
-      - run: gh release upload "$TAG" seaworthy-*.tar.gz SHA256SUMS --clobber
+      # An immutable release takes files only before it is published.
+      - run: |
+          if gh release view "$TAG"; then
+            gh release upload "$TAG" seaworthy-*.tar.gz SHA256SUMS --clobber
+          else
+            gh release create "$TAG" seaworthy-*.tar.gz SHA256SUMS --verify-tag --notes "See CHANGELOG.md."
+          fi

@@ -20,7 +20,11 @@ type Descriptions = BTreeMap<(String, String), String>;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut descriptions = Descriptions::new();
-    collect(&sources()?.join(MODULE), &mut descriptions)?;
+    let remedy = format!("set {OVERRIDE} to the absolute path of the directory with its Cargo.toml");
+    let module = sources().map_err(|error| format!("cannot find k8s-openapi: {error}; {remedy}"))?.join(MODULE);
+    collect(&module, &mut descriptions)
+        .map_err(|error| format!("cannot read k8s-openapi's {}: {error}; {remedy}", module.display()))?;
+    println!("cargo::rerun-if-env-changed={OVERRIDE}");
     let rows: Vec<_> = descriptions.iter().map(|(key, literal)| format!("({key:?}, {literal})")).collect();
     fs::write(Path::new(&env::var("OUT_DIR")?).join("descriptions.rs"), format!("&[{}]", rows.join(",\n")))?;
     // The text belongs to the version of Kubernetes, which changes only with MODULE.
@@ -54,7 +58,7 @@ fn sources() -> Result<PathBuf, Box<dyn Error>> {
     let metadata = String::from_utf8(output.stdout)?;
     let manifests = metadata.split("\"manifest_path\":\"").skip(1).filter_map(|rest| rest.split('"').next());
     let found = manifests.filter_map(|path| Path::new(path).parent()).find(|it| it.join(MODULE).is_dir());
-    Ok(found.ok_or(format!("cargo does not find k8s-openapi; set {OVERRIDE} to its absolute path"))?.to_owned())
+    Ok(found.ok_or("cargo does not list it")?.to_owned())
 }
 
 fn collect(directory: &Path, descriptions: &mut Descriptions) -> io::Result<()> {

@@ -50,7 +50,7 @@ fn a_snapshot_under_load_restores_the_cluster_on_other_addresses() {
 
     // The restored member is still named s2 when it first becomes ready.
     c.logged("s7", "the members have changed");
-// The agent has kept running, and finds the new cluster at the address of s2.
+    // The agent has kept running, and finds the new cluster at the address of s2.
     start(&mut c, "s2", Some("s7"));
     let began = now();
     until("the unknown pod stops", || !accepts(&lost_address));
