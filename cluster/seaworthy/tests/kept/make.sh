@@ -3,7 +3,7 @@
 #
 #   ./make.sh PROGRAM NAME [N]      writes NAME.tar.gz beside this file; needs kubectl
 #
-# Pods get addresses from 127.N.0.0/16 and the next range. Tests run in parallel, so each archive needs a unique N.
+# Pods get addresses from 127.N.0.0/16 and the next range. The test must open the archive with the same ranges.
 set -euo pipefail
 program=$(realpath "$1")
 folder=$(cd "$(dirname "$0")" && pwd)
