@@ -7,6 +7,9 @@
 
 use std::path::PathBuf;
 
+/// Real time after which a test counts as hung. It is no expectation of speed: the machine may be slow and busy.
+pub const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);
+
 /// Panics unless this process runs as root.
 #[track_caller]
 pub fn root() {
@@ -47,6 +50,3 @@ mod tests {
         super::programs(&["sh", "no-such-program", "/bin/sh", "/no/such/program"]);
     }
 }
-
-/// Real time after which a test counts as hung. It is no expectation of speed: the machine may be slow and busy.
-pub const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);
