@@ -6,7 +6,7 @@ use crate::held::{Erased, hold};
 use crate::scanner::Scanner;
 use crate::wire::{List, revision_of};
 use api::codec::{Decode, Document};
-use api::core::v1::{Event, Pod};
+use api::core::v1::{ConfigMap, Event, Pod, Secret};
 use api::meta::v1::ListMeta;
 use api::{Object, ObjectExt, PartialObjectMetadata, Resource};
 use mark::sometimes;
@@ -17,6 +17,8 @@ use std::sync::{Arc, LazyLock};
 pub(crate) struct Codec {
     of: TypeId,
     pub(crate) resource: Arc<Resource>,
+    /// True if informers ask only for metadata, where the controllers need no more.
+    pub(crate) is_brief: bool,
     /// Parses an object from JSON.
     pub(crate) object: fn(&[u8]) -> serde_json::Result<Erased>,
     /// Encodes an object, which is passed as its own type `T`, as JSON.
@@ -32,6 +34,7 @@ impl Codec {
         Self {
             of: TypeId::of::<T>(),
             resource: Arc::clone(resource),
+            is_brief: TypeId::of::<T>() == TypeId::of::<PartialObjectMetadata>(),
             object: |json| T::from_json(json).map(hold),
             json: |object| object.downcast_ref::<T>().expect("a codec is used for its own type").to_json(),
             status_json: |object| {
@@ -83,9 +86,11 @@ pub(crate) fn of_resource(resource: &Arc<Resource>) -> Arc<Codec> {
 
 /// Returns the codec that replaces `whole` after [`Informers::trim`](crate::Informers::trim).
 pub(crate) fn trimmed(whole: &Arc<Codec>) -> Arc<Codec> {
-    static TRIMMED: LazyLock<[Arc<Codec>; 2]> = LazyLock::new(|| {
+    static TRIMMED: LazyLock<[Arc<Codec>; 4]> = LazyLock::new(|| {
         let pods = Codec { object: crate::trim::decode_pod, ..Codec::new::<Pod>(Pod::resource()) };
-        [pods, Codec::new::<PartialObjectMetadata>(Event::resource())].map(Arc::new)
+        let secrets = Codec { is_brief: true, ..Codec::new::<Secret>(Secret::resource()) };
+        let config_maps = Codec { is_brief: true, ..Codec::new::<ConfigMap>(ConfigMap::resource()) };
+        [pods, secrets, config_maps, Codec::new::<PartialObjectMetadata>(Event::resource())].map(Arc::new)
     });
     Arc::clone(TRIMMED.iter().find(|codec| codec.resource.names() == whole.resource.names()).unwrap_or(whole))
 }

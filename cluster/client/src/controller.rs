@@ -7,6 +7,7 @@ use crate::held::{Held, typed};
 use crate::informer::Informers;
 use crate::plan::{Answers, Plan};
 use crate::write::Write;
+use api::definition::CustomResourceDefinition;
 use api::meta::v1::OwnerReference;
 use api::resource::Resource;
 use api::{Object, ObjectExt, ObjectMeta, Status};
@@ -49,7 +50,8 @@ pub trait Controller: Send + 'static {
     /// Returns the name for Events and logs, such as `replicaset-controller`.
     fn name(&self) -> &'static str;
 
-    /// Returns the watched kinds, each with a function that maps a change to the keys that it affects.
+    /// Returns the watched kinds, each with a function that maps a change to the keys that it affects. They must include
+    /// every kind that a plan reads, because the caches of others may not be filled yet.
     fn watches(&self) -> Vec<Watch>;
 
     /// Returns the plan for `key`. Never fails: a problem with an object becomes a condition or a [`Note`].
@@ -181,6 +183,13 @@ impl Watch {
             Watched::Kind(watched, _) => watched.names() == resource.names(),
             Watched::Every(matches) => matches(resource),
         }
+    }
+
+    /// Returns whether a kind must be listed before the first plan. Custom kinds come and go, so plans check theirs.
+    pub(crate) fn waits_for(&self, resource: &Resource) -> bool {
+        let is_built_in = api::resource::find(&resource.group, &resource.kind).is_some();
+        let defines_kinds = matches!(self.watched, Watched::Every(_)) && resource.is::<CustomResourceDefinition>();
+        (is_built_in && self.covers(resource)) || defines_kinds
     }
 
     /// Registers the watched kinds with `informers`.

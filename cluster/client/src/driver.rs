@@ -176,7 +176,6 @@ async fn lead(term: Term, config: &DriverConfig, controllers: &[Shared], clock: 
         pairs.flat_map(|(mut fresh, (_, work))| lock(work).audit(&mut *fresh, following, clock)).collect()
     };
     config.view.publish(following.clone(), view, audit);
-    following.synced().await;
     let recorder = Recorder::new(term.client.clone(), "", &config.host);
     let mut definitions = following.subscribe_to(&[CustomResourceDefinition::resource()]);
     let rounds = Arc::new(Rounds::default());
@@ -304,6 +303,9 @@ impl Settled {
 impl Worker {
     /// Runs the controller. Returns only if a newer epoch has written.
     async fn run(self, progress: Progress) {
+        // A kind that is slow or impossible to list must not stop the controllers that do not read it.
+        let is_needed = |resource: &Resource| self.watches.iter().any(|watch| watch.waits_for(resource));
+        progress.wait(self.following.synced_where(&is_needed)).await;
         let watches = Arc::clone(&self.watches);
         let wants = move |resource: &Resource| watches.iter().any(|watch| !watch.is_lookup() && watch.covers(resource));
         let mut subscription = self.following.subscribe_where(wants);

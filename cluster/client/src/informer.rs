@@ -118,7 +118,8 @@ impl Informers {
     /// Saves memory by dropping the parts of a pod's spec that only its kubelet reads. Containers keep their name,
     /// image, ports, resources and restart policy, and only volumes with claims remain. Metadata and status are
     /// unchanged, so a trimmed pod can be used for patches and status updates. Events keep only their
-    /// [metadata](Caches::metadata).
+    /// [metadata](Caches::metadata). Secrets and ConfigMaps lack their data, apart from those that the API server lists
+    /// in `reply/views.rs`.
     pub fn trim(&mut self) {
         self.trims = true;
     }
@@ -271,13 +272,18 @@ impl Following {
 
     /// Waits until every kind has been listed once.
     pub fn synced(&self) -> BoxFuture<'_, ()> {
+        self.synced_where(&|_| true)
+    }
+
+    /// Waits until the kinds for which `matches` returns true have been listed once.
+    pub(crate) fn synced_where<'a>(&'a self, matches: &'a (dyn Fn(&Resource) -> bool + Sync)) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             loop {
                 let changed = self.shared.changed.notified();
                 let mut changed = std::pin::pin!(changed);
                 // Enabled before the check, so that no later change is missed.
                 changed.as_mut().enable();
-                if self.shared.known().synced() {
+                if self.shared.known().tallies().all(|(resource, tally)| tally.synced || !matches(resource)) {
                     return;
                 }
                 changed.await;
@@ -460,6 +466,7 @@ enum Ended {
 impl Informer {
     fn new(client: Client, shared: Arc<InformerState>, requests: Arc<Requests>, followed: Followed) -> Self {
         let Followed { codec, field_selector } = followed;
+        let client = if codec.is_brief { client.with_controllers_view() } else { client };
         let random = rt::random::stream("informer");
         let backoff = Backoff::new(BASE_RETRY_DELAY, MAX_RETRY_DELAY);
         Self {

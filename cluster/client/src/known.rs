@@ -103,10 +103,6 @@ impl Known {
         self.caches.clone()
     }
 
-    pub(crate) fn synced(&self) -> bool {
-        self.kinds.values().all(|kind| kind.tally.synced)
-    }
-
     pub(crate) fn tallies(&self) -> impl Iterator<Item = (&Arc<Resource>, Tally)> {
         self.kinds.values().map(|kind| (&kind.codec.resource, kind.tally))
     }
@@ -534,9 +530,9 @@ mod tests {
         let mut known = new(9);
         let list = |resource_version| List::<ConfigMap> { items: Vec::new(), resource_version, continue_token: None };
         assert_eq!(replace(&mut known, list(8)), Err(Behind { listed: 8, known: 9 }));
-        assert!(!known.synced());
+        assert!(!known.tallies().all(|(_, tally)| tally.synced));
         assert_eq!(replace(&mut known, list(9)), Ok(()));
-        assert!(known.synced());
+        assert!(known.tallies().all(|(_, tally)| tally.synced));
     }
 
     #[test]

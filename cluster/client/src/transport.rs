@@ -17,6 +17,7 @@ use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, timeout};
 use rt::tls::{ClientTls, is_outside_validity};
 use rt::watch;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -34,8 +35,10 @@ const BURST_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent requests per endpoint. Further ones would only queue in the server instead of here. As
 /// many connections may be idle, so that a burst does not repeat its TLS handshakes.
 const MAX_CONNECTIONS: usize = 64;
-/// Maximum size of a response body. A page of 500 objects of the largest size is far shorter.
+/// Maximum size of a response body. Our API servers end a page of a list after 16 MiB.
 const MAX_BODY_BYTES: usize = 256 << 20;
+/// Bytes of a body that earn a request another period of its timeout. A server that sends less counts as stalled.
+const PROGRESS_BYTES: usize = 256 << 10;
 
 /// Response of an API server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -189,15 +192,31 @@ impl Pool {
         self.monitor.get().map(|monitor| monitor.subscribe())
     }
 
-    /// Runs `attempt` for at most `limit`, and aborts it if the endpoint's heartbeats stop.
+    /// Runs `attempt` for `limit`, and again for as long as it adds enough bytes to `received`. Aborts it if the
+    /// endpoint's heartbeats stop.
     ///
     /// # Errors
     /// Returns the reason why it was aborted.
-    pub(crate) async fn within<T>(&self, limit: Duration, attempt: impl Future<Output = T>) -> Result<T, String> {
-        let (asked, mut heartbeats) = (Instant::now(), self.heartbeats());
+    pub(crate) async fn within<T>(
+        &self,
+        limit: Duration,
+        attempt: impl Future<Output = T>,
+        received: &AtomicUsize,
+    ) -> Result<T, String> {
+        let asked = Instant::now();
+        let mut heartbeats = self.heartbeats();
+        let mut attempt = std::pin::pin!(attempt);
+        let limited = async {
+            loop {
+                let result = timeout(limit, &mut attempt).await;
+                if result.is_ok() || received.swap(0, Relaxed) < PROGRESS_BYTES {
+                    return result;
+                }
+            }
+        };
         tokio::select! {
             biased;
-            result = timeout(limit, attempt) => result.map_err(|_| {
+            result = limited => result.map_err(|_| {
                 self.record_silence(asked);
                 format!("{}: timed out after {} ms", self.address, limit.as_millis())
             }),
@@ -227,31 +246,42 @@ impl Pool {
         Connection::open(&self.address, &self.tls).await
     }
 
-    /// Sends a request and returns the complete response, within `limit`.
+    /// Sends a request and returns the complete response, unless it makes no progress for `limit`.
     pub(crate) async fn exchange(&self, request: Request<Full<Bytes>>, limit: Duration) -> Result<Answer, Failed> {
         let mut sent = false;
-        let result = self.within(limit, self.exchange_whole(request, &mut sent)).await;
+        let received = &AtomicUsize::new(0);
+        let result = self.within(limit, self.exchange_whole(request, &mut sent, received), received).await;
         result.unwrap_or_else(|why| Err(if sent { Failed::MaybeEffect(why) } else { Failed::NoEffect(why) }))
     }
 
-    async fn exchange_whole(&self, request: Request<Full<Bytes>>, sent: &mut bool) -> Result<Answer, Failed> {
+    async fn exchange_whole(
+        &self,
+        request: Request<Full<Bytes>>,
+        sent: &mut bool,
+        received: &AtomicUsize,
+    ) -> Result<Answer, Failed> {
         let _permit = self.permits.acquire().await.map_err(|closed| Failed::NoEffect(closed.to_string()))?;
         // The peer may have closed an idle connection. Then only the attempt on it fails, not the request.
         while let Some(mut connection) = self.take() {
             match connection.send(request.clone(), sent).await {
-                Ok(response) => return self.finish(connection, response).await,
+                Ok(response) => return self.finish(connection, response, received).await,
                 Err(Failed::NoEffect(_)) => {}
                 Err(Failed::MaybeEffect(why)) => return Err(Failed::MaybeEffect(format!("{}: {why}", self.address))),
             }
         }
         let mut connection = self.open().await.map_err(Failed::NoEffect)?;
         let response = connection.send(request, sent).await?;
-        self.finish(connection, response).await
+        self.finish(connection, response, received).await
     }
 
     /// Reads the body and keeps the connection for reuse.
-    async fn finish(&self, mut connection: Connection, response: Response<Incoming>) -> Result<Answer, Failed> {
-        let response = whole(response).await?;
+    async fn finish(
+        &self,
+        mut connection: Connection,
+        response: Response<Incoming>,
+        received: &AtomicUsize,
+    ) -> Result<Answer, Failed> {
+        let response = whole(response, received).await?;
         connection.used = Instant::now();
         let mut idle = self.lock();
         // A connection keeps the certificate that was refused, even after its renewal.
@@ -299,12 +329,18 @@ pub(crate) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
     headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
-/// Reads the complete body of a response.
-pub(crate) async fn whole(response: Response<Incoming>) -> Result<Answer, Failed> {
+/// Reads the complete body of a response, and counts its bytes in `received` as they arrive.
+pub(crate) async fn whole(response: Response<Incoming>, received: &AtomicUsize) -> Result<Answer, Failed> {
     let (head, body) = response.into_parts();
     let retry_after = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
     let retry_after_s = retry_after.and_then(|seconds| seconds.trim().parse().ok());
-    let body =
-        Limited::new(body, MAX_BODY_BYTES).collect().await.map_err(|error| Failed::MaybeEffect(error.to_string()))?;
+    let counted = body.map_frame(|frame| {
+        received.fetch_add(frame.data_ref().map_or(0, Bytes::len), Relaxed);
+        frame
+    });
+    let body = Limited::new(counted, MAX_BODY_BYTES)
+        .collect()
+        .await
+        .map_err(|error| Failed::MaybeEffect(error.to_string()))?;
     Ok(Answer { code: head.status.as_u16(), headers: head.headers, body: body.to_bytes(), retry_after_s })
 }

@@ -36,6 +36,10 @@ const PAGES_GONE: &str = "The provided continue parameter is too old to display 
 /// Upstream's message when a version is compacted.
 const VERSION_GONE: &str = "The resourceVersion for the provided list is too old.";
 
+/// Stored bytes after which a page ends before its `limit`, as the API allows. A client can then hold any page, and
+/// repeats little after a failure. It suffices for 500 objects of 32 KiB.
+const PAGE_BYTES: usize = 16 << 20;
+
 /// A continue token. The format extends upstream's; clients return it unchanged.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Token {
@@ -167,10 +171,11 @@ impl Core {
         let (span, selector) = (Span::new(first, end), Selector::of(options));
         let mut page = Page { items: Vec::new(), revision: listed, token: String::new(), remaining: None };
         let mut selected: Vec<KeyValue> = Vec::new();
+        let mut bytes = 0;
         {
             let mut kvs = tree.at(&span, revision).map_err(|kind| gone(kind, token.as_ref()))?;
             while let Some(kv) = kvs.next() {
-                let is_full = options.limit > 0 && selected.len() == options.limit;
+                let is_full = options.limit > 0 && (selected.len() == options.limit || bytes >= PAGE_BYTES);
                 if is_full && options.selects_all() {
                     let counted = token.as_ref().and_then(|token| token.remaining?.checked_sub(selected.len()));
                     page.remaining = counted.or_else(|| Some(1 + kvs.by_ref().count()));
@@ -181,6 +186,7 @@ impl Core {
                     page.token = next_token(target, selected.last(), &page);
                     break;
                 }
+                bytes += kv.value.len();
                 selected.push(kv.clone());
             }
         }

@@ -316,7 +316,7 @@ impl Watch {
         match format.form {
             // Ages depend on the time, and only the first event of a watch has the columns.
             Form::Table(..) => self.event(event, &stored),
-            Form::Object(_) | Form::Metadata(_) | Form::Network => {
+            Form::Object(_) | Form::Metadata(_) | Form::View(_) => {
                 change.encode_once(event, &format, || self.event(event, &stored))
             }
         }

@@ -80,8 +80,8 @@ impl List {
         let (target, mut metadata) = (&self.reader.target, self.metadata.clone());
         let resource = target.addressed();
         let (api_version, kind) = match (self.form, &target.custom) {
-            (Form::Object(_) | Form::Network, None) => (resource.api_version(), format!("{}List", resource.kind)),
-            (Form::Object(_) | Form::Network, Some(custom)) => {
+            (Form::Object(_) | Form::View(_), None) => (resource.api_version(), format!("{}List", resource.kind)),
+            (Form::Object(_) | Form::View(_), Some(custom)) => {
                 // Upstream's lists of custom objects always have the field.
                 metadata.entry("continue").or_insert_with(|| "".into());
                 (resource.api_version(), custom.kind.definition.names.list_kind.clone())

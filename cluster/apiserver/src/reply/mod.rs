@@ -3,8 +3,8 @@
 pub mod items;
 pub mod list;
 pub mod messages;
-mod network;
 pub mod render;
+mod views;
 
 use crate::audit::Trail;
 use crate::request::accept::Encoding;

@@ -1,12 +1,11 @@
 //! Converts one object to the version and form that a client has requested. Custom objects must already be in the
 //! version of the target.
 
-use super::network;
+use super::views;
 use crate::model;
 use crate::request::accept::{Encoding, Form};
 use crate::request::route::Target;
 use crate::storage::stored::{ManagedFields, Stored, meta, write};
-use api::core::v1::Pod;
 use api::protobuf::{self, MessageKind};
 use api::table::{Row, partial_metadata, render, render_row};
 use api::{Status, Timestamp};
@@ -28,8 +27,11 @@ pub fn document(
     match (form, target.other_version()) {
         (Form::Object(managed), None) => stored.write(managed, &mut out)?,
         (Form::Object(managed), Some(other)) => write(&other.to_served(stored.decode_for_client(managed)?), &mut out),
-        (Form::Network, _) if stored.resource.is::<Pod>() => network::write(stored, &mut out)?,
-        (Form::Network, _) => return document(target, stored, Form::Object(ManagedFields::Dropped), headers, now),
+        (Form::View(view), _) => {
+            if !views::write(view, stored, &mut out)? {
+                return document(target, stored, Form::Object(ManagedFields::Dropped), headers, now);
+            }
+        }
         (Form::Table(..) | Form::Metadata(_), _) => {
             write(&converted(target, whole(stored)?, form, headers, now), &mut out)
         }
@@ -53,8 +55,11 @@ pub fn item(target: &Target, stored: &Stored, form: Form, now: Timestamp, out: &
             }
             write(&object, out);
         }
-        (Form::Network, _) if stored.resource.is::<Pod>() => network::write(stored, out)?,
-        (Form::Network, _) => item(target, stored, Form::Object(ManagedFields::Dropped), now, out)?,
+        (Form::View(view), _) => {
+            if !views::write(view, stored, out)? {
+                item(target, stored, Form::Object(ManagedFields::Dropped), now, out)?;
+            }
+        }
         (Form::Metadata(_), _) => write(&converted(target, whole(stored)?, form, false, now), out),
         (Form::Table(_, include), _) => {
             let object = &whole(stored)?;
@@ -67,7 +72,7 @@ pub fn item(target: &Target, stored: &Stored, form: Form, now: Timestamp, out: &
 /// Converts a parsed object to a form.
 pub fn converted(target: &Target, object: Value, form: Form, headers: bool, now: Timestamp) -> Value {
     let (mut converted, version) = match form {
-        Form::Object(_) | Form::Network => return object,
+        Form::Object(_) | Form::View(_) => return object,
         Form::Metadata(version) => (partial_metadata(&object), version),
         Form::Table(version, include) => {
             let metadata = json!({"resourceVersion": meta(&object, "resourceVersion").cloned().unwrap_or_default()});
@@ -95,7 +100,7 @@ pub fn message_kind(target: &Target, form: Form) -> Option<MessageKind> {
             MessageKind::find(&target.addressed().api_version(), &target.addressed().kind)
         }
         Form::Metadata(version) => MessageKind::find(&meta_version(version), "PartialObjectMetadata"),
-        Form::Object(_) | Form::Table(..) | Form::Network => None,
+        Form::Object(_) | Form::Table(..) | Form::View(_) => None,
     }
 }
 
@@ -106,7 +111,7 @@ pub fn message_kind(target: &Target, form: Form) -> Option<MessageKind> {
 pub fn message(target: &Target, stored: &Stored, form: Form, kind: &MessageKind) -> Result<Vec<u8>, Status> {
     let mut json = Vec::new();
     match form {
-        Form::Object(_) | Form::Network => item(target, stored, form, Timestamp::UNIX_EPOCH, &mut json)?,
+        Form::Object(_) | Form::View(_) => item(target, stored, form, Timestamp::UNIX_EPOCH, &mut json)?,
         // Transcoding drops the other fields, which is faster than parsing them.
         Form::Metadata(_) | Form::Table(..) => stored.write_item(ManagedFields::Shown, &mut json)?,
     }

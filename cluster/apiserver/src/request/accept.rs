@@ -17,8 +17,17 @@ pub enum Form {
     Table(&'static str, IncludeObject),
     /// Only the metadata, in this version of `meta.k8s.io`.
     Metadata(&'static str),
-    /// The fields of a pod that NetworkPolicies depend on. Objects of other kinds lack only their managed fields.
+    /// The part that one of our components reads.
+    View(View),
+}
+
+/// A value of the parameter `view`. An object to which it does not apply lacks only its managed fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum View {
+    /// The fields of a pod that NetworkPolicies depend on.
     Network,
+    /// The metadata, except of the few Secrets and ConfigMaps whose data the controllers manage.
+    Controllers,
 }
 
 /// The format of a document.
@@ -62,7 +71,7 @@ impl Content {
         match form {
             Form::Object(_) => encoding != Encoding::Protobuf || self != Content::Custom,
             Form::Table(..) => encoding != Encoding::Protobuf && matches!(self, Content::BuiltIn | Content::Custom),
-            Form::Network => encoding == Encoding::Json,
+            Form::View(_) => encoding == Encoding::Json,
             Form::Metadata(_) => self != Content::Error,
         }
     }
@@ -172,7 +181,7 @@ impl Form {
                     known.ok_or_else(|| Status::bad_request(format!("unrecognized includeObject value: {include}")))?;
                 Ok(Form::Table(version, known))
             }
-            Form::Object(_) | Form::Metadata(_) | Form::Network => Ok(self),
+            Form::Object(_) | Form::Metadata(_) | Form::View(_) => Ok(self),
         }
     }
 }
@@ -180,8 +189,10 @@ impl Form {
 fn form_of(media: &MediaType<'_>) -> Option<Form> {
     let kind = media.parameter("as");
     if kind.is_empty() {
-        if media.parameter("view") == "network" {
-            return Some(Form::Network);
+        match media.parameter("view") {
+            "network" => return Some(Form::View(View::Network)),
+            "controllers" => return Some(Form::View(View::Controllers)),
+            _ => {}
         }
         let drops = media.parameter("drop") == "metadata.managedFields";
         return Some(Form::Object(if drops { ManagedFields::Dropped } else { ManagedFields::Shown }));

@@ -11,6 +11,7 @@ use store::mvcc::Span;
 use store::{PutRequest, RequestOp, TxnRequest};
 use zlib_rs::{InflateConfig, ReturnCode, decompress_slice};
 
+const CONTROLLERS_VIEW: &str = "application/json;drop=metadata.managedFields;view=controllers";
 const SECRETS: &str = "/api/v1/namespaces/a/secrets";
 
 async fn with_large_secrets(api: Api) -> Api {
@@ -103,5 +104,48 @@ fn a_large_history_is_freed_although_clients_do_not_read() {
         api.until("/api/v1/nodes?limit=1&resourceVersion=2", |answer| answer.code == 410 && is_freed()).await;
         assert_eq!(watch.events(6).await[5], "ADDED s6");
         assert!(list.collect().await.unwrap().to_bytes().ends_with(b"}]}"));
+    });
+}
+
+#[test]
+fn a_page_of_large_objects_ends_before_its_limit() {
+    block_on(async {
+        let api = Api::in_memory().await;
+        for n in 0..20 {
+            api.create(SECRETS, &json!({"metadata": {"name": format!("s{n}")}, "data": {"a": "x".repeat(1_000_000)}}))
+                .await;
+        }
+        let page = async |query: &str| -> Value {
+            let path = format!("{SECRETS}?{query}");
+            serde_json::from_str(&api.send("GET", &path, &[("accept", CONTROLLERS_VIEW)], b"").await.text).unwrap()
+        };
+        let first = page("limit=500").await;
+        assert_eq!(first["metadata"]["remainingItemCount"], 3);
+        let second = page(&format!("limit=500&continue={}", first["metadata"]["continue"].as_str().unwrap())).await;
+        let unlimited = page("").await;
+        assert_eq!([first, second, unlimited].map(|it| it["items"].as_array().unwrap().len()), [17, 3, 20]);
+    });
+}
+
+#[test]
+fn controllers_get_only_the_data_that_they_manage() {
+    block_on(async {
+        let api = Api::in_memory().await;
+        for (plural, name, type_, has_data) in [
+            ("secrets", "chart", Some("helm.sh/release.v1"), false),
+            ("secrets", "token", Some("bootstrap.kubernetes.io/token"), true),
+            ("configmaps", "settings", None, false),
+            ("configmaps", "kube-root-ca.crt", None, true),
+        ] {
+            let path = format!("/api/v1/namespaces/a/{plural}");
+            let object =
+                json!({"metadata": {"name": name, "finalizers": ["a.b/c"]}, "type": type_, "data": {"a": "Yg=="}});
+            let mut created = api.create(&path, &object).await;
+            created["metadata"].as_object_mut().unwrap().remove("managedFields");
+            let watch = format!("{path}?watch=1&fieldSelector=metadata.name%3D{name}");
+            let event = api.watch_as(&watch, CONTROLLERS_VIEW).await.next().await.unwrap();
+            assert_eq!(event["object"]["metadata"], created["metadata"]);
+            assert_eq!(event["object"]["data"].is_object(), has_data, "{name}");
+        }
     });
 }

@@ -22,7 +22,7 @@ pub struct ClientConfig {
     pub token: Option<Token>,
     /// User to impersonate, as with `kubectl --as`. The client itself needs permission to impersonate.
     pub impersonate: Option<String>,
-    /// Timeout of one attempt.
+    /// Timeout of one attempt. It is extended while a large response keeps arriving.
     pub request_timeout: Duration,
     /// Maximum number of attempts per request.
     pub max_attempts: u32,

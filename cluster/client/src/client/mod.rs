@@ -32,8 +32,9 @@ use telemetry::Registry;
 /// Managed fields are half of an object, and no component reads them. An update without them keeps the stored ones.
 const WITHOUT_MANAGED_FIELDS: &str = "application/json;drop=metadata.managedFields";
 
-/// An API server that does not know the parameter `view` sends whole pods.
+/// An API server that does not know the parameter `view` sends whole objects.
 const NETWORK_VIEW: &str = "application/json;drop=metadata.managedFields;view=network";
+const CONTROLLERS_VIEW: &str = "application/json;drop=metadata.managedFields;view=controllers";
 
 /// A client of the API. Clones share connections and the choice of endpoint.
 #[derive(Clone)]
@@ -138,6 +139,11 @@ impl Client {
     /// ports, phase and addresses.
     pub fn with_network_view(&self) -> Self {
         Self { accept: NETWORK_VIEW, ..self.clone() }
+    }
+
+    /// Returns a clone that asks only for metadata, except of the Secrets and ConfigMaps that controllers manage.
+    pub(crate) fn with_controllers_view(&self) -> Self {
+        Self { accept: CONTROLLERS_VIEW, ..self.clone() }
     }
 
     /// Returns a clone whose [`Recorder`](crate::Recorder)s send only warnings.

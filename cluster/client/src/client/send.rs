@@ -17,6 +17,7 @@ use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::Instant;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 /// Header with which a leader sends the epoch of its writes.
@@ -153,6 +154,7 @@ impl Client {
         loop {
             let Some((endpoint, pool)) = self.pool() else { return Err(no_endpoint()) };
             let request = self.http(&call, pool.address())?;
+            let received = &AtomicUsize::new(0);
             let attempt = async {
                 let mut connection = pool.open().await.map_err(Failed::NoEffect)?;
                 let response = connection.send(request, &mut false).await?;
@@ -160,10 +162,10 @@ impl Client {
                 if response.status().is_success() {
                     return Ok(Ok((connection, response)));
                 }
-                whole(response).await.map(Err)
+                whole(response, received).await.map(Err)
             };
             let silence = pool.silence();
-            let why = match pool.within(self.request_timeout, attempt).await {
+            let why = match pool.within(self.request_timeout, attempt, received).await {
                 Ok(Ok(Ok((connection, response)))) => {
                     return Ok(Lines::new(connection, response, idle_timeout, endpoint, silence));
                 }

@@ -224,3 +224,27 @@ fn a_watch_reports_events_and_times_out_when_idle() {
         assert!(client.watch::<ConfigMap>("", &options).await.err().unwrap().is_expired());
     });
 }
+
+#[test]
+fn a_large_response_times_out_only_for_lack_of_progress() {
+    const BYTES: usize = 3_000_000;
+    let is_received = |bytes_per_second: usize| {
+        block_on(async {
+            let listener = TcpListener::bind("127.0.0.1:80").await.unwrap();
+            rt::task::spawn("server", async move {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
+                stream
+                    .write_all(format!("HTTP/1.1 200 OK\r\ncontent-length: {BYTES}\r\n\r\n").as_bytes())
+                    .await
+                    .unwrap();
+                while stream.write_all(&vec![b' '; bytes_per_second]).await.is_ok() {
+                    rt::time::sleep(Duration::from_secs(1)).await;
+                }
+            });
+            let config = ClientConfig { max_attempts: 1, ..ClientConfig::new(vec!["127.0.0.1:80".to_owned()], "test") };
+            Client::new(config).request(Method::GET, MAPS, client::JSON, "".into()).await.is_ok()
+        })
+    };
+    assert_eq!([100_000, 10_000].map(is_received), [true, false]);
+}

@@ -475,3 +475,19 @@ fn a_leader_that_panics_writes_no_more() {
         assert_eq!(pods(&api), 0);
     });
 }
+
+#[test]
+fn a_kind_that_cannot_be_listed_stops_only_its_own_controllers() {
+    block_on(async {
+        let api = Api::start().await;
+        api.write("POST", SETS, &set(1));
+        (0..100).for_each(|_| api.fault("GET /api/v1/secrets", Fault::Hang));
+        let blocked = Row {
+            name: "blocked-controller",
+            watches: || vec![Watch::own::<ReplicaSet>(), Watch::lookup::<api::core::v1::Secret>()],
+            reconcile: |_, _, _| panic!("it plans without its Secrets"),
+        };
+        let _driver = start(&api, "host-1", vec![Box::new(blocked), row()]);
+        until("one pod", || pods(&api) == 1).await;
+    });
+}
