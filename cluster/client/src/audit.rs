@@ -6,7 +6,7 @@
 use crate::batching::Batching;
 use crate::cache::Caches;
 use crate::clock::Now;
-use crate::controller::{Controller, Key};
+use crate::controller::{Controller, Key, initial_keys};
 use crate::queue::Queue;
 use crate::wire::revision_of;
 use crate::write::{Verb, Write};
@@ -56,12 +56,7 @@ pub(crate) fn overlooked(
     batching: &Batching,
     now: Now,
 ) -> Vec<Overlooked> {
-    let mut keys: BTreeSet<Key> = BTreeSet::new();
-    for watch in fresh.watches().iter().filter(|watch| !watch.is_lookup()) {
-        for resource in caches.resources().filter(|resource| watch.covers(resource)) {
-            keys.extend(caches.held(resource).flat_map(|object| watch.keys(caches, resource, &**object)));
-        }
-    }
+    let mut keys: BTreeSet<Key> = initial_keys(&fresh.watches(), caches).into_iter().map(|(key, _)| key).collect();
     keys.retain(|key| !queue.is_busy_with(key, now.monotonic.max(batching.end(key))));
     let found = keys.into_iter().filter_map(|key| {
         let write = fresh.reconcile(caches, &key, now).writes.into_iter().next()?;

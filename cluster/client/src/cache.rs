@@ -3,9 +3,13 @@
 //! [`Caches`] is an immutable-style value: cloning it takes a snapshot, at the cost of a few pointers. Reconcilers take
 //! it by reference, informers replace objects in it, and tests fill it by hand.
 
+mod memo;
 mod objects;
+mod relations;
 
+pub use memo::Memo;
 pub(crate) use objects::Objects;
+pub use relations::By;
 
 use crate::codec::{self, Codec};
 use crate::held::{Erased, typed};
@@ -155,21 +159,47 @@ impl Caches {
         self.some_of(&kind_of::<Pod>(), Objects::bound, node).map(downcast)
     }
 
-    /// Returns the pods of a namespace that have all of these labels, in order of name. Reads only the pods with the
-    /// rarest label.
-    pub fn pods_with(
+    /// Returns the objects of a namespace that have all of these labels, in order of name. Of pods, ReplicaSets,
+    /// ControllerRevisions and EndpointSlices, it reads only those with the rarest label.
+    pub fn labelled<T: Object>(
         &self,
         namespace: &str,
         labels: Option<&BTreeMap<String, String>>,
-    ) -> impl Iterator<Item = &Arc<Pod>> {
-        let (kind, labels) = (kind_of::<Pod>(), labels.into_iter().flatten());
-        let size = |key: &String| self.objects(&kind).and_then(|pods| pods.labelled.get(key)).map(OrdSet::len);
-        let pods = match labels.clone().map(|label| label_key(namespace, label)).min_by_key(size) {
-            Some(rarest) => self.some_of(&kind, Objects::labelled, &rarest),
-            None => self.some_of(&kind, Objects::list, namespace),
-        };
-        pods.map(downcast::<Pod>)
-            .filter(move |pod| labels.clone().all(|(key, value)| pod.labels().get(key) == Some(value)))
+    ) -> impl Iterator<Item = &Arc<T>> {
+        let objects = self.with_rarest_label(&kind_of::<T>(), namespace, labels).map(downcast::<T>);
+        objects.filter(move |it| labels.is_none_or(|labels| api::selector::matches_map(labels, it.labels())))
+    }
+
+    fn with_rarest_label(
+        &self,
+        kind: &KindKey,
+        namespace: &str,
+        labels: Option<&BTreeMap<String, String>>,
+    ) -> Iter<'_> {
+        let index = self.objects(kind).map(|objects| &objects.labelled).filter(|index| !index.0.is_empty());
+        let rarest = index.zip(labels).and_then(|(index, labels)| {
+            labels.iter().map(|label| label_key(namespace, label)).min_by_key(|key| index.get(key).map(OrdSet::len))
+        });
+        match rarest {
+            Some(rarest) => self.some_of(kind, Objects::labelled, &rarest),
+            None => self.some_of(kind, Objects::list, namespace),
+        }
+    }
+
+    /// Returns the objects of a kind in a group, in order of namespace and name.
+    pub fn related<'a, T: Object>(&'a self, by: By<'_>) -> impl Iterator<Item = &'a Arc<T>> + use<'a, T> {
+        self.some_of(&kind_of::<T>(), Objects::related, &by.key()).map(downcast)
+    }
+
+    /// Returns the workloads, Services or budgets of a namespace that may select an object with these labels. The
+    /// caller has to check the expressions of their selectors.
+    pub fn selecting<T: Object>(
+        &self,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> impl Iterator<Item = &Arc<T>> {
+        let found = self.objects(&kind_of::<T>()).map(|objects| self.counted(objects.selecting(namespace, labels)));
+        found.into_iter().flatten().map(downcast)
     }
 
     /// Returns whether an object of a kind has this UID, in any namespace.
@@ -205,10 +235,19 @@ impl Caches {
         }
     }
 
-    /// Returns the objects of a kind in one namespace that have no controller, in order of name. A controller may adopt
-    /// them.
-    pub fn orphans<T: Object>(&self, namespace: &str) -> impl Iterator<Item = &Arc<T>> {
-        self.some_of(&kind_of::<T>(), Objects::orphans, namespace).map(downcast)
+    /// Returns the objects without a controller that a cached workload may select, in order of name. The caller has to
+    /// check its selector.
+    pub fn adoptable<T: Object, O: Object>(&self, owner: &O) -> impl Iterator<Item = &Arc<T>> {
+        let kind = kind_of::<T>();
+        let namespace = owner.namespace();
+        let labels =
+            self.find(&kind_of::<O>(), namespace, owner.name()).and_then(|it| relations::required_labels(&**it));
+        let has_orphans = self.some_of(&kind, Objects::orphans, namespace).next().is_some();
+        let candidates = match labels.filter(|labels| has_orphans && !labels.is_empty()) {
+            Some(labels) => self.with_rarest_label(&kind, namespace, Some(labels)),
+            None => self.some_of(&kind, Objects::orphans, namespace),
+        };
+        candidates.filter(|object| object.controller().is_none()).map(downcast)
     }
 
     /// Returns the revision up to which the cache of a kind is complete, or 0 if the kind is not followed.
@@ -301,12 +340,12 @@ impl Caches {
     }
 
     /// Returns a snapshot that counts its [reads](Self::reads).
-    pub(crate) fn counting(self) -> Self {
+    pub fn counting(self) -> Self {
         Self { reads: Some(Arc::default()), ..self }
     }
 
     /// Returns the number of objects that were iterated over since [`Self::counting`].
-    pub(crate) fn reads(&self) -> usize {
+    pub fn reads(&self) -> usize {
         self.reads.as_ref().map_or(0, |reads| reads.load(Relaxed))
     }
 
@@ -361,9 +400,12 @@ mod tests {
             caches = caches.with(pod(name, app, tier));
         }
         let (mut caches, wanted) = (caches.counting(), labels("shop", "db"));
-        assert_eq!(caches.pods_with("", Some(&wanted)).map(|pod| pod.name()).collect::<Vec<_>>(), ["1"]);
+        assert_eq!(caches.labelled::<Pod>("", Some(&wanted)).map(|pod| pod.name()).collect::<Vec<_>>(), ["1"]);
         assert_eq!(caches.reads(), 2);
-        assert_eq!([caches.pods_with("", None).count(), caches.pods_with("other", Some(&wanted)).count()], [10, 0]);
+        assert_eq!(
+            [caches.labelled::<Pod>("", None).count(), caches.labelled::<Pod>("other", Some(&wanted)).count()],
+            [10, 0]
+        );
         (0..10).for_each(|n| drop(caches.store_mut::<Pod>().remove("", &n.to_string())));
         let left = &caches.store_mut::<Pod>().objects;
         assert!(left.labelled.0.is_empty() && left.uids.is_empty());

@@ -28,6 +28,17 @@ pub struct Change {
 }
 
 impl Change {
+    pub(crate) fn added(resource: &Arc<Resource>, object: &Erased) -> Self {
+        Self {
+            resource: Arc::clone(resource),
+            namespace: object.namespace().into(),
+            name: object.name().into(),
+            old: None,
+            new: Some(object.clone()),
+            passed: None,
+        }
+    }
+
     /// Returns the object before the change, or `None` if it is new to the subscriber or if `T` is another kind.
     pub fn old<T: Object>(&self) -> Option<Arc<T>> {
         self.old.as_deref().and_then(typed).cloned()

@@ -50,8 +50,8 @@ pub trait Controller: Send + 'static {
     /// Returns the name for Events and logs, such as `replicaset-controller`.
     fn name(&self) -> &'static str;
 
-    /// Returns the watched kinds, each with a function that maps a change to the keys that it affects. They must include
-    /// every kind that a plan reads, because the caches of others may not be filled yet.
+    /// Returns the watched kinds, each with a function that maps a change to the keys that it affects. They must
+    /// include every kind that a plan reads, because the caches of others may not be filled yet.
     fn watches(&self) -> Vec<Watch>;
 
     /// Returns the plan for `key`. Never fails: a problem with an object becomes a condition or a [`Note`].
@@ -99,15 +99,19 @@ type Keys = dyn Fn(&Caches, &Arc<Resource>, &dyn Held) -> Vec<Key> + Send + Sync
 /// Function that returns whether a change can affect any key.
 type Filter = dyn Fn(&Change) -> bool + Send + Sync;
 
+type Affects = dyn Fn(&dyn Held) -> bool + Send + Sync;
+
 /// A kind that a controller watches, or all kinds.
 pub struct Watch {
     watched: Watched,
     keys: Box<Keys>,
     filter: Option<Box<Filter>>,
+    /// Set if all objects for which it returns true affect the same keys, and the others none.
+    shared: Option<Box<Affects>>,
     /// True if changes of the kind affect no key.
     only_looked_up: bool,
     /// Time between a change and the reconciliation of its keys.
-    pub(crate) delay: Duration,
+    delay: Duration,
 }
 
 enum Watched {
@@ -137,6 +141,13 @@ impl Watch {
         Self::new(Watched::Kind(Arc::clone(T::resource()), Informers::follow::<T>), Box::new(keys))
     }
 
+    /// Watches objects of `T` that all affect the same keys, if `affects` returns true for them before or after a
+    /// change. `keys` is called only once for a batch of changes, so it may scan a kind.
+    pub fn any<T: Object>(affects: fn(&T) -> bool, keys: fn(&Caches) -> Vec<Key>) -> Self {
+        let affects = move |object: &dyn Held| typed::<T>(object).is_some_and(|object| affects(object));
+        Self { shared: Some(Box::new(affects)), ..Self::map::<T>(move |caches, _| keys(caches)) }
+    }
+
     /// Watches the metadata of all kinds for which `matches` returns true, including kinds that are added while the
     /// controller runs.
     pub fn every(
@@ -150,7 +161,7 @@ impl Watch {
     }
 
     fn new(watched: Watched, keys: Box<Keys>) -> Self {
-        Self { watched, keys, filter: None, only_looked_up: false, delay: Duration::ZERO }
+        Self { watched, keys, filter: None, shared: None, only_looked_up: false, delay: Duration::ZERO }
     }
 
     /// Keeps objects of `T` in the caches for lookups. Their changes affect no key.
@@ -201,14 +212,36 @@ impl Watch {
     }
 
     /// Returns whether a change can affect any key.
-    pub(crate) fn wants(&self, change: &Change) -> bool {
+    fn wants(&self, change: &Change) -> bool {
         self.covers(&change.resource) && self.filter.as_ref().is_none_or(|filter| filter(change))
     }
+}
 
-    /// Returns the keys that an object of a kind affects.
-    pub(crate) fn keys(&self, caches: &Caches, resource: &Arc<Resource>, object: &dyn Held) -> Vec<Key> {
-        (self.keys)(caches, resource, object)
+/// Returns the keys that changes affect, each with the delay of its watch. A key may appear more than once.
+pub(crate) fn affected_keys(watches: &[Watch], changes: &[Change], caches: &Caches) -> Vec<(Key, Duration)> {
+    let mut keys = Vec::new();
+    let mut is_done = vec![false; watches.len()];
+    for change in changes {
+        for (watch, is_done) in watches.iter().zip(&mut is_done).filter(|(watch, _)| watch.wants(change)) {
+            for object in change.states() {
+                if !*is_done && watch.shared.as_ref().is_none_or(|affects| affects(object)) {
+                    *is_done = watch.shared.is_some();
+                    keys.extend(
+                        (watch.keys)(caches, &change.resource, object).into_iter().map(|key| (key, watch.delay)),
+                    );
+                }
+            }
+        }
     }
+    keys
+}
+
+/// Returns the keys that a new term begins with, as [`affected_keys`] does.
+pub(crate) fn initial_keys(watches: &[Watch], caches: &Caches) -> Vec<(Key, Duration)> {
+    let kinds = caches.resources().filter(|kind| watches.iter().any(|watch| !watch.is_lookup() && watch.covers(kind)));
+    let changes: Vec<Change> =
+        kinds.flat_map(|kind| caches.held(kind).map(move |object| Change::added(kind, object))).collect();
+    affected_keys(watches, &changes, caches)
 }
 
 /// Returns the key of the object's controller if that is of this kind.

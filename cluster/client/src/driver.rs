@@ -22,7 +22,7 @@ use crate::cache::Caches;
 use crate::changes::Change;
 use crate::client::Client;
 use crate::clock::Clock;
-use crate::controller::{Controller, Key, Watch};
+use crate::controller::{Controller, Key, Watch, affected_keys};
 use crate::error::is_refusal;
 use crate::events::Recorder;
 use crate::fence::{Fence, Rounds};
@@ -336,13 +336,8 @@ impl Worker {
     fn enqueue(&self, changes: &[Change], caches: &Caches) {
         let now = self.clock.now().monotonic;
         let mut work = lock(&self.work);
-        for change in changes {
-            for watch in self.watches.iter().filter(|watch| watch.wants(change)) {
-                for object in change.states() {
-                    let keys = watch.keys(caches, &change.resource, object);
-                    keys.into_iter().for_each(|key| work.changed(key, now + watch.delay));
-                }
-            }
+        for (key, delay) in affected_keys(&self.watches, changes, caches) {
+            work.changed(key, now + delay);
         }
     }
 

@@ -17,6 +17,7 @@ pub mod client;
 pub mod clock;
 mod codec;
 pub mod controller;
+pub mod cost;
 pub mod driver;
 mod election;
 mod endpoints;
@@ -48,7 +49,7 @@ mod wire;
 pub mod write;
 
 pub use backoff::Backoff;
-pub use cache::Caches;
+pub use cache::{By, Caches, Memo};
 pub use changes::Change;
 pub use client::{Client, ClientConfig, FENCE_HEADER, Token, Written};
 pub use clock::Clock;

@@ -11,11 +11,11 @@ pub const ROW: Row = Row { name: "clusterrole-aggregation-controller", watches, 
 
 fn watches() -> Vec<Watch> {
     // The rules of a role that no longer matches must be removed too, so every aggregating role is requeued.
-    let aggregating_keys = |caches: &Caches, _: &ClusterRole| {
+    let aggregating_keys = |caches: &Caches| {
         let roles = caches.all::<ClusterRole>().filter(|role| role.aggregation_rule.is_some());
         roles.map(|role| Key::of(&**role)).collect()
     };
-    vec![Watch::map::<ClusterRole>(aggregating_keys)]
+    vec![Watch::any::<ClusterRole>(|_| true, aggregating_keys)]
 }
 
 fn reconcile(caches: &Caches, key: &Key, _: Now) -> Plan {

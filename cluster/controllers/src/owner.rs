@@ -43,7 +43,7 @@ pub fn claim<O: Object, T: Object>(
     if owner.is_terminating() {
         return claims;
     }
-    let orphans = caches.orphans::<T>(namespace);
+    let orphans = caches.adoptable::<T, O>(owner);
     let adopted = orphans.filter(|object| !object.is_terminating() && among(object) && matches(object));
     for (index, object) in adopted.enumerate() {
         mark::sometimes!("a controller adopts an orphan");
@@ -67,7 +67,7 @@ pub fn keys<T: Object, O: Object>(caches: &Caches, object: &T, matches: impl Fn(
         }
         Some(_) => Vec::new(),
         None => {
-            let owners = caches.list::<O>(object.namespace());
+            let owners = caches.selecting::<O>(object.namespace(), object.labels());
             owners.filter(|owner| matches(owner, object)).map(|owner| Key::of(&**owner)).collect()
         }
     }

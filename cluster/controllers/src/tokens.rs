@@ -11,7 +11,7 @@ use crate::issuer::SignToken;
 use crate::lag;
 use api::core::v1::{Secret, ServiceAccount};
 use api::{ByteString, ObjectExt};
-use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
+use client::{By, Caches, Controller, Key, Now, Plan, Watch, Write};
 use std::sync::Arc;
 
 const TYPE: &str = "kubernetes.io/service-account-token";
@@ -41,8 +41,8 @@ impl Controller for Tokens {
     fn watches(&self) -> Vec<Watch> {
         let own = |_: &Caches, secret: &Secret| if is_token(secret) { vec![Key::of(secret)] } else { Vec::new() };
         let of_account = |caches: &Caches, account: &ServiceAccount| {
-            let secrets = caches.list::<Secret>(account.namespace()).filter(|secret| is_token(secret));
-            secrets.filter(|secret| account_of(secret) == account.name()).map(|secret| Key::of(&**secret)).collect()
+            let secrets = caches.related::<Secret>(By::Account(account.namespace(), account.name()));
+            secrets.filter(|secret| is_token(secret)).map(|secret| Key::of(&**secret)).collect()
         };
         vec![Watch::map::<Secret>(own), Watch::map::<ServiceAccount>(of_account)]
     }
@@ -50,7 +50,7 @@ impl Controller for Tokens {
     fn reconcile(&mut self, caches: &Caches, key: &Key, _: Now) -> Plan {
         let Some(sign) = &self.sign else { return Plan::nothing() };
         let Some(secret) = caches.get::<Secret>(&key.namespace, &key.name) else {
-            let accounts = caches.list::<ServiceAccount>(&key.namespace);
+            let accounts = caches.related::<ServiceAccount>(By::Secret(&key.namespace, &key.name));
             return Plan { writes: accounts.filter_map(|it| without(it, &key.name)).collect(), ..Plan::nothing() };
         };
         let account = caches.get::<ServiceAccount>(&key.namespace, account_of(secret));

@@ -4,6 +4,7 @@
 //! return the next page: the store's tree still has that revision unless it is compacted.
 
 use crate::changes::facts::Selector;
+use crate::changes::placement::NODE_FIELD;
 use crate::core::Core;
 use crate::model;
 use crate::reply::items::{Item, ItemReader};
@@ -15,6 +16,7 @@ use crate::request::route::Target;
 use crate::storage::encryption::is_encrypted;
 use crate::storage::keys;
 use crate::storage::stored::{Stored, write};
+use api::core::v1::Pod;
 use api::{Status, kinds};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -173,7 +175,9 @@ impl Core {
         let mut selected: Vec<KeyValue> = Vec::new();
         let mut bytes = 0;
         {
-            let mut kvs = tree.at(&span, revision).map_err(|kind| gone(kind, token.as_ref()))?;
+            tree.check_revision(revision).map_err(|kind| gone(kind, token.as_ref()))?;
+            let spans = self.narrow(target, options, span, listed);
+            let mut kvs = spans.iter().flat_map(|span| tree.at(span, revision).expect("the revision was checked"));
             while let Some(kv) = kvs.next() {
                 let is_full = options.limit > 0 && (selected.len() == options.limit || bytes >= PAGE_BYTES);
                 if is_full && options.selects_all() {
@@ -193,6 +197,17 @@ impl Core {
         drop(tree);
         page.items = self.items_of(target, options, selected).await?;
         Ok(page)
+    }
+
+    /// Returns the parts of `span`, in order, that can have selected objects at `revision`.
+    pub(crate) fn narrow(&self, target: &Target, options: &ListOptions, span: Span, revision: i64) -> Vec<Span> {
+        let node = options.fields.exact(NODE_FIELD).filter(|node| !node.is_empty() && target.resource.is::<Pod>());
+        match node.and_then(|node| rt::lock(&self.placement).candidates(&*self.store, node, revision)) {
+            Some(keys) => {
+                keys.into_iter().filter(|key| span.contains(key)).map(|key| Span::new(key, Bytes::new())).collect()
+            }
+            None => vec![span],
+        }
     }
 
     /// Applies the selectors of custom fields, and calls conversion webhooks, whose failure must fail the request.

@@ -214,8 +214,10 @@ impl Watch {
 
     /// Sends all existing objects as if they had just been added.
     async fn send_state(&mut self, tree: Tree) -> Result<(), End> {
-        let selected: Result<Vec<KeyValue>, Status> = tree
-            .latest(&self.keys)
+        let spans = self.core.narrow(&self.target, &self.options, self.keys.clone(), tree.revision());
+        let selected: Result<Vec<KeyValue>, Status> = spans
+            .iter()
+            .flat_map(|span| tree.latest(span))
             .filter_map(|version| {
                 let stored = self.core.select(&self.target, &self.selector, 0, &version.kv);
                 stored.map(|stored| stored.map(|_| version.kv.clone())).transpose()

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Maximum number of cached states: those of a thousand nodes with fifty objects each. At some 500 bytes each that is
-/// 30 MB. Without the cache, each of a thousand node agents that lists its pods would decode those of all others.
+/// 30 MB. Without the cache, each list with a selector would decode all objects of its collection.
 const MAX_CACHED: usize = 65_536;
 
 /// Maximum size of the cached states, for objects with many labels.
@@ -130,6 +130,11 @@ impl FactsCache {
     /// Returns whether an object matches. One that cannot be read matches only an empty selector.
     pub fn matches(&self, selector: &Selector, key: &Bytes, stored: &Stored) -> bool {
         selector.is_empty() || self.of(key, stored).is_ok_and(|facts| selector.matches(&facts))
+    }
+
+    /// Returns the number of objects whose facts are cached.
+    pub fn count(&self) -> usize {
+        self.states().by_key.len()
     }
 
     /// Removes a deleted object.

@@ -4,3 +4,4 @@ pub mod event;
 pub mod facts;
 pub mod hub;
 pub mod pacing;
+pub mod placement;

@@ -17,6 +17,7 @@ use crate::audit::AuditLog;
 use crate::catalog::{Catalog, Catalogs};
 use crate::changes::facts::FactsCache;
 use crate::changes::hub::Hub;
+use crate::changes::placement::Placement;
 use crate::config::Config;
 use crate::core::connections::Connections;
 use crate::identity::auth::{Attributes, Authenticator, Authorizer, Grant, User, forbidden};
@@ -71,6 +72,7 @@ pub struct Core {
     pub hub: Arc<Hub>,
     /// Cache of the fields that selectors match.
     pub facts: FactsCache,
+    pub placement: Mutex<Placement>,
     /// Cache of listed objects in protobuf.
     pub(crate) messages: Arc<MessageCache>,
     pub authenticator: Arc<dyn Authenticator>,
@@ -160,6 +162,7 @@ impl Core {
             connections: Connections::default(),
             hub,
             facts: FactsCache::default(),
+            placement: Mutex::default(),
             messages: Arc::default(),
             authenticator,
             authorizer,

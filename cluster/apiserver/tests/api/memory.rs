@@ -149,3 +149,32 @@ fn controllers_get_only_the_data_that_they_manage() {
         }
     });
 }
+
+#[test]
+fn a_list_of_a_nodes_pods_reads_no_others_and_is_right_for_past_revisions() {
+    const PODS: &str = "/api/v1/namespaces/a/pods";
+    block_on(async {
+        let api = Api::in_memory().await;
+        let create = async |name: &str, node: &str| {
+            let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}]});
+            api.create(PODS, &json!({"metadata": {"name": name}, "spec": spec})).await;
+        };
+        let names = async |query: &str| {
+            let text = api.call("GET", &format!("{PODS}?fieldSelector=spec.nodeName%3Dn1{query}"), "").await.text;
+            let list: Value = serde_json::from_str(&text).unwrap();
+            Value::from_iter(list["items"].as_array().unwrap().iter().map(|pod| pod["metadata"]["name"].clone()))
+        };
+        for n in 0..40 {
+            create(&format!("p{n}"), &format!("n{}", n % 20)).await;
+        }
+        assert_eq!(names("").await, json!(["p1", "p21"]));
+        assert_eq!(api.core.facts.count(), 2);
+
+        let earlier = format!("&resourceVersion={}&resourceVersionMatch=Exact", api.store.latest().revision());
+        assert_eq!(api.call("DELETE", &format!("{PODS}/p1?gracePeriodSeconds=0"), "").await.code, 200);
+        create("p1", "n2").await;
+        create("q", "n1").await;
+        assert_eq!(names("").await, json!(["p21", "q"]));
+        assert_eq!(names(&earlier).await, json!(["p1", "p21"]));
+    });
+}

@@ -1,12 +1,14 @@
 //! The cached objects of one kind, with their indexes.
 
-use super::Id;
+use super::{Id, relations};
 use crate::held::{Erased, Held, typed};
-use api::ObjectExt;
+use api::apps::v1::{ControllerRevision, ReplicaSet};
 use api::core::v1::Pod;
+use api::discovery::v1::EndpointSlice;
 use imbl::{OrdMap, OrdSet};
 use std::borrow::Borrow;
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) type Iter<'a> = Box<dyn Iterator<Item = &'a Erased> + 'a>;
@@ -20,8 +22,10 @@ pub(crate) struct Objects {
     owned: Index,
     /// Ids of pods by the name of the node that they are bound to.
     pub(super) bound: Index,
-    /// Ids of pods by the [`label_key`] of each of their labels.
+    /// Ids by the [`label_key`] of each label, for the kinds that controllers select.
     pub(super) labelled: Index,
+    /// Each of [`relations::keys`] with its object. Most keys have only one, for which an [`Index`] would need a set.
+    pub(super) related: OrdSet<(Arc<str>, Id)>,
     pub(super) uids: OrdSet<Arc<str>>,
     pub(super) revision: i64,
 }
@@ -74,6 +78,7 @@ impl Objects {
             self.labelled.remove(old.as_deref().into_iter().flat_map(label_keys), &id);
             self.labelled.insert(label_keys(&*object), &id);
         }
+        self.relate(&id, old.as_deref(), Some(&*object));
         if old.as_ref().is_none_or(|old| old.uid() != object.uid()) {
             if let Some(old) = &old {
                 self.uids.remove(old.uid());
@@ -89,8 +94,17 @@ impl Objects {
         self.owned.remove(owner_uids(&*old), id);
         self.bound.remove(node_of(&*old), id);
         self.labelled.remove(label_keys(&*old), id);
+        self.relate(id, Some(&*old), None);
         self.uids.remove(old.uid());
         Some(old)
+    }
+
+    fn relate(&mut self, id: &Id, old: Option<&dyn Held>, new: Option<&dyn Held>) {
+        let [old, new] = [old, new].map(|object| object.map(relations::keys).unwrap_or_default());
+        if old != new {
+            old.into_iter().for_each(|key| _ = self.related.remove(&(key.into(), id.clone())));
+            new.into_iter().for_each(|key| _ = self.related.insert((key.into(), id.clone())));
+        }
     }
 
     /// Records that the store is complete up to `revision`.
@@ -130,6 +144,28 @@ impl Objects {
         self.with_ids(self.labelled.get(key))
     }
 
+    pub(super) fn related(&self, key: &str) -> Iter<'_> {
+        let key: Arc<str> = key.into();
+        let entries = self.related.range((key.clone(), Id::default())..).take_while(move |entry| entry.0 == key);
+        Box::new(entries.filter_map(|(_, id)| self.objects.get(id)))
+    }
+
+    /// Returns the objects whose selectors require a subset of `labels`.
+    pub(super) fn selecting(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Iter<'_> {
+        let mut found = Vec::new();
+        let mut pending = vec![(relations::selector_root(namespace), labels.iter())];
+        while let Some((selector, mut later)) = pending.pop() {
+            let next = self.related.range((Arc::from(&*selector), Id::default())..).next();
+            if next.is_some_and(|(key, _)| key.starts_with(&selector)) {
+                found.extend(self.related(&selector));
+                while let Some(label) = later.next() {
+                    pending.push((relations::with_label(&selector, label), later.clone()));
+                }
+            }
+        }
+        Box::new(found.into_iter())
+    }
+
     fn with_ids<'a>(&'a self, ids: Option<&'a OrdSet<Id>>) -> Iter<'a> {
         Box::new(ids.into_iter().flatten().filter_map(|id| self.objects.get(id)))
     }
@@ -150,13 +186,18 @@ impl Objects {
 }
 
 /// Returns the node of a bound pod, and `None` for any other object.
-fn node_of(object: &dyn Held) -> Option<&str> {
+pub(super) fn node_of(object: &dyn Held) -> Option<&str> {
     typed::<Pod>(object)?.spec.as_ref()?.node_name.as_deref().filter(|node| !node.is_empty())
 }
 
-/// Returns the keys of a pod's labels in the index, and none for any other object.
+/// Returns the keys of an object's labels in the index, if its kind has one.
 fn label_keys(object: &dyn Held) -> impl Iterator<Item = String> {
-    typed::<Pod>(object).into_iter().flat_map(|pod| pod.labels()).map(move |label| label_key(object.namespace(), label))
+    let is_indexed = typed::<Pod>(object).is_some()
+        || typed::<ReplicaSet>(object).is_some()
+        || typed::<ControllerRevision>(object).is_some()
+        || typed::<EndpointSlice>(object).is_some();
+    let labels = object.metadata().labels.as_ref().filter(|_| is_indexed);
+    labels.into_iter().flatten().map(move |label| label_key(object.namespace(), label))
 }
 
 pub(super) fn label_key(namespace: &str, (key, value): (&String, &String)) -> String {

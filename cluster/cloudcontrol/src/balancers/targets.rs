@@ -7,7 +7,7 @@ use super::spec::Spec;
 use super::{Balancers, FAILED, Listing, services};
 use crate::nodes::{self, Nodes, drain_reason};
 use crate::plan::{Action, Plan};
-use api::core::v1::{Node, Service};
+use api::core::v1::{Node, Pod, Service};
 use api::{ObjectExt, is_node_ready};
 use client::Caches;
 use client::plan::reference;
@@ -121,7 +121,7 @@ pub(super) fn unreleased(caches: &Caches) -> impl Iterator<Item = (&str, &str, &
 /// Returns the names of the nodes that have a pod of the Service.
 fn hosts<'a>(caches: &'a Caches, service: &'a Service) -> BTreeSet<&'a str> {
     let Some(selector) = service.spec.as_ref().and_then(|spec| spec.selector.as_ref()) else { return BTreeSet::new() };
-    let pods = caches.pods_with(service.namespace(), Some(selector)).filter(|pod| !api::pod::is_terminal(pod));
+    let pods = caches.labelled::<Pod>(service.namespace(), Some(selector)).filter(|pod| !api::pod::is_terminal(pod));
     pods.map(|pod| controllers::pod::node(pod)).filter(|node| !node.is_empty()).collect()
 }
 

@@ -25,10 +25,10 @@ use api::autoscaling::v2::{
 };
 use api::core::v1::Pod;
 use api::object::seconds;
-use api::selector::Labels;
+use api::selector::{Labels, Operator};
 use api::{ObjectExt, Status, Timestamp};
 use behavior::Recent;
-use client::{Answers, Caches, Controller, Key, Now, Plan, Watch, Write};
+use client::{Answers, By, Caches, Controller, Key, Now, Plan, Watch, Write};
 use metrics::Source;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -223,8 +223,13 @@ impl Round<'_> {
         if !self.plan.reads.is_empty() {
             return None;
         }
-        let pods =
-            caches.list::<Pod>(namespace).filter(|pod| selector.matches(pod.labels())).map(|pod| &**pod).collect();
+        let equalities = selector.requirements.iter().filter(|it| it.operator == Operator::Equals);
+        let labels = equalities.filter_map(|it| Some((it.key.clone(), it.values.first()?.clone()))).collect();
+        let pods = caches
+            .labelled::<Pod>(namespace, Some(&labels))
+            .filter(|pod| selector.matches(pod.labels()))
+            .map(|pod| &**pod)
+            .collect();
         let workload =
             proposal::Workload { pods, current, tolerated: behavior::tolerated(self.spec), now: self.now.wall };
         let (mut largest, mut is_whole, mut statuses) = (None, true, Vec::new());
@@ -251,8 +256,10 @@ impl Round<'_> {
     fn conflicting_autoscaler(&self) -> Option<Key> {
         let ours = &self.spec.scale_target_ref;
         let is_same = |spec: &Spec| spec.scale_target_ref.kind == ours.kind && spec.scale_target_ref.name == ours.name;
-        let mut others =
-            self.caches.list::<Autoscaler>(self.autoscaler.namespace()).filter(|it| it.uid() != self.autoscaler.uid());
+        let mut others = self
+            .caches
+            .related::<Autoscaler>(By::Target(self.autoscaler.namespace(), &ours.name))
+            .filter(|it| it.uid() != self.autoscaler.uid());
         others.find(|other| other.spec.as_ref().is_some_and(is_same)).map(|other| Key::of(&**other))
     }
 

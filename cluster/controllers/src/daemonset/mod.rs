@@ -44,7 +44,7 @@ impl Controller for DaemonSets {
             Watch::own::<DaemonSet>(),
             Watch::map::<Pod>(|caches, pod| owner::keys(caches, pod, selects)),
             Watch::map::<ControllerRevision>(|caches, revision| owner::keys(caches, revision, selects)),
-            Watch::map::<Node>(|caches, _| caches.all::<DaemonSet>().map(|set| Key::of(&**set)).collect())
+            Watch::any::<Node>(|_| true, |caches| caches.all::<DaemonSet>().map(|set| Key::of(&**set)).collect())
                 .if_changed(nodes::fits_differently),
         ]
     }

@@ -72,8 +72,11 @@ impl Controller for Budgets {
         let scales = self.scales.remove(key).unwrap_or_default();
         let Some(budget) = caches.get::<PodDisruptionBudget>(&key.namespace, &key.name) else { return Plan::nothing() };
         let labels = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref()?.match_labels.as_ref());
-        let pods: Vec<Arc<Pod>> =
-            caches.pods_with(&key.namespace, labels).filter(|pod| selects(budget, pod.labels())).cloned().collect();
+        let pods: Vec<Arc<Pod>> = caches
+            .labelled::<Pod>(&key.namespace, labels)
+            .filter(|pod| selects(budget, pod.labels()))
+            .cloned()
+            .collect();
         let sized = pods.iter().filter(|_| expected::needs_sizes(budget));
         let paths: BTreeSet<String> = sized.filter_map(|pod| expected::scale_path(caches, pod)).collect();
         if paths.iter().any(|path| !scales.contains_key(path)) {
@@ -119,7 +122,7 @@ fn of_owner<T: Object>(caches: &Caches, owner: &T) -> Vec<Key> {
 }
 
 fn budgets(caches: &Caches, namespace: &str, labels: &BTreeMap<String, String>) -> Vec<Key> {
-    let budgets = caches.list::<PodDisruptionBudget>(namespace);
+    let budgets = caches.selecting::<PodDisruptionBudget>(namespace, labels);
     budgets.filter(|budget| selects(budget, labels)).map(|budget| Key::of(&**budget)).collect()
 }
 

@@ -48,10 +48,8 @@ fn is_mirror(slice: &EndpointSlice) -> bool {
 }
 
 pub(super) fn reconcile(caches: &Caches, key: &Key, _now: Now) -> Plan {
-    let ours = |slice: &&Arc<EndpointSlice>| {
-        is_mirror(slice) && slice.labels().get(SERVICE_NAME) == Some(&key.name) && !slice.is_terminating()
-    };
-    let slices: Vec<_> = caches.list::<EndpointSlice>(&key.namespace).filter(ours).cloned().collect();
+    let mut slices = super::slices_of(caches, key);
+    slices.retain(|slice| is_mirror(slice) && !slice.is_terminating());
     let service = caches.get::<Service>(&key.namespace, &key.name);
     let endpoints = caches.get::<Endpoints>(&key.namespace, &key.name);
     let (Some(service), Some(endpoints)) = (service, endpoints) else {

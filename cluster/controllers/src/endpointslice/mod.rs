@@ -45,10 +45,13 @@ fn watch_slices() -> Vec<Watch> {
         Watch::map::<EndpointSlice>(move |_, slice| owner(slice)),
         Watch::map::<Node>(services_on).if_changed::<Node>(|old, new| hints::zone(old) != hints::zone(new)),
         // The shares of the zones depend on the readiness and size of every node.
-        Watch::map::<Node>(|caches, _| {
-            let services = caches.all::<Service>().filter(|service| hints::is_proportional(service));
-            services.map(|service| Key::of(&**service)).collect()
-        }),
+        Watch::any::<Node>(
+            |_| true,
+            |caches| {
+                let services = caches.all::<Service>().filter(|service| hints::is_proportional(service));
+                services.map(|service| Key::of(&**service)).collect()
+            },
+        ),
         watch_namespaces(),
     ]
 }
@@ -80,14 +83,14 @@ fn is_namespace_closing(caches: &Caches, service: &Service) -> bool {
 
 /// Returns the keys of the Services that select a pod.
 fn services_of(caches: &Caches, pod: &Pod) -> Vec<Key> {
-    let services = caches.list::<Service>(pod.namespace());
+    let services = caches.selecting::<Service>(pod.namespace(), pod.labels());
     services.filter(|service| endpoint::selects(service, pod)).map(|service| Key::of(&**service)).collect()
 }
 
 /// Returns the pods that a Service with a selector selects, in order of name.
 fn pods_of<'a>(caches: &'a Caches, service: &Service) -> Vec<&'a Pod> {
     let selector = service.spec.as_ref().and_then(|spec| spec.selector.as_ref());
-    caches.pods_with(service.namespace(), selector).map(|pod| &**pod).collect()
+    caches.labelled::<Pod>(service.namespace(), selector).map(|pod| &**pod).collect()
 }
 
 /// Returns the keys of the Services that have endpoints on a node. An endpoint names its node's zone, and is removed
@@ -96,13 +99,16 @@ fn services_on(caches: &Caches, node: &Node) -> Vec<Key> {
     caches.pods_on(node.name()).flat_map(|pod| services_of(caches, pod)).collect()
 }
 
+/// Returns the slices that have the label of a Service, whoever manages them.
+pub(crate) fn slices_of(caches: &Caches, service: &Key) -> Vec<std::sync::Arc<EndpointSlice>> {
+    let label = [(SERVICE_NAME.to_owned(), service.name.clone())].into();
+    caches.labelled(&service.namespace, Some(&label)).cloned().collect()
+}
+
 fn reconcile_slices(caches: &Caches, key: &Key, _now: Now) -> Plan {
-    let labelled = |slice: &&std::sync::Arc<EndpointSlice>| {
-        slices::is_ours(slice) && slice.labels().get(slices::SERVICE_NAME).is_some_and(|name| *name == key.name)
-    };
+    let mut slices = slices_of(caches, key);
     // A slice that is being deleted counts as gone.
-    let slices = caches.list::<EndpointSlice>(&key.namespace).filter(labelled).filter(|slice| !slice.is_terminating());
-    let mut slices: Vec<_> = slices.cloned().collect();
+    slices.retain(|slice| slices::is_ours(slice) && !slice.is_terminating());
     let service = caches.get::<Service>(&key.namespace, &key.name);
     if service.is_none_or(|service| service.is_terminating()) {
         // A deletion with the policy Orphan asks that the slices stay.

@@ -14,7 +14,7 @@ mod owners;
 mod tests;
 
 use crate::Config;
-use crate::endpointslice::SERVICE_NAME;
+use crate::endpointslice::{SERVICE_NAME, slices_of};
 use api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Pod, PortStatus, Service, ServiceStatus};
 use api::discovery::v1::EndpointSlice;
 use api::meta::v1::{Condition, Time};
@@ -24,8 +24,8 @@ use api::networking::v1::{
 use api::service::{NODE_ADDRESSES, balancer_addresses, external_ips, granted_ports, is_ready};
 use api::{ObjectExt, Timestamp, ingress, is_node_ready};
 use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
-use owners::{Grant, Owners, host_ports};
-use std::collections::{BTreeMap, BTreeSet};
+use owners::{Grant, OwnersMemo, host_ports};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Type of the condition that explains why a Service lacks a port.
@@ -38,10 +38,30 @@ const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers"
 const MAX_ADDRESSES: usize = 16;
 
 /// The controller of Services.
-pub struct Services(pub Config);
+pub struct Services {
+    config: Config,
+    owners: OwnersMemo,
+}
+
+impl Services {
+    /// Creates the controller.
+    pub fn new(config: &Config) -> Self {
+        Self { config: config.clone(), owners: OwnersMemo::default() }
+    }
+}
 
 /// The controller of Ingresses.
-pub struct Ingresses(pub Config);
+pub struct Ingresses {
+    config: Config,
+    owners: OwnersMemo,
+}
+
+impl Ingresses {
+    /// Creates the controller.
+    pub fn new(config: &Config) -> Self {
+        Self { config: config.clone(), owners: OwnersMemo::default() }
+    }
+}
 
 impl Controller for Services {
     fn name(&self) -> &'static str {
@@ -50,14 +70,12 @@ impl Controller for Services {
 
     fn watches(&self) -> Vec<Watch> {
         vec![
-            Watch::map::<Service>(|caches, service| {
-                let rivals = balanced_keys(caches, competes(service));
-                rivals.into_iter().chain([Key::of(service)]).collect()
-            }),
-            Watch::map::<Ingress>(|caches, _| balanced_keys(caches, true)),
-            Watch::map::<IngressClass>(|caches, _| balanced_keys(caches, true)),
-            Watch::map::<Pod>(|caches, pod| balanced_keys(caches, host_ports(pod).next().is_some())),
-            Watch::map::<Node>(|caches, _| balanced_keys(caches, true)).if_changed(node_differs),
+            Watch::own::<Service>(),
+            Watch::any::<Service>(competes, balanced_keys),
+            Watch::any::<Ingress>(|_| true, balanced_keys),
+            Watch::any::<IngressClass>(|_| true, balanced_keys),
+            Watch::any::<Pod>(|pod| host_ports(pod).next().is_some(), balanced_keys),
+            Watch::any::<Node>(|_| true, balanced_keys).if_changed(node_differs),
             Watch::map::<EndpointSlice>(|caches, slice| {
                 let service = slice.labels().get(SERVICE_NAME).and_then(|name| caches.get(slice.namespace(), name));
                 let is_local = |service: &&Arc<Service>| is_balanced(service) && is_local(service);
@@ -69,7 +87,7 @@ impl Controller for Services {
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
         let service = caches.get::<Service>(&key.namespace, &key.name);
         let Some(service) = service.filter(|service| !service.is_terminating()) else { return Plan::nothing() };
-        if !self.0.load_balancers || !is_balanced(service) || has_other_provider(service) {
+        if !self.config.load_balancers || !is_balanced(service) || has_other_provider(service) {
             // A provider that took over may have left this controller's condition in place.
             let is_node =
                 |it: &LoadBalancerIngress| it.ip.is_some() && caches.all::<Node>().any(|node| address(node) == it.ip);
@@ -77,12 +95,13 @@ impl Controller for Services {
             let is_ours = granted_ports(service).is_some() && (!is_balanced(service) || listed.iter().any(is_node));
             return plan(service, if is_ours { &[] } else { listed }, &[], now.wall);
         }
-        let slices = caches.list::<EndpointSlice>(&key.namespace);
-        let slices = slices.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(&key.name));
-        let near: Option<BTreeSet<String>> =
-            is_local(service).then(|| slices.flat_map(|slice| ready_nodes(slice)).collect());
-        let nodes = addresses(caches, |node| near.as_ref().is_none_or(|near| near.contains(node.name())));
-        let Grant { addresses, ports, conflict } = Owners::new(caches, &self.0).of_service(service, nodes);
+        let nodes = if is_local(service) {
+            let near: BTreeSet<String> = slices_of(caches, key).iter().flat_map(|slice| ready_nodes(slice)).collect();
+            addresses(near.into_iter().filter_map(|name| caches.get::<Node>("", &name)))
+        } else {
+            addresses(caches.all::<Node>())
+        };
+        let Grant { addresses, ports, conflict } = self.owners.get(caches, &self.config).of_service(service, nodes);
         let ports =
             ports.iter().map(|it| PortStatus { port: it.number, protocol: it.protocol.to_owned(), error: None });
         let entry = LoadBalancerIngress { ports: Some(ports.collect()), ..LoadBalancerIngress::default() };
@@ -105,9 +124,9 @@ impl Controller for Ingresses {
         let every = |caches: &Caches| caches.all::<Ingress>().map(|ingress| Key::of(&**ingress)).collect();
         vec![
             Watch::own::<Ingress>(),
-            Watch::map::<IngressClass>(move |caches, _| every(caches)),
-            Watch::map::<Service>(move |caches, service| if competes(service) { every(caches) } else { Vec::new() }),
-            Watch::map::<Node>(move |caches, _| every(caches)).if_changed(node_differs),
+            Watch::any::<IngressClass>(|_| true, every),
+            Watch::any::<Service>(competes, every),
+            Watch::any::<Node>(|_| true, every).if_changed(node_differs),
         ]
     }
 
@@ -123,8 +142,11 @@ impl Controller for Ingresses {
                 "the built-in Ingress controller is disabled; set another ingressClassName",
             );
         } else {
-            let hostname = &self.0.ingress_hostname;
-            let grant = Owners::new(caches, &self.0).of_ingress(ingress, addresses(caches, |_| hostname.is_none()));
+            let hostname = &self.config.ingress_hostname;
+            let grant = self
+                .owners
+                .get(caches, &self.config)
+                .of_ingress(ingress, addresses(caches.all::<Node>().take_while(|_| hostname.is_none())));
             if let Some(why) = grant.conflict {
                 plan.warn(ingress, "PortConflict", format!("{why}; this Ingress needs it"));
             }
@@ -144,9 +166,8 @@ impl Controller for Ingresses {
     }
 }
 
-fn balanced_keys(caches: &Caches, are_affected: bool) -> Vec<Key> {
-    let services = caches.all::<Service>().take_while(|_| are_affected);
-    services.filter(|service| is_balanced(service)).map(|service| Key::of(&**service)).collect()
+fn balanced_keys(caches: &Caches) -> Vec<Key> {
+    caches.all::<Service>().filter(|service| is_balanced(service)).map(|service| Key::of(&**service)).collect()
 }
 
 /// Returns whether a Service can affect the owner of a port.
@@ -193,10 +214,11 @@ fn is_eligible(node: &Node) -> bool {
     is_node_ready(node) && !node.is_terminating() && !node.labels().contains_key(EXCLUDED)
 }
 
-/// Returns the addresses at which traffic from outside reaches the nodes that `takes` selects, by the name of the node.
-fn addresses(caches: &Caches, takes: impl Fn(&Node) -> bool) -> BTreeMap<&str, String> {
-    let nodes = caches.all::<Node>().filter(|node| is_eligible(node) && takes(node));
-    nodes.filter_map(|node| Some((node.name(), address(node)?))).collect()
+/// The names of nodes, in order, with the addresses at which traffic from outside reaches them.
+type Addresses<'a> = Box<dyn Iterator<Item = (&'a str, String)> + 'a>;
+
+fn addresses<'a>(nodes: impl Iterator<Item = &'a Arc<Node>> + 'a) -> Addresses<'a> {
+    Box::new(nodes.filter(|node| is_eligible(node)).filter_map(|node| Some((node.name(), address(node)?))))
 }
 
 /// Returns a node's external address, or else its internal one.

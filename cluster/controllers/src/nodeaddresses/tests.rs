@@ -68,9 +68,11 @@ impl Cluster {
     #[track_caller]
     fn check(&mut self, expected: &str, events: &[&str]) {
         let config = self.config.clone();
-        assert!((0..4).any(
-            |_| !(self.step::<Service>(Services(config.clone())) | self.step::<Ingress>(Ingresses(config.clone())))
-        ));
+        assert!(
+            (0..4).any(
+                |_| !(self.step::<Service>(Services::new(&config)) | self.step::<Ingress>(Ingresses::new(&config)))
+            )
+        );
         let mut shown = Vec::new();
         for service in self.caches.all::<Service>() {
             for address in balancer_addresses(service) {

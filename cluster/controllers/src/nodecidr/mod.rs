@@ -18,10 +18,10 @@
 use crate::{Config, lag, pod};
 use api::core::v1::{Node, NodeSpec, Pod};
 use api::{ObjectExt, ObjectMeta};
-use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
+use client::{By, Caches, Controller, Key, Now, Plan, Watch, Write};
 use ipnet::{IpNet, Ipv4Net};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 /// A range of IPv4 addresses, divided into blocks of equal size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,8 +150,9 @@ impl Controller for NodeCidr {
         self.release(caches);
         let given = self.held.get(&key.name).and_then(|blocks| blocks.first().copied());
         let taken = taken(range, caches, &key.name, &self.held);
-        let given = given.filter(|block| !taken.contains(block));
-        let mut free = (0..range.blocks()).map(Block).filter(|block| !taken.contains(block));
+        let is_free = |block: &Block| !taken.contains(block) && !has_pods(caches, range.show(*block));
+        let given = given.filter(is_free);
+        let mut free = (0..range.blocks()).map(Block).filter(is_free);
         let block = given.or_else(|| if self.has_unknown_block(caches) { free.next_back() } else { free.next() });
         let Some(block) = block else {
             mark::sometimes!("no pod CIDR is left");
@@ -175,29 +176,28 @@ impl NodeCidr {
     /// Returns whether a pod may still report an address from the block of a node that was deleted before this process
     /// saw it.
     fn has_unknown_block(&self, caches: &Caches) -> bool {
-        let waiting = caches.all::<Pod>().filter(|pod| pod.status.as_ref().is_none_or(|it| it.pod_ip.is_none()));
+        let waiting = caches.related::<Pod>(By::Unaddressed);
         let mut nodes = waiting.map(|it| pod::node(it));
         nodes.any(|name| !name.is_empty() && caches.get::<Node>("", name).is_none() && !self.held.contains_key(name))
     }
 }
 
-/// Returns the blocks that are in use, except by the node with this name.
+/// Returns the blocks that nodes hold, except the node with this name.
 fn taken(range: Range, caches: &Caches, name: &str, held: &BTreeMap<String, BTreeSet<Block>>) -> BTreeSet<Block> {
     let others = held.iter().filter(|(other, _)| *other != name);
     let mut taken: BTreeSet<Block> = others.flat_map(|(_, blocks)| blocks.iter().copied()).collect();
     for node in caches.all::<Node>() {
         taken.extend(cidrs(node).iter().flat_map(|cidr| range.blocks_of(cidr)));
     }
-    // After a change of leader, the addresses of its pods are all that is known of a deleted node's block.
-    for pod in caches.all::<Pod>() {
-        let status = pod.status.as_ref();
-        let ip = status.and_then(|status| status.pod_ip.as_deref()).and_then(|ip| ip.parse::<IpAddr>().ok());
-        match ip {
-            Some(IpAddr::V4(ip)) => taken.extend(range.block_of(ip)),
-            Some(IpAddr::V6(_)) | None => {}
-        }
-    }
     taken
+}
+
+/// Returns whether a pod has an address in a block. After a change of leader, that is all that is known of a deleted
+/// node's block.
+fn has_pods(caches: &Caches, block: Ipv4Net) -> bool {
+    let subnets = (block.network()..=block.broadcast()).step_by(256);
+    let pods = subnets.flat_map(|subnet| caches.related::<Pod>(By::Subnet(subnet)));
+    pods.filter_map(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse::<Ipv4Addr>().ok()).any(|ip| block.contains(&ip))
 }
 
 /// Returns all CIDRs in a node's spec.

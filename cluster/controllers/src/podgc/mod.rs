@@ -15,7 +15,7 @@ use crate::taints::{self, NO_EXECUTE, NO_SCHEDULE, OUT_OF_SERVICE};
 use crate::{Config, disruption_target, lag, pod};
 use api::core::v1::{Node, Pod};
 use api::{ObjectExt, is_node_ready};
-use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
+use client::{By, Caches, Controller, Key, Now, Plan, Watch, Write};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +55,7 @@ impl Controller for PodGc {
 
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
         if *key == terminated_pods_key() {
-            let pods: Vec<&Arc<Pod>> = caches.all::<Pod>().collect();
+            let pods: Vec<&Arc<Pod>> = caches.related::<Pod>(By::Terminal).collect();
             return plan_terminated(&pods, self.threshold);
         }
         let Some(pod) = caches.get::<Pod>(&key.namespace, &key.name) else { return Plan::nothing() };

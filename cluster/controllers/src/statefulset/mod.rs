@@ -28,7 +28,6 @@ use api::{Object, ObjectExt, ObjectMeta, Timestamp, revision, selector};
 use client::{Caches, Key, Now, Plan, Row, Watch, Write};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
 /// The controller.
 pub const ROW: Row = Row { name: "statefulset-controller", watches, reconcile };
@@ -43,9 +42,11 @@ fn watches() -> Vec<Watch> {
         }),
         Watch::map::<ControllerRevision>(|caches, revision| owner::keys(caches, revision, selects)),
         Watch::map::<PersistentVolumeClaim>(|caches, claim| {
-            let is_named =
-                |set: &&Arc<StatefulSet>| split_name(claim.name()).is_some_and(|it| it.0.ends_with(set.name()));
-            caches.list::<StatefulSet>(claim.namespace()).filter(is_named).map(|set| Key::of(&**set)).collect()
+            // A claim is named TEMPLATE-SET-ORDINAL, and both names may have hyphens.
+            let stem = split_name(claim.name()).map_or("", |(stem, _)| stem);
+            let names = stem.match_indices('-').map(|(at, _)| &stem[at + 1..]);
+            let sets = names.filter_map(|name| caches.get::<StatefulSet>(claim.namespace(), name));
+            sets.map(|set| Key::of(&**set)).collect()
         }),
     ]
 }

@@ -20,8 +20,9 @@ use api::core::v1::{AttachedVolume, Node, NodeStatus, PersistentVolume, Persiste
 use api::csi::{self, VolumeId};
 use api::storage::v1::{CSIDriver, VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec};
 use api::{ObjectExt, ObjectMeta, is_node_ready, volume};
-use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
+use client::{By, Caches, Controller, Key, Memo, Now, Plan, Watch, Write};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Time after which an unused volume is force-detached from a node that is not ready, as in Kubernetes.
@@ -37,6 +38,8 @@ const NODE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub struct AttachDetach {
     /// The time since which no pod has needed a volume on a node. Losing it only delays a forced detach.
     unwanted: BTreeMap<Key, BTreeMap<String, Duration>>,
+    /// The attachments whose PersistentVolume is gone. Only their names, which are hashes, tell their volumes.
+    dangling: Memo<Vec<Arc<VolumeAttachment>>>,
 }
 
 /// The state of one volume.
@@ -64,7 +67,7 @@ impl Controller for AttachDetach {
             Watch::map::<VolumeAttachment>(|caches, it| key_of_attachment(caches, it).into_iter().collect()),
             Watch::map::<Node>(|caches, node| {
                 let names = attached(node).iter().map(|it| &it.name).chain(in_use(node));
-                let here = caches.all::<VolumeAttachment>().filter(|it| it.spec.node_name == node.name());
+                let here = caches.related::<VolumeAttachment>(By::Node(node.name()));
                 let listed = names.filter_map(|name| VolumeId::parse(name)).map(key);
                 listed.chain(here.filter_map(|it| key_of_attachment(caches, it))).collect()
             }),
@@ -76,7 +79,11 @@ impl Controller for AttachDetach {
     }
 
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
-        let view = View::new(caches, VolumeId { driver: key.namespace.clone(), handle: key.name.clone() });
+        let kinds = [&**api::resource::of::<VolumeAttachment>(), api::resource::of::<PersistentVolume>()];
+        let dangling = self.dangling.get(caches, &kinds, || {
+            caches.all::<VolumeAttachment>().filter(|it| volume_of(caches, it).is_none()).cloned().collect()
+        });
+        let view = View::new(caches, dangling, VolumeId { driver: key.namespace.clone(), handle: key.name.clone() });
         let before = self.unwanted.remove(key).unwrap_or_default();
         let mut plan = Plan::nothing();
         view.withdraw_lost(&mut plan);
@@ -99,27 +106,23 @@ impl Controller for AttachDetach {
     }
 
     fn restart(&mut self) {
-        self.unwanted.clear();
+        *self = Self::default();
     }
 }
 
 impl<'a> View<'a> {
-    fn new(caches: &'a Caches, id: VolumeId) -> Self {
-        let is_it = |volume: &PersistentVolume| {
-            csi::source(volume).is_some_and(|it| it.volume_handle == id.handle && it.driver == id.driver)
-        };
+    fn new(caches: &'a Caches, dangling: &'a [Arc<VolumeAttachment>], id: VolumeId) -> Self {
+        let volumes = || caches.related::<PersistentVolume>(By::Handle(&id.unique_name()));
         let mut users = Vec::new();
         if csi::needs_attachment(caches.get::<CSIDriver>("", &id.driver).map(|it| &**it)) {
-            for volume in caches.all::<PersistentVolume>().filter(|it| is_it(it)) {
+            for volume in volumes() {
                 users.extend(users_of(caches, volume).into_iter().map(|pod| (pod, &**volume)));
             }
         }
         users.sort_by_key(|(pod, _)| pod.created());
-        let belongs = |attachment: &&VolumeAttachment| match volume_of(caches, attachment) {
-            Some(volume) => is_it(volume),
-            None => attachment.name() == id.attachment(&attachment.spec.node_name),
-        };
-        let attachments = caches.all::<VolumeAttachment>().map(|it| &**it).filter(belongs).collect();
+        let named = volumes().flat_map(|volume| caches.related::<VolumeAttachment>(By::Volume(volume.name())));
+        let dangling = dangling.iter().filter(|it| it.name() == id.attachment(&it.spec.node_name));
+        let attachments = named.chain(dangling).map(|it| &**it).collect();
         Self { caches, id, users, attachments }
     }
 
@@ -147,7 +150,7 @@ impl<'a> View<'a> {
 
     /// Removes the volume from the status of nodes whose attachment was removed externally.
     fn withdraw_lost(&self, plan: &mut Plan) {
-        for node in self.caches.all::<Node>().filter(|node| self.is_listed(node)) {
+        for node in self.caches.related::<Node>(By::Handle(&self.id.unique_name())) {
             if !self.attachments.iter().any(|it| it.spec.node_name == node.name() && !it.is_terminating()) {
                 plan.writes.push(self.list(node, false));
             }
@@ -257,7 +260,7 @@ fn users_of<'a>(caches: &'a Caches, volume: &PersistentVolume) -> Vec<&'a Pod> {
         let is_owner = claim.controller().is_some_and(|owner| owner.uid == pod.uid());
         volume::claims_of(pod).any(|(source, name)| name == claim.name() && (source.ephemeral.is_none() || is_owner))
     };
-    let pods = caches.list::<Pod>(claim.namespace()).map(|pod| &**pod);
+    let pods = caches.related::<Pod>(By::Claim(claim.namespace(), claim.name())).map(|pod| &**pod);
     pods.filter(|pod| !pod::node(pod).is_empty() && !pod::is_terminal(pod)).filter(uses).collect()
 }
 

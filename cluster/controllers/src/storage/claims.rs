@@ -9,7 +9,7 @@ use api::storage::v1::StorageClass;
 use api::volume::{
     self, BIND_COMPLETED, CLAIM_PROTECTION, NFS_PROVISIONER, NO_PROVISIONER, SELECTED_NODE, bound_volume, claim_ref,
 };
-use client::plan::reference;
+use client::{By, plan::reference};
 use client::{Caches, Key, Now, Plan, Row, Watch, Write};
 
 /// The controller.
@@ -20,21 +20,20 @@ const PROVISIONER: [&str; 2] =
     ["volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner"];
 
 fn watches() -> Vec<Watch> {
-    fn keys(caches: &Caches, is_affected: impl Fn(&Claim) -> bool) -> Vec<Key> {
-        caches.all::<Claim>().filter(|claim| is_affected(claim)).map(|claim| Key::of(&**claim)).collect()
+    fn keys(caches: &Caches, by: By<'_>) -> Vec<Key> {
+        caches.related::<Claim>(by).map(|claim| Key::of(&**claim)).collect()
     }
     vec![
         Watch::own::<Claim>(),
-        Watch::map::<PersistentVolume>(|caches, it| {
-            keys(caches, |claim| bound_volume(claim).is_none_or(|name| name == it.name()))
+        Watch::map::<PersistentVolume>(|caches, volume| {
+            let reserved = claim_ref(volume).and_then(|it| Some(Key::new(it.namespace.as_ref()?, it.name.as_ref()?)));
+            keys(caches, By::Volume(volume.name())).into_iter().chain(reserved).collect()
         }),
-        Watch::map::<StorageClass>(|caches, _| keys(caches, |claim| bound_volume(claim).is_none())),
+        Watch::any::<PersistentVolume>(|volume| claim_ref(volume).is_none(), |caches| keys(caches, By::Unbound)),
+        Watch::any::<StorageClass>(|_| true, |caches| keys(caches, By::Unbound)),
         Watch::map::<Pod>(|_, pod| volume::claims_of(pod).map(|(_, name)| Key::new(pod.namespace(), &name)).collect()),
-        Watch::map::<Node>(|caches, node| {
-            let selects = |claim: &Claim| claim.annotations().get(SELECTED_NODE).is_some_and(|it| it == node.name());
-            keys(caches, |claim| bound_volume(claim).is_none() && selects(claim))
-        })
-        .if_changed::<Node>(|old, new| old.labels() != new.labels()),
+        Watch::map::<Node>(|caches, node| keys(caches, By::Node(node.name())))
+            .if_changed::<Node>(|old, new| old.labels() != new.labels()),
     ]
 }
 
@@ -55,9 +54,9 @@ fn release(caches: &Caches, claim: &Claim) -> Plan {
     let uses = |pod: &Pod| {
         // A pod that is deleted in the foreground waits for the claims that it owns.
         let has_left = pod.is_terminating() && pod::is_terminal(pod);
-        !pod::node(pod).is_empty() && !has_left && volume::claims_of(pod).any(|(_, name)| name == claim.name())
+        !pod::node(pod).is_empty() && !has_left
     };
-    if let Some(pod) = caches.list::<Pod>(claim.namespace()).find(|pod| uses(pod)) {
+    if let Some(pod) = caches.related::<Pod>(By::Claim(claim.namespace(), claim.name())).find(|pod| uses(pod)) {
         mark::sometimes!("a deleted claim is kept for its pod");
         let mut plan = Plan::nothing();
         plan.wait(format!("pod {} uses it", pod.name()));
@@ -150,9 +149,9 @@ fn needs_expansion(claim: &Claim, volume: &PersistentVolume) -> bool {
 }
 
 fn find_volume(caches: &Caches, claim: &Claim) -> Plan {
-    let volumes = || caches.all::<PersistentVolume>().map(|volume| &**volume);
-    if let Some(reserved) =
-        volumes().find(|it| volume::is_reserved_for(it, claim) && volume::mismatch(it, claim).is_none())
+    let volumes = |by: By<'_>| caches.related::<PersistentVolume>(by).map(|volume| &**volume);
+    if let Some(reserved) = volumes(By::Claim(claim.namespace(), claim.name()))
+        .find(|it| volume::is_reserved_for(it, claim) && volume::mismatch(it, claim).is_none())
     {
         return bind(claim, reserved);
     }
@@ -175,7 +174,7 @@ fn find_volume(caches: &Caches, claim: &Claim) -> Plan {
     };
     let is_reachable =
         |it: &&PersistentVolume| node.is_none_or(|node| volume::nodes_of(it).matches(node.name(), node.labels()));
-    match (volume::candidates(volumes(), claim).into_iter().find(is_reachable), class) {
+    match (volume::candidates(volumes(By::Unbound), claim).into_iter().find(is_reachable), class) {
         (Some(free), _) => bind(claim, free),
         (None, Some(Ok(class))) => provision(claim, class, node),
         (None, Some(Err(name))) => {

@@ -14,7 +14,7 @@ use api::storage::v1::StorageClass;
 use api::volume::local_path::{DELETE, DELETED, DRIVER, annotation};
 use api::volume::nodes_of;
 use api::{ObjectExt, ObjectMeta};
-use client::plan::reference;
+use client::{By, plan::reference};
 use client::{Caches, Plan, Write};
 
 /// Returns the volume for a claim.
@@ -98,7 +98,8 @@ pub(super) fn forget(caches: &Caches, volume: &str) -> Plan {
     let (local, nfs) = (annotation(volume), super::nfs::annotation(volume));
     // Any node can be asked about an NFS volume, and none should keep trying after the volume is gone.
     let has_confirmed = |node: &Node| node.annotations().get(&local).is_some_and(|state| state == DELETED);
-    let marked = caches.all::<Node>().filter(|node| has_confirmed(node) || node.annotations().contains_key(&nfs));
+    let with = |key: &str| caches.related::<Node>(By::Annotation(key));
+    let marked = with(&local).filter(|node| has_confirmed(node)).chain(with(&nfs));
     let without = marked.map(|node| {
         let mut node = Node::clone(node);
         node.metadata.annotations.get_or_insert_default().retain(|key, _| *key != local && *key != nfs);

@@ -12,7 +12,7 @@ use api::storage::v1::StorageClass;
 use api::volume::NFS_PROVISIONER;
 use api::volume::local_path::DELETED;
 use api::{ObjectExt, ObjectMeta, is_node_ready};
-use client::{Caches, Plan, Write};
+use client::{By, Caches, Plan, Write};
 
 /// Returns the volume for a claim.
 ///
@@ -42,7 +42,10 @@ pub(super) fn annotation(volume: &str) -> String {
 /// Asks a node to delete the data of a released volume, and then deletes the volume.
 pub(super) fn delete(caches: &Caches, volume: &PersistentVolume) -> Plan {
     let key = annotation(volume.name());
-    if caches.all::<Node>().any(|node| node.annotations().get(&key).is_some_and(|state| state == DELETED)) {
+    if caches
+        .related::<Node>(By::Annotation(&key))
+        .any(|node| node.annotations().get(&key).is_some_and(|state| state == DELETED))
+    {
         return if volume.is_terminating() { volumes::unprotect(volume) } else { Plan::write(Write::delete(volume)) };
     }
     let ready = || caches.all::<Node>().filter(|node| is_node_ready(node));

@@ -7,7 +7,7 @@ use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim};
 use api::object::seconds;
 use api::volume::{self, VOLUME_PROTECTION, claim_ref};
 use api::{ObjectExt, Timestamp};
-use client::{Caches, Key, Now, Plan, Row, Watch, Write};
+use client::{By, Caches, Key, Now, Plan, Row, Watch, Write};
 
 /// The controller.
 pub const ROW: Row = Row { name: "persistentvolume-reclaim-controller", watches, reconcile };
@@ -16,7 +16,9 @@ fn watches() -> Vec<Watch> {
     vec![
         Watch::own::<PersistentVolume>(),
         Watch::map::<Claim>(|caches, claim| {
-            let reserved = caches.all::<PersistentVolume>().filter(|it| volume::is_reserved_for(it, claim));
+            let reserved = caches
+                .related::<PersistentVolume>(By::Claim(claim.namespace(), claim.name()))
+                .filter(|it| volume::is_reserved_for(it, claim));
             reserved.map(|volume| Key::of(&**volume)).collect()
         }),
         Watch::map::<Node>(|_, node| {

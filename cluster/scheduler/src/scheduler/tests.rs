@@ -467,3 +467,38 @@ proptest! {
         cluster.check_all_placed();
     }
 }
+
+#[test]
+fn the_objects_read_for_a_pod_do_not_grow_with_services_and_volumes() {
+    use api::codec::Decode;
+    use api::core::v1::{PersistentVolume, PersistentVolumeClaim, Service};
+    use serde_json::json;
+
+    let reads = |size: usize| {
+        let class =
+            json!({"metadata": {"name": "late"}, "provisioner": "disk", "volumeBindingMode": "WaitForFirstConsumer"});
+        let claim = json!({"metadata": {"namespace": "d", "name": "data"}, "spec": {"storageClassName": "late"}});
+        let mut caches = Caches::new()
+            .with(api::storage::v1::StorageClass::from_value(&class).unwrap())
+            .with(PersistentVolumeClaim::from_value(&claim).unwrap());
+        for name in (0..size).map(|number| number.to_string()) {
+            let service = json!({"metadata": {"namespace": "d", "name": name}, "spec": {"selector": {"app": name}}});
+            let volume = json!({"metadata": {"name": name}, "spec": {"claimRef": {"namespace": "d", "name": name}}});
+            caches = caches
+                .with(Service::from_value(&service).unwrap())
+                .with(PersistentVolume::from_value(&volume).unwrap());
+        }
+        let caches = caches.counting();
+        let mut scheduler = Scheduler::default();
+        scheduler.set_caches(caches.clone());
+        ["a", "b"].into_iter().for_each(|name| scheduler.put_node(node(name), Duration::ZERO));
+        let pod = json!({
+            "metadata": {"namespace": "d", "name": "p", "uid": "p", "labels": {"app": "1"}},
+            "spec": {"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]},
+        });
+        scheduler.put_pod(Arc::new(Pod::from_value(&pod).unwrap()), Duration::ZERO);
+        assert!(matches!(scheduler.next(Duration::ZERO, 0).unwrap().task, Task::Bind(_)));
+        caches.reads()
+    };
+    assert_eq!(reads(10), reads(100));
+}

@@ -114,7 +114,7 @@ fn default_selector(pod: &PodInfo, caches: &Caches) -> Selector {
     let mut equal = |labels: &Labels| {
         labels.iter().for_each(|(key, value)| selector.and(Requirement::equals(key, value)));
     };
-    for service in caches.list::<Service>(pod.namespace()) {
+    for service in caches.selecting::<Service>(pod.namespace(), pod.labels()) {
         let wanted = service.spec.as_ref().and_then(|spec| spec.selector.as_ref()).filter(|it| !it.is_empty());
         if let Some(wanted) = wanted.filter(|it| it.iter().all(|(key, value)| pod.labels().get(key) == Some(value))) {
             equal(wanted);
