@@ -1,4 +1,4 @@
-//! What every controller reads: only the kinds that it watches, and at most in proportion to the cluster.
+//! Every controller reads only the kinds that it watches, and at most in proportion to the cluster.
 
 use api::codec::Document;
 use api::resource::Kinds;

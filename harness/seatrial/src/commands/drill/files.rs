@@ -56,7 +56,8 @@ fn manifests_in(root: &Path) -> Result<Vec<PathBuf>, InputError> {
     let (mut files, mut pending, mut entries) = (Vec::new(), vec![root.to_owned()], 0);
     while let Some(directory) = pending.pop() {
         if let Some((file, tool)) = RENDERERS.iter().find(|(file, _)| directory.join(file).exists()) {
-            let (name, program) = (quoted(&directory.to_string_lossy()), trials::invocation::command());
+            let name = quoted(&directory.to_string_lossy());
+            let program = trials::invocation::command();
             return Err(InputError(format!("{name} has a {file}; render it: {tool} {name} | {program} drill -f -")));
         }
         for entry in fs::read_dir(&directory).map_err(unreadable(&directory))? {
