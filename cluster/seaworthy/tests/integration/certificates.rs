@@ -126,7 +126,7 @@ fn certificates_are_renewed_while_their_processes_run() {
 #[ignore = "needs faketime"]
 fn an_agent_with_a_wrong_clock_names_it_and_pauses_between_renewals() {
     let mut place = Sandbox::new("skew");
-    let mut cluster = crate::fixture::Cluster::new("skew");
+    let mut cluster = crate::fixture::Cluster::real("skew");
     cluster.found(&["s1"], "");
     fs::copy(cluster.path("agent-token"), place.dir.join("token")).unwrap();
     let agent =
