@@ -2,9 +2,12 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 
 	"k8s.io/client-go/rest"
@@ -19,23 +22,26 @@ const (
 // client has its own HTTP/2 connection, like each node and controller. It decodes as little as possible, because it
 // shares CPUs with the server.
 type client struct {
-	run      *run
+	ctx      context.Context
 	http     http.Client
 	host     string
 	token    string
 	accept   string
+	header   http.Header
 	response bytes.Buffer
 }
 
 // newClient spreads clients over the servers by their numbers.
-func (r *run) newClient(number int) (*client, error) {
-	tls, err := rest.TLSConfigFor(r.config)
+func (r *run) newClient(number int) (*client, error) { return r.newClientFor(r.config, number) }
+
+func (r *run) newClientFor(config *rest.Config, number int) (*client, error) {
+	tls, err := rest.TLSConfigFor(config)
 	if err != nil {
 		return nil, err
 	}
-	transport := &http.Transport{TLSClientConfig: tls, ForceAttemptHTTP2: true, DisableCompression: true}
+	transport := &http.Transport{TLSClientConfig: tls, ForceAttemptHTTP2: true, DisableCompression: true, MaxConnsPerHost: 1}
 	host := r.hosts[number%len(r.hosts)]
-	return &client{run: r, http: http.Client{Transport: transport}, host: host, token: r.config.BearerToken, accept: jsonType}, nil
+	return &client{ctx: r.ctx, http: http.Client{Transport: transport}, host: host, token: config.BearerToken, accept: jsonType}, nil
 }
 
 // newClients returns clients that have connected.
@@ -49,12 +55,36 @@ func (r *run) newClients(count int) ([]*client, error) {
 	})
 }
 
+// within returns a client on the same connection whose requests end with a context.
+func (c *client) within(ctx context.Context) *client {
+	return &client{ctx: ctx, http: c.http, host: c.host, token: c.token, accept: c.accept, header: c.header}
+}
+
+// as returns a client on the same connection that impersonates a user. Authorization and fairness apply to that user.
+func (c *client) as(user string, groups ...string) *client {
+	other := c.within(c.ctx)
+	other.header = http.Header{"Impersonate-User": {user}, "Impersonate-Group": groups}
+	return other
+}
+
+// statusError is a response that is not a success.
+type statusError struct {
+	error
+	code int
+}
+
+func hasStatus(err error, code int) bool {
+	status, ok := errors.AsType[statusError](err)
+	return ok && status.code == code
+}
+
 // open returns once a successful response has begun.
 func (c *client) open(method, path string, body []byte) (io.ReadCloser, error) {
-	request, err := http.NewRequestWithContext(c.run.ctx, method, c.host+path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(c.ctx, method, c.host+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
+	maps.Copy(request.Header, c.header)
 	request.Header.Set("Accept", c.accept)
 	if method == "PATCH" {
 		request.Header.Set("Content-Type", "application/merge-patch+json")
@@ -71,7 +101,7 @@ func (c *client) open(method, path string, body []byte) (io.ReadCloser, error) {
 	if response.StatusCode >= 300 {
 		defer response.Body.Close()
 		reason, _ := io.ReadAll(io.LimitReader(response.Body, 300))
-		return nil, fmt.Errorf("%s %s: %s: %s", method, path, response.Status, reason)
+		return nil, statusError{fmt.Errorf("%s %s: %s: %s", method, path, response.Status, reason), response.StatusCode}
 	}
 	return response.Body, nil
 }

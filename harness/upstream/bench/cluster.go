@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -24,6 +25,7 @@ const (
 	seaworthyPort  = 17443
 	kubernetesPort = 16443
 	portStride     = 10 // between servers, as in kubernetes.sh
+	allComponents  = "controller-manager scheduler"
 	startTimeout   = 3 * time.Minute
 )
 
@@ -34,7 +36,7 @@ type cluster struct {
 	admin    *client
 	pids     []int // of all processes that are measured
 	etcdPids []int
-	stops    []func()
+	stops    []func(grace time.Duration)
 }
 
 // start starts a control plane without nodes.
@@ -42,7 +44,7 @@ func (r *run) start(servers int) error {
 	var err error
 	switch {
 	case r.system == kubernetes:
-		err = r.startKubernetes(servers, "controller-manager scheduler")
+		err = r.startKubernetes(servers, allComponents)
 	case servers == 1:
 		err = r.startUp(0)
 	default:
@@ -57,14 +59,26 @@ func (r *run) start(servers int) error {
 }
 
 func (r *run) startKubernetes(servers int, components string) error {
-	command := exec.Command(r.script, r.dir, strconv.Itoa(kubernetesPort))
-	command.Env = append(os.Environ(), "SERVERS="+strconv.Itoa(servers), "COMPONENTS="+components)
-	if err := r.spawn("kubernetes", command); err != nil {
+	if err := r.spawnKubernetes(servers, components); err != nil {
 		return err
 	}
 	if err := r.awaitFile("ready"); err != nil {
 		return err
 	}
+	if err := r.readPids(); err != nil {
+		return err
+	}
+	return r.connect("kubeconfig", kubernetesPort, servers)
+}
+
+func (r *run) spawnKubernetes(servers int, components string) error {
+	command := exec.Command(r.script, r.dir, strconv.Itoa(kubernetesPort))
+	command.Env = append(os.Environ(), "SERVERS="+strconv.Itoa(servers), "COMPONENTS="+components)
+	return r.spawn("kubernetes", command)
+}
+
+// readPids adds the processes that kubernetes.sh has started since the last call.
+func (r *run) readPids() error {
 	entries, err := os.ReadDir(r.dir)
 	if err != nil {
 		return err
@@ -85,8 +99,11 @@ func (r *run) startKubernetes(servers int, components string) error {
 		if strings.HasPrefix(entry.Name(), "etcd") {
 			r.etcdPids = append(r.etcdPids, pid)
 		}
+		if err := os.Remove(filepath.Join(r.dir, entry.Name())); err != nil {
+			return err
+		}
 	}
-	return r.connect("kubeconfig", kubernetesPort, servers)
+	return nil
 }
 
 func (r *run) startUp(nodes int, flags ...string) error {
@@ -101,7 +118,14 @@ func (r *run) startUp(nodes int, flags ...string) error {
 	return r.awaitNodes(nodes)
 }
 
-func (r *run) startServers(count int) error {
+func (r *run) startServers(count int, flags ...string) error {
+	if err := r.spawnServers(count, flags...); err != nil {
+		return err
+	}
+	return r.connect("s0/kubeconfig", seaworthyPort, count)
+}
+
+func (r *run) spawnServers(count int, flags ...string) error {
 	const token = "s0/server-token"
 	arguments := []string{"server"}
 	for i := range count {
@@ -113,14 +137,37 @@ func (r *run) startServers(count int) error {
 		if i > 0 {
 			own = append(own, "--token-file", token)
 		}
-		if err := r.spawnSeaworthy(name, slices.Concat(arguments, own)); err != nil {
+		if err := r.spawnSeaworthy(name, slices.Concat(arguments, own, flags)); err != nil {
 			return err
 		}
 		if err := r.awaitFile(token); err != nil {
 			return err
 		}
 	}
-	return r.connect("s0/kubeconfig", seaworthyPort, count)
+	return nil
+}
+
+// kill ends all processes at once, and keeps their data.
+func (r *run) kill() {
+	var all sync.WaitGroup
+	for _, stop := range r.stops {
+		if r.system == kubernetes {
+			// The script kills its children itself, and waits until their ports are free.
+			all.Go(func() { stop(startTimeout) })
+		} else {
+			all.Go(func() { stop(0) })
+		}
+	}
+	all.Wait()
+	r.stops, r.pids, r.etcdPids = nil, nil, nil
+}
+
+// respawn starts a killed cluster with all its controllers, and does not wait for it.
+func (r *run) respawn() error {
+	if r.system == kubernetes {
+		return r.spawnKubernetes(len(r.hosts), allComponents)
+	}
+	return r.spawnServers(len(r.hosts))
 }
 
 func address(firstPort, server int) string {
@@ -138,7 +185,7 @@ func (r *run) spawnSeaworthy(name string, arguments []string) error {
 
 // spawn starts a process. The run fails if the process ends before it is stopped.
 func (r *run) spawn(name string, command *exec.Cmd) error {
-	output, err := os.Create(filepath.Join(r.dir, name+".log"))
+	output, err := os.OpenFile(filepath.Join(r.dir, name+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
 	if err != nil {
 		return err
 	}
@@ -156,13 +203,15 @@ func (r *run) spawn(name string, command *exec.Cmd) error {
 			r.fail(fmt.Errorf("%s has ended (%v); see %s", name, err, output.Name()))
 		}
 	}()
-	r.stops = append(r.stops, func() {
+	r.stops = append(r.stops, func(grace time.Duration) {
 		dismiss()
 		// Signals fail only if the process has ended.
-		_ = command.Process.Signal(syscall.SIGTERM)
+		if grace > 0 {
+			_ = command.Process.Signal(syscall.SIGTERM)
+		}
 		select {
 		case <-ended:
-		case <-time.After(5 * time.Second):
+		case <-time.After(grace):
 			_ = syscall.Kill(-command.Process.Pid, syscall.SIGKILL)
 			<-ended
 		}
@@ -173,7 +222,7 @@ func (r *run) spawn(name string, command *exec.Cmd) error {
 // stop ends the cluster and removes its data, which can take gigabytes. The logs stay.
 func (r *run) stop() {
 	for _, stop := range slices.Backward(r.stops) {
-		stop()
+		stop(5 * time.Second)
 	}
 	r.cluster = cluster{}
 	entries, _ := os.ReadDir(r.dir)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -24,16 +25,19 @@ const stepTimeout = 15 * time.Minute
 
 // size is the amount of work in a run.
 type size struct {
-	rounds      int
-	divisor     int           // of the numbers of objects, watchers and nodes
-	requestTime time.Duration // for each verb
-	fillTime    time.Duration // for the pods of the step "nodes"
+	rounds        int
+	divisor       int           // of the numbers of objects, watchers and nodes
+	requestTime   time.Duration // for each verb
+	fillTime      time.Duration // for the pods of the step "nodes"
+	loadTime      time.Duration // for each observation of the step "overload"
+	recoveryLimit time.Duration // after which a cluster counts as not recovered
+	watchingNodes int           // in the case "watches", before the divisor
 }
 
 var sizes = map[string]size{
-	"smoke": {1, 50, 200 * time.Millisecond, 6 * time.Second},
-	"short": {1, 1, 2 * time.Second, 5 * time.Minute},
-	"full":  {3, 1, 5 * time.Second, 5 * time.Minute},
+	"smoke": {1, 50, 200 * time.Millisecond, 6 * time.Second, 2 * time.Second, 90 * time.Second, 150},
+	"short": {1, 1, 2 * time.Second, 5 * time.Minute, 10 * time.Second, 90 * time.Second, 150},
+	"full":  {3, 1, 5 * time.Second, 5 * time.Minute, 40 * time.Second, 5 * time.Minute, 500},
 }
 
 func (s size) scaled(count int) int { return max(count/s.divisor, 1) }
@@ -42,6 +46,29 @@ type options struct {
 	size
 	program, script, out string
 	steps                []step
+	only                 string  // the one system to run, if any
+	scale                float64 // of the objects and nodes of the step "overload"
+}
+
+// counts is a flag with positive numbers, separated by commas.
+type counts []int
+
+func (c *counts) parse(list string) error {
+	for text := range strings.SplitSeq(list, ",") {
+		count, err := strconv.Atoi(text)
+		if err != nil || count < 1 {
+			return fmt.Errorf("%q is not a positive number", text)
+		}
+		*c = append(*c, count)
+	}
+	return nil
+}
+
+func (c counts) or(defaults ...int) []int {
+	if len(c) == 0 {
+		return defaults
+	}
+	return c
 }
 
 // step is a group of measurements that starts its own clusters.
@@ -82,8 +109,19 @@ func parse() (*options, error) {
 	flag.StringVar(&o.script, "script", "", "harness/upstream/compare/kubernetes.sh")
 	flag.StringVar(&o.out, "out", "", "directory in which the run gets a directory")
 	sizeName := flag.String("size", "", "smoke, short or full")
-	nodeCounts := flag.String("nodes", "", "numbers of hollow nodes, separated by commas")
+	var nodeCounts, clientCounts counts
+	flag.Func("nodes", "numbers of nodes, separated by commas", nodeCounts.parse)
+	flag.Func("clients", "numbers of clients in the list storm, separated by commas", clientCounts.parse)
+	cases := flag.String("cases", "lists,secrets,volumes,watches", "cases of the step overload")
+	flag.Float64Var(&o.scale, "scale", 1, "factor for the objects and nodes of the step overload")
+	system := flag.String("system", "", "seaworthy or kubernetes; both by default")
 	flag.Parse()
+	if !(o.scale > 0 && o.scale <= 100) {
+		return nil, errors.New("--scale must be above 0 and at most 100")
+	}
+	if o.only = map[string]string{"seaworthy": seaworthy, "kubernetes": kubernetes}[*system]; o.only == "" && *system != "" {
+		return nil, fmt.Errorf("unknown system %q; see `cargo benchmark --help`", *system)
+	}
 	var known bool
 	if o.size, known = sizes[*sizeName]; !known {
 		return nil, fmt.Errorf("unknown size %q; see `cargo benchmark --help`", *sizeName)
@@ -98,14 +136,14 @@ func parse() (*options, error) {
 		case name == "growth":
 			o.steps = append(o.steps, step{name, []string{seaworthy}, o.rounds, growth})
 		case name == "nodes":
-			for text := range strings.SplitSeq(*nodeCounts, ",") {
-				count, err := strconv.Atoi(text)
-				if err != nil {
-					return nil, fmt.Errorf("--nodes: %w", err)
-				}
+			for _, count := range nodeCounts.or(100, 300, 1000) {
 				count = o.scaled(count)
 				fill := func(r *run) error { return nodes(r, count) }
 				o.steps = append(o.steps, step{fmt.Sprint("nodes-", count), []string{seaworthy}, 1, fill})
+			}
+		case name == "overload":
+			if err := o.addOverload(*cases, clientCounts, nodeCounts); err != nil {
+				return nil, err
 			}
 		default:
 			return nil, fmt.Errorf("unknown step %q; see `cargo benchmark --help`", name)
@@ -138,6 +176,9 @@ func runSteps(ctx context.Context, o *options, all *results) error {
 				continue
 			}
 			for _, system := range step.systems {
+				if system != cmp.Or(o.only, system) {
+					continue
+				}
 				name := fmt.Sprintf("%s-%s-%d", step.name, strings.ToLower(system), round)
 				log.Print(name)
 				r := &run{options: o, results: all, step: step.name, system: system, round: round, dir: filepath.Join(o.out, name)}

@@ -53,17 +53,9 @@ func rollout(r *run) error {
 
 // registerNodes creates ready Nodes, and keeps them ready until the run ends.
 func (r *run) registerNodes(count int) error {
-	const leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
-	lease := func(i int) []byte {
-		return fmt.Appendf(nil, `{"apiVersion":"coordination.k8s.io/v1","kind":"Lease","metadata":{"name":"node-%d"},
-			"spec":{"leaseDurationSeconds":40,"renewTime":%q}}`, i, time.Now().UTC().Format(metav1.RFC3339Micro))
-	}
 	admin := r.admin
 	for i := range count {
-		node := fmt.Appendf(nil, `{"apiVersion":"v1","kind":"Node","metadata":{"name":"node-%d","labels":{"kubernetes.io/hostname":"node-%[1]d"}},
-			"status":{"capacity":%s,"allocatable":%[2]s,"conditions":[{"type":"Ready","status":"True"}]}}`,
-			i, `{"cpu":"4","memory":"16Gi","pods":"110"}`)
-		if err := admin.send("POST", "/api/v1/nodes", node); err != nil {
+		if err := admin.send("POST", "/api/v1/nodes", readyNode(i)); err != nil {
 			return err
 		}
 		if err := admin.send("POST", leases, lease(i)); err != nil {
@@ -78,6 +70,19 @@ func (r *run) registerNodes(count int) error {
 		}
 	}()
 	return r.awaitNodes(count)
+}
+
+func readyNode(i int) []byte {
+	return fmt.Appendf(nil, `{"apiVersion":"v1","kind":"Node","metadata":{"name":"node-%d","labels":{"kubernetes.io/hostname":"node-%[1]d"}},
+		"status":{"capacity":%s,"allocatable":%[2]s,"conditions":[{"type":"Ready","status":"True"}]}}`,
+		i, `{"cpu":"4","memory":"16Gi","pods":"110"}`)
+}
+
+const leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+
+func lease(i int) []byte {
+	return fmt.Appendf(nil, `{"apiVersion":"coordination.k8s.io/v1","kind":"Lease","metadata":{"name":"node-%d"},
+		"spec":{"leaseDurationSeconds":40,"renewTime":%q}}`, i, time.Now().UTC().Format(metav1.RFC3339Micro))
 }
 
 // growth compares the CPU time that a Deployment behind a Service takes to become ready, at two sizes.

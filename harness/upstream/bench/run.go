@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,7 +25,8 @@ type run struct {
 }
 
 func (r *run) execute(ctx context.Context, step func(*run) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, stepTimeout, fmt.Errorf("not finished after %v", stepTimeout))
+	limit := stepTimeout * time.Duration(max(r.scale, 1))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not finished after %v", limit))
 	defer cancel()
 	r.ctx, r.fail = context.WithCancelCause(ctx)
 	defer r.stop()
@@ -70,17 +72,21 @@ func (r *run) cpu(pids ...int) (total time.Duration) {
 }
 
 // memory returns the resident megabytes of the cluster.
-func (r *run) memory() (total float64) {
+func (r *run) memory() float64 { return r.megabytes("VmRSS") }
+
+// megabytes sums a field of /proc/PID/status over the cluster.
+func (r *run) megabytes(name string) (total float64) {
 	for _, pid := range r.pids {
-		var virtual, resident int
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
+		var kibibytes float64
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 		if err == nil {
-			_, err = fmt.Sscan(string(text), &virtual, &resident)
+			_, value, _ := strings.Cut(string(text), name+":")
+			_, err = fmt.Sscan(value, &kibibytes)
 		}
 		if err != nil {
 			r.fail(err)
 		}
-		total += float64(resident*os.Getpagesize()) / 1e6
+		total += kibibytes * 1024 / 1e6
 	}
 	return total
 }
@@ -108,12 +114,14 @@ func (r *run) settle() {
 }
 
 // sleep returns false if the run has ended.
-func (r *run) sleep(duration time.Duration) bool {
+func (r *run) sleep(duration time.Duration) bool { return sleep(r.ctx, duration) }
+
+func sleep(ctx context.Context, duration time.Duration) bool {
 	select {
-	case <-r.ctx.Done():
+	case <-ctx.Done():
 	case <-time.After(duration):
 	}
-	return r.ctx.Err() == nil
+	return ctx.Err() == nil
 }
 
 // until repeats a check until it passes.

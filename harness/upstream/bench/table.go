@@ -38,6 +38,9 @@ var (
 	callLatency   = aim{"p99 of a call", false, 1000}
 	startLatency  = aim{"p99 of a pod's start", false, 5000}
 	losses        = aim{"failed calls, pods and nodes", false, 0}
+	leaderChanges = aim{"changes of leader under overload", false, 0}
+	stormLatency  = aim{"the administrator's p99 in a list storm", true, 2}
+	longestWrite  = aim{"the administrator's longest write", false, 2000}
 )
 
 type figure struct {

@@ -16,29 +16,45 @@ Needs root and Go. `harness/upstream/compare/kubernetes.sh install` installs Kub
 
 Exit codes:
   0  every step ran, whether or not it met its aims
-  1  a step failed; the table has the results of the others
+  1  a step failed or a cluster did not recover; the table has the results of the others
   2  invalid usage, or a program is missing
 
 Examples:
   cargo benchmark
   cargo benchmark requests watch --size full --program /usr/local/bin/seaworthy
-  cargo benchmark nodes --nodes 300";
+  cargo benchmark nodes --nodes 300
+  cargo benchmark overload --cases secrets,volumes --scale 10 --system seaworthy
+  cargo benchmark overload --cases watches --nodes 5000 --size full --system seaworthy";
 
 const TOOLS: [Program; 5] =
     [("unshare", "util-linux"), ("ip", "iproute2"), ("openssl", "openssl"), ("curl", "curl"), ("go", "golang-go")];
 
 #[derive(Args)]
 pub struct Arguments {
-    /// The steps to run [default: all but `nodes`]
+    /// The steps to run [default: all but `nodes` and `overload`]
     #[arg(value_name = "STEP")]
     steps: Vec<Step>,
     /// Amount of work
     #[arg(long, default_value = "short")]
     size: Size,
-    /// Numbers of hollow nodes for the step `nodes`
-    #[arg(long, value_name = "N,N", value_delimiter = ',', default_value = "100,300,1000", requires = "steps")]
+    /// Numbers of nodes [default: 100,300,1000 in `nodes`; 150 in `overload`, or 500 at full size]
+    #[arg(long, value_name = "N,N", value_delimiter = ',', requires = "steps")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=5000))]
     nodes: Vec<u16>,
+    /// The cases of the step `overload` [default: all]
+    #[arg(long, value_name = "CASE,CASE", value_delimiter = ',', requires = "steps")]
+    #[arg(value_parser = ["lists", "secrets", "volumes", "watches"])]
+    cases: Vec<String>,
+    /// Numbers of clients in the case `lists` [default: 30,300,1000]
+    #[arg(long, value_name = "N,N", value_delimiter = ',', requires = "steps")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    clients: Vec<u16>,
+    /// Factor for the numbers of objects and the default number of nodes in the step `overload`
+    #[arg(long, value_name = "FACTOR", default_value = "1", requires = "steps")]
+    scale: f64,
+    /// Run only this system [default: both]
+    #[arg(long)]
+    system: Option<System>,
     /// Measure this seaworthy instead of building one in the profile `release`
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
@@ -70,6 +86,25 @@ enum Step {
     Etcd,
     /// Latencies while hollow nodes fill with pods, for five minutes at each number of nodes
     Nodes,
+    /// A list storm, and restarts with large Secrets, with 10,000 volumes and under all nodes' watches
+    Overload,
+}
+
+impl Step {
+    fn is_default(self) -> bool {
+        !matches!(self, Self::Nodes | Self::Overload)
+    }
+
+    fn needs_kubernetes(self, only: Option<System>) -> bool {
+        // kubernetes.sh starts Seaworthy's etcd too.
+        self == Self::Etcd || (only != Some(System::Seaworthy) && !matches!(self, Self::Growth | Self::Nodes))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum System {
+    Seaworthy,
+    Kubernetes,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -98,11 +133,11 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
         bail!(why);
     }
     let chosen = &arguments.steps;
-    let is_chosen = |step: &&Step| if chosen.is_empty() { **step != Step::Nodes } else { chosen.contains(step) };
+    let is_chosen = |step: &&Step| if chosen.is_empty() { step.is_default() } else { chosen.contains(step) };
     let steps: Vec<&Step> = Step::value_variants().iter().filter(is_chosen).collect();
     let scripts = root.join("harness/upstream/compare");
     let mut command = Command::new(scripts.join("isolated.sh"));
-    if steps.iter().any(|step| !matches!(step, Step::Growth | Step::Nodes)) {
+    if steps.iter().any(|step| step.needs_kubernetes(arguments.system)) {
         command.env("KUBERNETES_PROGRAMS", find_kubernetes(arguments.kubernetes.clone(), [])?);
         // conda-forge has only etcd 3.4, with which kube-apiserver cannot serve consistent lists from its cache.
         command.env("ETCD", build_go(&root, "etcd", "go.etcd.io/etcd/server/v3")?);
@@ -110,10 +145,13 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     command.arg(build_go(&root, "bench", ".")?);
     let program = arguments.program.clone().map_or_else(|| build_release(&root), Ok)?;
     let out = arguments.out.clone().unwrap_or_else(|| root.join("target/bench"));
-    let nodes: Vec<String> = arguments.nodes.iter().map(u16::to_string).collect();
     command.arg("-program").arg(absolute(program)?).arg("-out").arg(absolute(out)?);
     command.arg("-script").arg(scripts.join("kubernetes.sh"));
-    command.args(["-size", &name(&arguments.size), "-nodes", &nodes.join(",")]).args(steps.into_iter().map(name));
+    command.args(["-size", &name(&arguments.size), "-scale", &arguments.scale.to_string()]);
+    command.args(list_flag("nodes", &arguments.nodes)).args(list_flag("clients", &arguments.clients));
+    command.args(list_flag("cases", &arguments.cases));
+    command.args(arguments.system.map(|system| format!("-system={}", name(&system))));
+    command.args(steps.into_iter().map(name));
     Err(command.exec()).context("cannot run isolated.sh")
 }
 
@@ -137,6 +175,12 @@ fn build_release(root: &Path) -> anyhow::Result<PathBuf> {
     let status = cargo(root).args(["build", "--release", "-p", "seaworthy"]).status().context("cannot run cargo")?;
     ensure!(status.success(), "cannot build seaworthy");
     Ok(ci::program("../release/seaworthy"))
+}
+
+/// Returns no flag for an empty list, so that the Go program's default applies.
+fn list_flag(flag: &str, values: &[impl ToString]) -> Option<String> {
+    let values: Vec<String> = values.iter().map(ToString::to_string).collect();
+    (!values.is_empty()).then(|| format!("-{flag}={}", values.join(",")))
 }
 
 fn name(value: &impl ValueEnum) -> String {
