@@ -85,6 +85,11 @@ pub fn storage_class(claim: &PersistentVolumeClaim) -> Option<&str> {
     class_of(&claim.metadata, claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_ref()))
 }
 
+/// Returns the class of a volume.
+pub fn volume_class(volume: &PersistentVolume) -> Option<&str> {
+    class_of(&volume.metadata, volume.spec.as_ref().and_then(|spec| spec.storage_class_name.as_ref()))
+}
+
 fn class_of<'a>(metadata: &'a ObjectMeta, by_spec: Option<&'a String>) -> Option<&'a str> {
     let annotated = metadata.annotations.as_ref().and_then(|annotations| annotations.get(CLASS_ANNOTATION));
     annotated.or(by_spec).map(String::as_str).filter(|class| !class.is_empty())
@@ -145,7 +150,7 @@ pub fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Opt
     let (Some(has), Some(wants)) = (&volume.spec, &claim.spec) else { return Some("it has no spec") };
     let requests = wants.resources.as_ref().and_then(|resources| resources.requests.as_ref());
     let has_mode = |mode: &String| has.access_modes.as_ref().is_some_and(|modes| modes.contains(mode));
-    let has_class = class_of(&volume.metadata, has.storage_class_name.as_ref()) == storage_class(claim);
+    let has_class = volume_class(volume) == storage_class(claim);
     let is_taken = claim_ref(volume).is_some_and(|it| it.uid.is_some() && it.uid == claim.metadata.uid);
     let checks = [
         (!volume.is_terminating() || is_taken, "the volume is marked for deletion"),
@@ -161,20 +166,8 @@ pub fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Opt
     checks.into_iter().find(|(holds, _)| !holds).map(|(_, why)| why)
 }
 
-/// Returns the free volumes that can serve a claim. Those with the fewest access modes come first, then the smallest.
-pub fn candidates<'a>(
-    volumes: impl Iterator<Item = &'a PersistentVolume>,
-    claim: &PersistentVolumeClaim,
-) -> Vec<&'a PersistentVolume> {
+/// Returns whether a volume can serve a claim that does not name it.
+pub fn can_serve(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
     let wanted = claim.spec.as_ref().and_then(|spec| spec.selector.as_ref());
-    let free = volumes.filter(|volume| claim_ref(volume).is_none() && mismatch(volume, claim).is_none());
-    let mut all: Vec<_> =
-        free.filter(|volume| wanted.is_none_or(|wanted| selector::matches(wanted, volume.labels()))).collect();
-    all.sort_by_cached_key(|volume| {
-        volume
-            .spec
-            .as_ref()
-            .map(|spec| (spec.access_modes.as_ref().map(Vec::len), storage(spec.capacity.as_ref()).nanos()))
-    });
-    all
+    wanted.is_none_or(|wanted| selector::matches(wanted, volume.labels())) && mismatch(volume, claim).is_none()
 }

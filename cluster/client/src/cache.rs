@@ -6,6 +6,7 @@
 mod memo;
 mod objects;
 mod relations;
+mod volumes;
 
 pub use memo::Memo;
 pub(crate) use objects::Objects;

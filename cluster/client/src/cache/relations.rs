@@ -25,7 +25,7 @@ pub enum By<'a> {
     Handle(&'a str),
     /// VolumeAttachments of a node, and claims that have selected it.
     Node(&'a str),
-    /// Claims that name no volume, and PersistentVolumes that refer to no claim.
+    /// Claims that name no volume.
     Unbound,
     /// Nodes that have an annotation.
     Annotation(&'a str),
@@ -65,10 +65,11 @@ impl By<'_> {
     }
 }
 
-/// Returns the keys of an object's relations, and that of its selector.
+/// Returns the keys of an object's relations, that of a free volume, and that of its selector.
 pub(super) fn keys(object: &dyn Held) -> Vec<String> {
     let mut keys = Vec::new();
     relations(object, &mut |by| keys.extend(by.map(By::key)));
+    keys.extend(typed::<PersistentVolume>(object).and_then(|volume| super::volumes::key(volume)));
     if let Some(labels) = required_labels(object) {
         keys.push(labels.iter().fold(selector_root(object.namespace()), |key, label| with_label(&key, label)));
     }
@@ -85,10 +86,7 @@ fn relations(object: &dyn Held, add: &mut dyn FnMut(Option<By<'_>>)) {
             None => super::objects::node_of(object).map(|_| By::Unaddressed),
         });
     } else if let Some(volume) = typed::<PersistentVolume>(object) {
-        add(match volume::claim_ref(volume) {
-            Some(claim) => claim.namespace.as_ref().zip(claim.name.as_ref()).map(|it| By::Claim(it.0, it.1)),
-            None => Some(By::Unbound),
-        });
+        add(volume::claim_ref(volume).and_then(|it| Some(By::Claim(it.namespace.as_ref()?, it.name.as_ref()?))));
         add(VolumeId::of(volume).map(|id| id.unique_name()).as_deref().map(By::Handle));
     } else if let Some(claim) = typed::<PersistentVolumeClaim>(object) {
         add(Some(volume::named_volume(claim).map_or(By::Unbound, By::Volume)));

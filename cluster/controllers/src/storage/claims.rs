@@ -149,8 +149,8 @@ fn needs_expansion(claim: &Claim, volume: &PersistentVolume) -> bool {
 }
 
 fn find_volume(caches: &Caches, claim: &Claim) -> Plan {
-    let volumes = |by: By<'_>| caches.related::<PersistentVolume>(by).map(|volume| &**volume);
-    if let Some(reserved) = volumes(By::Claim(claim.namespace(), claim.name()))
+    if let Some(reserved) = caches
+        .related::<PersistentVolume>(By::Claim(claim.namespace(), claim.name()))
         .find(|it| volume::is_reserved_for(it, claim) && volume::mismatch(it, claim).is_none())
     {
         return bind(claim, reserved);
@@ -174,7 +174,7 @@ fn find_volume(caches: &Caches, claim: &Claim) -> Plan {
     };
     let is_reachable =
         |it: &&PersistentVolume| node.is_none_or(|node| volume::nodes_of(it).matches(node.name(), node.labels()));
-    match (volume::candidates(volumes(By::Unbound), claim).into_iter().find(is_reachable), class) {
+    match (caches.free_volumes(claim).find(is_reachable), class) {
         (Some(free), _) => bind(claim, free),
         (None, Some(Ok(class))) => provision(claim, class, node),
         (None, Some(Err(name))) => {

@@ -1,11 +1,12 @@
 //! Every controller reads only the kinds that it watches, and at most in proportion to the cluster.
 
 use api::codec::Document;
+use api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use api::resource::Kinds;
 use api::{ObjectExt, Resource, Timestamp};
 use client::{Caches, Key, Now, cost};
 use expect_test::expect;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +58,32 @@ fn no_controller_is_quadratic() {
         service-lb-controller: Service balanced-1
     "#]]
     .assert_eq(&linear.map(|(controller, case)| format!("{controller}: {case}\n")).collect::<String>());
+}
+
+#[test]
+fn an_unbound_claim_reads_free_volumes_only_up_to_the_first_that_fits() {
+    let start = |class: &str, request: &str, mode: &str| {
+        SIZES.map(|size| {
+            let mut caches = Caches::new();
+            for number in 0..size {
+                let metadata = json!({"name": number.to_string(), "finalizers": [api::volume::CLAIM_PROTECTION]});
+                let volume = json!({"kind": "PersistentVolume", "metadata": metadata, "spec": {
+                    "storageClassName": class, "capacity": {"storage": "2Gi"}, "accessModes": ["ReadWriteOnce"]}});
+                let claim = json!({"kind": "PersistentVolumeClaim", "metadata": metadata, "spec": {
+                    "resources": {"requests": {"storage": request}}, "accessModes": [mode]}});
+                add::<PersistentVolume>(&mut caches, &volume, &|_| true);
+                add::<PersistentVolumeClaim>(&mut caches, &claim, &|_| true);
+            }
+            let mut all = controllers::all(&controllers::Config::default()).into_iter();
+            let mut binder = all.find(|it| it.name() == "persistentvolume-controller").unwrap();
+            cost::of_start(&mut *binder, &caches, NOW)
+        })
+    };
+    let linear = [("", "2Gi"), ("", "3Gi"), ("other", "1Gi")].map(|(class, size)| start(class, size, "ReadWriteOnce"));
+    assert!(linear.iter().all(|[small, large]| *large <= 10 * small), "{linear:?}");
+    // Modes, selectors and node affinities have no order by which an index could skip volumes.
+    expect!["[[120, 1200], [100, 1000], [100, 1000]] [500, 41000]"]
+        .assert_eq(&format!("{linear:?} {:?}", start("", "1Gi", "ReadWriteMany")));
 }
 
 #[test]

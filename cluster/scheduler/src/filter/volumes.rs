@@ -12,7 +12,7 @@ use api::core::v1::{PersistentVolume, PersistentVolumeClaim as Claim, Volume};
 use api::matching::NodeRequirement;
 use api::storage::v1::StorageClass;
 use api::volume::{self, SELECTED_NODE};
-use client::{By, Caches};
+use client::Caches;
 use std::sync::Arc;
 
 /// The requirements of a pod's claims.
@@ -113,8 +113,8 @@ fn unbound(claim: &Claim, caches: &Caches) -> Result<Need, Obstacle> {
     let class = class.filter(|class| volume::waits_for_consumer(class) && volume::named_volume(claim).is_none());
     let immediate = || obstacle("pod has unbound immediate PersistentVolumeClaims".to_owned(), read_events());
     let new = Provisioning::new(claim, Arc::clone(class.ok_or_else(immediate)?), caches);
-    let free = volume::candidates(caches.related::<PersistentVolume>(By::Unbound).map(|volume| &**volume), claim);
-    Ok(Need::Unbound { free: free.into_iter().map(|it| (it.name().to_owned(), volume::nodes_of(it))).collect(), new })
+    let free = caches.free_volumes(claim).map(|it| (it.name().to_owned(), volume::nodes_of(it))).collect();
+    Ok(Need::Unbound { free, new })
 }
 
 fn missing(source: &Volume, claim: &str) -> Obstacle {
