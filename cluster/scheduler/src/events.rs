@@ -44,12 +44,12 @@ pub enum ClusterEvent {
 
 /// Returns whether `event` may allow `pod` to be scheduled, which the rules `rejectors` kept off all nodes.
 pub fn helps(event: &ClusterEvent, pod: &PodInfo, rejectors: Plugins, caches: &Caches) -> bool {
+    #[cfg(test)]
+    crate::testing::count_step();
     match event {
         ClusterEvent::Anything => true,
         ClusterEvent::StorageChanged { claim } => {
-            let rules = [Plugin::NodeVolumeLimits, Plugin::VolumeBinding, Plugin::VolumeZone];
-            rules.into_iter().any(|plugin| rejectors.contains(plugin))
-                && claim.as_ref().is_none_or(|(namespace, name)| pod.uses(namespace, name))
+            concerns(event, rejectors) && claim.as_ref().is_none_or(|(namespace, name)| pod.uses(namespace, name))
         }
         ClusterEvent::Changed { uid } => *uid == pod.uid,
         // A reservation for the pod itself never blocked it.
@@ -61,6 +61,28 @@ pub fn helps(event: &ClusterEvent, pod: &PodInfo, rejectors: Plugins, caches: &C
         | ClusterEvent::PodUpdated { .. }
         | ClusterEvent::PodRemoved(_)
         | ClusterEvent::NamespaceChanged => rejectors.iter().any(|plugin| helps_rule(plugin, event, pod, caches)),
+    }
+}
+
+/// Returns whether `event` may [help](helps) any pod with these `rejectors`.
+pub fn concerns(event: &ClusterEvent, rejectors: Plugins) -> bool {
+    let any = |rules: &[Plugin]| rules.iter().any(|rule| rejectors.contains(*rule));
+    let counts_pods = any(&[Plugin::PodTopologySpread, Plugin::InterPodAffinity]);
+    match event {
+        ClusterEvent::PodAdded(_) | ClusterEvent::NodeRemoved(_) | ClusterEvent::NamespaceChanged => counts_pods,
+        ClusterEvent::PodUpdated { old, new } => counts_pods || requests_less(old, new),
+        ClusterEvent::PodRemoved(_) => {
+            let held =
+                [Plugin::NodePorts, Plugin::NodeResourcesFit, Plugin::VolumeRestrictions, Plugin::NodeVolumeLimits];
+            counts_pods || any(&held)
+        }
+        ClusterEvent::StorageChanged { .. } => {
+            any(&[Plugin::NodeVolumeLimits, Plugin::VolumeBinding, Plugin::VolumeZone])
+        }
+        ClusterEvent::NodeAdded(_)
+        | ClusterEvent::NodeUpdated { .. }
+        | ClusterEvent::Changed { .. }
+        | ClusterEvent::Anything => true,
     }
 }
 
@@ -231,6 +253,7 @@ mod tests {
             let helped = crate::plugin::ALL
                 .into_iter()
                 .filter(|plugin| helps(event, &waiting, Plugins::only(*plugin), &Caches::new()));
+            assert!(helped.clone().all(|plugin| concerns(event, Plugins::only(plugin))), "{name}");
             text += &format!("{name}: {:?}\n", helped.collect::<Plugins>());
         }
         expected.assert_eq(&text);
@@ -255,6 +278,7 @@ mod tests {
                 ("grown too little", updated("n cpu=1", "n cpu=2")),
                 ("labelled", updated("n", "n label:disk=ssd")),
                 ("shrunk", updated("n cpu=9", "n cpu=8")),
+                ("removed", ClusterEvent::NodeRemoved(facts("n"))),
             ],
             expect![[r#"
                 small: {NodeUnschedulable, TaintToleration, NodePorts, VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone, PodTopologySpread, InterPodAffinity, NoNodes}
@@ -267,6 +291,7 @@ mod tests {
                 grown too little: {}
                 labelled: {NodeAffinity, VolumeBinding, VolumeZone, PodTopologySpread, InterPodAffinity}
                 shrunk: {}
+                removed: {PodTopologySpread, InterPodAffinity}
             "#]],
         );
     }

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 /// Formats the reasons with the number of nodes for each, sorted as text: `0/5 nodes are available: 2 Insufficient cpu,
-/// 3 node(s) were unschedulable.`
-pub fn unavailable<'a>(nodes: usize, reasons: impl Iterator<Item = &'a str>) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+/// 3 node(s) were unschedulable.` `rest` is a further reason with its number of nodes.
+pub fn unavailable<'a>(nodes: usize, reasons: impl Iterator<Item = &'a str>, rest: (&'a str, usize)) -> String {
+    let mut counts: BTreeMap<&str, usize> = (rest.1 > 0).then_some(rest).into_iter().collect();
     for reason in reasons {
+        #[cfg(test)]
+        crate::testing::count_step();
         *counts.entry(reason).or_default() += 1;
     }
     let mut texts: Vec<String> = counts.into_iter().map(|(reason, count)| format!("{count} {reason}")).collect();
@@ -40,8 +42,8 @@ mod tests {
 
     #[test]
     fn reasons_are_counted_and_sorted_as_texts() {
-        let reasons = ["b"; 2].into_iter().chain(["a"; 10]).chain(["c"]);
-        expect!["0/13 nodes are available: 1 c, 10 a, 2 b."].assert_eq(&unavailable(13, reasons));
+        let reasons = ["b"; 2].into_iter().chain(["a"; 10]);
+        expect!["0/13 nodes are available: 1 c, 10 a, 2 b."].assert_eq(&unavailable(13, reasons, ("c", 1)));
     }
 
     #[test]

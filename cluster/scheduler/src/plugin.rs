@@ -48,7 +48,7 @@ pub const ALL: [Plugin; 12] = [
 ];
 
 /// A set of rules.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Plugins(u16);
 
 impl Plugins {

@@ -56,8 +56,7 @@ pub fn preempt(
     let Some(best) = pick(candidates) else {
         let helpless = nodes - why_not.len();
         let reasons = why_not.iter().flat_map(|it| it.reasons.iter().map(AsRef::as_ref));
-        let rest = std::iter::repeat_n(NOT_HELPFUL, helpless);
-        return (Some(message::unavailable(nodes, reasons.chain(rest))), Nomination::Clear);
+        return (Some(message::unavailable(nodes, reasons, (NOT_HELPFUL, helpless))), Nomination::Clear);
     };
     sometimes!("preemption nominated a node");
     let lower = view.nominated.on(&best.node).filter(|it| it.priority < pod.priority).cloned().collect();
@@ -67,7 +66,7 @@ pub fn preempt(
 /// Returns the message that preemption cannot help a pod that an obstacle keeps off all `nodes`.
 pub fn not_helpful(pod: &PodInfo, nodes: usize) -> String {
     if pod.may_preempt {
-        message::unavailable(nodes, std::iter::repeat_n(NOT_HELPFUL, nodes))
+        message::unavailable(nodes, std::iter::empty(), (NOT_HELPFUL, nodes))
     } else {
         NEVER.to_owned()
     }

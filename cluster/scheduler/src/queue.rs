@@ -56,6 +56,8 @@ pub struct Queue {
     active: BTreeSet<SortKey>,
     backoff: BTreeSet<(Duration, Uid)>,
     unschedulable: BTreeSet<(Duration, Uid)>,
+    /// The unschedulable pods by their rejectors, so that an event skips those that it does not concern.
+    rejected: BTreeMap<Plugins, BTreeSet<Uid>>,
     in_flight: BTreeSet<(u64, Uid)>,
     /// Events since the oldest pod in flight was popped, numbered without gaps.
     recorded: VecDeque<ClusterEvent>,
@@ -219,8 +221,12 @@ impl Queue {
         let helped = |uid: &Uid| {
             self.entries.get(uid).is_some_and(|entry| events::helps(event, &entry.pod, entry.rejectors, caches))
         };
-        let woken: Vec<Uid> =
-            self.unschedulable.iter().map(|(_, uid)| uid).filter(|uid| helped(uid)).cloned().collect();
+        let woken: Vec<Uid> = if let ClusterEvent::Changed { uid } = event {
+            self.rejected.values().filter_map(|uids| uids.get(uid)).cloned().collect()
+        } else {
+            let concerned = self.rejected.iter().filter(|(rejectors, _)| events::concerns(event, **rejectors));
+            concerned.flat_map(|(_, uids)| uids).filter(|uid| helped(uid)).cloned().collect()
+        };
         woken.iter().for_each(|uid| self.wake(uid, now));
     }
 
@@ -331,7 +337,10 @@ impl Queue {
         match entry.place {
             Place::Active(_) => drop(self.active.insert(entry.sort_key())),
             Place::Backoff(until) => drop(self.backoff.insert((until, uid))),
-            Place::Unschedulable(since) => drop(self.unschedulable.insert((since, uid))),
+            Place::Unschedulable(since) => {
+                self.rejected.entry(entry.rejectors).or_default().insert(uid.clone());
+                self.unschedulable.insert((since, uid));
+            }
             Place::Gated => {}
             Place::InFlight(seen) => drop(self.in_flight.insert((seen, uid))),
         }
@@ -342,7 +351,12 @@ impl Queue {
         match entry.place {
             Place::Active(_) => drop(self.active.remove(&entry.sort_key())),
             Place::Backoff(until) => drop(self.backoff.remove(&(until, uid))),
-            Place::Unschedulable(since) => drop(self.unschedulable.remove(&(since, uid))),
+            Place::Unschedulable(since) => {
+                if self.rejected.get_mut(&entry.rejectors).is_some_and(|uids| uids.remove(&uid) && uids.is_empty()) {
+                    self.rejected.remove(&entry.rejectors);
+                }
+                self.unschedulable.remove(&(since, uid));
+            }
             Place::Gated => {}
             Place::InFlight(seen) => drop(self.in_flight.remove(&(seen, uid))),
         }
@@ -393,6 +407,7 @@ mod tests {
             assert_eq!(copy.active, self.active);
             assert_eq!(copy.backoff, self.backoff);
             assert_eq!(copy.unschedulable, self.unschedulable);
+            assert_eq!(copy.rejected, self.rejected);
             assert_eq!(copy.in_flight, self.in_flight);
         }
     }

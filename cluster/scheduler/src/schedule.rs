@@ -210,8 +210,8 @@ fn fail(view: View<'_>, pod: &PodInfo, state: &State<'_>, rejected: &[(NodeId, R
     // Only a node affinity that names its nodes leaves others unexamined.
     let unnamed = nodes - rejected.len();
     let reasons = rejected.iter().flat_map(|(_, it)| it.reasons.iter().map(AsRef::as_ref));
-    let rest = std::iter::repeat_n("node(s) didn't satisfy plugin(s) [NodeAffinity]", unnamed);
-    let mut message = message::unavailable(nodes, reasons.chain(rest));
+    let rest = ("node(s) didn't satisfy plugin(s) [NodeAffinity]", unnamed);
+    let mut message = message::unavailable(nodes, reasons, rest);
     let plugins = rejected.iter().map(|(_, it)| it.plugin);
     let rejectors = plugins.chain((unnamed > 0).then_some(Plugin::NodeAffinity)).collect();
     let (why_not, nomination) = if pod.profile.preempts {

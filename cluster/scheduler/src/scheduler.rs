@@ -10,6 +10,7 @@
 //! test).
 
 mod audit;
+mod failures;
 
 use crate::cache::Cache;
 use crate::events::{self, ClusterEvent};
@@ -17,11 +18,12 @@ use crate::nominated::Nominated;
 use crate::pod::{PodInfo, Uid};
 use crate::profile::Profiles;
 use crate::queue::{Queue, Sizes};
-use crate::schedule::{CycleInput, Decision, Failure, Nomination, View, schedule_one};
+use crate::schedule::{CycleInput, Decision, Failure, Nomination, View};
 use api::ObjectExt;
 use api::core::v1::{Node, Pod};
 use api::storage::v1::VolumeAttachment;
 use client::Caches;
+use failures::Failures;
 use mark::sometimes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +37,7 @@ pub struct Scheduler {
     queue: Queue,
     nominated: Nominated,
     caches: Caches,
+    failures: Failures,
     /// Position in the order of nodes at which the next cycle begins.
     start: usize,
     /// Gated pods whose condition does not report that yet.
@@ -171,6 +174,7 @@ impl Scheduler {
 
     /// Handles a change of priority classes: updates the pods without a priority in their spec.
     pub fn priority_classes_changed(&mut self, now: Duration) {
+        self.failures.clear();
         let looked_up = self.queue.pods().chain(self.cache.pods()).filter(|pod| pod.priority_is_looked_up());
         let pods: Vec<Arc<Pod>> = looked_up.map(|pod| pod.pod.clone()).collect();
         pods.into_iter().for_each(|pod| self.put_pod(pod, now));
@@ -184,7 +188,7 @@ impl Scheduler {
         let pod = self.queue.pop(now)?;
         self.cache.settle();
         let view = View { cache: &self.cache, caches: &self.caches, nominated: &self.nominated };
-        let (decision, examined) = schedule_one(view, &pod, CycleInput { start: self.start, draw });
+        let (decision, examined) = self.failures.decide(view, &pod, CycleInput { start: self.start, draw });
         self.start = (self.start + examined) % self.cache.order().len().max(1);
         let task = match decision {
             Decision::Bind(node) => {
@@ -282,6 +286,9 @@ impl Scheduler {
     }
 
     fn observe_update(&mut self, old: Arc<PodInfo>, new: Arc<PodInfo>, now: Duration) {
+        if old.requests != new.requests {
+            self.failures.clear();
+        }
         let differs = old.labels() != new.labels()
             || old.pod.is_terminating() != new.pod.is_terminating()
             || events::requests_less(&old, &new);
@@ -349,10 +356,12 @@ impl Scheduler {
     /// Nominates a pod, and wakes the pods that only its earlier nomination kept out.
     fn reserve(&mut self, pod: &Arc<PodInfo>, node: &str, now: Duration) {
         self.release(&pod.uid, Some((pod, node)), now);
+        self.failures.clear();
         self.nominated.set(pod.clone(), node);
     }
 
     fn assume(&mut self, pod: &Arc<PodInfo>, node: &str, now: Duration) {
+        self.failures.clear();
         self.cache.assume(pod.clone(), node);
         self.release(&pod.uid, Some((pod, node)), now);
     }
@@ -379,9 +388,12 @@ impl Scheduler {
     }
 
     fn observe(&mut self, event: ClusterEvent, now: Duration) {
+        self.failures.clear();
         self.queue.observe(&event, &self.caches, now);
     }
 }
 
+#[cfg(test)]
+mod cost;
 #[cfg(test)]
 mod tests;

@@ -10,8 +10,19 @@ use api::core::v1::*;
 use api::meta::v1::{LabelSelector, ObjectMeta, Time};
 use api::{QuantityText, Timestamp};
 use client::Caches;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+thread_local! {
+    /// Number of checks of a pod against an event or a node, and of reasons that were added to a message.
+    pub static STEPS: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Adds one to [`STEPS`].
+pub fn count_step() {
+    STEPS.set(STEPS.get() + 1);
+}
 
 /// Parses a pod. Its UID is its name.
 pub fn pod(text: &str) -> Arc<PodInfo> {

@@ -137,6 +137,8 @@ impl<'a> State<'a> {
     /// # Errors
     /// The first filter of the pod's profile that rejects the node, in upstream's order.
     pub fn check(&self, node: &NodeInfo, facts: &NodeFacts) -> Result<(), Rejection> {
+        #[cfg(test)]
+        crate::testing::count_step();
         let pod = self.pod;
         let unless_disabled = |result: Result<(), Rejection>| match result {
             Err(rejection) if pod.profile.disabled_filters.contains(rejection.plugin) => Ok(()),

@@ -1,6 +1,7 @@
 //! Tests of the scheduler with a small cluster, whose updates arrive late and whose jobs may fail.
 
 use super::*;
+use crate::schedule::schedule_one;
 use crate::testing::{node, pod_object};
 use proptest::prelude::*;
 use std::collections::{BTreeSet, VecDeque};
@@ -80,9 +81,10 @@ impl Cluster {
 
     fn decide(&mut self) {
         self.draws = self.draws.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        if let Some(job) = self.scheduler.next(self.now, self.draws) {
-            self.jobs.push(job);
-        }
+        let mut forgetful = Scheduler { failures: Failures::default(), ..self.scheduler.clone() };
+        let job = self.scheduler.next(self.now, self.draws);
+        assert_eq!(job, forgetful.next(self.now, self.draws));
+        self.jobs.extend(job);
     }
 
     /// Executes one of the jobs, or lets it fail.
@@ -465,6 +467,20 @@ proptest! {
         cluster.settle();
         cluster.check_none_lost();
         cluster.check_all_placed();
+    }
+}
+
+#[test]
+fn a_failure_is_not_shared_across_a_change_that_wakes_no_pod() {
+    // An assumed pod, a nominated one, and one that grows.
+    for change in ["x label:a=b mem=9Gi", "x label:a=b cpu=8 mem=9Gi prio=5", "old on=n cpu=8 mem=9Gi"] {
+        let mut scheduler = Scheduler::default();
+        scheduler.put_node(node("n"), seconds(0));
+        let [_, before, _, after] = ["old on=n cpu=8", "a cpu=1 mem=9Gi", change, "b cpu=1 mem=9Gi"].map(|text| {
+            scheduler.put_pod(pod_object(text), seconds(0));
+            format!("{:?}", scheduler.next(seconds(0), 0).map(|job| job.task)).contains("Insufficient memory")
+        });
+        assert!(!before && after, "{change}");
     }
 }
 
