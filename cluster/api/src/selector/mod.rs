@@ -52,8 +52,12 @@ pub struct Requirement {
 impl Requirement {
     /// Returns whether `labels` meet the condition.
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
-        let value = labels.get(&self.key);
-        let listed = |value: &String| self.values.contains(value);
+        self.allows(labels.get(&self.key).map(String::as_str))
+    }
+
+    /// Returns whether the label's value meets the condition. `None` stands for an absent label.
+    pub fn allows(&self, value: Option<&str>) -> bool {
+        let listed = |value: &str| self.values.iter().any(|it| it == value);
         match self.operator {
             Operator::Equals | Operator::DoubleEquals | Operator::In => value.is_some_and(listed),
             Operator::NotEquals | Operator::NotIn => !value.is_some_and(listed),
@@ -64,7 +68,7 @@ impl Requirement {
         }
     }
 
-    fn compare(&self, value: Option<&String>) -> Option<(i64, i64)> {
+    fn compare(&self, value: Option<&str>) -> Option<(i64, i64)> {
         Some((value?.parse().ok()?, self.values.first()?.parse().ok()?))
     }
 }

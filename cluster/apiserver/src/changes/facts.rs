@@ -11,18 +11,18 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Maximum number of cached states: those of a thousand nodes with fifty objects each. At some 500 bytes each that is
-/// 30 MB. Without the cache, each list with a selector would decode all objects of its collection.
-const MAX_CACHED: usize = 65_536;
+/// Maximum memory of the cached states. A pod takes about 1 KB, so 150,000 leave room for other kinds. Without the
+/// cache, each list with a selector would decode all objects of its collection.
+const MAX_CACHED_BYTES: usize = 256 << 20;
 
-/// Maximum size of the cached states, for objects with many labels.
-const MAX_CACHED_BYTES: usize = 64 << 20;
+/// Memory of an entry besides its key and pairs: its slot in a half-full tree, the [`Facts`], and padding.
+const ENTRY_BYTES: usize = 256;
 
 /// The parts of an object that selectors match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    pub labels: BTreeMap<String, String>,
-    pub fields: BTreeMap<&'static str, String>,
+    pub labels: Pairs,
+    pub fields: Pairs,
 }
 
 impl Facts {
@@ -39,8 +39,40 @@ impl Facts {
     /// Returns the facts of an object.
     pub fn of(resource: &api::Resource, object: &Value) -> Self {
         let labels = meta(object, "labels").and_then(Value::as_object).into_iter().flatten();
-        let labels = labels.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect();
-        Self { labels, fields: model::selectable_fields(resource, object) }
+        let labels = labels.filter_map(|(key, value)| Some((key.as_str(), value.as_str()?))).collect();
+        Self { labels: Pairs::new(&labels), fields: Pairs::new(&model::selectable_fields(resource, object)) }
+    }
+}
+
+/// An immutable map of strings in two allocations. A `BTreeMap` takes two for each entry, and 500 bytes of its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Pairs {
+    text: Box<str>,
+    /// Offsets in `text` of each key, its value, and the value's end, in order of the keys.
+    offsets: Box<[[u32; 3]]>,
+}
+
+impl Pairs {
+    fn new(pairs: &BTreeMap<&str, impl AsRef<str>>) -> Self {
+        let mut text = String::new();
+        let mut append = |part: &str| {
+            text.push_str(part);
+            u32::try_from(text.len()).expect("an object is smaller than 4 GiB")
+        };
+        let offsets = pairs.iter().map(|(key, value)| ["", key, value.as_ref()].map(&mut append)).collect();
+        Self { text: text.as_str().into(), offsets }
+    }
+
+    /// Returns the value of a key.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        let part = |from: u32, to: u32| &self.text[from as usize..to as usize];
+        let found = self.offsets.binary_search_by_key(&key, |[key, value, _]| part(*key, *value)).ok()?;
+        let [_, value, end] = self.offsets[found];
+        Some(part(value, end))
+    }
+
+    fn bytes(&self) -> usize {
+        self.text.len() + size_of_val(&*self.offsets)
     }
 }
 
@@ -66,8 +98,8 @@ impl Selector {
 
     /// Returns whether an object with these facts matches.
     pub fn matches(&self, facts: &Facts) -> bool {
-        let field = |name: &str| facts.fields.get(name).map(String::as_str);
-        self.labels.matches(&facts.labels) && self.fields.matches_by(field)
+        self.labels.requirements.iter().all(|it| it.allows(facts.labels.get(&it.key)))
+            && self.fields.matches_by(|name| facts.fields.get(name))
     }
 }
 
@@ -90,7 +122,8 @@ impl States {
         self.remove(key);
         self.bytes += size(key, facts);
         self.by_key.insert(key.clone(), (revision, Arc::clone(facts)));
-        while self.by_key.len() > MAX_CACHED || self.bytes > MAX_CACHED_BYTES {
+        // Evicting the least recently used would make a list of too many objects miss every one.
+        while self.bytes > MAX_CACHED_BYTES {
             let Some((key, (_, facts))) = self.by_key.pop_first() else { break };
             self.bytes -= size(&key, &facts);
         }
@@ -104,8 +137,7 @@ impl States {
 }
 
 fn size(key: &Bytes, facts: &Facts) -> usize {
-    let labels: usize = facts.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
-    key.len() + labels + facts.fields.values().map(String::len).sum::<usize>()
+    ENTRY_BYTES + key.len() + facts.labels.bytes() + facts.fields.bytes()
 }
 
 impl FactsCache {
@@ -175,5 +207,36 @@ mod tests {
         assert_eq!(cache.states().by_key.len(), 8);
         let counted: usize = cache.states().by_key.iter().map(|(key, (_, facts))| size(key, facts)).sum();
         assert_eq!(cache.states().bytes, counted);
+    }
+
+    /// Returns the number of pods that the second of two lists has to parse.
+    fn parsed_again(pods: usize, labels: &Value) -> usize {
+        let pod = json!({
+            "metadata": {"namespace": "production", "name": "storefront-7d9c6b5f48-x2x7q", "labels": labels},
+            "spec": {"nodeName": "ip-10-0-100-200.ec2.internal", "restartPolicy": "Always",
+                "schedulerName": "default-scheduler", "serviceAccountName": "storefront"},
+            "status": {"phase": "Running", "podIP": "10.100.200.100"},
+        });
+        let facts = Arc::new(Facts::of(api::resource::find("", "Pod").unwrap(), &pod));
+        let cache = FactsCache::default();
+        let list = || {
+            let keys = (0..pods).map(|n| Bytes::from(format!("/registry/core/pods/production/storefront-{n:016}")));
+            let missing = keys.filter(|key| cache.cached(key, 7).is_none());
+            missing.inspect(|key| cache.states().insert(key, 7, &facts)).count()
+        };
+        assert_eq!(list(), pods);
+        list()
+    }
+
+    #[test]
+    fn the_pods_of_the_largest_cluster_are_parsed_once() {
+        let labels: Value = (0..8).map(|n| (format!("app.kubernetes.io/label-{n}"), "storefront-1.2.3")).collect();
+        assert_eq!([15_000, 150_000].map(|pods| parsed_again(pods, &labels)), [0, 0]);
+    }
+
+    #[test]
+    fn only_the_objects_beyond_the_bound_are_parsed_again() {
+        let labels = json!({"a": "x".repeat(MAX_CACHED_BYTES / 100)});
+        assert_eq!([100, 1000].map(|pods| parsed_again(pods, &labels)), [1, 901]);
     }
 }

@@ -288,7 +288,7 @@ fn feeds_of_values<'a>(
     {
         let [before, after] = change.facts(facts);
         let value =
-            |facts: &Option<Arc<crate::changes::facts::Facts>>| facts.as_ref()?.fields.get(field.as_str()).cloned();
+            |facts: &Option<Arc<crate::changes::facts::Facts>>| facts.as_ref()?.fields.get(field).map(str::to_owned);
         let (before, after) = (value(before), value(after));
         let different = if before == after { None } else { before };
         for value in [after, different].into_iter().flatten() {
