@@ -242,8 +242,15 @@ impl Follower {
 
     fn track_starts(&mut self) {
         if self.follows_pods {
-            self.waiting.iter().for_each(|start| self.compiler.start_pod(&start.pod, &start.addresses));
             let caches = self.following.caches();
+            for Start { pod, addresses, .. } in &mut self.waiting {
+                // The node agent's copy may be older than the last event that the pod ever gets.
+                let cached = caches.get::<Pod>(pod.namespace(), pod.name());
+                if let Some(newer) = cached.filter(|it| it.uid() == pod.uid() && version(&***it) > version(pod)) {
+                    pod.metadata.labels.clone_from(&newer.metadata.labels);
+                }
+                self.compiler.start_pod(pod, addresses);
+            }
             self.compiler.forget_lost(caches.revision(Pod::resource()), |namespace, name, uid| {
                 caches.get::<Pod>(namespace, name).is_some_and(|pod| pod.uid() == uid)
             });

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// Node, namespace, name, addresses, labels and named ports of each pod.
 const PODS: &str = "
@@ -512,4 +513,32 @@ proptest! {
         let resolved = |table: Table| table.next(&filter).resolved();
         prop_assert_eq!(resolved(table), resolved(Table::default()));
     }
+}
+
+/// A filter is an immutable value, so a set of peers that changes is copied, once for each batch of changes.
+#[test]
+fn a_remote_pod_costs_only_the_sets_of_peers_that_it_changes() {
+    let sets = |filter: &Filter| -> Vec<_> {
+        let allowed = filter.0.values().next().unwrap().ingress.iter().flatten();
+        allowed.filter_map(|it| if let Peers::Pods(set) = &it.peers { Some(set.clone()) } else { None }).collect()
+    };
+    // Returns the number of copied addresses, or `None` if no filter is compiled.
+    let copied = |changed: &str| {
+        [20, 200].map(|size| {
+            let mut compiler = compiler();
+            for app in ["many", "few"] {
+                let spec = format!("ingress: [{{from: [{{podSelector: {{matchLabels: {{app: {app}}}}}}}]}}]");
+                compiler.set_policy(&policy(app, &spec));
+            }
+            (0..size).for_each(|n| compiler.set_pod(&pod(&format!("n2 default p{n} 10.0.3.{n} app=many -"))));
+            let old = sets(&compiler.filter().unwrap());
+            compiler.set_pod(&pod(changed));
+            let new = sets(&compiler.filter()?).into_iter().zip(old).filter(|(new, old)| !Arc::ptr_eq(new, old));
+            Some(new.map(|(set, _)| set.len()).sum::<usize>())
+        })
+    };
+    assert_eq!(copied("n2 default new 10.0.4.1 app=other -"), [None, None]);
+    assert_eq!(copied("n2 default p0 10.0.3.0 app=many,more=labels -"), [None, None]);
+    assert_eq!(copied("n2 default new 10.0.4.1 app=few -"), [Some(1), Some(1)]);
+    assert_eq!(copied("n2 default new 10.0.4.1 app=many -"), [Some(21), Some(201)]);
 }

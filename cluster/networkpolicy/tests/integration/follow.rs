@@ -160,3 +160,19 @@ fn a_pod_waits_while_the_kernel_refuses_its_rules() {
         assert_eq!(kernel.state(), (vec!["10.1.0.2".to_owned()], 2));
     });
 }
+
+/// No later event need correct the labels, because the API server omits those that change nothing for policies.
+#[test]
+fn an_outdated_copy_of_a_starting_pod_does_not_undo_its_labels() {
+    block_on(async {
+        let api = Api::start().await;
+        create_policy(&api, "a", "web");
+        let (policies, kernel) = start(&api).await;
+        let outdated = create_pod(&api, "db");
+        let patch = json!({"metadata": {"labels": {"app": "web"}}, "status": {"podIPs": [{"ip": ip(2)[0]}]}});
+        api.write("PATCH", &format!("{PODS}/db"), &patch);
+        until("the pod has rules", || !kernel.state().0.is_empty()).await;
+        assert_eq!(policies.protect(&outdated, &ip(2)).await, Ok(()));
+        assert_eq!(kernel.state().0, ["10.1.0.2"]);
+    });
+}
