@@ -288,6 +288,9 @@ impl Watch {
                 return Err(self.end_with(status).await);
             }
             let Some(event) = self.event_of(change) else { continue };
+            if event == EventType::Modified && change.is_invisible(self.format.form, render::same_network) {
+                continue;
+            }
             let line = match change.cached(event, &self.format).filter(|_| self.options.custom_fields.is_empty()) {
                 Some(line) => Ok(line),
                 None => Box::pin(self.encode_change(change, event)).await,

@@ -1,7 +1,7 @@
 //! A change of one object, and the watch events for it. They are decoded and encoded once for all watches.
 
 use crate::changes::facts::{Facts, FactsCache};
-use crate::request::accept::{Encoding, Form};
+use crate::request::accept::{Encoding, Form, View};
 use crate::storage::encryption::Encryption;
 use crate::storage::stored::Stored;
 use api::{Resource, Status};
@@ -23,6 +23,8 @@ pub struct ObjectChange {
     /// The error if a state cannot be decrypted. That state is then `None`.
     pub unreadable: Option<Box<Status>>,
     facts: OnceLock<[Option<Arc<Facts>>; 2]>,
+    /// Whether the network view is the same before and after.
+    same_network: OnceLock<bool>,
     /// Encoded events that were requested and not yet released.
     encoded: Mutex<Vec<(EventType, EventFormat, Bytes)>>,
 }
@@ -89,6 +91,7 @@ impl ObjectChange {
             before,
             unreadable,
             facts: OnceLock::new(),
+            same_network: OnceLock::new(),
             encoded: Mutex::default(),
         }
     }
@@ -108,6 +111,15 @@ impl ObjectChange {
             }
             [before, after]
         })
+    }
+
+    /// Returns whether a watch in this form needs no MODIFIED event. Every node watches the network view of all pods,
+    /// and reads nothing else of them. `same_network` compares the states, once for all watches.
+    pub fn is_invisible(&self, form: Form, same_network: fn(&Stored, &Stored) -> bool) -> bool {
+        let (Form::View(View::Network), Some(before), Some(after)) = (form, &self.before, &self.after) else {
+            return false;
+        };
+        *self.same_network.get_or_init(|| same_network(before, after))
     }
 
     /// Returns the object that an event of this type contains. A deleted object has its last state, with the revision

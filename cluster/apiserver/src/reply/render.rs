@@ -12,6 +12,8 @@ use api::{Status, Timestamp};
 use bytes::Bytes;
 use serde_json::{Value, json};
 
+pub use super::views::same_network;
+
 /// Returns an object as a JSON document. A Table has column definitions only with `headers`.
 ///
 /// # Errors

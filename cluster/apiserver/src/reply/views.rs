@@ -20,6 +20,15 @@ pub(super) fn write(view: View, stored: &Stored, out: &mut Vec<u8>) -> Result<bo
     }
 }
 
+/// Returns whether two states are of a pod, and their network views differ only in the version.
+pub fn same_network(before: &Stored, after: &Stored) -> bool {
+    let view = |stored: &Stored| {
+        let mut out = Vec::new();
+        write(View::Network, stored, &mut out).ok()?.then_some(out)
+    };
+    view(&before.at(after.revision)).is_some_and(|before| Some(before) == view(after))
+}
+
 fn write_metadata(stored: &Stored, out: &mut Vec<u8>) -> Result<bool, Status> {
     let mut object = stored.pick(&["metadata", "type"])?;
     let is_managed = match stored.resource.names() {

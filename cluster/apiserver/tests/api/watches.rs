@@ -216,3 +216,30 @@ fn versions_are_honoured() {
         assert_eq!(any.body["data"]["k"], "2");
     });
 }
+
+#[test]
+fn the_network_view_has_events_only_for_changes_that_it_shows() {
+    let events = |updates: usize| {
+        simulator::block_on(async move {
+            let (api, pods) = (Api::new().await, "/api/v1/namespaces/a/pods");
+            let path = format!("{pods}?watch=true");
+            let watches = [api.watch_as(&path, "application/json;view=network").await, api.watch(&path).await];
+            let spec = json!({"containers": [{"name": "c", "image": "i"}]});
+            api.create(pods, &json!({"metadata": {"name": "p"}, "spec": spec})).await;
+            let hidden = (0..updates).map(|number| json!({"message": number.to_string()}));
+            let address = json!({"podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}]});
+            for status in hidden.chain([address, json!({"phase": "Failed"})]) {
+                api.call("PATCH", &format!("{pods}/p/status"), &json!({"status": status}).to_string()).await;
+            }
+            api.call("PATCH", &format!("{pods}/p"), r#"{"metadata":{"labels":{"a":"b"}}}"#).await;
+            let mut counts = [1, 1];
+            for (mut watch, count) in watches.into_iter().zip(&mut counts) {
+                while watch.next().await.unwrap()["object"]["metadata"]["labels"]["a"] != "b" {
+                    *count += 1;
+                }
+            }
+            counts
+        })
+    };
+    assert_eq!([3, 30].map(events), [[4, 7], [4, 34]]);
+}
