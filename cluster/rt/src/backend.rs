@@ -44,6 +44,11 @@ pub trait Backend: Network + Process + Sync {
     fn compute(&self, work: &mut dyn FnMut());
     async fn shutdown_signal(&self);
 
+    fn count(&self, work: crate::cpu::Work, amount: usize);
+    /// Returns a time in nanoseconds that advances while the current task works.
+    fn busy_ns(&self) -> u64;
+    fn cores(&self) -> usize;
+
     /// Returns the nanoseconds since an origin that the backend chooses.
     fn monotonic_ns(&self) -> u64;
     /// Returns the nanoseconds since 1970 in UTC.

@@ -26,6 +26,11 @@ impl<T: Clone> Live<T> {
         self.0.1.notify_waiters();
     }
 
+    /// Returns whether `other` is a clone of this.
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Completes at the first [`set`](Self::set) after this call. Call it before reading the value, to miss no change.
     pub fn changed(&self) -> Notified<'_> {
         self.0.1.notified()

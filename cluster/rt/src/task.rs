@@ -200,7 +200,7 @@ pub async fn yield_now() {
 }
 
 /// Runs CPU-bound or blocking `work` on a blocking thread, so that it does not delay other tasks. In the simulator,
-/// where computing takes no time, it runs inline after a [`yield_now`].
+/// it runs inline after a [`yield_now`].
 ///
 /// On a real machine `work` runs to completion even if the caller is dropped. A panic in it propagates to the caller.
 /// `name` is for logs.
@@ -222,7 +222,7 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
     output.expect("the future has completed")
 }
 
-/// Runs a long computation in place, while another thread takes over the other tasks. In a simulation it takes no time.
+/// Runs a long computation in place, while another thread takes over the other tasks.
 pub fn compute<T>(work: impl FnOnce() -> T) -> T {
     let (mut work, mut output) = (Some(work), None);
     backend::current().compute(&mut || output = work.take().map(|work| work()));

@@ -4,12 +4,14 @@ mod disk;
 mod folder;
 mod fs;
 mod net;
+mod pools;
 mod process;
 mod remove;
 mod stand_in;
 mod walk;
 
 use crate::backend::{self, Backend, Cryptography, FileSystem, Output, Signer, Supervision, Task, Timer, Work};
+use crate::cpu::{self, Pool};
 use crate::random::Random;
 use crate::task::{BoxFuture, JoinError, downcast};
 use crate::time::nanoseconds;
@@ -19,25 +21,22 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use rustix::rand::{GetRandomFlags, getrandom};
 use rustls::crypto::CryptoProvider;
-use std::convert::Infallible;
+
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Interval at which free memory is returned to the system.
-const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
-
-pub(crate) static RELEASE_MEMORY: OnceLock<fn()> = OnceLock::new();
+pub(crate) use pools::{RELEASE_MEMORY, block_on};
 
 pub(crate) struct Real;
 
 #[async_trait]
 impl Backend for Real {
     fn spawn(&self, _: &'static str, _: Option<Supervision>, future: BoxFuture<'static, Output>) -> Box<dyn Task> {
-        Box::new(tokio::spawn(future))
+        Box::new(pools::runtime(Pool::entered()).spawn(future))
     }
 
     async fn unblock(&self, name: &'static str, work: Work) -> Output {
@@ -70,6 +69,17 @@ impl Backend for Real {
             // Without handlers, these signals terminate the process by default.
             _ => std::future::pending().await,
         }
+    }
+
+    fn count(&self, _: cpu::Work, _: usize) {}
+
+    fn busy_ns(&self) -> u64 {
+        self.monotonic_ns()
+    }
+
+    fn cores(&self) -> usize {
+        static CORES: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
+        *CORES
     }
 
     fn monotonic_ns(&self) -> u64 {
@@ -156,37 +166,6 @@ impl Task for tokio::task::JoinHandle<Output> {
 
     fn is_finished(&self) -> bool {
         self.is_finished()
-    }
-}
-
-/// Calls `poll` on a new multi-threaded runtime until it is ready.
-pub(crate) fn block_on(poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) {
-    assert!(backend::is_real(), "block_on is for real machines");
-    tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .expect("a program that cannot have threads cannot begin")
-        .block_on(async {
-            tokio::select! {
-                biased;
-                () = std::future::poll_fn(poll) => {}
-                never = release_memory() => match never {},
-            }
-        });
-}
-
-async fn release_memory() -> Infallible {
-    let Some(&release) = RELEASE_MEMORY.get() else { return std::future::pending().await };
-    loop {
-        tokio::time::sleep(RELEASE_INTERVAL).await;
-        release();
-        for _ in 0..tokio::runtime::Handle::current().metrics().num_workers() {
-            tokio::spawn(async move {
-                release();
-                // A task cannot choose its worker. Occupying this one makes idle workers take the other tasks.
-                std::thread::sleep(Duration::from_millis(1));
-            });
-        }
     }
 }
 

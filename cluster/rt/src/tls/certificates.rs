@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// ALPN protocol that all clients and servers offer. Without ALPN, a client would be free to use HTTP/2.
-const PROTOCOL: &[u8] = b"http/1.1";
+pub(super) const PROTOCOL: &[u8] = b"http/1.1";
 /// Protocol that some servers offer in addition.
 pub(super) const HTTP2: &[u8] = b"h2";
 

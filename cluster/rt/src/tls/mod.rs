@@ -345,11 +345,36 @@ impl ClientTls {
 
     /// Returns a copy of these settings that offers HTTP/2 instead of HTTP/1.1. It is not renewed with them.
     pub fn for_http2(&self) -> Self {
+        self.offering(&[certificates::HTTP2])
+    }
+
+    /// Like [`Self::for_http2`], but lets the server choose HTTP/1.1.
+    pub fn preferring_http2(&self) -> Self {
+        self.offering(&[certificates::HTTP2, certificates::PROTOCOL])
+    }
+
+    fn offering(&self, protocols: &[&[u8]]) -> Self {
         Self(self.0.as_ref().map(|connector| {
             let mut config = rustls::ClientConfig::clone(connector.get().config());
-            config.alpn_protocols = vec![certificates::HTTP2.to_vec()];
+            config.alpn_protocols = protocols.iter().map(|it| it.to_vec()).collect();
             Live::new(Arc::new(config).into())
         }))
+    }
+
+    /// Returns whether `other` is a clone of these settings, or both are plain.
+    pub fn is_same(&self, other: &Self) -> bool {
+        match (&self.0, &other.0) {
+            (Some(own), Some(other)) => own.is_same(other),
+            (own, other) => own.is_none() && other.is_none(),
+        }
+    }
+
+    /// Completes when the settings are [renewed](Self::renew).
+    pub async fn renewed(&self) {
+        match &self.0 {
+            Some(settings) => settings.changed().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Secures a tunnelled connection to the server at `address`. Returns it unchanged if connections are plain.

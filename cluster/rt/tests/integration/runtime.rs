@@ -161,3 +161,21 @@ fn task_with_blocking_work_is_dropped_without_a_panic_at_shutdown() {
         assert!(!fates.recv().unwrap());
     }
 }
+
+#[test]
+fn a_busy_pool_delays_no_other() {
+    use rt::cpu::{Pool, cores};
+    rt::task::block_on(async {
+        let barrier = std::sync::Arc::new(std::sync::Barrier::new(Pool::Main.threads(cores()) + 1));
+        let block = |_| {
+            let barrier = barrier.clone();
+            rt::task::spawn("blocked", async move { barrier.wait() })
+        };
+        let _blocked: Vec<_> = (0..Pool::Main.threads(cores())).map(block).collect();
+        let name = async { std::thread::current().name().map(String::from) };
+        let child = Pool::Consensus.enter(|| rt::task::spawn("parent", async { rt::task::spawn("child", name).await }));
+        let name = child.await;
+        barrier.wait();
+        assert_eq!(name, Ok(Ok(Some("consensus".to_owned()))));
+    });
+}

@@ -55,6 +55,7 @@ use crate::format::Format;
 use crate::types::Event;
 use input::Input;
 use raft::{Index, NodeId, Role, Term};
+use rt::cpu::Pool;
 use rt::task::{AbortOnDrop, BoxFuture};
 use shared::MemberState;
 use std::fmt;
@@ -135,7 +136,10 @@ impl Member {
     /// # Errors
     /// See [`StartError`]; nothing is left running.
     pub fn start(config: MemberConfig) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(start::start(config))
+        Box::pin(async move {
+            let starting = Pool::Consensus.enter(|| rt::task::spawn("member-start", start::start(config)));
+            starting.abort_on_drop().await.expect("only a panic ends the start without a result")
+        })
     }
 
     /// Returns the member's current status. Cheap, except for the list of leases.

@@ -16,6 +16,7 @@ use crate::snapshot_file::SnapshotError;
 use crate::state::RestoreError;
 use crate::wal::WalError;
 use remedy::Remedy;
+use rt::cpu::Pool;
 use rt::net::TcpListener;
 use std::io;
 use std::sync::Arc;
@@ -96,7 +97,8 @@ pub async fn start(config: MemberConfig) -> Result<Member, StartError> {
     }
     if let Some(listener) = client_listener {
         let clients = ClientListener { inbox: inbox.clone(), shared: Arc::clone(&shared), progress_interval };
-        supervisor.listeners.push(rt::task::spawn("client-accept", clients.run(listener)).abort_on_drop());
+        let accepting = Pool::Main.enter(|| rt::task::spawn("client-accept", clients.run(listener)));
+        supervisor.listeners.push(accepting.abort_on_drop());
     }
     let end = Arc::new(End::default());
     let supervisor = rt::task::spawn("member-supervisor", supervisor.run(phase, Arc::clone(&end))).abort_on_drop();

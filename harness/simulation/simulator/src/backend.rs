@@ -3,7 +3,7 @@
 use crate::context::{self, NodeContext};
 use crate::cryptography::Seeded;
 use crate::signer::HashSigner;
-use crate::{Executor, net, turmoil};
+use crate::{Executor, cpu, net, turmoil};
 use async_trait::async_trait;
 use rt::backend::{
     Backend, Cryptography, Dir, FileSystem, KernelChange, Network, Output, Process, REAL, Signer, Stream, Supervision,
@@ -56,6 +56,18 @@ impl Backend for Simulated {
 
     async fn shutdown_signal(&self) {
         node().attached.signal().await;
+    }
+
+    fn count(&self, work: rt::cpu::Work, amount: usize) {
+        cpu::count(work, amount);
+    }
+
+    fn busy_ns(&self) -> u64 {
+        with_node(|node| node.cpu.busy_ns())
+    }
+
+    fn cores(&self) -> usize {
+        cpu::CORES
     }
 
     fn monotonic_ns(&self) -> u64 {

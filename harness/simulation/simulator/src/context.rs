@@ -16,6 +16,7 @@ use std::task::{Context, Poll};
 
 use crate::backend::Simulated;
 use crate::child::Attached;
+use crate::cpu::Cpu;
 use crate::disk::SimDisk;
 use crate::seeds::seed_of;
 use crate::{Executor, HostId, TaskFaults, World};
@@ -30,6 +31,7 @@ pub(crate) struct NodeContext {
     pub(crate) process: u64,
     pub(crate) world: World,
     pub(crate) disk: Arc<SimDisk>,
+    pub(crate) cpu: Arc<Cpu>,
     pub(crate) executor: Executor,
     pub(crate) task_faults: TaskFaults,
     pub(crate) attached: Attached,
@@ -48,6 +50,7 @@ impl NodeContext {
             process: entry.starts,
             world: world.clone(),
             disk: entry.disk.clone(),
+            cpu: entry.cpu.clone(),
             executor: world.new_executor(host, &entry.name),
             task_faults: TaskFaults::new(entry.fault_hits.clone()),
             attached,

@@ -16,6 +16,7 @@ use std::task::{Poll, Waker};
 
 use crate::child::Attached;
 use crate::context::NodeContext;
+use crate::cpu::Cpu;
 use crate::disk::SimDisk;
 use crate::seeds::seed_of;
 use rt::random::Random;
@@ -60,6 +61,7 @@ pub enum ExitReason {
 pub(super) struct Host {
     pub(super) name: Arc<str>,
     pub(super) disk: Arc<SimDisk>,
+    pub(super) cpu: Arc<Cpu>,
     program: Option<Program>,
     /// Number of processes started.
     pub(super) starts: u64,
@@ -94,6 +96,7 @@ impl World {
         Host {
             name: name.into(),
             disk: Arc::new(SimDisk::new(self.disk_config(), Random::from_seed(seed))),
+            cpu: Arc::default(),
             program: None,
             starts: 0,
             boots: 0,
@@ -258,6 +261,7 @@ impl World {
             Executor::Turmoil(process) => process.kill(),
         }
         node.task_faults.clear();
+        node.cpu.clear();
         for waker in waiting {
             waker.wake();
         }

@@ -40,6 +40,7 @@ mod agenda;
 mod backend;
 mod child;
 mod context;
+mod cpu;
 mod cryptography;
 mod disk;
 mod fs;

@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use madsim::runtime::NodeHandle;
 
 use crate::context::{InContext, NodeContext, under};
+use crate::cpu::Usage;
 use rt::backend::{self, Output, Supervision};
 use rt::task::{BoxFuture, JoinError, JoinHandle};
 use rt::time::{Sleep, sleep};
@@ -42,7 +43,8 @@ impl NodeContext {
     ) -> Box<dyn backend::Task> {
         let meter = self.world.meter(name);
         let task = InContext::new(self.clone(), future);
-        let task = Task { task, node: self.clone(), name, supervision, registration: None, delay: None, meter };
+        let usage = Usage::new();
+        let task = Task { task, usage, node: self.clone(), name, supervision, registration: None, delay: None, meter };
         Box::new(match &self.executor {
             Executor::Madsim(node) => TaskHandle::Madsim(node.spawn(task)),
             Executor::Turmoil(process) => process.spawn(task).map_or(TaskHandle::Gone, TaskHandle::Turmoil),
@@ -96,6 +98,7 @@ struct Task {
     delay: Option<InContext<Sleep>>,
     /// Entry of the profile that counts this task's cost; `None` without profiling.
     meter: Option<u32>,
+    usage: Usage,
 }
 
 impl Task {
@@ -137,12 +140,15 @@ impl Future for Task {
         {
             return Poll::Pending;
         }
-        if let Some(poll) = this.apply_faults(cx) {
+        if !this.usage.is_waiting()
+            && let Some(poll) = this.apply_faults(cx)
+        {
             return poll;
         }
         let since = this.meter.map(|_| profile::ticks());
         let task = &mut this.task;
-        let polled = catch_unwind(AssertUnwindSafe(|| Pin::new(task).poll(cx)));
+        let step = |cx: &mut Context<'_>| catch_unwind(AssertUnwindSafe(|| Pin::new(task).poll(cx)));
+        let polled = ready!(this.usage.step(&this.node.cpu, &this.node.world, cx, step));
         if let (Some(meter), Some(since)) = (this.meter, since) {
             this.node.world.measured(meter, since);
         }

@@ -114,6 +114,7 @@ impl Socket {
                 room -= taken;
             }
             let written = pipe.written - before;
+            crate::cpu::count_sent(written);
             pipe.wrote_ns = now;
             network.stats.bytes += written;
             let blown = side == SERVER && network.holds_back(c);

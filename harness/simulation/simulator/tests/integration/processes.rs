@@ -536,3 +536,21 @@ fn a_supervised_task_that_dies_is_replaced_and_no_other() {
         assert_eq!(scene.world.task_faults_felt(scene.b, "counter other"), 0);
     });
 }
+
+#[test]
+fn work_delays_only_its_own_pool() {
+    use rt::cpu::{self, Pool, Work};
+    check(|scene| async move {
+        scene.world.start(scene.b, || Box::pin(pending()));
+        scene.world.set_cpu(scene.b, 10);
+        let measure = async {
+            let work = || spawn("work", async { cpu::measure(|| cpu::count(Work::Handshake, 1_000)).1 });
+            let began = Instant::now();
+            let took = Pool::Background.scope(async { [work().await, work().await] }).await[0].unwrap();
+            let start_in = |pool: Pool| pool.enter(|| spawn("light", async move { began.elapsed() }));
+            (took, start_in(Pool::Consensus).await.unwrap(), start_in(Pool::Background).await.unwrap())
+        };
+        let (took, other, same) = scene.world.spawn_on(scene.b, "measure", measure).await.unwrap();
+        assert!(took > s(1) && other < ms(1) && same >= took, "{took:?} {other:?} {same:?}");
+    });
+}
