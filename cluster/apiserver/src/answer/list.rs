@@ -13,6 +13,7 @@ use crate::reply::{Reply, render};
 use crate::request::accept::Form;
 use crate::request::query::{AskedVersion, ListOptions, VersionMatch};
 use crate::request::route::Target;
+use crate::request::shares::Steps;
 use crate::storage::encryption::is_encrypted;
 use crate::storage::keys;
 use crate::storage::stored::{Stored, write};
@@ -177,8 +178,11 @@ impl Core {
         {
             tree.check_revision(revision).map_err(|kind| gone(kind, token.as_ref()))?;
             let spans = self.narrow(target, options, span, listed);
-            let mut kvs = spans.iter().flat_map(|span| tree.at(span, revision).expect("the revision was checked"));
+            let mut kvs: Box<dyn Iterator<Item = &KeyValue> + Send> =
+                Box::new(spans.iter().flat_map(|span| tree.at(span, revision).expect("the revision was checked")));
+            let mut steps = Steps::default();
             while let Some(kv) = kvs.next() {
+                steps.pass(kv.value.len()).await;
                 let is_full = options.limit > 0 && (selected.len() == options.limit || bytes >= PAGE_BYTES);
                 if is_full && options.selects_all() {
                     let counted = token.as_ref().and_then(|token| token.remaining?.checked_sub(selected.len()));
@@ -228,9 +232,13 @@ impl Core {
             return Ok(items);
         }
         let reader = self.item_reader(target);
-        let select =
-            |item: Item| reader.open(&item).map(|stored| options.selects_custom(target, &stored).then_some(item));
-        items.into_iter().map(select).filter_map(Result::transpose).collect()
+        let mut steps = Steps::default();
+        let mut selected = Vec::new();
+        for item in items {
+            steps.pass(item.bytes()).await;
+            selected.extend(options.selects_custom(target, &reader.open(&item)?).then_some(item));
+        }
+        Ok(selected)
     }
 
     /// Returns the object in `kv` if it matches. `revision` is that of the list, or 0 for the latest.

@@ -69,7 +69,7 @@ fn levels(text: &mut Text, view: &ApiServerView) {
     each("nominal_limit_seats", Gauge, "Maximum number of concurrent requests.", |level| level.seats as u64);
     each("current_executing_requests", Gauge, "Requests being executed.", |level| level.executing as u64);
     each("current_inqueue_requests", Gauge, "Requests waiting in queues.", |level| level.waiting as u64);
-    each("rejected_requests_total", Counter, "Requests rejected because the queues were full.", |level| level.refused);
+    each("rejected_requests_total", Counter, "Requests refused with 429.", |level| level.refused);
 }
 
 fn audit(text: &mut Text, counts: &AuditCounts) {

@@ -11,7 +11,7 @@
 //! so its clients notice.
 //!
 //! **Invariant:** a watch gets every change that its selector matches, each once and in order, or ends with 410
-//! (`a_watch_reports_every_change_of_selected_objects`).
+//! (`a_watch_reports_every_change_of_selected_objects`). The network view omits those that it does not show.
 
 use crate::answer::list::{span, too_large};
 use crate::changes::event::{EventFormat, EventType, ObjectChange, event_type};
@@ -25,6 +25,7 @@ use crate::reply::{Reply, render};
 use crate::request::accept::{Encoding, Form};
 use crate::request::query::{AskedVersion, ListOptions};
 use crate::request::route::Target;
+use crate::request::shares::Steps;
 use crate::storage::stored::{Stored, write};
 use api::Status;
 use api::protobuf::{MessageKind, WATCH_CONTENT_TYPE};
@@ -214,15 +215,7 @@ impl Watch {
 
     /// Sends all existing objects as if they had just been added.
     async fn send_state(&mut self, tree: Tree) -> Result<(), End> {
-        let spans = self.core.narrow(&self.target, &self.options, self.keys.clone(), tree.revision());
-        let selected: Result<Vec<KeyValue>, Status> = spans
-            .iter()
-            .flat_map(|span| tree.latest(span))
-            .filter_map(|version| {
-                let stored = self.core.select(&self.target, &self.selector, 0, &version.kv);
-                stored.map(|stored| stored.map(|_| version.kv.clone())).transpose()
-            })
-            .collect();
+        let selected = self.existing(&tree).await;
         // A client that does not read must not keep the whole store and its history in memory.
         drop(tree);
         let mut unsent = self.or_end(selected).await?.into_iter();
@@ -230,18 +223,35 @@ impl Watch {
         let kind =
             render::message_kind(&self.target, self.format.form).filter(|_| self.format.encoding == Encoding::Protobuf);
         let mut chunk = Vec::new();
+        let mut steps = Steps::default();
         while !unsent.as_slice().is_empty() {
             let batch = unsent.by_ref().take(STATE_BATCH).collect();
             let items = self.core.items_of(&self.target, &self.options, batch).await;
             for item in self.or_end(items).await? {
                 let written = self.write_added(&reader, &item, kind.as_ref(), &mut chunk);
                 self.or_end(written).await?;
-                if chunk.len() >= MAX_CHUNK_BYTES {
+                rt::cpu::count(rt::cpu::Work::EncodedByte, item.bytes());
+                if steps.is_full_after(item.bytes()) || chunk.len() >= MAX_CHUNK_BYTES {
                     self.send(std::mem::take(&mut chunk).into()).await?;
                 }
             }
         }
         self.send(chunk.into()).await
+    }
+
+    /// Returns the selected objects of a tree.
+    async fn existing(&self, tree: &Tree) -> Result<Vec<KeyValue>, Status> {
+        let mut steps = Steps::default();
+        let mut selected = Vec::new();
+        for span in self.core.narrow(&self.target, &self.options, self.keys.clone(), tree.revision()) {
+            for version in tree.latest(&span) {
+                steps.pass(version.kv.value.len()).await;
+                selected.extend(
+                    self.core.select(&self.target, &self.selector, 0, &version.kv)?.map(|_| version.kv.clone()),
+                );
+            }
+        }
+        Ok(selected)
     }
 
     /// Appends the event for an existing object. `kind` is set if the watch is in protobuf.

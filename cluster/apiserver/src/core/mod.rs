@@ -25,8 +25,9 @@ use crate::identity::freshness::Freshness;
 use crate::identity::oidc::Provider;
 use crate::reply::messages::MessageCache;
 use crate::request::extension::Extension;
-use crate::request::fairness::Fairness;
+use crate::request::fairness::{Fairness, LARGE_WRITE_SEATS};
 use crate::request::route::Target;
+use crate::request::shares::Shares;
 use crate::storage::store::{Store, status, still_joining};
 use crate::storage::stored::Stored;
 use crate::txn::batches::Batches;
@@ -86,6 +87,8 @@ pub struct Core {
     pub extension: OnceLock<Arc<dyn Extension>>,
     /// Priority and fairness: queues of requests that wait for a seat.
     pub fairness: Fairness,
+    pub(crate) large_writes: Fairness,
+    pub(crate) shares: Arc<Shares>,
     /// Counters of requests and responses.
     pub counters: Counters,
     /// Metrics of client certificates and APIServices.
@@ -154,6 +157,8 @@ impl Core {
         Self {
             metrics: telemetry::Registry::enabled(),
             fairness: Fairness::new(config.max_requests_in_flight),
+            large_writes: Fairness::new(LARGE_WRITE_SEATS),
+            shares: Arc::default(),
             oidc: config.oidc.clone().map(Provider::new),
             audit: config.audit.clone().map(AuditLog::new).map(Arc::new),
             config,

@@ -21,6 +21,16 @@ pub enum Item {
     Presented(Stored),
 }
 
+impl Item {
+    /// Returns its size in the store.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Raw(kv) => kv.value.len(),
+            Self::Presented(stored) => stored.bytes(),
+        }
+    }
+}
+
 /// Decodes the items of one request.
 #[derive(Clone, Debug)]
 pub struct ItemReader {

@@ -7,8 +7,11 @@ use super::items::{Item, ItemReader};
 use super::render::{self, meta_version};
 use crate::model;
 use crate::request::accept::{Encoding, Form};
+use crate::request::shares::{Share, Steps};
 use api::protobuf::MessageKind;
 use api::{Status, Timestamp, table, yaml};
+use bytes::Bytes;
+use rt::cpu::{self, Work};
 use rt::time::Instant;
 use serde_json::{Map, Value, json};
 use std::task::{Context, Poll};
@@ -20,9 +23,6 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// Time in which a client must read a list, whose unsent objects outlive compaction. Upstream allows one minute.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// Number of items above which measuring a list can take milliseconds, and must not block other requests.
-const MANY_ITEMS: usize = 1_000;
 
 /// A list or a Table.
 pub struct List {
@@ -38,7 +38,9 @@ pub struct List {
     /// The bytes after the last item, until they are in the buffer.
     tail: Vec<u8>,
     is_first_item: bool,
-    must_yield: bool,
+    /// Size of the items in protobuf, which precedes them; see [`Self::measure`].
+    message_bytes: Option<usize>,
+    pub(super) share: Option<Share>,
     pub(super) gzip: Option<Gzip>,
     pub(super) ends_by: Instant,
 }
@@ -63,7 +65,8 @@ impl List {
             buffer: Vec::new(),
             tail: b"]}".to_vec(),
             is_first_item: true,
-            must_yield: false,
+            message_bytes: None,
+            share: None,
             gzip: None,
             ends_by: Instant::now() + READ_TIMEOUT,
         };
@@ -103,14 +106,16 @@ impl List {
     pub fn to_json(&self, limit: usize) -> Result<Vec<u8>, Status> {
         let items = self.items.as_slice().to_vec();
         let mut copy = Self::new(self.reader.clone(), self.form, self.metadata.clone(), items, self.now);
-        copy.fill(limit)?;
+        while copy.buffer.len() <= limit && !copy.tail.is_empty() {
+            copy.fill(limit)?;
+        }
         Ok(copy.buffer)
     }
 
     /// Chooses the encoding, before any of the list is read. Falls back to JSON if the list does not support `wanted`.
-    pub(super) fn set_encoding(&mut self, wanted: Encoding, is_pretty: bool) -> Result<Encoding, Status> {
+    pub(super) fn set_encoding(&mut self, wanted: Encoding, is_pretty: bool) -> Encoding {
         let (syntax, head, tail) = match wanted {
-            Encoding::Json if !is_pretty => return Ok(wanted),
+            Encoding::Json if !is_pretty => return wanted,
             Encoding::Json => {
                 let (empty, field) = self.without_items();
                 let (head, tail) = self.split(format!("{empty:#}"), &format!("\n  \"{field}\":"), " [", "\n  ]");
@@ -122,15 +127,16 @@ impl List {
                 (Syntax::Yaml, head, tail)
             }
             Encoding::Protobuf => {
-                let Some(kind) = render::message_kind(&self.reader.target, self.form) else {
-                    return Ok(Encoding::Json);
+                let Some((kind, bytes)) = render::message_kind(&self.reader.target, self.form).zip(self.message_bytes)
+                else {
+                    return Encoding::Json;
                 };
-                let (head, tail) = kind.around_items(&self.metadata.clone().into(), self.measure(&kind)?);
+                let (head, tail) = kind.around_items(&self.metadata.clone().into(), bytes);
                 (Syntax::Protobuf(kind), head, tail)
             }
         };
         (self.syntax, self.buffer, self.tail) = (syntax, head, tail);
-        Ok(wanted)
+        wanted
     }
 
     /// Splits the text of an empty list at the `[]` after `key`, which becomes `open` and `close`. The key is unique by
@@ -142,10 +148,17 @@ impl List {
         }
     }
 
-    fn measure(&self, kind: &MessageKind) -> Result<usize, Status> {
-        let bytes = |item: &Item| self.reader.message(item, self.form, kind).map(|it| MessageKind::item_bytes(&it));
-        let sum = || self.items.as_slice().iter().map(bytes).sum::<Result<usize, Status>>();
-        if self.items.len() < MANY_ITEMS { sum() } else { rt::task::compute(sum) }
+    /// Measures the items in protobuf. Call it before choosing that encoding.
+    pub(super) async fn measure(&mut self) -> Result<(), Status> {
+        let Some(kind) = render::message_kind(&self.reader.target, self.form) else { return Ok(()) };
+        let mut steps = Steps::default();
+        let mut bytes = 0;
+        for item in self.items.as_slice() {
+            bytes += MessageKind::item_bytes(&self.reader.message(item, self.form, &kind)?);
+            steps.pass(item.bytes()).await;
+        }
+        self.message_bytes = Some(bytes);
+        Ok(())
     }
 
     /// Encodes the first chunk, and takes it if it is the whole list.
@@ -154,17 +167,20 @@ impl List {
         Ok((!self.has_items()).then(|| std::mem::take(&mut self.buffer)))
     }
 
-    pub(super) fn poll_chunk(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Vec<u8>, Status>>> {
+    pub(super) fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         if self.is_sent() {
             return Poll::Ready(None);
         }
-        // A fast client would otherwise keep this thread for the whole list.
-        if std::mem::take(&mut self.must_yield) {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        self.must_yield = true;
-        Poll::Ready(Some(self.next_chunk()))
+        let Some(mut share) = self.share.take() else { return Poll::Ready(Some(self.next_chunk().map(Bytes::from))) };
+        let polled = share
+            .poll_step(cx, |_| {
+                let chunk = self.next_chunk();
+                let bytes = chunk.as_ref().map_or(0, Vec::len);
+                (Some(chunk), bytes)
+            })
+            .map_ok(|chunk| share.until_read(chunk.into()));
+        self.share = Some(share);
+        polled
     }
 
     fn next_chunk(&mut self) -> Result<Vec<u8>, Status> {
@@ -176,7 +192,10 @@ impl List {
         self.fill(chunk_bytes())?;
         let (chunk, is_last) = (std::mem::take(&mut self.buffer), !self.has_items());
         match &mut self.gzip {
-            Some(gzip) => gzip.push(&chunk, is_last).map_err(Status::internal),
+            Some(gzip) => {
+                cpu::count(Work::CompressedByte, chunk.len());
+                gzip.push(&chunk, is_last).map_err(Status::internal)
+            }
             None => Ok(chunk),
         }
     }
@@ -189,12 +208,17 @@ impl List {
         !self.items.as_slice().is_empty()
     }
 
-    /// Encodes items until the buffer is longer than `limit` or has the end of the list.
+    /// Encodes items for one step, or until the buffer is longer than `limit` or has the end of the list.
     fn fill(&mut self, limit: usize) -> Result<(), Status> {
+        let mut steps = Steps::default();
         while self.buffer.len() <= limit
             && let Some(item) = self.items.next()
         {
             self.push(&item)?;
+            cpu::count(Work::EncodedByte, item.bytes());
+            if steps.is_full_after(item.bytes()) {
+                break;
+            }
         }
         if !self.has_items() {
             self.buffer.append(&mut self.tail);

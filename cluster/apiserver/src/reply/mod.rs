@@ -9,6 +9,7 @@ mod views;
 use crate::audit::Trail;
 use crate::request::accept::Encoding;
 use crate::request::extension::{ExtensionBody, ExtensionResponse};
+use crate::request::shares::{Share, Shed};
 use api::protobuf::MessageKind;
 use api::{Status, yaml};
 use bytes::Bytes;
@@ -20,10 +21,10 @@ use rt::time::Instant;
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 use streams::Gzip;
 use tokio::sync::mpsc;
 
@@ -40,6 +41,15 @@ pub struct Reply {
     /// Headers that are not derived from the body.
     pub headers: HeaderMap,
     pub body: Body,
+}
+
+/// The form in which a client wants a response.
+#[derive(Clone, Copy, Debug)]
+pub struct Format {
+    pub encoding: Encoding,
+    pub is_pretty: bool,
+    /// True if the client accepts gzip.
+    pub compresses: bool,
 }
 
 /// The body of a response.
@@ -61,6 +71,8 @@ pub struct Stream {
     producer: BoxFuture<'static, ()>,
     ended: bool,
     chunks: mpsc::Receiver<Bytes>,
+    share: Option<Share>,
+    has_sent: bool,
     trail: Option<Box<Trail>>,
 }
 
@@ -117,7 +129,15 @@ impl Reply {
         Self::new(
             200,
             "application/json",
-            Body::Stream(Stream { ends_by: None, producer, ended: false, chunks, trail: None }),
+            Body::Stream(Stream {
+                ends_by: None,
+                producer,
+                ended: false,
+                chunks,
+                share: None,
+                has_sent: false,
+                trail: None,
+            }),
         )
     }
 
@@ -145,12 +165,43 @@ impl Reply {
         })
     }
 
+    /// Converts the response to a format. This and all later work on its body happens within `share`.
+    pub async fn prepared(mut self, format: Format, share: Option<Share>) -> Self {
+        let convert = |reply: Self| {
+            let encoded = reply.encoded(format.encoding, format.is_pretty);
+            if format.compresses { encoded.compressed() } else { encoded }
+        };
+        let Some(mut share) = share else { return convert(self) };
+        if let (Body::List(list), Encoding::Protobuf) = (&mut self.body, format.encoding)
+            && let Err(status) = share.run(Shed::Never, pin!(list.measure())).await.flatten()
+        {
+            return convert(status.into());
+        }
+        let mut unconverted = Some(self);
+        let mut step = |_: &mut Context<'_>| {
+            let reply = convert(unconverted.take().expect("a step runs once"));
+            let bytes = reply.body.size_hint().lower() as usize;
+            (reply, bytes)
+        };
+        let mut reply = poll_fn(|cx| share.poll_step(cx, &mut step)).await;
+        match &mut reply.body {
+            Body::List(list) => list.share = Some(share),
+            Body::Stream(stream) => stream.share = Some(share),
+            Body::Whole(whole) => *whole = whole.take().map(|bytes| share.until_read(bytes)),
+            Body::ForwardedBody(_) => {}
+        }
+        reply
+    }
+
     /// Converts a JSON document or a list to this encoding, or indents it. Other bodies are unchanged, and so are kinds
     /// that the encoding does not support.
-    pub fn encoded(mut self, encoding: Encoding, is_pretty: bool) -> Self {
+    fn encoded(mut self, encoding: Encoding, is_pretty: bool) -> Self {
         let is_json = self.headers.get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes() == b"application/json");
         let encoded = match &mut self.body {
-            Body::List(list) => list.set_encoding(encoding, is_pretty).and_then(|it| Ok((it, list.take_if_short()?))),
+            Body::List(list) => {
+                let chosen = list.set_encoding(encoding, is_pretty);
+                list.take_if_short().map(|whole| (chosen, whole))
+            }
             Body::Whole(Some(json)) if is_json => match convert(json, encoding, is_pretty) {
                 Some(whole) => Ok((encoding, Some(whole))),
                 None => return self,
@@ -169,13 +220,14 @@ impl Reply {
     }
 
     /// Compresses a large body, after [`Self::encoded`]. The client must accept gzip.
-    pub fn compressed(mut self) -> Self {
+    fn compressed(mut self) -> Self {
         if self.code != 200 || self.headers.contains_key(header::CONTENT_ENCODING) {
             return self;
         }
         match &mut self.body {
             Body::List(list) => list.gzip = Some(Gzip::new(GZIP_LEVEL)),
             Body::Whole(Some(bytes)) if bytes.len() >= MIN_GZIP_BYTES => {
+                rt::cpu::count(rt::cpu::Work::CompressedByte, bytes.len());
                 // If compression fails, the body is sent uncompressed.
                 let Ok(compressed) = Gzip::new(GZIP_LEVEL).push(bytes, true) else { return self };
                 *bytes = compressed.into();
@@ -250,7 +302,7 @@ impl HttpBody for Body {
             Body::Whole(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
             Body::Stream(stream) => stream.poll_chunk(cx).map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes)))),
             Body::ForwardedBody(passed) => Pin::new(passed).poll_frame(cx).map_err(io::Error::other),
-            Body::List(list) => list.poll_chunk(cx).map_ok(|chunk| Frame::data(Bytes::from(chunk))).map_err(|status| {
+            Body::List(list) => list.poll_chunk(cx).map_ok(Frame::data).map_err(|status| {
                 tracing::error!("a list is aborted: {}", status.message);
                 io::Error::other(status.message)
             }),
@@ -281,14 +333,25 @@ impl Stream {
         if let Ok(chunk) = self.chunks.try_recv() {
             return Poll::Ready(Some(chunk));
         }
-        if !self.ended {
+        if self.ended {
+            return Poll::Ready(None);
+        }
+        let mut produce = |cx: &mut Context<'_>| {
             self.ended = self.producer.as_mut().poll(cx).is_ready();
+            let chunk = self.chunks.try_recv().ok();
+            let bytes = chunk.as_ref().map_or(0, Bytes::len);
+            (chunk, bytes)
+        };
+        let chunk = match &mut self.share {
+            Some(share) => ready!(share.poll_step(cx, produce)).map(|chunk| share.until_read(chunk)),
+            None => produce(cx).0,
+        };
+        self.has_sent |= chunk.is_some();
+        if chunk.is_some() || self.ended {
+            return Poll::Ready(chunk);
         }
-        match self.chunks.try_recv() {
-            Ok(chunk) => Poll::Ready(Some(chunk)),
-            Err(_) if self.ended => Poll::Ready(None),
-            Err(_) => Poll::Pending,
-        }
+        self.share.iter_mut().filter(|_| self.has_sent).for_each(Share::requeue);
+        Poll::Pending
     }
 }
 

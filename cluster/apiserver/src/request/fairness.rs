@@ -9,7 +9,8 @@
 //! The levels, their shares and the assignment of requests to them are upstream's built-in configuration (KEP-1040,
 //! <https://kubernetes.io/docs/concepts/cluster-administration/flow-control/>). There are differences: objects cannot
 //! change the configuration, each flow has a queue of its own instead of a hand of shuffled ones, and no level borrows
-//! seats from another. Long-running responses, such as watches, take a seat only until they begin.
+//! seats from another. Watches and long lists take a seat only until they begin. Seats bound memory and the store's
+//! backlog, and [`super::shares`] divides the processor.
 //!
 //! **Invariant:** a level never executes more requests than it has seats, and no seat is lost
 //! (`a_cancelled_request_leaks_no_seat`).
@@ -35,6 +36,11 @@ const MAX_WAITING: usize = 50;
 const MAX_WAITING_AT_LEVEL: usize = 64 * MAX_WAITING;
 /// Maximum time that a request waits: a quarter of the minute that it may take, the same as upstream's.
 const MAX_WAIT: Duration = Duration::from_secs(15);
+/// Size from which a write takes one of the [`LARGE_WRITE_SEATS`] instead of an ordinary seat.
+pub const LARGE_WRITE_BYTES: usize = 64 << 10;
+/// Every write waits for those before it in the store's log. A disk writes this many large objects in a tenth of a
+/// second.
+pub const LARGE_WRITE_SEATS: usize = 16;
 /// Seconds after which a client should retry a refused request, the same as upstream's.
 const RETRY_AFTER_SECONDS: i32 = 1;
 /// Service accounts whose requests for Endpoints have a flow of their own.
@@ -98,7 +104,7 @@ impl Level {
     }
 
     /// Returns upstream's `nominalConcurrencyShares`.
-    fn shares(self) -> usize {
+    pub(super) fn shares(self) -> usize {
         match self {
             Level::LeaderElection => 10,
             Level::NodeHigh | Level::WorkloadHigh => 40,
@@ -131,6 +137,10 @@ impl Flow {
     /// Creates the flow of a FlowSchema with this distinguisher: a user's name or a namespace.
     pub fn new(schema: &'static str, of: &str) -> Self {
         Self { schema, of: of.to_owned() }
+    }
+
+    pub(super) fn hash(&self) -> u64 {
+        fnv64(self.schema).rotate_left(1) ^ fnv64(&self.of)
     }
 
     pub(crate) fn schema(&self) -> &'static str {
@@ -230,13 +240,18 @@ impl Fairness {
         Err(refused())
     }
 
+    /// Counts a request of this level that another limit has refused.
+    pub(crate) fn count_refusal(&self, level: Level) {
+        lock(&self.queues[&level]).refused += 1;
+    }
+
     /// Returns the state of each level, by name.
     pub fn view(&self) -> BTreeMap<&'static str, LevelView> {
         self.queues.iter().map(|(level, queue)| (level.name(), lock(queue).view())).collect()
     }
 }
 
-fn refused() -> Status {
+pub(super) fn refused() -> Status {
     Status::too_many_requests("Too many requests, please try again later.", RETRY_AFTER_SECONDS)
 }
 

@@ -7,4 +7,5 @@ pub mod fairness;
 pub mod query;
 pub mod request_metrics;
 pub mod route;
+pub mod shares;
 pub mod unknown;

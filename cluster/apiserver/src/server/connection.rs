@@ -2,17 +2,24 @@
 
 use crate::core::Held;
 use crate::identity::auth::Peer;
+use crate::request::fairness::Flow;
+use crate::request::shares::Shed;
 use crate::server::Listener;
 use crate::server::cluster::serve as answer;
 use crate::server::handler::AUDIT_ID;
 use api::Timestamp;
 use http::HeaderValue;
 use http_body_util::BodyExt;
+use rt::cpu::{self, Work};
 use rt::http::{Answer, Connections};
 use rt::net::TcpStream;
+use rt::time::timeout;
+use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::io::AsyncReadExt;
 
 /// Time after which a connection without requests is closed: longer than clients keep idle connections.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -32,8 +39,8 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
     if stream.set_nodelay(true).is_err() {
         return;
     }
-    let stream = match stream.secure(&front.core.config.tls).await {
-        Ok(stream) => stream,
+    let (stream, prior_knowledge) = match handshake(&front, stream, address).await {
+        Ok(opened) => opened,
         Err(error) => {
             tracing::debug!(%address, %error, "TLS handshake with a client failed");
             return;
@@ -43,7 +50,7 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
     let peer = Peer { address, subject: subject.clone(), is_refused: stream.is_certificate_refused() };
     let Listener { core, closing, started } = front;
     let _held = Held::new(Arc::clone(&core), |counters| &counters.connections);
-    let mut connections = Connections::new(IDLE_TIMEOUT);
+    let mut connections = Connections { prior_knowledge, ..Connections::new(IDLE_TIMEOUT) };
     connections
         .http2
         .max_concurrent_streams(MAX_STREAMS)
@@ -80,6 +87,28 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
     if let Err(error) = served {
         tracing::debug!(%error, "a client's connection ended");
     }
+}
+
+/// Secures a connection, and returns whether it is a plain one that begins with the preface of HTTP/2. Client addresses
+/// take turns, and a connection is closed if its client would give up before its turn.
+async fn handshake(front: &Listener, stream: TcpStream, address: SocketAddr) -> io::Result<(TcpStream, bool)> {
+    let tls = &front.core.config.tls;
+    let secure = pin!(async {
+        cpu::count(Work::Handshake, 1);
+        stream.secure(tls).await
+    });
+    let mut share = front.core.shares.of(None, &Flow::new("handshakes", &address.ip().to_string()), true);
+    let mut stream = share.run(Shed::FirstStep, secure).await.map_err(|shed| io::Error::other(shed.message))??;
+    if !tls.is_plain() {
+        return Ok((stream, false));
+    }
+    let mut start = [0; 4];
+    tokio::select! {
+        biased;
+        read = timeout(IDLE_TIMEOUT, stream.read_exact(&mut start)) => read.map_err(io::Error::other)??,
+        () = front.closing.wait() => return Err(io::ErrorKind::ConnectionAborted.into()),
+    };
+    Ok((stream.unread(start.to_vec().into()), start == *b"PRI "))
 }
 
 /// Returns the header `Date`, which is formatted once a second.

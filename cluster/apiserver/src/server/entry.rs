@@ -9,6 +9,7 @@ use crate::reply::Reply;
 use crate::request::fairness::{self, Flow, Level, Seat};
 use crate::request::request_metrics::RequestKind;
 use crate::request::route::Route;
+use crate::request::shares::{Share, Shed};
 use crate::request::unknown;
 use crate::storage::store::still_joining;
 use api::Status;
@@ -45,12 +46,37 @@ pub(super) struct Turn {
 
 impl Turn {
     /// Waits for a seat. The request may be served as long as the seat is held.
-    pub(super) async fn begins(&mut self, core: &Core, kind: &RequestKind) -> Result<Option<Seat>, Status> {
+    pub(super) async fn begins(
+        &mut self,
+        core: &Core,
+        kind: &RequestKind,
+        written_bytes: usize,
+    ) -> Result<Option<Seat>, Status> {
         let Some((level, flow)) = &self.queue else { return Ok(None) };
         let began = Instant::now();
-        let seat = core.fairness.enter(*level, flow.clone()).await;
+        let is_large = written_bytes >= fairness::LARGE_WRITE_BYTES;
+        let seats = if is_large { &core.large_writes } else { &core.fairness };
+        let seat = seats.enter(*level, flow.clone()).await;
         self.waited = began.elapsed();
-        seat.map(Some).inspect_err(|_| core.counters.terminated(kind))
+        seat.map(Some).inspect_err(|_| if is_large { self.shed(core, kind) } else { core.counters.terminated(kind) })
+    }
+
+    /// Returns the request's share of the processor, and the steps at which it may be shed. Leader elections and an
+    /// administrator's requests for single objects never wait.
+    pub(super) fn share(&self, core: &Core, verb: &str) -> Option<(Share, Shed)> {
+        let is_bulk = matches!(verb, "list" | "watch" | "deletecollection");
+        let shed = if matches!(verb, "get" | "list" | "watch") { Shed::AnyStep } else { Shed::FirstStep };
+        match &self.queue {
+            None => is_bulk.then(|| (core.shares.of(None, &Flow::new("exempt", &self.user.name), true), Shed::Never)),
+            Some((Level::LeaderElection, _)) => None,
+            Some((level, flow)) => Some((core.shares.of(Some(*level), flow, is_bulk), shed)),
+        }
+    }
+
+    /// Counts a request that was refused although its level had seats.
+    pub(super) fn shed(&self, core: &Core, kind: &RequestKind) {
+        self.queue.iter().for_each(|(level, _)| core.fairness.count_refusal(*level));
+        core.counters.terminated(kind);
     }
 
     /// Adds headers to a response that name the FlowSchema and the level, as upstream does.

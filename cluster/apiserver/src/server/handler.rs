@@ -1,8 +1,8 @@
 //! Handling of one request, from its path to its response.
 //!
 //! ```text
-//! request ─▶ authenticate ─▶ impersonate ─▶ authorize ─▶ read body ─▶ wait for a seat ─▶ verb ─▶ response
-//!            401             403            403          4xx          429
+//! request ─▶ authenticate ─▶ impersonate ─▶ authorize ─▶ share ─▶ read body ─▶ seat ─▶ verb ─▶ response
+//!            401             403            403          429      4xx          429
 //! ```
 //!
 //! No part of a body is read before its sender is authorized.
@@ -18,21 +18,25 @@ use crate::core::Core;
 use crate::identity::auth::{Peer, User};
 use crate::ids::new_uid;
 use crate::model;
-use crate::reply::{Body, Reply, render};
+use crate::reply::{Body, Format, Reply, render};
 use crate::request::accept::{self, Content, Form};
 use crate::request::body::{Expected, MAX_BODY_BYTES, Upload, too_large};
 use crate::request::extension::ExtensionRequest;
+use crate::request::fairness::{LARGE_WRITE_BYTES, Seat};
 use crate::request::query::{ListOptions, Query};
 use crate::request::request_metrics::RequestKind;
 use crate::request::route::{self, BINDINGS, Route, Target, find};
+use crate::storage::keys;
 use api::resource::{Connect, Source, Subresource};
 use api::{Resource, Status, kinds};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::upgrade::OnUpgrade;
-use rt::task::BoxFuture;
+use rt::cpu::{self, Work};
+use rt::task::{BoxFuture, compute};
 use rt::time::{Instant, timeout};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,6 +75,7 @@ pub fn handle<'a>(core: &'a Arc<Core>, peer: &'a Peer, request: Request<Bytes>) 
 
 /// Handles a request, and returns the work that follows the response on the same connection.
 pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (Response<Body>, Option<Upgraded>) {
+    cpu::count(Work::Request, 1);
     let (mut parts, body) = request.into_parts();
     let client = parts.extensions.remove::<OnUpgrade>();
     let path = parts.uri.path();
@@ -95,6 +100,7 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
     let mut turn = Turn::default();
     // Held until the response is made. For a watch or a long list, that is only its beginning.
     let mut seat = None;
+    let mut share = None;
     let answered = async {
         turn = admit(core, peer, &call, &route, verb).await?;
         if let Some(status) = unreadable {
@@ -105,27 +111,31 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
             Route::Aggregated(_) | Route::Target(Target { subresource: Some(Subresource::Connect(_)), .. })
         ) {
             // A connection may last long, so it holds its seat only until it has begun.
-            let _seat = turn.begins(core, &kind).await?;
+            let _seat = turn.begins(core, &kind, 0).await?;
             let asked = ForwardedRequest { head: &parts, query: &call.query, body, client };
             return Box::pin(forward(core, &turn.user, &call, &route, verb, asked)).await;
         }
-        let is_read = !["system:kube-", "system:node:"].iter().any(|prefix| turn.user.name.starts_with(prefix));
-        let call = Call { body: read(body, call.headers).await?, is_read, ..call };
-        seat = turn.begins(core, &kind).await?;
-        let reply = match answer(core, &turn.user, &call, &route, verb).await {
-            Err(status) if may_be_outdated(&route, &status) => {
-                Box::pin(retry_with_current_catalog(core, &turn.user, call, &route, status)).await?
+        share = turn.share(core, verb);
+        let executed = {
+            let execution = pin!(execute(core, &mut turn, &mut seat, call, &route, &kind, body));
+            match &mut share {
+                Some((share, shed)) => share.run(*shed, execution).await,
+                None => Ok(execution.await),
             }
-            answered => answered?,
         };
-        Ok(Connected::from(reply))
+        executed
+            .inspect_err(|_| {
+                share = None;
+                turn.shed(core, &kind);
+            })?
+            .map(Connected::from)
     };
     let answered = audit.observe(pin!(answered)).await.unwrap_or_else(|status| Reply::from(status).into());
     // Only a list has much work left.
     let seat = seat.filter(|_| matches!(answered.reply.body, Body::List(_)));
     let Connected { reply, upgraded } = audit.finish(answered).await;
     let encoding = accept::encoding(&accepted, content(&route, reply.code));
-    let reply = reply.encoded(encoding, is_pretty);
+    let reply = reply.prepared(Format { encoding, is_pretty, compresses }, share.map(|(share, _)| share)).await;
     drop(seat);
     core.counters.answered(kind, reply.code, began.elapsed(), turn.waited + reviews.waited());
     let deprecation = match &route {
@@ -133,8 +143,45 @@ pub async fn serve(core: &Arc<Core>, peer: &Peer, request: Request<Upload>) -> (
         _ => &[],
     };
     let reply = reply.with_warnings(deprecation).with_warnings(&reviews.warnings());
-    let reply = if compresses { reply.compressed() } else { reply };
+
     (turn.describe(reply).with_header(AUDIT_ID, &audit_id).into_response(), upgraded)
+}
+
+/// Reads the body of an authorized request, waits for a seat, and responds.
+async fn execute(
+    core: &Arc<Core>,
+    turn: &mut Turn,
+    seat: &mut Option<Seat>,
+    call: Call<'_>,
+    route: &Route,
+    kind: &RequestKind,
+    body: Upload,
+) -> Result<Reply, Status> {
+    let verb = verb(&call, route);
+    let is_read = !["system:kube-", "system:node:"].iter().any(|prefix| turn.user.name.starts_with(prefix));
+    let call = Call { body: read(body, call.headers).await?, is_read, ..call };
+    let written_bytes = call.body.len().max(stored_bytes(core, route, verb));
+    *seat = turn.begins(core, kind, written_bytes).await?;
+    cpu::count(Work::WrittenByte, written_bytes);
+    let answered = {
+        let mut answering = pin!(answer(core, &turn.user, &call, route, verb));
+        // Merging and validating a large object can take a second.
+        let is_large = written_bytes >= LARGE_WRITE_BYTES;
+        poll_fn(|cx| if is_large { compute(|| answering.as_mut().poll(cx)) } else { answering.as_mut().poll(cx) }).await
+    };
+    match answered {
+        Err(status) if may_be_outdated(route, &status) => {
+            Box::pin(retry_with_current_catalog(core, &turn.user, call, route, status)).await
+        }
+        answered => answered,
+    }
+}
+
+/// Returns the size of the object that a request changes. The smallest patch writes all of it.
+fn stored_bytes(core: &Core, route: &Route, verb: &str) -> usize {
+    let (Route::Target(target), "update" | "patch") = (route, verb) else { return 0 };
+    let key = keys::object(&target.resource, &target.namespace, &target.name);
+    core.store.latest().get(&key).map_or(0, |kv| kv.value.len())
 }
 
 /// Returns the ID of a request in logs: the client's own, or a new unique one.

@@ -28,8 +28,7 @@ use std::time::Duration;
 use std::{fmt, io};
 use tokio::sync::Notify;
 
-/// Maximum number of open connections. Each watch takes one. A thousand nodes with eight watches each fit on one server
-/// if all others fail.
+/// Maximum number of open connections. 5,000 nodes with three each fit on one server if all others fail.
 const MAX_CONNECTIONS: usize = 16_384;
 
 /// Delay after an error in accepting a connection, such as too many open files.

@@ -54,6 +54,11 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// Returns its size.
+    pub fn bytes(&self) -> usize {
+        self.value.len()
+    }
+
     /// Creates it from a key's value. For a kind that may be Secret, use [`super::encryption::Encryption::open`].
     pub fn of(resource: &Arc<Resource>, kv: &KeyValue) -> Self {
         Self { resource: Arc::clone(resource), revision: kv.mod_revision, value: kv.value.clone() }
