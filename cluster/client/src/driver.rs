@@ -36,9 +36,9 @@ use crate::write::{Verb, Write};
 use api::definition::CustomResourceDefinition;
 use api::{ObjectExt, Resource, Status};
 use mark::sometimes;
-use rt::lock;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, sleep_until, timeout};
+use rt::{cpu, lock};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -335,8 +335,11 @@ impl Worker {
     /// Queues the keys that `changes` affect.
     fn enqueue(&self, changes: &[Change], caches: &Caches) {
         let now = self.clock.now().monotonic;
+        let caches = caches.clone().counting();
+        let keys = affected_keys(&self.watches, changes, &caches);
+        cpu::count(cpu::Work::Object, changes.len() + caches.reads());
         let mut work = lock(&self.work);
-        for (key, delay) in affected_keys(&self.watches, changes, caches) {
+        for (key, delay) in keys {
             work.changed(key, now + delay);
         }
     }
@@ -365,6 +368,7 @@ impl Worker {
             drop(work);
             let caches = caches.clone().counting();
             let plan = lock(&self.controller).reconcile(&caches, &key, now);
+            cpu::count(cpu::Work::Object, 1 + caches.reads());
             plan.seen.iter().for_each(|note| self.recorder.record(note));
             let mut work = lock(&self.work);
             work.planned(&key, &plan, caches.reads(), now.monotonic);

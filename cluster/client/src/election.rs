@@ -11,6 +11,14 @@ use api::{ObjectExt, ObjectMeta, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+/// Annotation of the Lease with the number of short terms in a row that began before it had expired. Starved servers
+/// take each other for dead, and each new leader adds to their load by listing everything.
+const EARLY_TAKEOVERS: &str = "seaworthy.dev/early-takeovers";
+/// Time that each of those terms adds to the wait for a silent holder.
+const TAKEOVER_BACKOFF: Duration = Duration::from_secs(4);
+/// Time for which a leader must last, for each of those terms, until they are forgotten.
+const SETTLED_TERM: Duration = Duration::from_secs(10);
+
 /// The last observed state of a Lease.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Observed {
@@ -62,11 +70,21 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
     let duration = seconds.map_or(config.timing.duration, Duration::from_secs);
     let until = observed.since + duration;
+    let mut metadata = lease.metadata.clone();
     // A lease that this process held earlier can be retaken at once: that term is over, and no other process can hold
     // it.
     if !config.sole && !holder.is_empty() && holder != config.identity && until > now {
-        if !holder.rsplit_once('_').is_some_and(|(host, _)| observed.gone_hosts.contains(host)) {
+        let Some(host) = host_of(holder).filter(|host| observed.gone_hosts.contains(*host)) else {
             return Action::Wait(until - now);
+        };
+        // An earlier process of this host is certainly gone.
+        if Some(host) != host_of(&config.identity) {
+            let earlier = early_takeovers(lease);
+            let due = until.min(observed.since + TAKEOVER_BACKOFF * earlier);
+            if due > now {
+                return Action::Wait(due - now);
+            }
+            metadata.annotations.get_or_insert_default().insert(EARLY_TAKEOVERS.to_owned(), (earlier + 1).to_string());
         }
         mark::sometimes!("lease taken from a holder that is gone");
     }
@@ -74,7 +92,24 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
     // flight.
     let transitions = spec.lease_transitions.unwrap_or_default().saturating_add(1).max(floor);
     let spec = LeaseSpec { strategy: spec.strategy, ..held(config, wall, wall, transitions) };
-    Action::Take(Lease { metadata: lease.metadata.clone(), spec: Some(spec) })
+    Action::Take(Lease { metadata, spec: Some(spec) })
+}
+
+fn host_of(identity: &str) -> Option<&str> {
+    identity.rsplit_once('_').map(|(host, _)| host)
+}
+
+fn early_takeovers(lease: &Lease) -> u32 {
+    lease.annotations().get(EARLY_TAKEOVERS).and_then(|count| count.parse::<u16>().ok()).map_or(0, u32::from)
+}
+
+/// Ends the backoff of takeovers, once a leader has lasted long enough.
+pub(crate) fn forget_early_takeovers(lease: &mut Lease, led: Duration) {
+    if led >= SETTLED_TERM * early_takeovers(lease)
+        && let Some(annotations) = &mut lease.metadata.annotations
+    {
+        annotations.remove(EARLY_TAKEOVERS);
+    }
 }
 
 /// Returns the same lease, renewed.
@@ -197,6 +232,23 @@ mod tests {
             matches!(decide(&observed, s(0), Timestamp::UNIX_EPOCH, &config("me"), 0), Action::Take(_))
         };
         assert_eq!(["s_1_0a", "s_10_0a", "s_0a"].map(takes), [true, false, false]);
+    }
+
+    #[test]
+    fn early_takeovers_back_off_until_a_leader_lasts() {
+        let mut current = lease("you_0a", "7", 4);
+        let wait_after = |led_s| {
+            forget_early_takeovers(&mut current, s(led_s));
+            let observed =
+                Observed { lease: Some(current.clone()), since: s(0), gone_hosts: ["you".to_owned()].into() };
+            (0..).find(|now| {
+                let action = decide(&observed, s(*now), Timestamp::UNIX_EPOCH, &config("me"), 0);
+                let Action::Take(taken) = action else { return false };
+                current.metadata = taken.metadata;
+                true
+            })
+        };
+        assert_eq!([5, 5, 5, 5, 5, 39, 40].map(wait_after), [0, 4, 8, 12, 15, 15, 0].map(Some));
     }
 
     #[test]

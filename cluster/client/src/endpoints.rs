@@ -1,11 +1,16 @@
 //! Selects one of several API servers: the last one that worked, until it fails, stops responding or leaves the
-//! cluster.
+//! cluster. A node returns to the server that it prefers, so that nodes spread again after a restart of the servers.
 
 use crate::servers::Servers;
 use crate::transport::Pool;
+use rt::time::Instant;
 use rt::tls::ClientTls;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Time for which a node stays away from its preferred server. One that has heartbeats may still fail requests.
+const RETURN_DELAY: Duration = Duration::from_secs(300);
 
 /// The endpoints of a client.
 pub(crate) struct Endpoints {
@@ -17,11 +22,18 @@ pub(crate) struct Endpoints {
     next_number: usize,
     /// The value of [`Servers::address_changes`] that `pools` reflects.
     address_changes: Option<u64>,
+    /// The address that a node prefers, and when it was last in use.
+    preferred: Option<(String, Instant)>,
 }
 
 impl Endpoints {
     pub(crate) fn new(tls: ClientTls, monitors: bool) -> Self {
-        Self { tls, monitors, pools: VecDeque::new(), next_number: 0, address_changes: None }
+        Self { tls, monitors, pools: VecDeque::new(), next_number: 0, address_changes: None, preferred: None }
+    }
+
+    /// Returns endpoints with the same settings, and connections of their own.
+    pub(crate) fn separate(&self) -> Self {
+        Self::new(self.tls.clone(), self.monitors)
     }
 
     /// Returns the endpoint in use.
@@ -30,6 +42,7 @@ impl Endpoints {
         if self.address_changes.replace(changes) != Some(changes) {
             self.update(servers);
         }
+        self.return_to_preferred();
         let is_heard = |(_, pool): &(usize, Arc<Pool>)| !pool.monitor.get().is_some_and(|it| it.is_silent());
         for _ in 0..self.pools.iter().position(is_heard).unwrap_or(0) {
             self.pools[0].1.close_idle();
@@ -38,13 +51,26 @@ impl Endpoints {
         self.pools.front().cloned()
     }
 
+    fn return_to_preferred(&mut self) {
+        let Some((address, used)) = &mut self.preferred else { return };
+        let Some(index) = self.pools.iter().position(|(_, pool)| pool.address() == address) else { return };
+        let is_heard = self.pools[index].1.monitor.get().is_some_and(|it| it.is_heard.get());
+        if index == 0 || (is_heard && used.elapsed() >= rt::knob("return to a server", RETURN_DELAY, RETURN_DELAY / 10))
+        {
+            self.pools.rotate_left(index);
+            *used = Instant::now();
+        }
+    }
+
     fn update(&mut self, servers: &Servers) {
-        let addresses = servers.addresses();
+        let ranked = servers.ranked();
+        self.preferred = ranked.iter().flatten().next().map(|address| (address.clone(), Instant::now()));
+        let addresses = ranked.unwrap_or_else(|| servers.addresses());
         self.pools.retain(|(_, pool)| addresses.iter().any(|address| address == pool.address()));
         for address in addresses {
             if self.pools.iter().all(|(_, pool)| pool.address() != address) {
-                let silent = servers.silence_of(&address);
-                self.pools.push_back((self.next_number, Arc::new(Pool::new(address, self.tls.clone(), silent))));
+                let pool = Pool::new(servers.dialer(&address, &self.tls), servers.silence_of(&address));
+                self.pools.push_back((self.next_number, Arc::new(pool)));
                 self.next_number += 1;
             }
         }

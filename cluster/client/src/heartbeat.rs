@@ -4,13 +4,13 @@
 //! example behind a very slow link, requests get their full timeout. With a server of an older release, only timeouts
 //! cause a failover.
 
-use crate::transport::Connection;
+use crate::transport::Dialer;
 use http::Request;
 use http::header::HOST;
 use http_body_util::{BodyExt, Full};
+use rt::Live;
 use rt::task::AbortOnDrop;
 use rt::time::{sleep, timeout};
-use rt::tls::ClientTls;
 use rt::watch;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,19 +30,25 @@ const REFUSAL_DELAY: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Monitor {
     is_silent: Arc<watch::Sender<bool>>,
+    /// True while heartbeats arrive. A server that refuses connections is neither silent nor heard.
+    pub(crate) is_heard: Live<bool>,
     _task: AbortOnDrop<()>,
 }
 
 impl Monitor {
-    pub(crate) fn start(address: String, tls: ClientTls) -> Self {
+    pub(crate) fn start(dialer: Dialer) -> Self {
         let is_silent = Arc::new(watch::Sender::new(false));
         let sender = Arc::clone(&is_silent);
+        let is_heard = Live::new(false);
+        let heard = is_heard.clone();
         let monitor = async move {
             loop {
-                sleep(listen(&address, &tls, &sender).await).await;
+                let delay = listen(&dialer, &sender, &heard).await;
+                heard.set(false);
+                sleep(delay).await;
             }
         };
-        Self { is_silent, _task: rt::task::spawn("client-heartbeats", monitor).abort_on_drop() }
+        Self { is_silent, is_heard, _task: rt::task::spawn("client-heartbeats", monitor).abort_on_drop() }
     }
 
     /// Returns whether the heartbeats have stopped, and not resumed.
@@ -69,10 +75,11 @@ pub(crate) async fn stopped(receiver: Option<&mut watch::Receiver<bool>>) {
 }
 
 /// Reads one stream of heartbeats to its end. Returns the delay before reconnecting.
-async fn listen(address: &str, tls: &ClientTls, is_silent: &watch::Sender<bool>) -> Duration {
+async fn listen(dialer: &Dialer, is_silent: &watch::Sender<bool>, is_heard: &Live<bool>) -> Duration {
+    let address = &dialer.address;
     let open = async {
         let request = Request::get(PATH).header(HOST, address).body(Full::default()).ok()?;
-        let mut connection = Connection::open(address, tls).await.ok()?;
+        let mut connection = dialer.open().await.ok()?;
         let response = connection.send(request, &mut false).await.ok()?;
         Some((connection, response))
     };
@@ -83,7 +90,7 @@ async fn listen(address: &str, tls: &ClientTls, is_silent: &watch::Sender<bool>)
         }
         is_silent.send_if_modified(|known| std::mem::replace(known, value) != value);
     };
-    let (_connection, mut response) = match unless_silent(open).await {
+    let (connection, mut response) = match unless_silent(open).await {
         Some(Some(opened)) => opened,
         // Requests detect a refused connection by themselves, and a server that shuts down still completes those in
         // progress.
@@ -102,7 +109,9 @@ async fn listen(address: &str, tls: &ClientTls, is_silent: &watch::Sender<bool>)
             return RECONNECT_DELAY;
         }
         set(false);
+        is_heard.set(true);
     }
+    connection.retire();
     set(true);
     FAILURE_DELAY
 }

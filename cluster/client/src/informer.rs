@@ -33,7 +33,7 @@ use rt::random::Random;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, timeout};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
@@ -132,26 +132,38 @@ impl Informers {
     /// Starts the informers. They run until the last clone of the returned handle, and of its subscriptions, is
     /// dropped.
     pub fn start(self) -> Following {
-        let Self { client, mut kinds, filters, not_before, trims } = self;
+        let Self { mut client, mut kinds, filters, not_before, trims } = self;
         if trims {
             kinds.values_mut().for_each(|followed| followed.codec = codec::trimmed(&followed.codec));
         }
-        let shared = Arc::new(InformerState {
-            known: Mutex::new(Known::new(not_before)),
-            changed: Notify::new(),
-            filters,
-            trims,
-        });
-        let following = Following { client, shared, informers: Arc::default() };
+        let create = || {
+            let known = Mutex::new(Known::new(not_before));
+            (Arc::new(InformerState { known, changed: Notify::new(), filters, trims }), Arc::default())
+        };
+        let (shared, informers) = match &client.informers {
+            Some(SharedInformers(shared)) => shared.get_or_init(create).clone(),
+            None => create(),
+        };
+        // Taken, because an informer must not keep itself running.
+        let own_kinds = client.informers.take().map(|_| kinds.keys().cloned().collect());
+        let following = Following { client, shared, informers, own_kinds };
+        let mut running = following.informers();
+        kinds.retain(|key, _| !running.contains_key(key));
         for followed in kinds.values() {
             // Register all kinds first, so that the caches do not count as synced while some are missing.
             following.shared.known().add(&followed.codec);
         }
-        let running = kinds.into_iter().map(|(key, followed)| (key, following.start(followed))).collect();
-        *following.informers() = running;
+        running.extend(kinds.into_iter().map(|(key, followed)| (key, following.start(followed))));
+        drop(running);
         following
     }
 }
+
+/// Informers that several components of a process share, so that each kind is watched and cached once.
+#[derive(Clone, Default)]
+pub struct SharedInformers(Arc<OnceLock<(Arc<InformerState>, RunningInformers)>>);
+
+type RunningInformers = Arc<Mutex<BTreeMap<KindKey, Running>>>;
 
 /// State that informers share with their users.
 struct InformerState {
@@ -189,7 +201,9 @@ pub struct Following {
     client: Client,
     shared: Arc<InformerState>,
     /// Dropped with the last clone.
-    informers: Arc<Mutex<BTreeMap<KindKey, Running>>>,
+    informers: RunningInformers,
+    /// The kinds that this handle waits for and subscribes to, if the informers are shared.
+    own_kinds: Option<Arc<[KindKey]>>,
 }
 
 /// Statistics of the informers.
@@ -272,7 +286,12 @@ impl Following {
 
     /// Waits until every kind has been listed once.
     pub fn synced(&self) -> BoxFuture<'_, ()> {
-        self.synced_where(&|_| true)
+        Box::pin(async { self.synced_where(&self.is_own()).await })
+    }
+
+    fn is_own(&self) -> impl Fn(&Resource) -> bool + use<> {
+        let kinds = self.own_kinds.clone();
+        move |resource| kinds.as_ref().is_none_or(|kinds| kinds.contains(&resource.key()))
     }
 
     /// Waits until the kinds for which `matches` returns true have been listed once.
@@ -293,7 +312,7 @@ impl Following {
 
     /// Subscribes to changes of all kinds. The first batch contains all cached objects.
     pub fn subscribe(&self) -> Subscription {
-        self.subscribe_where(|_| true)
+        self.subscribe_where(self.is_own())
     }
 
     /// Subscribes to changes of some kinds. The first batch contains all their cached objects.
@@ -514,6 +533,9 @@ impl Informer {
     async fn list_once(&self) -> Result<(), Error> {
         let list = self.list().await?;
         let mut known = self.shared.known();
+        if let Some(watchdog) = self.client.watchdog() {
+            watchdog.allow_for(list.items.len().saturating_sub(known.count(&self.codec.resource)));
+        }
         if known.rewind(&self.codec.resource, &list, self.is_ahead) {
             sometimes!("informer finds that the cluster went back in time");
             tracing::info!(kind = %self.codec.resource.kind, "the cluster has older objects than this process had");

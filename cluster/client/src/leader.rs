@@ -24,7 +24,7 @@ pub use session::LeaderHandle;
 
 use crate::client::Client;
 use crate::clock::wall;
-use crate::election::{Action, Observed, decide, is_held, released, renewed, transitions};
+use crate::election::{Action, Observed, decide, forget_early_takeovers, is_held, released, renewed, transitions};
 use crate::error::Error;
 use crate::fence::{Fence, LeaderDeadline};
 use crate::informer::Informers;
@@ -176,7 +176,8 @@ impl Elector {
         let host = Some(config.identity.clone());
         config.identity = format!("{}_{:016x}", config.identity, random.next_u64());
         let unlimited = client;
-        let client = unlimited.with_limits(REQUEST_TIMEOUT.min(config.timing.renew_deadline), ATTEMPTS);
+        let client =
+            unlimited.with_own_connections().with_limits(REQUEST_TIMEOUT.min(config.timing.renew_deadline), ATTEMPTS);
         Self {
             client,
             unlimited,
@@ -319,6 +320,7 @@ impl Elector {
     async fn keep_inner(&mut self, held: &mut HeldLease) -> TermEnd {
         let mut checks = resignation::Checks::default();
         let mut checked = Instant::now();
+        let elected = checked;
         loop {
             self.refresh();
             let until = held.belief.until();
@@ -340,6 +342,7 @@ impl Elector {
                     return TermEnd::Stalled;
                 }
             }
+            forget_early_takeovers(&mut held.lease, elected.elapsed());
             match timeout(until - Instant::now(), self.renew(held)).await {
                 Ok(Ok(began)) => held.belief.set(began + self.config.timing.renew_deadline),
                 Ok(Err(Lost)) => {

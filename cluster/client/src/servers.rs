@@ -8,7 +8,8 @@
 
 use crate::client::{Client, ClientConfig};
 use crate::heartbeat::Monitor;
-use crate::transport::SilenceSender;
+use crate::multiplexer::Multiplexer;
+use crate::transport::{Dialer, SilenceSender};
 use mark::sometimes;
 use rt::lock;
 use rt::task::BoxFuture;
@@ -66,6 +67,15 @@ struct State {
     refused: Option<u64>,
     silences: BTreeMap<String, Arc<SilenceSender>>,
     monitors: BTreeMap<String, Weak<Monitor>>,
+    multiplexers: Vec<Weak<Multiplexer>>,
+    node: Option<Node>,
+}
+
+/// The settings of [`Servers::serve_node`].
+#[derive(Debug)]
+struct Node {
+    name: String,
+    tls: ClientTls,
 }
 
 impl Servers {
@@ -88,6 +98,34 @@ impl Servers {
     pub fn addresses(&self) -> Vec<String> {
         let (given, state) = (&self.0.given, lock(&self.0.state));
         given.iter().chain(state.learned.addresses.iter().filter(|it| !given.contains(it))).cloned().collect()
+    }
+
+    /// Configures the clients of a node, of which a cluster may have thousands. They prefer the server that the node's
+    /// name selects, and share one HTTP/2 connection for each server and certificate. Heartbeats use that of `tls`.
+    /// Call it before the first request.
+    pub fn serve_node(&self, name: &str, tls: &ClientTls) {
+        lock(&self.0.state).node = Some(Node { name: name.to_owned(), tls: tls.clone() });
+    }
+
+    /// Returns the addresses in the order in which a node prefers them, or `None` in other processes.
+    pub(crate) fn ranked(&self) -> Option<Vec<String>> {
+        let mut addresses = self.addresses();
+        let state = lock(&self.0.state);
+        let node = &state.node.as_ref()?.name;
+        // An address that no server has may be that of a load balancer, and the only way to them.
+        let is_direct = self.0.given.iter().all(|it| state.learned.addresses.contains(it));
+        let rank = |address: &str| rt::hash::seed(format!("{node} {address}").as_bytes());
+        addresses.sort_by_cached_key(|it| (!is_direct && !self.0.given.contains(it), rank(it)));
+        Some(addresses)
+    }
+
+    /// Returns false for the components of a single server. Any other address may be that of a load balancer.
+    pub(crate) fn may_have_several(&self) -> bool {
+        !self.0.is_pinned || self.addresses().len() > 1
+    }
+
+    pub(crate) fn dialer(&self, address: &str, tls: &ClientTls) -> Dialer {
+        lock(&self.0.state).dialer(address, tls)
     }
 
     /// Returns the learned generation and addresses.
@@ -176,11 +214,12 @@ impl Servers {
 
     /// Returns the monitor of the heartbeats at `address`, and starts it if no other client has.
     pub(crate) fn monitor(&self, address: &str, tls: &ClientTls) -> Arc<Monitor> {
-        let monitors = &mut lock(&self.0.state).monitors;
-        monitors.retain(|_, monitor| monitor.strong_count() > 0);
-        monitors.get(address).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let monitor = Arc::new(Monitor::start(address.to_owned(), tls.clone()));
-            monitors.insert(address.to_owned(), Arc::downgrade(&monitor));
+        let mut state = lock(&self.0.state);
+        state.monitors.retain(|_, monitor| monitor.strong_count() > 0);
+        state.monitors.get(address).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let tls = state.node.as_ref().map_or(tls, |node| &node.tls).clone();
+            let monitor = Arc::new(Monitor::start(state.dialer(address, &tls)));
+            state.monitors.insert(address.to_owned(), Arc::downgrade(&monitor));
             monitor
         })
     }
@@ -233,9 +272,38 @@ impl Servers {
     }
 }
 
+impl State {
+    fn dialer(&mut self, address: &str, tls: &ClientTls) -> Dialer {
+        self.multiplexers.retain(|it| it.strong_count() > 0);
+        let existing = self.multiplexers.iter().filter_map(Weak::upgrade).find(|it| it.serves(address, tls));
+        let shared = existing.or_else(|| {
+            let new = self.node.is_some().then(|| Arc::new(Multiplexer::new(address, tls)))?;
+            self.multiplexers.push(Arc::downgrade(&new));
+            Some(new)
+        });
+        Dialer { address: address.to_owned(), tls: tls.clone(), shared }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nodes_spread_over_the_servers_unless_they_were_given_a_load_balancer() {
+        let preferred = |given: &str| {
+            let mut counts = BTreeMap::<String, u32>::new();
+            for node in 0..3_000 {
+                let servers = Servers::new(vec![given.to_owned()]);
+                servers.set_addresses(["a", "b", "c"].map(String::from).into());
+                servers.serve_node(&format!("node-{node}"), &ClientTls::default());
+                *counts.entry(servers.ranked().unwrap().remove(0)).or_default() += 1;
+            }
+            counts
+        };
+        assert!(preferred("a").values().all(|count| (900..1_100).contains(count)));
+        assert_eq!(preferred("balancer")["balancer"], 3_000);
+    }
 
     #[test]
     fn an_earlier_generation_is_never_accepted_again() {

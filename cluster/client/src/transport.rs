@@ -1,4 +1,4 @@
-//! HTTP/1.1 to one endpoint: reusable connections, single exchanges, and errors that tell whether a request may have
+//! HTTP to one endpoint: reusable connections, single exchanges, and errors that tell whether a request may have
 //! had an effect.
 //!
 //! **Invariant:** a failure is [`Failed::NoEffect`] only if the server cannot have seen the whole request
@@ -6,6 +6,7 @@
 
 use crate::error::{Error, status_of};
 use crate::heartbeat::{self, Monitor};
+use crate::multiplexer::{self, Multiplexer, Session};
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, Request, Response};
@@ -72,74 +73,118 @@ pub(crate) enum Failed {
     MaybeEffect(String),
 }
 
-/// A connection and the task that drives it.
-pub(crate) struct Connection {
-    sender: SendRequest<Full<Bytes>>,
-    /// Aborted, which closes the connection, when this is dropped.
-    _task: AbortOnDrop<()>,
-    used: Instant,
+/// A connection for one request at a time. Dropping it ends the request.
+pub(crate) enum Connection {
+    /// Has the task that drives the connection.
+    Own {
+        sender: SendRequest<Full<Bytes>>,
+        _task: AbortOnDrop<()>,
+    },
+    Shared(multiplexer::Sender, Arc<Session>),
 }
 
-impl Connection {
-    pub(crate) fn is_closed(&self) -> bool {
-        self.sender.is_closed()
-    }
+/// The way to one endpoint.
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    pub(crate) address: String,
+    pub(crate) tls: ClientTls,
+    /// Set if the process shares its connections.
+    pub(crate) shared: Option<Arc<Multiplexer>>,
+}
 
-    /// Connects to `address`, secured as `tls` configures.
-    pub(crate) async fn open(address: &str, tls: &ClientTls) -> Result<Self, String> {
-        let connecting = timeout(CONNECT_TIMEOUT, TcpStream::connect_secured(address, tls)).await;
-        let stream = match connecting {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) if is_outside_validity(&error) => {
-                return Err(format!("{address}: {error}; compare the clock of this machine with the server's"));
-            }
-            Ok(Err(error)) => return Err(format!("{address}: {error}")),
-            Err(elapsed) => return Err(format!("{address}: connecting {elapsed}")),
-        };
-        // The cluster's CA also signs the certificates of nodes, for addresses of their choice.
-        if let Some(node) = stream.peer_subject().filter(|it| it.organizations.iter().any(|it| it == "system:nodes")) {
-            return Err(format!("{address}: the certificate is that of {}, not of an API server", node.common_name));
+impl Dialer {
+    /// Returns the shared connection if there is one, or else opens one with HTTP/1.1.
+    pub(crate) async fn open(&self) -> Result<Connection, String> {
+        if let Some(shared) = &self.shared
+            && let Some((sender, session)) = shared.open().await?
+        {
+            return Ok(Connection::Shared(sender, session));
         }
-        // Without it small requests may wait for an acknowledgement, but the connection works.
-        let _ = stream.set_nodelay(true);
+        let stream = rt::http::Io::new(connect(&self.address, &self.tls).await?);
         let (sender, connection) =
-            http1::handshake(rt::http::Io::new(stream)).await.map_err(|error| format!("{address}: {error}"))?;
+            http1::handshake(stream).await.map_err(|error| format!("{}: {error}", self.address))?;
         let drive = async move {
             // The request in progress reports the error. An error on an idle connection does not matter.
             let _ = connection.await;
         };
-        let task = rt::task::spawn("client-connection", drive).abort_on_drop();
-        Ok(Self { sender, _task: task, used: Instant::now() })
+        Ok(Connection::Own { sender, _task: rt::task::spawn("client-connection", drive).abort_on_drop() })
+    }
+}
+
+/// Connects to the API server at `address`, secured as `tls` configures.
+pub(crate) async fn connect(address: &str, tls: &ClientTls) -> Result<TcpStream, String> {
+    let stream = match timeout(CONNECT_TIMEOUT, TcpStream::connect_secured(address, tls)).await {
+        Ok(Ok(stream)) => stream,
+        Ok(Err(error)) if is_outside_validity(&error) => {
+            return Err(format!("{address}: {error}; compare the clock of this machine with the server's"));
+        }
+        Ok(Err(error)) => return Err(format!("{address}: {error}")),
+        Err(elapsed) => return Err(format!("{address}: connecting {elapsed}")),
+    };
+    // The cluster's CA also signs the certificates of nodes, for addresses of their choice.
+    if let Some(node) = stream.peer_subject().filter(|it| it.organizations.iter().any(|it| it == "system:nodes")) {
+        return Err(format!("{address}: the certificate is that of {}, not of an API server", node.common_name));
+    }
+    // Without it small requests may wait for an acknowledgement, but the connection works.
+    let _ = stream.set_nodelay(true);
+    Ok(stream)
+}
+
+impl Connection {
+    pub(crate) fn is_closed(&self) -> bool {
+        match self {
+            Self::Own { sender, .. } => sender.is_closed(),
+            Self::Shared(sender, _) => sender.is_closed(),
+        }
+    }
+
+    /// Keeps other requests away from this connection, because a response on it has stalled.
+    pub(crate) fn retire(&self) {
+        if let Self::Shared(_, session) = self {
+            session.retire();
+        }
     }
 
     /// Sends a request and waits for the response headers. `sent` is set once the server may have seen the request, and
     /// is valid even if this future is dropped.
     pub(crate) async fn send(
         &mut self,
-        request: Request<Full<Bytes>>,
+        mut request: Request<Full<Bytes>>,
         sent: &mut bool,
     ) -> Result<Response<Incoming>, Failed> {
-        if let Err(error) = self.sender.ready().await {
-            return Err(Failed::NoEffect(error.to_string()));
-        }
-        *sent = true;
-        match self.sender.try_send_request(request).await {
-            Ok(response) => Ok(response),
-            Err(error) if error.message().is_some() => {
-                *sent = false;
-                Err(Failed::NoEffect(error.error().to_string()))
+        let response = match self {
+            Self::Own { sender, .. } => {
+                sender.ready().await.map_err(|error| Failed::NoEffect(error.to_string()))?;
+                *sent = true;
+                sender.try_send_request(request).await
             }
-            Err(error) => Err(Failed::MaybeEffect(error.error().to_string())),
-        }
+            Self::Shared(sender, session) => {
+                let unanswered = session.begin(&mut request);
+                *sent = true;
+                let response = sender.try_send_request(request).await;
+                unanswered.end(response.as_ref().ok().map(|it| it.status().as_u16()));
+                response
+            }
+        };
+        response.map_err(|error| {
+            *sent = error.message().is_none();
+            let why = error.error().to_string();
+            if *sent { Failed::MaybeEffect(why) } else { Failed::NoEffect(why) }
+        })
     }
+}
+
+/// A connection that waits for its next request.
+struct Idle {
+    connection: Connection,
+    since: Instant,
 }
 
 /// Connections to one endpoint.
 pub(crate) struct Pool {
-    address: String,
-    tls: ClientTls,
+    dialer: Dialer,
     /// The least recently used connection comes first.
-    idle: Arc<Mutex<Vec<Connection>>>,
+    idle: Arc<Mutex<Vec<Idle>>>,
     trimming: Mutex<Option<AbortOnDrop<()>>>,
     permits: Semaphore,
     silent: Arc<SilenceSender>,
@@ -152,7 +197,7 @@ pub(crate) type SilenceSender = watch::Sender<Option<Instant>>;
 
 /// Detects for a request or a watch that its endpoint has stopped responding.
 pub(crate) struct Silence {
-    timeouts: watch::Receiver<Option<Instant>>,
+    timeouts: Option<watch::Receiver<Option<Instant>>>,
     heartbeats: Option<watch::Receiver<bool>>,
 }
 
@@ -161,12 +206,14 @@ impl Silence {
     /// the last data from the endpoint.
     pub(crate) async fn since(&mut self, last_received: Instant) {
         let timed_out = async {
-            while self.timeouts.changed().await.is_ok() {
-                if self.timeouts.borrow_and_update().is_some_and(|since| since >= last_received) {
+            while let Some(timeouts) = &mut self.timeouts
+                && timeouts.changed().await.is_ok()
+            {
+                if timeouts.borrow_and_update().is_some_and(|since| since >= last_received) {
                     return;
                 }
             }
-            // The client was dropped, so there will be no more requests.
+
             std::future::pending().await
         };
         tokio::select! {
@@ -178,14 +225,15 @@ impl Silence {
 }
 
 impl Pool {
-    pub(crate) fn new(address: String, tls: ClientTls, silent: Arc<SilenceSender>) -> Self {
+    pub(crate) fn new(dialer: Dialer, silent: Arc<SilenceSender>) -> Self {
         let (idle, permits) = (Arc::default(), Semaphore::new(MAX_CONNECTIONS));
-        Self { address, tls, idle, trimming: Mutex::default(), permits, silent, monitor: OnceLock::new() }
+        Self { dialer, idle, trimming: Mutex::default(), permits, silent, monitor: OnceLock::new() }
     }
 
-    /// Returns a receiver that reports when the endpoint stops responding.
-    pub(crate) fn silence(&self) -> Silence {
-        Silence { timeouts: self.silent.subscribe(), heartbeats: self.heartbeats() }
+    /// Returns a receiver that reports when the endpoint stops responding. Without a better server to go to, timeouts
+    /// do not count.
+    pub(crate) fn silence(&self, has_alternative: bool) -> Silence {
+        Silence { timeouts: has_alternative.then(|| self.silent.subscribe()), heartbeats: self.heartbeats() }
     }
 
     fn heartbeats(&self) -> Option<watch::Receiver<bool>> {
@@ -218,10 +266,10 @@ impl Pool {
             biased;
             result = limited => result.map_err(|_| {
                 self.record_silence(asked);
-                format!("{}: timed out after {} ms", self.address, limit.as_millis())
+                format!("{}: timed out after {} ms", self.address(), limit.as_millis())
             }),
             () = heartbeat::stopped(heartbeats.as_mut()) => {
-                Err(format!("{}: the server has fallen silent", self.address))
+                Err(format!("{}: the server has fallen silent", self.address()))
             }
         }
     }
@@ -238,12 +286,12 @@ impl Pool {
     }
 
     pub(crate) fn address(&self) -> &str {
-        &self.address
+        &self.dialer.address
     }
 
-    /// Opens a connection that is not shared.
+    /// Returns a connection that no other request has to wait for.
     pub(crate) async fn open(&self) -> Result<Connection, String> {
-        Connection::open(&self.address, &self.tls).await
+        self.dialer.open().await
     }
 
     /// Sends a request and returns the complete response, unless it makes no progress for `limit`.
@@ -266,7 +314,7 @@ impl Pool {
             match connection.send(request.clone(), sent).await {
                 Ok(response) => return self.finish(connection, response, received).await,
                 Err(Failed::NoEffect(_)) => {}
-                Err(Failed::MaybeEffect(why)) => return Err(Failed::MaybeEffect(format!("{}: {why}", self.address))),
+                Err(Failed::MaybeEffect(why)) => return Err(Failed::MaybeEffect(format!("{}: {why}", self.address()))),
             }
         }
         let mut connection = self.open().await.map_err(Failed::NoEffect)?;
@@ -277,17 +325,19 @@ impl Pool {
     /// Reads the body and keeps the connection for reuse.
     async fn finish(
         &self,
-        mut connection: Connection,
+        connection: Connection,
         response: Response<Incoming>,
         received: &AtomicUsize,
     ) -> Result<Answer, Failed> {
         let response = whole(response, received).await?;
-        connection.used = Instant::now();
+        if matches!(connection, Connection::Shared(..)) {
+            return Ok(response);
+        }
         let mut idle = self.lock();
         // A connection keeps the certificate that was refused, even after its renewal.
-        let is_refused = response.code == 401 && !self.tls.is_plain();
-        if !is_refused && !connection.sender.is_closed() && idle.len() < MAX_CONNECTIONS {
-            idle.push(connection);
+        let is_refused = response.code == 401 && !self.dialer.tls.is_plain();
+        if !is_refused && !connection.is_closed() && idle.len() < MAX_CONNECTIONS {
+            idle.push(Idle { connection, since: Instant::now() });
         }
         if idle.len() > KEPT_IDLE_CONNECTIONS {
             let mut trimming = rt::lock(&self.trimming);
@@ -301,24 +351,24 @@ impl Pool {
     /// Takes the most recently used connection, so that surplus ones become idle and are closed.
     fn take(&self) -> Option<Connection> {
         let mut idle = self.lock();
-        idle.retain(|connection| {
-            !connection.sender.is_closed()
-                && connection.used.elapsed() < rt::knob("idle connection timeout", IDLE_TIMEOUT, Duration::from_secs(1))
+        idle.retain(|Idle { connection, since }| {
+            !connection.is_closed()
+                && since.elapsed() < rt::knob("idle connection timeout", IDLE_TIMEOUT, Duration::from_secs(1))
         });
-        idle.pop()
+        idle.pop().map(|it| it.connection)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Connection>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<Idle>> {
         rt::lock(&self.idle)
     }
 }
 
 /// Closes the surplus connections of a burst, and returns when none are left.
-async fn trim(idle: Arc<Mutex<Vec<Connection>>>) {
+async fn trim(idle: Arc<Mutex<Vec<Idle>>>) {
     while rt::lock(&idle).len() > KEPT_IDLE_CONNECTIONS {
         sleep(BURST_IDLE_TIMEOUT / 2).await;
         let mut idle = rt::lock(&idle);
-        while idle.len() > KEPT_IDLE_CONNECTIONS && idle[0].used.elapsed() >= BURST_IDLE_TIMEOUT {
+        while idle.len() > KEPT_IDLE_CONNECTIONS && idle[0].since.elapsed() >= BURST_IDLE_TIMEOUT {
             idle.remove(0);
         }
     }

@@ -1,4 +1,4 @@
-//! A watch: a stream of events from one API server, on its own connection.
+//! A watch: a stream of events from one API server.
 
 use crate::codec::Codec;
 use crate::error::{Error, from_wire};
@@ -25,7 +25,7 @@ use std::time::Duration;
 /// Maximum size of an event: an object of the largest size, with some margin.
 const MAX_EVENT_BYTES: usize = 16 << 20;
 
-/// The events of a watch, in order of version. Dropping it closes its connection.
+/// The events of a watch, in order of version. Dropping it ends the watch.
 pub struct WatchStream<T> {
     events: Events,
     kind: PhantomData<fn() -> T>,
@@ -98,7 +98,7 @@ impl Events {
     }
 }
 
-/// The lines of a streaming response, such as a watch, on its own connection. Dropping it closes the connection.
+/// The lines of a streaming response, such as a watch. Dropping it ends the response.
 pub struct Lines {
     connection: Connection,
     body: Incoming,
@@ -171,6 +171,7 @@ impl Lines {
                 if line.is_empty() {
                     continue;
                 }
+                rt::cpu::count(rt::cpu::Work::DecodedByte, line.len());
                 return Some(Ok(line.freeze()));
             }
             let frame = tokio::select! {
@@ -178,6 +179,7 @@ impl Lines {
                 frame = timeout(self.idle_timeout, self.body.frame()) => frame,
                 () = self.silence.since(self.last_received) => {
                     sometimes!("watch left a server that no longer answers");
+                    self.connection.retire();
                     self.over = true;
                     return Some(Err(Error::Unreachable("the server of a watch stopped responding".to_owned())));
                 }
@@ -199,6 +201,7 @@ impl Lines {
                 }
                 Err(_) => {
                     sometimes!("watch was silent for too long");
+                    self.connection.retire();
                     Error::Unreachable(format!("a watch received nothing for {} s", self.idle_timeout.as_secs()))
                 }
             };

@@ -10,12 +10,21 @@
 
 use rt::lock;
 use std::future::poll_fn;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::Waker;
 
+/// Listed objects for which one check is skipped. A starved server needs that long to cache and plan them, and a
+/// successor would only begin again.
+const OBJECTS_PER_CHECK: usize = 2_500;
+
 /// The watched loops of a component. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Watchdog(Arc<Mutex<Vec<Weak<Mutex<Watched>>>>>);
+pub struct Watchdog {
+    loops: Arc<Mutex<Vec<Weak<Mutex<Watched>>>>>,
+    /// Listed objects for which no check was skipped yet.
+    listed: Arc<AtomicUsize>,
+}
 
 /// A loop or a piece of work, which is watched until the last clone is dropped. The default is not watched.
 ///
@@ -41,18 +50,27 @@ impl Watchdog {
     /// Begins to watch a loop. `name` stands for it in messages.
     pub fn watch(&self, name: &str) -> Progress {
         let watched = Arc::new(Mutex::new(Watched { name: name.to_owned(), unanswered: 0, waker: None }));
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.loops);
         // An agent without a server makes no checks, which otherwise remove finished work.
         all.retain(|it| it.strong_count() > 0);
         all.push(Arc::downgrade(&watched));
         Progress(Some(watched))
     }
 
+    /// Gives all loops time for the objects that a list adds to a cache.
+    pub(crate) fn allow_for(&self, objects: usize) {
+        self.listed.fetch_add(objects, Relaxed);
+    }
+
     /// Returns the loop that has missed the most checks in a row, and begins the next check.
     pub fn check(&self) -> Option<Stall> {
+        if self.listed.load(Relaxed) >= OBJECTS_PER_CHECK {
+            self.listed.fetch_sub(OBJECTS_PER_CHECK, Relaxed);
+            return None;
+        }
         let mut worst: Option<Stall> = None;
         let mut wakers = Vec::new();
-        lock(&self.0).retain(|watched| {
+        lock(&self.loops).retain(|watched| {
             let Some(watched) = watched.upgrade() else { return false };
             let mut watched = lock(&watched);
             if watched.unanswered > worst.as_ref().map_or(0, |stall| stall.missed) {
@@ -109,5 +127,13 @@ mod tests {
         assert_eq!(watchdog.check().unwrap().name, "older");
         drop(older);
         assert_eq!(watchdog.check().unwrap().name, "newer");
+    }
+
+    #[test]
+    fn a_large_list_delays_the_checks_in_proportion() {
+        let watchdog = Watchdog::default();
+        let _busy = watchdog.watch("busy");
+        watchdog.allow_for(3 * OBJECTS_PER_CHECK + 1);
+        assert_eq!((0..10).position(|_| watchdog.check().is_some()), Some(4));
     }
 }

@@ -113,8 +113,12 @@ async fn lead(term: Term, config: &SchedulerConfig) {
     config.handle.publish(following.clone(), view, move |_| lock(&audited).overlooked());
     let recorder = Recorder::new(term.client.clone(), DEFAULT_SCHEDULER, &config.host);
     let performer = Performer { client: term.client, recorder };
-    following.synced().await;
-    Loop::new(core, clock, performer).run(&following).await;
+    let schedule = async move {
+        following.synced().await;
+        Loop::new(core, clock, performer).run(&following).await;
+    };
+    // A panic ends the term, too.
+    let _ = rt::task::spawn("scheduler", schedule).abort_on_drop().await;
 }
 
 /// Result of a job, with the job's number.

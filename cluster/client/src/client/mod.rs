@@ -19,6 +19,7 @@ pub use verbs::Written;
 
 use crate::endpoints::Endpoints;
 use crate::fence::{Fence, LeaderDeadline};
+use crate::informer::SharedInformers;
 use crate::refusals::Refusals;
 use crate::request::JSON;
 use crate::servers::Servers;
@@ -39,7 +40,9 @@ const CONTROLLERS_VIEW: &str = "application/json;drop=metadata.managedFields;vie
 /// A client of the API. Clones share connections and the choice of endpoint.
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Connections>,
+    shared: Arc<Shared>,
+    endpoints: Arc<Mutex<Endpoints>>,
+    pub(crate) informers: Option<SharedInformers>,
     request_timeout: Duration,
     max_attempts: u32,
     fence: Option<Fenced>,
@@ -49,12 +52,12 @@ pub struct Client {
     pub(crate) records_normal_events: bool,
 }
 
-struct Connections {
+struct Shared {
     authorization: Option<HeaderValue>,
     impersonate: Option<HeaderValue>,
     user_agent: HeaderValue,
     servers: Servers,
-    endpoints: Mutex<Endpoints>,
+
     random: Mutex<Random>,
     refusals: Refusals,
 }
@@ -84,17 +87,19 @@ impl Client {
         let ClientConfig { endpoints: _, user_agent, tls, token, impersonate, request_timeout, max_attempts } = config;
         // A token that is not valid in a header is left out, and the server then refuses the request.
         let authorization = token.and_then(|Token(token)| HeaderValue::from_str(&format!("Bearer {token}")).ok());
-        let shared = Connections {
+        let shared = Shared {
             authorization,
             impersonate: impersonate.and_then(|user| HeaderValue::from_str(&user).ok()),
             user_agent: HeaderValue::from_str(&user_agent).unwrap_or(HeaderValue::from_static("seaworthy")),
-            endpoints: Mutex::new(Endpoints::new(tls, monitors)),
+
             servers: servers.clone(),
             random: Mutex::new(rt::random::stream("client")),
             refusals: Refusals::default(),
         };
         Self {
             shared: Arc::new(shared),
+            endpoints: Arc::new(Mutex::new(Endpoints::new(tls, monitors))),
+            informers: None,
             request_timeout,
             max_attempts: max_attempts.max(1),
             fence: None,
@@ -103,6 +108,17 @@ impl Client {
             watchdog: None,
             records_normal_events: true,
         }
+    }
+
+    /// Returns a clone whose informers are those of `informers`. All such clients must have the same rights, and follow
+    /// each kind with the same selector.
+    pub fn with_informers(&self, informers: &SharedInformers) -> Self {
+        Self { informers: Some(informers.clone()), ..self.clone() }
+    }
+
+    /// Returns a clone whose requests wait for no connection of this client, or for the threads that drive them.
+    pub(crate) fn with_own_connections(&self) -> Self {
+        Self { endpoints: Arc::new(Mutex::new(rt::lock(&self.endpoints).separate())), ..self.clone() }
     }
 
     /// Returns a clone that records its requests in `metrics`.

@@ -65,7 +65,7 @@ impl Client {
     /// Switches to the next endpoint, because `endpoint` responds but is unusable. Existing connections to it stay
     /// open.
     pub(crate) fn fail_over(&self, endpoint: usize) {
-        lock(&self.shared.endpoints).failed(endpoint);
+        lock(&self.endpoints).failed(endpoint);
     }
 
     /// Sends a GET request and returns the response body.
@@ -147,7 +147,7 @@ impl Client {
         }
     }
 
-    /// Opens a watch on its own connection, and returns once the response headers have arrived.
+    /// Opens a watch, and returns once the response headers have arrived.
     async fn open(&self, path: &str, idle_timeout: Duration) -> Result<Lines, Error> {
         let call = ApiRequest::new(Method::GET, path.to_owned(), JSON, Bytes::new());
         let mut retry = Retry::new(self);
@@ -164,7 +164,7 @@ impl Client {
                 }
                 whole(response, received).await.map(Err)
             };
-            let silence = pool.silence();
+            let silence = pool.silence(self.servers().may_have_several());
             let why = match pool.within(self.request_timeout, attempt, received).await {
                 Ok(Ok(Ok((connection, response)))) => {
                     return Ok(Lines::new(connection, response, idle_timeout, endpoint, silence));
@@ -195,7 +195,7 @@ impl Client {
 
     /// Returns the endpoint in use.
     pub(crate) fn pool(&self) -> Option<(usize, Arc<Pool>)> {
-        lock(&self.shared.endpoints).current(self.servers())
+        lock(&self.endpoints).current(self.servers())
     }
 
     /// Rejects a response from another generation of the cluster. Releases that send no generation count as the first.

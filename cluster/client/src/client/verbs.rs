@@ -176,7 +176,11 @@ impl Client {
     ) -> BoxFuture<'a, Result<List<Erased>, Error>> {
         let path = codec.resource.path(namespace, "") + &options.query();
         let codec = Arc::clone(codec);
-        Box::pin(async move { codec.list(&self.read(path).await?) })
+        Box::pin(async move {
+            let page = self.read(path).await?;
+            rt::cpu::count(rt::cpu::Work::DecodedByte, page.len());
+            codec.list(&page)
+        })
     }
 
     /// Type-erased [`Client::watch`].

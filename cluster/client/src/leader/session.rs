@@ -10,6 +10,7 @@ use super::{Elector, LeaseConfig, Term};
 use crate::audit::Overlooked;
 use crate::client::Client;
 use crate::informer::Following;
+use rt::cpu::Pool;
 use rt::lock;
 use rt::task::BoxFuture;
 use std::sync::Mutex;
@@ -73,7 +74,8 @@ impl<V> LeaderHandle<V> {
     ///
     /// If leadership is lost, the future is dropped immediately, before the leader's deadline. It must therefore abort
     /// all tasks that it spawned when it is dropped. If it completes by itself, the Lease is released, and another
-    /// process may lead.
+    /// process may lead. It shares a task with the renewals, so it must leave long steps to tasks that it spawns. Those
+    /// run in [`Pool::Background`].
     pub async fn run<F, Fut>(&self, client: Client, lease: LeaseConfig, mut lead: F)
     where
         F: FnMut(Term) -> Fut + Send,
@@ -85,7 +87,7 @@ impl<V> LeaderHandle<V> {
                 let leading = lead(term);
                 Box::pin(async move {
                     let _close = Close(self);
-                    self.unless_stopped(leading).await;
+                    self.unless_stopped(Pool::Background.scope(leading)).await;
                 })
             };
             let end = elector.hold(held, Box::new(lead)).await;

@@ -171,3 +171,22 @@ fn leaves_a_working_server_for_a_later_generation() {
         check_rewind(&restored, look_around, &["a", "d", "e", "f"]).await;
     });
 }
+
+#[test]
+fn shared_informers_list_a_kind_once_and_report_only_the_kinds_asked_for() {
+    block_on(async {
+        let api = Api::start().await;
+        api.write("POST", "/api/v1/namespaces/default/secrets", &map("other"));
+        let last = create(&api, "a");
+        let client = api.client().with_informers(&client::SharedInformers::default());
+        let mut both = Informers::new(client.clone());
+        both.follow::<ConfigMap>();
+        both.follow::<api::core::v1::Secret>();
+        both.start().synced().await;
+        let mut maps = Informers::new(client.clone());
+        maps.follow::<ConfigMap>();
+        let following = maps.start();
+        assert!(following.caches().get::<ConfigMap>("default", "a").is_some());
+        assert_eq!(changes_until(&mut following.subscribe(), last).await, ["+a"]);
+    });
+}

@@ -336,10 +336,13 @@ impl Leases {
     pub(super) async fn run(self) {
         let mut random = rt::random::stream("kubelet-lease");
         let mut backoff = client::Backoff::new(RETRY_BASE, RETRY_LIMIT);
-        let client = self.client.with_limits(REQUEST_TIMEOUT, 2);
         let mut lease: Option<Lease> = None;
         let mut owner: Option<OwnerReference> = None;
         loop {
+            // A dead connection must leave time for another within the grace period. After a failure, a slow server
+            // gets the full timeout.
+            let timeout = lease.as_ref().map_or(REQUEST_TIMEOUT, |it| REQUEST_TIMEOUT.min(2 * self.interval(it)));
+            let client = self.client.with_limits(timeout, 2);
             let wait = match self.renew(&client, &mut owner, lease.take()).await {
                 Ok(renewed) => {
                     self.check_progress();

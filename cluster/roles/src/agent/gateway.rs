@@ -131,7 +131,9 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
         let servers = known_servers::load(dir, settings.api_servers.clone()).await;
         let servers = servers.map_err(|error| GatewayError::Io { file: dir.to_owned(), error })?;
         let config = |component: &str| ClientConfig { tls: tls.clone(), ..ClientConfig::new(Vec::new(), component) };
-        let client = |component: &str| Client::with_servers(config(component), &servers);
+        servers.serve_node(&settings.node, &tls);
+        let informers = client::SharedInformers::default();
+        let client = |component: &str| Client::with_servers(config(component), &servers).with_informers(&informers);
         let _servers = rt::task::spawn("server-list", servers.follow(config(known_servers::COMPONENT))).abort_on_drop();
         let predecessors = daemon(dir, &settings.run_dir, "", &Linux::real()).predecessors().await;
         let pids: Vec<u32> = predecessors.iter().filter_map(Daemon::process).map(|process| process.pid).collect();

@@ -50,7 +50,7 @@ pub struct AgentConfig {
     pub ip: IpAddr,
     /// Directory for the state of the agent and of its container runtime.
     pub data_dir: String,
-    /// Addresses of API servers; the first is preferred. The agent learns the others.
+    /// Addresses of API servers. The agent learns the others.
     pub api_servers: Vec<String>,
     /// The servers, if other clients of the process share them.
     pub servers: Option<Servers>,
@@ -255,6 +255,7 @@ impl Base {
             None => known_servers::load(&config.data_dir, config.api_servers.clone()).await,
         };
         let servers = servers.map_err(|error| AgentError::Servers { path: config.data_dir.clone(), error })?;
+        servers.serve_node(&config.node, &config.network_tls);
         Ok(Self { config, kubelet, runtime, servers })
     }
 

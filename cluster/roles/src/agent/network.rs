@@ -96,6 +96,7 @@ impl NodeNetwork {
         let (linux, names, runtime) = (Linux::real(), Names::of(&config.data_dir), &config.runtime);
         let dns = IpAddr::V4(runtime.services.dns());
         let mut tasks = Vec::new();
+        let informers = client::SharedInformers::default();
 
         if !runtime.keeps_unreachable_nodes {
             config.proxy.avoided().set(super::avoided::read(&names.run_dir).await);
@@ -115,7 +116,7 @@ impl NodeNetwork {
             ..ProxyConfig::new(&config.node, &config.domain)
         };
         tasks.push({
-            let client = client("kube-proxy").with_metrics(&config.metrics);
+            let client = client("kube-proxy").with_informers(&informers).with_metrics(&config.metrics);
             rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
         });
 
@@ -135,7 +136,7 @@ impl NodeNetwork {
             PodNetworkConfig::new(&config.node, config.ip, vec![range(runtime.pods)], range(runtime.services));
         routes.network = runtime.pod_network;
         let guard = Arc::new(Guard { policies, services: config.proxy.clone(), view: routes.view.clone() });
-        let run = podnet::run(routes, client("pod-network"), linux.clone());
+        let run = podnet::run(routes, client("pod-network").with_informers(&informers), linux.clone());
         tasks.push(rt::task::spawn("pod-network", run).abort_on_drop());
 
         if let (Some(program), Some(keys)) = (&runtime.program, &config.keys) {

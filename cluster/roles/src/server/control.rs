@@ -13,6 +13,7 @@ use apiserver::{
 use client::audit::Overlooked;
 use client::{Caches, Client, ClientConfig, DriverConfig, DriverHandle, LeaseConfig, Servers};
 use controllers::issuer::{MayCreate, SignToken};
+use rt::cpu::Pool;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::sleep;
 use rt::tls::ClientTls;
@@ -231,15 +232,19 @@ impl Control {
         let enabled = Arc::new(move || disabled.controllers(&settings));
         driver.auditors = enabled.clone();
         let client = config.client(CONTROLLERS, &servers).with_metrics(&components.metrics);
-        let controllers = rt::task::supervise("controllers", move || {
-            client::run_controllers(driver.clone(), client.clone(), enabled())
+        let controllers = Pool::Leases.enter(|| {
+            rt::task::supervise("controllers", move || {
+                client::run_controllers(driver.clone(), client.clone(), enabled())
+            })
         });
 
         scheduler_config.profiles = config.scheduler.clone();
         scheduler_config.lease = fenced_lease(SCHEDULER);
         let client = config.client(SCHEDULER, &servers).with_metrics(&components.metrics);
         let scheduling = (!config.disabled.contains(disabled::SCHEDULER)).then(|| {
-            rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()))
+            Pool::Leases.enter(|| {
+                rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()))
+            })
         });
 
         let local = store.clone();

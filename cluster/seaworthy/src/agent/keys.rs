@@ -164,6 +164,7 @@ impl AgentKeys {
             );
         }
         let shared = NetworkKeys::new(&saved.has.authority, network_keys(&saved.has)?.clone());
+        servers.serve_node(&config.node, &network);
         let caller = Caller::with_certificate(&servers, &client);
         let events = ClientConfig { tls: client.clone(), ..ClientConfig::new(Vec::new(), "kubelet") };
         let recorder = Recorder::new(Client::with_servers(events, &servers), "kubelet", &config.node);

@@ -293,3 +293,19 @@ fn a_majority_of_former_servers_neither_keeps_nor_wins_back_an_agent() {
     c.ready("s1");
     assert!(accepts(&current));
 }
+
+#[test]
+fn an_agent_holds_one_connection_for_each_of_its_certificates() {
+    let mut cluster = Cluster::new("connections");
+    cluster.found(&["s1"], "");
+    let connections = |cluster: &Cluster| -> usize {
+        // Idle connections close meanwhile.
+        crate::host::block_on(async { rt::time::sleep(std::time::Duration::from_secs(150)).await });
+        let metrics = cluster.request("s1", "GET", "/metrics", "").1;
+        metrics.lines().find_map(|line| line.strip_prefix("apiserver_open_connections ")?.parse().ok()).unwrap()
+    };
+    let before = connections(&cluster);
+    cluster.agent("n1", "s1", "");
+    cluster.node_ready("s1", "n1");
+    assert_eq!(connections(&cluster) - before, 2);
+}

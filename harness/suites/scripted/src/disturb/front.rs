@@ -55,7 +55,9 @@ impl Hooks for Front {
                 let answer = move |request| front.clone().answer(Arc::clone(&core), peer, request);
                 drop(rt::task::spawn("api-connection", async move {
                     stream.set_nodelay(true).ok()?;
-                    Connections::new(IDLE_TIMEOUT).serve(stream, answer, pending()).await.ok()
+                    let prior_knowledge = matches!(Component::at(peer.ip()), Some(Component::Agent(_)));
+                    let connections = Connections { prior_knowledge, ..Connections::new(IDLE_TIMEOUT) };
+                    connections.serve(stream, answer, pending()).await.ok()
                 }));
             }
         })
