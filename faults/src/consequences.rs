@@ -15,6 +15,8 @@ const SEVERING_RATE: u64 = 1 << 20;
 const TOLERATED_DRIFT_PERMILLE: u32 = 100;
 /// Slowdown factor at which a disk counts as unusable: a sync then takes as long as an election.
 const DISABLING_SLOWNESS: u32 = 50;
+/// Slowdown factor above which a processor counts as unusable: it then takes fewer writes than a rollout makes.
+const DISABLING_CPU_SLOWNESS: u32 = 100;
 /// Delay of each event or status up to which a component only lags.
 const LAG_NS: Ns = 1_000_000_000;
 /// Share of failing writes, in thousandths, up to which a client that retries succeeds within seconds.
@@ -108,7 +110,9 @@ pub fn harm(what: &FaultAction, hosts: &[Host], topology: Topology) -> Harm {
         ClockOffset { offset_ns: ns, .. } | ClockSteps { step_ns: ns, .. } => {
             slows(ns.unsigned_abs() > HARMLESS_DELAY_NS)
         }
-        Reset { .. } | Fuse { .. } => slows(true),
+        SlowCpu { times, .. } if *times > DISABLING_CPU_SLOWNESS => impairs(Work::Serving),
+        SlowCpu { times, .. } => slows(*times > HARMLESS_SLOWNESS),
+        Reset { .. } | Reconnect { .. } | Fuse { .. } => slows(true),
         FailWrites { .. } | Containers { .. } | Withhold { .. } | Expire { .. } => impairs(Work::Reconciling),
         Rate { .. } | Flood { .. } | Cloud(_) | Webhook { .. } => Harm::default(),
     }

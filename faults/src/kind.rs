@@ -8,7 +8,9 @@
 //! the order of generation depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).
 
 use crate::draw::Draw;
-use crate::{CloudFault, Component, ContainerFault, Cut, DiskFault, FailingWrites, MembershipFault, Ns, Target};
+use crate::{
+    CloudFault, Component, ContainerFault, Cut, DiskFault, FailingWrites, FloodRequests, MembershipFault, Ns, Target,
+};
 use serde::{Deserialize, Serialize};
 
 /// The properties of a kind of fault.
@@ -374,6 +376,11 @@ kinds! {
     /// Only the [matrix](crate::matrix) and scenario files have it.
     WebhookHang = 78: "webhook-hang", Api, Nodes, OnlyA, Never, false,
         |_| {}, FaultAction::Webhook { .. },
+    CpuSlow = 79: "cpu-slow", Process, Nodes, OnlyA, Never, false,
+        Draw::cpu_slow, FaultAction::SlowCpu { .. },
+    /// Many nodes lose their connections to the servers at once, again and again.
+    ReconnectStorm = 80: "reconnect-storm", Api, Nodes, OnlyA, Never, false,
+        Draw::reconnect_storm, FaultAction::Reconnect { .. },
 }
 
 impl Kind {
@@ -402,6 +409,11 @@ impl Kind {
     /// Returns whether a swarm can draw this kind.
     pub fn is_drawn(self) -> bool {
         !matches!(self, Kind::Frozen | Kind::WebhookHang)
+    }
+
+    /// Returns whether a fault of this kind is load that clients cause.
+    pub fn is_load(self) -> bool {
+        matches!(self, Kind::ApiOverload | Kind::ReconnectStorm)
     }
 
     /// Returns whether a fault of this kind is never healed.
@@ -538,9 +550,18 @@ pub enum FaultAction {
         /// Number that selects a configuration. All members begin with 0.
         setting: u32,
     },
-    /// `callers` anonymous clients, which ignore requests to back off, send requests to the target's API server as fast
-    /// as it responds.
-    Flood { target: Target, callers: u32 },
+    /// `callers` clients of one ordinary user each send a request to the target's API server, and the next one a
+    /// second after any response.
+    Flood {
+        target: Target,
+        callers: u32,
+        #[serde(default)]
+        requests: FloodRequests,
+    },
+    /// All work on the host takes this many times as long.
+    SlowCpu { target: Target, times: u32 },
+    /// Every connection between the target and the store members is reset, immediately and then every `every_ns`.
+    Reconnect { target: Target, every_ns: Ns },
     /// A member loses its data or its place in the cluster.
     Membership { target: Target, fault: MembershipFault },
     /// The cloud misbehaves. This has no target, because a cloud's set of machines changes during a trial.
@@ -587,6 +608,8 @@ impl FaultAction {
             | FaultAction::FailWrites { target, .. }
             | FaultAction::Reconfigure { target, .. }
             | FaultAction::Membership { target, .. }
+            | FaultAction::SlowCpu { target, .. }
+            | FaultAction::Reconnect { target, .. }
             | FaultAction::Flood { target, .. } => target,
         }
     }

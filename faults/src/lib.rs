@@ -180,6 +180,18 @@ pub enum Cut {
     Ring,
 }
 
+/// The requests of a flood, for the idle objects of its scenario.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FloodRequests {
+    /// Lists of all of them, with gzip.
+    #[default]
+    Lists,
+    /// Watches that begin with all of them, and last a second.
+    Watches,
+    /// Updates of ConfigMaps of their size.
+    Writes,
+}
+
 /// The failure of a disk.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum DiskFault {

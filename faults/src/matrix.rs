@@ -12,7 +12,7 @@ use crate::FaultAction::*;
 use crate::Informer::{AgentPods, ControllersNodes, ControllersPods, SchedulerPods};
 use crate::draw::{Draw, MS, SECOND, stream_seed};
 use crate::{ContainerFault, Cut, DiskFault, FOREVER_NS, FailingWrites, Fault, FaultAction, Hosts, Kind, Ns};
-use crate::{Schedule, Scope, Target, Trigger, WriteFailure, WrittenResource};
+use crate::{FloodRequests, Schedule, Scope, Target, Trigger, WriteFailure, WrittenResource};
 use serde::{Deserialize, Serialize};
 
 /// Name of the scenario whose seeds are the cells.
@@ -58,6 +58,7 @@ pub struct Cell {
 }
 
 const SERVER: &[Role] = &[Role::Leader, Role::Follower, Role::Controllers, Role::Scheduler];
+const FLOODED: &[Role] = &[Role::Leader, Role::AllServers];
 const LEADERS: &[Role] = &[Role::Controllers, Role::Scheduler];
 const CONTROLLERS: &[Role] = &[Role::Controllers];
 const SCHEDULER: &[Role] = &[Role::Scheduler];
@@ -137,8 +138,16 @@ pub const ROWS: &[Row] = rows! {
     NodeLease "" NODES => |target| Hang { target, component: Component::NodeLease };
     NodeProbes "" NODES => |target| Hang { target, component: Component::Probes };
     NodeProxy "" NODES => |target| Hang { target, component: Component::Proxy };
+    CpuSlow "x100" &[Role::Leader, Role::AllServers, Role::AllNodes] => |target| SlowCpu { target, times: 100 };
+    CpuSlow "x3000" SERVER => |target| SlowCpu { target, times: 3000 };
+    ApiOverload "lists" FLOODED => |target| Flood { target, callers: CALLERS, requests: FloodRequests::Lists };
+    ApiOverload "watches" FLOODED => |target| Flood { target, callers: CALLERS, requests: FloodRequests::Watches };
+    ApiOverload "writes" FLOODED => |target| Flood { target, callers: CALLERS, requests: FloodRequests::Writes };
+    ReconnectStorm "" &[Role::AllNodes] => |target| Reconnect { target, every_ns: 5 * SECOND };
 };
 
+/// Clients of a flood: several times as many as a server of its cell can serve.
+const CALLERS: u32 = 150;
 const HOUR_NS: i64 = 3600 * SECOND as i64;
 /// Delay of each step of a slow component: long enough that it counts as stalled, although it still does its work.
 const SLOW_NS: Ns = 7 * SECOND;
@@ -157,7 +166,6 @@ pub const REASONS: &[(&str, &[Kind])] = {
         ("it is `pods-lag` or `kind-lag` on other caches", &[WorkloadLag, CacheSkew]),
         ("leaves no majority that could heal", &[PartitionMajority]),
         ("every cell has it", &[NodeLost]),
-        ("a simulated flood ends after 3,000 requests", &[ApiOverload]),
         ("an administrator ends it", &[DiskWipe, BitRot, WrongDirectory, MemberRemoval, AddressChange, Restore]),
         ("hits a cloud's API, which no role stands for", &[CloudStale, CloudResponse, CloudThrottling, CloudRefusal]),
         ("needs a cloud", &[CloudVolume, CloudCapacity, CloudZone, CloudTermination, CloudSpot, CloudUpgrade]),

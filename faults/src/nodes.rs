@@ -1,7 +1,7 @@
 //! Faults of nodes, their containers and the control plane. They need at least one node.
 
 use crate::draw::{Draw, EARLIEST_FAULT_NS, MS, SECOND};
-use crate::{Actor, ContainerFault, Cut, DiskFault, FaultAction, Kind, Ns, Target, Trigger};
+use crate::{Actor, ContainerFault, Cut, DiskFault, FaultAction, FloodRequests, Kind, Ns, Target, Trigger};
 
 /// Share of node partitions that cut off all nodes, in thousandths.
 const CUT_OFF_PERMILLE: u32 = 150;
@@ -128,7 +128,21 @@ impl Draw {
         let target = self.one_member();
         let callers = self.between(10, 120) as u32;
         let for_ns = self.between(2 * SECOND, 20 * SECOND);
-        self.at_any_time(for_ns, FaultAction::Flood { target, callers });
+        let requests = self.take(&mut vec![FloodRequests::Lists, FloodRequests::Watches, FloodRequests::Writes]);
+        self.at_any_time(for_ns, FaultAction::Flood { target, callers, requests });
+    }
+
+    pub(crate) fn cpu_slow(&mut self) {
+        let target = if self.chance(300) { self.all_members() } else { self.one_member() };
+        let times = 1 << self.between(3, 12);
+        let for_ns = self.between(2 * SECOND, 30 * SECOND);
+        self.at_any_time(for_ns, FaultAction::SlowCpu { target, times });
+    }
+
+    pub(crate) fn reconnect_storm(&mut self) {
+        let every_ns = self.between(2 * SECOND, 8 * SECOND);
+        let for_ns = self.between(2 * SECOND, 20 * SECOND);
+        self.at_any_time(for_ns, FaultAction::Reconnect { target: self.all_nodes(), every_ns });
     }
 
     pub(crate) fn node_restart(&mut self) {

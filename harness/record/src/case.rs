@@ -148,6 +148,7 @@ mod tests {
                     calls_per_s: 4,
                     extensions_permille: 0,
                     fast_failover: false,
+                    size: crate::Size::USUAL,
                 }),
                 backend: <_>::default(),
                 rules: None,

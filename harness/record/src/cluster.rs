@@ -31,6 +31,8 @@ pub struct Cluster {
     /// True if the servers run with `--failover fast`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fast_failover: bool,
+    #[serde(default, skip_serializing_if = "crate::Size::is_usual")]
+    pub size: crate::Size,
 }
 
 /// Observations of an orchestrator. Empty in the record of a trial without one.
@@ -74,6 +76,8 @@ pub struct ClusterHistory {
     pub secrets: Vec<StoredSecret>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloud: Option<CloudHistory>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floods: Vec<crate::Flood>,
     /// The attempts of the probes, in order of completion.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub probes: Vec<ProbeAttempt>,

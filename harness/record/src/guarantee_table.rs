@@ -406,4 +406,16 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// longer than {bound}. This needs no server.
     C115 "Service calls" Network Liveness(CALL_NS) "Services respond while a fault lasts."
         => Cluster(availability::calls);
+    /// While ordinary users flood the servers or all nodes reconnect, and nothing else harms the servers, no leader
+    /// changes, no healthy node counts as silent, and each write of an administrator succeeds within {bound}.
+    C116 "overload" Api Liveness(LOADED_WRITE_NS) "Load moves no leader, and locks out no administrator."
+        => Cluster(overload::stays_up);
+    /// While one user floods a healthy server, another of the same priority level gets the same request served at least
+    /// every {bound}.
+    C117 "fair flows" Api Liveness(FAIR_NS) "One flow does not starve another."
+        => Cluster(overload::is_fair);
+    /// From {bound} after the end of a flood, a storm of reconnections or a slow CPU, no leader changes, no healthy
+    /// node counts as silent, and writes are as quick as C116 demands, until the next fault.
+    C118 "overload recovery" Api Liveness(RECOVERY_NS) "An overload ends with its cause."
+        => Cluster(overload::recovers);
 } } }

@@ -65,6 +65,13 @@ pub const LEAVE_NS: Ns = 3_000_000_000;
 /// and 4 s for the granularity of the controller's clock and for the writes.
 pub const FAST_EVICTION_NS: Ns = 18_000_000_000;
 
+/// Time that an administrator's write may take under the load of other clients.
+pub const LOADED_WRITE_NS: Ns = 2_000_000_000;
+/// Time between two responses to a user beside a flood, of which it spends up to 2 s pausing and watching.
+pub const FAIR_NS: Ns = 5_000_000_000;
+/// Time after an overload within which a cluster is as before.
+pub const RECOVERY_NS: Ns = 30_000_000_000;
+
 /// Time that a cluster in a cloud may take to recover, given the shortened timeouts of trials: one [`CONVERGE_NS`] each
 /// for the control plane and the backoff, for a new machine, and for a volume to follow its pod.
 pub const CLOUD_NS: Ns = 3 * CONVERGE_NS;

@@ -26,6 +26,7 @@ mod guarantee_table;
 mod guarantees;
 mod habit;
 mod history;
+mod load;
 mod membership;
 mod operations;
 mod outage;
@@ -44,11 +45,13 @@ pub use faults::matrix::SICK_NODE;
 pub use faults::{Kind, Ns, Strike};
 pub use file::{ReadError, read, write, write_whole};
 pub use guarantees::{
-    CALL_NS, CLOUD_NS, CONVERGE_NS, ELECTION_NS, FAILOVER_NS, FAST_EVICTION_NS, GUARANTEES, Guarantee, GuaranteeRow,
-    LEAVE_NS, PROGRESS_NS, QUEUE_NS, REFRESH_NS, Scope, Side, Subject, TAKEOVER_NS, TRAFFIC_NS,
+    CALL_NS, CLOUD_NS, CONVERGE_NS, ELECTION_NS, FAILOVER_NS, FAIR_NS, FAST_EVICTION_NS, GUARANTEES, Guarantee,
+    GuaranteeRow, LEAVE_NS, LOADED_WRITE_NS, PROGRESS_NS, QUEUE_NS, RECOVERY_NS, REFRESH_NS, Scope, Side, Subject,
+    TAKEOVER_NS, TRAFFIC_NS,
 };
 pub use habit::{ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, GUARDED, HABITS, Habit, HabitRow, Odds};
 pub use history::*;
+pub use load::*;
 pub use membership::*;
 pub use operations::*;
 pub use outage::{Outage, Recovery};
@@ -133,6 +136,8 @@ impl Record {
             Kind::PartitionBridge | Kind::PartitionRing | Kind::LinkUnclog => {
                 strike.severed.iter().flat_map(|(from, to)| [*from, *to]).collect()
             }
+            // Load excuses nothing.
+            Kind::ApiOverload => Vec::new(),
             _ => strike.members.clone(),
         };
         frozen.flat_map(affected).collect()

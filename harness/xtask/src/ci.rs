@@ -227,6 +227,7 @@ fn stages(once: bool) -> Vec<Stage> {
                     trial("trials, orchestrator", "run --scenario squall --seeds 11"),
                     trial("trials, failover", "run --scenario workloads/scenarios/single-faults.toml --seeds 1"),
                     trial("trials, mild faults", "run --scenario workloads/scenarios/mild-faults.toml --seeds 1"),
+                    trial("trials, overload", "run --scenario workloads/scenarios/overload.toml --seeds 1"),
                     trial("trials, lasting faults", "run --scenario lasting-faults --seed 105 --seeds 12"),
                     trial("trials, cloud", "run --scenario cloud --seeds 4"),
                     trial("trials, operations", "run --scenario operations --seeds 6"),

@@ -155,6 +155,7 @@ fn containers_span_their_run_and_name_their_pod() {
         calls_per_s: 1,
         extensions_permille: 0,
         fast_failover: false,
+        size: record::Size::USUAL,
     });
     let pod = r#"{"metadata": {"name": "web-1", "namespace": "default", "uid": "u1"}, "spec": {}}"#;
     trial.observations = vec![Observation::Applied {

@@ -34,6 +34,7 @@ impl ClusterHistoryBuilder {
             calls_per_s: 0,
             extensions_permille: 0,
             fast_failover: false,
+            size: record::Size::USUAL,
         });
         record.healed_ns = seconds(100);
         record.ended_ns = seconds(600);

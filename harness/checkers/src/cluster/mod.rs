@@ -27,6 +27,7 @@ mod knowledge;
 pub(crate) mod network;
 pub(crate) mod nodes;
 mod objects;
+pub(crate) mod overload;
 mod pod_outages;
 mod runs;
 pub(crate) mod scheduling;

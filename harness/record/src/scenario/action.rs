@@ -1,6 +1,6 @@
 //! Checks that the action of a strike can have an effect.
 
-use super::PERMILLE;
+use super::{PERMILLE, SECOND_NS};
 use crate::Config;
 use faults::FaultAction::{self, *};
 use faults::aim::{Situation, Topology, cut_links, lagging_links, resolve};
@@ -8,7 +8,9 @@ use faults::{Actor, CloudFault, Component, ContainerFault, Cut, DiskFault, Membe
 use std::ops::RangeInclusive;
 
 /// Number of callers that may flood an API server at once.
-const CALLERS: RangeInclusive<u32> = 1..=1_000;
+const CALLERS: RangeInclusive<u32> = 1..=10_000;
+/// The slowest processor takes seconds for a request.
+pub(super) const SLOWDOWN: RangeInclusive<u32> = 1..=100_000;
 /// The timeouts that the API accepts for a webhook.
 const WEBHOOK_SECONDS: RangeInclusive<u32> = 1..=30;
 
@@ -85,10 +87,10 @@ fn check_target(what: &FaultAction, class: HostClass, config: &Config) -> Result
         {
             Err(format!("this fault can only target members; allowed: {MEMBERS}"))
         }
-        Containers { .. } | Lost { .. } if class != HostClass::Node => {
+        Containers { .. } | Lost { .. } | Reconnect { .. } if class != HostClass::Node => {
             Err("this fault can only target nodes; allowed: Node, Nodes".to_owned())
         }
-        Disk { .. } | Hang { .. } | Slow { .. } | Crash { .. } if class == HostClass::Client => {
+        SlowCpu { .. } | Disk { .. } | Hang { .. } | Slow { .. } | Crash { .. } if class == HostClass::Client => {
             Err(format!("this fault cannot target a client host; allowed: {MEMBERS}, Node, Nodes"))
         }
         Membership { target: Target::Members(_) | Target::Leaders, fault } if *fault != MembershipFault::Remove => {
@@ -153,6 +155,10 @@ fn check_strength(what: &FaultAction) -> Result<(), String> {
         Disk { fault: SyncErrors(permille), .. } => probability("SyncErrors", permille),
         Disk { fault: ReadErrors(permille), .. } => probability("ReadErrors", permille),
         Disk { fault: DiskFault::Slow(times @ ..2), .. } => Err(format!("`Slow` is {times}; allowed: 2 or more")),
+        SlowCpu { times, .. } => within("times", times, 2..=*SLOWDOWN.end()),
+        Reconnect { every_ns: ns @ ..SECOND_NS, .. } => {
+            Err(format!("`every_ns` is {ns}; allowed: {SECOND_NS}, which is a second, or more"))
+        }
         Flood { callers, .. } => within("callers", callers, CALLERS),
         Webhook { timeout_seconds } => within("timeout_seconds", timeout_seconds, WEBHOOK_SECONDS),
         Delay { delay_ns: 0, jitter_ns: 0, .. } | Slow { delay_ns: 0, .. } => zero("delay_ns"),
@@ -179,7 +185,7 @@ pub(super) fn why_it_ends(what: &FaultAction) -> Option<&'static str> {
         Membership { .. } => Some("an administrator ends it"),
         Cloud(_) => Some("the cloud's guarantees are judged after its faults"),
         Replace { .. } | Reconfigure { .. } | Restart { .. } => Some("the process starts again at its end"),
-        Flood { .. } => Some("a flood has a limited number of requests"),
+
         Fuse { .. } => Some("it breaks each connection once"),
         _ => happens_once(what).then_some("it happens once"),
     }

@@ -12,6 +12,7 @@
 
 mod action;
 mod marks;
+mod size;
 mod strike;
 
 pub use marks::check_marks;
@@ -126,6 +127,7 @@ struct File {
     topology: Topology,
     #[serde(default)]
     workload: Workload,
+    size: Option<Spanned<size::Table>>,
     #[serde(default)]
     time: Time,
     #[serde(default)]
@@ -221,6 +223,7 @@ impl File {
         set("faults_seconds", faults_seconds, SECONDS, |s| config.faults_ns = Ns::from(s) * SECOND_NS)?;
         set("calm_seconds", calm_seconds, SECONDS, |s| config.calm_ns = Ns::from(s) * SECOND_NS)?;
         self.cluster(&mut config, name)?;
+        self.size.iter().try_for_each(|table| size::apply(table, &mut config))?;
         let freeze = &self.faults.freeze_minority_permille;
         if self.faults.kinds.is_some() || self.strikes.iter().any(Strike::outlasts) {
             // A file with its own fault rules must enable frozen minorities explicitly.

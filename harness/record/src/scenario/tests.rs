@@ -32,6 +32,7 @@ fn bases() -> Vec<Base> {
         calls_per_s: 6,
         extensions_permille: 0,
         fast_failover: false,
+        size: crate::Size::USUAL,
     };
     let squall = Config { scenario: "squall".into(), cluster: Some(cluster), themed: true, ..store.clone() };
     let calm = Config { scenario: "calm".into(), faults: false, ..store.clone() };
@@ -115,6 +116,7 @@ fn all_settings_reach_the_configuration() {
         calls_per_s: 2,
         extensions_permille: 700,
         fast_failover: false,
+        size: crate::Size::USUAL,
     };
     assert_eq!(config.cluster, Some(cluster));
     assert_eq!((config.rate, config.keys), (7, 11));
@@ -170,7 +172,9 @@ fn base_without_faults_gets_only_the_listed_faults() {
 fn errors_name_the_line_field_and_allowed_values() {
     let strike = |lines: &str| format!("base = \"store\"\n[[strikes]]\n{lines}");
     let kill = "kind = \"kill\"\nfor_seconds = 1\nwhat.Kill.target = \"Leader\"\n";
-    let cases: [(String, usize, &[&str]); 32] = [
+    let cases: [(String, usize, &[&str]); 34] = [
+        ("base = \"store\"\n[size]\nobjects = 1".into(), 2, &["`[size]` needs an orchestrator"]),
+        ("base = \"squall\"\n[size]\nobjects = 501\nobject_bytes = 1000000".into(), 2, &["`object_bytes` is 501 MB"]),
         ("base = \"storm\"".into(), 1, &["`base` is \"storm\"", "store, squall, calm"]),
         ("[topology]\nmembers = 3".into(), 1, &["missing field `base`"]),
         ("base = \"store\"\n[weather]".into(), 2, &["unknown field `weather`", "`topology`", "`strikes`"]),

@@ -25,6 +25,7 @@ const HOLLOW: Cluster = Cluster {
     calls_per_s: 0,
     extensions_permille: 0,
     fast_failover: false,
+    size: record::Size::USUAL,
 };
 
 /// Size and workload of a cluster with real containers. A pod is five processes, and starting it takes half a second of
@@ -38,6 +39,7 @@ const REAL: Cluster = Cluster {
     calls_per_s: 0,
     extensions_permille: 0,
     fast_failover: false,
+    size: record::Size::USUAL,
 };
 
 /// Debian's static busybox, from which the container images are made.

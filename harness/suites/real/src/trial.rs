@@ -43,13 +43,14 @@ use workloads::{RecordedHistory, Recorder, cluster};
 pub const SLACK_NS: Ns = SECOND;
 
 /// The guarantees that cannot be checked here, with the reasons.
-pub const NOT_JUDGED: [(&[Guarantee], &str); 5] = [
+pub const NOT_JUDGED: [(&[Guarantee], &str); 6] = [
     (
         &[Guarantee::C1, Guarantee::C6, Guarantee::C7, Guarantee::C9, Guarantee::C10, Guarantee::C12],
         "the stores of servers have no clients of their own; `cargo trial real --kills` judges them",
     ),
     (&[Guarantee::C40], "the requests that servers answer are not counted"),
     (&[Guarantee::C115], "the testbed has no proxy through which it could call a Service"),
+    (&[Guarantee::C116, Guarantee::C117, Guarantee::C118], "`cargo benchmark overload` floods real servers"),
     (&[Guarantee::C66], "a production server makes no audits"),
     (&[Guarantee::C68, Guarantee::C69], "the starts and ends of containers are not observed exactly enough"),
 ];

@@ -50,6 +50,8 @@ impl Credentials {
 
 /// User agent of a CSI driver's sidecars, which have an administrator's rights.
 pub const SIDECARS: &str = "csi-sidecars";
+/// User agent and name of the user who shares a server with a flood.
+pub(crate) const BYSTANDER: &str = "bystander";
 
 /// Returns the user of a node's agent.
 pub fn node_agent(node: &str) -> User {
@@ -71,6 +73,7 @@ fn component(host: User, component: &str) -> User {
     match component {
         "kube-scheduler" => known("system:kube-scheduler", &[]),
         cluster::ADMINISTRATOR | SIDECARS => known(cluster::ADMINISTRATOR, &["system:masters"]),
+        BYSTANDER => known(BYSTANDER, &[cluster::TENANTS]),
         "kubelet" => host,
         _ => match host.name.strip_prefix("system:node:") {
             Some(node) => known(&format!("seaworthy:node-network:{node}"), &["seaworthy:node-networks"]),

@@ -51,7 +51,7 @@ mod writes;
 
 use faults::matrix::{self, Cell};
 use faults::{Hosts, Kind, Ns, Schedule, Swarm};
-use record::{Backend, Cluster, Config, FaultRules, Record};
+use record::{Backend, Cluster, Config, FaultRules, Record, Size};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use workloads::themes::Theme;
@@ -170,7 +170,10 @@ pub fn trial(config: Config, seed: u64) -> Trial {
     let one_more = rt::random::Random::from_seed(seed ^ TOPOLOGY).chance(config.one_more_permille);
     let config = Config { members: config.members + u32::from(one_more), one_more_permille: 0, ..config };
     let steps = config.steps.clone().map(|steps| if steps.is_empty() { operations::draw(seed) } else { steps });
-    let config = Config { steps, ..config };
+    let mut config = Config { steps, ..config };
+    if config.is_matrix() && Cell::of(seed).row.kind.is_load() {
+        config.cluster.iter_mut().for_each(|cluster| cluster.size = LOADED_CELL);
+    }
     let schedule = schedule(&config, seed);
     Trial {
         config,
@@ -326,6 +329,7 @@ fn squall(store: Config) -> Config {
         calls_per_s: 6,
         extensions_permille: 150,
         fast_failover: false,
+        size: Size::USUAL,
     };
     Config {
         one_more_permille: 0,
@@ -366,6 +370,9 @@ fn lasting_faults(store: Config) -> Config {
     }
 }
 
+/// The size of a cell with load. Simulating a busy server at full speed would take several real cores.
+const LOADED_CELL: Size = Size { objects: 40, object_bytes: 6_000, cpu_slowdown: 100, ..Size::USUAL };
+
 /// Returns a trial that runs conformance tests: this many, or all if it is 0.
 fn suite(store: Config, tests: u32) -> Config {
     let cluster = Cluster {
@@ -377,6 +384,7 @@ fn suite(store: Config, tests: u32) -> Config {
         calls_per_s: 0,
         extensions_permille: 0,
         fast_failover: false,
+        size: Size::USUAL,
     };
     Config {
         one_more_permille: 0,
@@ -409,6 +417,7 @@ fn deployments(store: Config) -> Config {
         calls_per_s: 10,
         extensions_permille: 300,
         fast_failover: false,
+        size: Size::USUAL,
     };
     Config {
         one_more_permille: 0,

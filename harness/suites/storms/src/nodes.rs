@@ -36,17 +36,20 @@ use workloads::habits::Habits;
 /// Address range of the pods: enough for as many nodes as a trial may have.
 const POD_CIDR: &str = "10.128.0.0/9";
 
-/// Address of the host that floods API servers, outside the ranges of all other hosts.
+/// Addresses of the hosts that probe and flood API servers, outside the ranges of all other hosts.
 pub(crate) const CROWD_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 2, 1));
 
+const FLOOD_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 2, 2));
 const DOMAIN: &str = "cluster.local";
 
 /// The nodes of a trial. There are none if it tests only a store.
 pub(crate) struct Nodes {
     pub(crate) ids: Vec<HostId>,
-    /// In trials of an orchestrator, the host that probes and floods API servers, and runs the sidecars of `disks`.
-    /// It has no faults.
+    /// In trials of an orchestrator, the host that probes API servers, and runs the sidecars of `disks`. It has no
+    /// faults.
     pub(crate) crowd: Option<HostId>,
+    /// The host of floods. Their handshakes would delay those of other clients with the same address.
+    pub(crate) flood: Option<HostId>,
     /// The storage system, in trials whose users create volumes.
     pub(crate) disks: Option<Arc<Disks>>,
     pub(crate) cloud: Option<Cloud>,
@@ -79,7 +82,8 @@ impl Nodes {
         let count = config.cluster.as_ref().map_or(0, |cluster| cluster.nodes);
         let ids: Vec<HostId> = (0..count).map(|node| world.add_host(&node_name(node), node_address(node))).collect();
         let crowd = config.cluster.as_ref().map(|_| world.add_host("crowd", CROWD_ADDRESS));
-        crowd.inspect(|crowd| world.start(*crowd, || Box::pin(std::future::pending())));
+        let flood = crowd.map(|_| world.add_host("flood", FLOOD_ADDRESS));
+        crowd.iter().chain(&flood).for_each(|host| world.start(*host, || Box::pin(std::future::pending())));
         let nodes = (0..count).map(|node| (Host::Node(node), node_agent(&node_name(node))));
         let members = (0..config.members).map(|member| (Host::Member(member), control_plane()));
         let clients = (0..config.client_hosts).map(|client| (Host::Client(client), tenant()));
@@ -90,6 +94,7 @@ impl Nodes {
         let has = |habit| crowd.is_some() && config.tests.is_none() && habits.has(habit);
         Self {
             crowd,
+            flood,
             disks: has(Habit::Disks).then(|| Disks::new(world, config.faults_ns, None)),
             cloud: config.cluster.as_ref().filter(|_| has(Habit::Cloud)).map(|it| Cloud::new(world, it.zones, seed)),
             files: (has(Habit::Configuration) || has(Habit::MemoryPressure)).then(|| Files::new(world, &ids)),
@@ -223,9 +228,8 @@ impl Stage {
         }
         lock(&self.observer).record_event(ClusterEvent::Agent { at_ns: self.world.now_ns(), node, up: true });
         let zones = self.config.cluster.as_ref().map_or(1, |cluster| cluster.zones.max(1));
-        let mut api_servers = self.api_servers();
-        api_servers.rotate_left(node as usize % self.config.members.max(1) as usize);
-        let mut config = AgentConfig::new(&node_name(node), node_address(node), DATA_DIR, api_servers);
+
+        let mut config = AgentConfig::new(&node_name(node), node_address(node), DATA_DIR, self.api_servers());
         config.zone = format!("z{}", node % zones + 1);
         config.programs = Arc::new(StandardPrograms);
         if let Some(disks) = &self.nodes.disks {

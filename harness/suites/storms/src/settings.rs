@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use record::{Config, TOKEN_LEEWAY_SECONDS, TOKEN_SECONDS};
+use record::{Config, Size, TOKEN_LEEWAY_SECONDS, TOKEN_SECONDS};
 use roles::ControlConfig;
 use store::server::MemberConfig;
 
@@ -44,7 +44,10 @@ pub(crate) fn draws_knobs(trial: &crate::Trial) -> bool {
     let config = &trial.config;
     let is_storm =
         config.faults && !config.is_matrix() && config.rules.as_ref().is_none_or(|rules| rules.strikes.is_empty());
-    let is_small = config.cluster.as_ref().is_none_or(|cluster| cluster.pods <= MAX_PODS_WITH_KNOBS);
+    let is_small = config
+        .cluster
+        .as_ref()
+        .is_none_or(|cluster| cluster.pods <= MAX_PODS_WITH_KNOBS && cluster.size == Size::USUAL);
     is_storm && is_small && config.tests.is_none() && rt::random::Random::from_seed(trial.seed).chance(500)
 }
 
@@ -63,6 +66,7 @@ impl Settings {
             snapshot_entries: self.of(0, usual.snapshot_entries),
             catch_up_entries: self.of(1, usual.catch_up_entries),
             segment_bytes: self.of(2, usual.segment_bytes.into()).try_into().unwrap_or(usual.segment_bytes),
+            quota_bytes: config.size().quota_megabytes.map_or(member.quota_bytes, |it| u64::from(it) << 20),
             progress_interval: self.time(3, member.progress_interval),
             ..member
         }

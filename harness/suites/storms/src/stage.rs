@@ -3,7 +3,7 @@
 use crate::administrator::{Administrator, Files};
 use crate::archive::Archives;
 use crate::component;
-use crate::crowd::{Callers, flood};
+use crate::crowd::{Callers, Crowd, create_objects};
 use crate::effects::{Action, DiskTrouble, Host, LinkTrouble, Topology};
 use crate::encryption::StoredSecrets;
 use crate::listener::Listener;
@@ -19,7 +19,7 @@ use crate::{Cost, Outcome, SECOND, Swerve, Trial, empty_record};
 use faults::storm::{Sign, Turn};
 use faults::{FaultAction, Ns, Schedule};
 use hollow::Fault;
-use record::{ClusterEvent, ClusterHistory, Config, Membership, Record};
+use record::{ClusterEvent, ClusterHistory, Config, Flood, Membership, Record};
 use roles::Server;
 use rt::lock;
 use rt::task::BoxFuture;
@@ -63,6 +63,7 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
     stage.start_clients(&trial);
     stage.hang_webhooks();
     for host in stage.topology.hosts().filter(|host| host.client().is_none()) {
+        stage.set_cpu(host, 1);
         stage.world.spawn("supervisor", Arc::clone(&stage).supervise(host));
     }
     stage.world.spawn("storm", Arc::clone(&stage).inject_faults());
@@ -113,6 +114,7 @@ pub(crate) struct Stage {
     pub(crate) views: Vec<ViewFault>,
     /// The clients that flood a host's API server, by host and fault.
     floods: Mutex<BTreeMap<(Host, u32), Callers>>,
+    flood_results: Mutex<Vec<Arc<Mutex<Flood>>>>,
 }
 
 impl Stage {
@@ -153,6 +155,7 @@ impl Stage {
             settings: Mutex::new(vec![Settings(0); members.len()]),
             views: members.iter().map(|_| ViewFault::new()).collect(),
             floods: Mutex::default(),
+            flood_results: Mutex::default(),
             secrets: StoredSecrets::new(first_program(trial)),
             topology,
             members,
@@ -169,6 +172,7 @@ impl Stage {
         let setting = Setting { recorder: self.recorder.clone(), endpoints, config: self.config.clone(), seed };
         let users = self.users_setting(seed);
         if let Some((host, users)) = self.nodes.crowd.zip(users.clone()) {
+            self.world.spawn_on(host, "crowd", create_objects(self.api_servers(), self.config.size()));
             self.world.spawn_on(host, "probe", workloads::cluster::probe_api(users));
         }
         for (host, id) in (0..).zip(&self.clients) {
@@ -329,9 +333,14 @@ impl Stage {
             Action::StandStill(host, still) => {
                 host.member().into_iter().for_each(|member| self.views[member as usize].set(still));
             }
-            Action::Flood(host, fault, callers) => {
-                if let (Some(member), Some(crowd)) = (host.member(), self.nodes.crowd) {
-                    let callers = flood(world, crowd, &api_server(member), callers);
+            Action::Cpu(host, times) => self.set_cpu(host, times),
+            Action::Flood(host, fault, (callers, requests)) => {
+                if let (Some(member), Some(flood), Some(crowd)) = (host.member(), self.nodes.flood, self.nodes.crowd) {
+                    let results = Arc::new(Mutex::new(Flood { fault, member, ..Flood::default() }));
+                    lock(&self.flood_results).push(Arc::clone(&results));
+                    let size = self.config.size();
+                    let callers = Crowd { world: world.clone(), address: api_server(member), requests, size, results }
+                        .start(flood, callers, crowd);
                     lock(&self.floods).insert((host, fault), callers);
                 }
             }
@@ -365,6 +374,14 @@ impl Stage {
             }
             Action::Pause(host) => world.pause(id(host)),
             Action::Resume(host) => world.resume(id(host)),
+        }
+    }
+
+    /// Sets the slowdown of a host's processor by faults. Work takes time only in trials of an orchestrator.
+    fn set_cpu(&self, host: Host, times: u32) {
+        if let Some(cluster) = &self.config.cluster {
+            let usual = host.member().map_or(1, |_| cluster.size.cpu_slowdown);
+            self.world.set_cpu(self.id(host), usual.saturating_mul(times));
         }
     }
 
@@ -464,6 +481,7 @@ impl Stage {
                 readings: self.nodes.files.as_ref().map(|files| files.readings()).unwrap_or_default(),
                 volumes: self.nodes.volume_events(),
                 cloud: self.nodes.cloud.as_ref().map(|cloud| cloud.history()),
+                floods: lock(&self.flood_results).iter().map(|flood| lock(flood).clone()).collect(),
                 probes,
                 ..ClusterHistory::default()
             },

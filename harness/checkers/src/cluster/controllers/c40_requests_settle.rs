@@ -28,8 +28,9 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// The reported time runs from the start of the quiet phase to the end of the last window above the limit.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C40);
-    // Conformance tests keep sending requests.
-    if world.record.config.tests.is_some() {
+    // Conformance tests keep sending requests, and so does a flood that never ends.
+    let is_flooded = world.record.strikes.iter().any(|it| it.kind.is_load() && it.is_frozen(world.record.ended_ns));
+    if world.record.config.tests.is_some() || is_flooded {
         return findings.verdict();
     }
     judge_rewrites(world, &mut findings);

@@ -1,6 +1,6 @@
 //! C111: mild faults cause no failover of leaders, traffic or pods.
 
-use crate::cluster::facts::{CONTROLLERS, NODES, SCHEDULER, SECOND_NS, node_condition, node_is_ready, node_name};
+use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS, node_name};
 use crate::cluster::{Object, World};
 use crate::findings::Findings;
 use faults::{Component, DiskFault, FaultAction, Ns, Scope};
@@ -44,14 +44,10 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             }
             before = &routes.avoided;
         }
-        for commit in world.timeline.history(&format!("{NODES}{name}")) {
-            let (Some(old), Some(new)) = commit.nodes() else { continue };
-            let is_silent = node_is_ready(old) && node_condition(new, "Ready").is_some_and(|it| it.status == "Unknown");
-            let counts = |it: &Strike| of_servers(it) || it.nodes.contains(&node);
-            // Cloud instances are launched and terminated without faults.
-            if is_silent && !world.record.config.has_cloud() && !is_excused(world, commit.at_ns, &counts) {
-                let at_s = commit.at_ns / SECOND_NS;
-                findings.violated(commit.at_ns, format!("{name} counted as silent at {at_s} s without a grave fault"));
+        for at_ns in world.silences(node) {
+            if !is_excused(world, at_ns, &|it| of_servers(it) || it.nodes.contains(&node)) {
+                let at_s = at_ns / SECOND_NS;
+                findings.violated(at_ns, format!("{name} counted as silent at {at_s} s without a grave fault"));
             }
         }
     }

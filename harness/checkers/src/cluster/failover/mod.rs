@@ -11,7 +11,7 @@ pub(crate) mod c111_no_needless_failover;
 
 use super::World;
 use super::excuses::harms;
-use super::facts::SECOND_NS;
+use super::facts::{NODES, SECOND_NS, node_condition, node_is_ready, node_name};
 use faults::{Cut, FaultAction, Ns};
 use record::{Observation, Strike};
 
@@ -42,6 +42,17 @@ impl World<'_> {
         let later = observations[observations.partition_point(|it| it.at_ns() < from_ns)..].iter();
         let near = later.take_while(|it| it.at_ns() <= from_ns + within_ns);
         near.filter(|it| matches!(it, Observation::Leads { .. })).last().map_or(from_ns, Observation::at_ns)
+    }
+
+    /// Returns the times at which a ready node was marked as unreachable. Cloud instances are left out, because they
+    /// are terminated without faults.
+    pub(super) fn silences(&self, node: u32) -> Vec<Ns> {
+        let is_silent = |(old, new): (&super::Node, &super::Node)| {
+            node_is_ready(old) && node_condition(new, "Ready").is_some_and(|it| it.status == "Unknown")
+        };
+        let commits = self.timeline.history(&format!("{NODES}{}", node_name(node))).iter();
+        let marked = commits.filter(|commit| commit.nodes().0.zip(commit.nodes().1).is_some_and(is_silent));
+        marked.map(|commit| commit.at_ns).filter(|_| !self.record.config.has_cloud()).collect()
     }
 
     /// Returns whether a majority remains when one member is lost.

@@ -78,7 +78,13 @@ fn is_reregistered(timeline: &Timeline<'_>, node: u32, from_ns: Ns, until_ns: Ns
 fn leaves_containers(kind: Kind) -> bool {
     matches!(
         kind,
-        Kind::ContainerRuntime | Kind::ImagePull | Kind::NodeLink | Kind::NodePartition | Kind::NodeClock | Kind::Reset
+        Kind::ContainerRuntime
+            | Kind::ImagePull
+            | Kind::NodeLink
+            | Kind::NodePartition
+            | Kind::NodeClock
+            | Kind::Reset
+            | Kind::ReconnectStorm
     )
 }
 

@@ -271,6 +271,7 @@ mod tests {
                     calls_per_s: 9,
                     extensions_permille: 0,
                     fast_failover: false,
+                    size: record::Size::USUAL,
                 }),
                 ..storms::scenario("store").expect("there is one")
             },

@@ -69,6 +69,7 @@ pub(crate) fn scenario(store: Config) -> Config {
         calls_per_s: 0,
         extensions_permille: 0,
         fast_failover: false,
+        size: record::Size::USUAL,
     };
     Config {
         one_more_permille: 0,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use faults::{Component, FailingWrites, Ns};
+use faults::{Component, FailingWrites, FloodRequests, Ns};
 
 use super::Host;
 use super::wanted::{ComponentTrouble, ContainerTrouble, DiskTrouble, HostTrouble, LinkTrouble, Power, Wanted};
@@ -53,8 +53,10 @@ pub(crate) enum Action {
     StandStill(Host, bool),
     /// Makes these writes of a host's API server fail (true) or succeed again.
     FailWrites(Host, FailingWrites, bool),
-    /// Floods a host's API server: the host, the fault's id and the number of clients.
-    Flood(Host, u32, u32),
+    /// Floods a host's API server: the host, the fault's id, and the number of clients with their requests.
+    Flood(Host, u32, (u32, FloodRequests)),
+    /// Makes a host's work take this many times as long.
+    Cpu(Host, u32),
     /// Ends the flood of a fault.
     EndFlood(Host, u32),
     /// Starts a process that was killed, on a host with power.
@@ -123,6 +125,9 @@ fn flood_actions(before: &Wanted, after: &Wanted, actions: &mut Vec<Action>) {
 }
 
 fn host_actions(host: Host, was: HostTrouble, is: HostTrouble, actions: &mut Vec<Action>) {
+    if was.cpu_slowdown != is.cpu_slowdown {
+        actions.push(Action::Cpu(host, is.cpu_slowdown));
+    }
     if was.disk != is.disk {
         actions.push(Action::Disk(host, is.disk));
     }

@@ -87,8 +87,16 @@ impl Wanted {
             FaultAction::Membership { fault, .. } => {
                 hosts.filter(|_| fault.keeps_down()).for_each(|host| self.power(host, Power::Killed));
             }
-            FaultAction::Flood { callers, .. } => {
-                self.floods.extend(hosts.map(|host| ((host, active.fault.id), *callers)));
+            FaultAction::SlowCpu { times, .. } => hosts.for_each(|host| {
+                let slowdown = &mut self.host(host).cpu_slowdown;
+                *slowdown = (*times).max(*slowdown);
+            }),
+            FaultAction::Reconnect { every_ns, .. } => {
+                let repeats = (now_ns - active.from_ns) / (*every_ns).max(1);
+                hosts.for_each(|host| self.host(host).resets += 1 + repeats as u32);
+            }
+            FaultAction::Flood { callers, requests, .. } => {
+                self.floods.extend(hosts.map(|host| ((host, active.fault.id), (*callers, *requests))));
             }
             FaultAction::Disk { fault, .. } => hosts.for_each(|host| self.host(host).disk.add(fault)),
             FaultAction::Expire { .. } => hosts.for_each(|host| {
@@ -138,10 +146,10 @@ impl Wanted {
     }
 }
 
-/// Returns the time of the next clock step. A step changes the simulation although no fault begins or ends.
+/// Returns the time of the next clock step or reset. It changes the simulation although no fault begins or ends.
 pub(crate) fn next_step(active: &BTreeMap<u32, Active>, now_ns: Ns) -> Option<Ns> {
     let next_ns = |active: &Active| match active.fault.what {
-        FaultAction::ClockSteps { every_ns, .. } => {
+        FaultAction::ClockSteps { every_ns, .. } | FaultAction::Reconnect { every_ns, .. } => {
             let every_ns = every_ns.max(1);
             Some(active.from_ns + ((now_ns - active.from_ns) / every_ns + 1) * every_ns)
         }

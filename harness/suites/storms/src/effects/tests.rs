@@ -251,10 +251,15 @@ fn a_view_follows_the_store_again_when_the_last_fault_is_over() {
 
 #[test]
 fn each_flood_has_callers_of_its_own() {
-    let flood = |callers| FaultAction::Flood { target: Target::Member(0), callers };
+    let requests = faults::FloodRequests::Lists;
+    let flood = |callers| FaultAction::Flood { target: Target::Member(0), callers, requests };
     let done = play(&[flood(30), flood(40)], &[1, 2, -1, -2]);
-    let actions =
-        [Action::Flood(M0, 1, 30), Action::Flood(M0, 2, 40), Action::EndFlood(M0, 1), Action::EndFlood(M0, 2)];
+    let actions = [
+        Action::Flood(M0, 1, (30, requests)),
+        Action::Flood(M0, 2, (40, requests)),
+        Action::EndFlood(M0, 1),
+        Action::EndFlood(M0, 2),
+    ];
     assert_eq!(done, actions.map(|action| vec![action]));
 }
 

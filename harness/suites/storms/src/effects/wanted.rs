@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use faults::{Component, ContainerFault, DiskFault, FailingWrites, Ns};
+use faults::{Component, ContainerFault, DiskFault, FailingWrites, FloodRequests, Ns};
 
 use super::{Active, Host, Topology};
 
@@ -17,8 +17,8 @@ pub(crate) struct Wanted {
     pub(super) fuses: BTreeMap<(Host, u32), u64>,
     /// Number of the connection on which data is withheld, by host and fault.
     pub(super) withheld: BTreeMap<(Host, u32), u32>,
-    /// Number of clients that flood a host's API server, by host and fault.
-    pub(super) floods: BTreeMap<(Host, u32), u32>,
+    /// Number of clients that flood a host's API server and their requests, by host and fault.
+    pub(super) floods: BTreeMap<(Host, u32), (u32, FloodRequests)>,
     /// Components that have a fault of their own.
     pub(super) components: BTreeMap<(Host, Component), ComponentTrouble>,
     /// Hosts whose API servers see an old state of the store.
@@ -52,6 +52,7 @@ pub(crate) struct LinkTrouble {
 pub(super) struct HostTrouble {
     pub(super) power: Power,
     pub(super) paused: bool,
+    pub(super) cpu_slowdown: u32,
     pub(super) rate_permille: u32,
     pub(super) wall_offset_ns: i64,
     pub(super) disk: DiskTrouble,
@@ -62,7 +63,7 @@ pub(super) struct HostTrouble {
     pub(super) crashes: u32,
     /// Number of faults that made its containers run out of memory.
     pub(super) starved: u32,
-    /// Number of faults that reset its connections to the store members.
+    /// Number of times that the active faults have reset its connections to the store members.
     pub(super) resets: u32,
     /// Time at which its credentials expired.
     pub(super) expired_ns: Option<Ns>,
@@ -129,6 +130,7 @@ impl Default for HostTrouble {
         Self {
             power: Power::Running,
             paused: false,
+            cpu_slowdown: 1,
             rate_permille: TRUE_RATE,
             wall_offset_ns: 0,
             disk: DiskTrouble::default(),
