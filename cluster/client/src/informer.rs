@@ -398,7 +398,7 @@ impl Following {
 
     async fn wait(&self, resource: &Resource, wait: Option<oneshot::Receiver<()>>) {
         let Some(mut wait) = wait else { return };
-        while timeout(rt::knob("cache lag limit", LAG_TIMEOUT, Duration::from_secs(3)), &mut wait).await.is_err() {
+        while timeout(lag_timeout(), &mut wait).await.is_err() {
             sometimes!("watch lags behind an own write");
             if let Some(requests) = self.requests(resource) {
                 requests.nudge.notify_one();
@@ -655,13 +655,21 @@ impl Informer {
             return Ended::Expired;
         }
         let mut backlog = Backlog { since: Instant::now(), revision: 0, unfinished: None };
+        // Callers may interrupt a slow watch only once it has had its chance, or no watch would ever deliver.
+        let began = Instant::now();
+        let mut has_delivered = false;
         loop {
             self.last_received = stream.last_received();
             let event = tokio::select! {
                 biased;
                 event = stream.next() => event,
-                () = self.requests.nudge.notified() => return self.fail_over(&stream),
-                () = self.requests.ask.notified() => return Ended::Asked,
+                () = self.requests.nudge.notified() => {
+                    if began.elapsed() < lag_timeout() {
+                        continue;
+                    }
+                    return self.fail_over(&stream);
+                }
+                () = self.requests.ask.notified(), if has_delivered => return Ended::Asked,
                 () = async { rt::time::sleep(DRAINED_AFTER).await }, if backlog.unfinished.is_some() => {
                     backlog.unfinished = None;
                     continue;
@@ -678,6 +686,7 @@ impl Informer {
                 }
                 None => return Ended::Again,
             }
+            has_delivered = true;
             self.measure(&mut backlog);
         }
     }
@@ -740,6 +749,10 @@ async fn start_from_journal(journals: Arc<Journals>, codec: Arc<Codec>, shared: 
     sometimes!("a cache starts from its journal");
     tracing::info!(kind = %codec.resource.kind, "using the last known objects until an API server responds");
     shared.changed.notify_waiters();
+}
+
+fn lag_timeout() -> Duration {
+    rt::knob("cache lag limit", LAG_TIMEOUT, Duration::from_secs(3))
 }
 
 fn ended(error: &Error) -> Ended {

@@ -64,6 +64,28 @@ fn lists_by_pages_and_then_watches() {
 }
 
 #[test]
+fn callers_that_wait_for_a_slow_watch_do_not_keep_restarting_it() {
+    block_on(async {
+        let api = Api::start().await;
+        let mut informers = Informers::new(api.client());
+        informers.follow::<ConfigMap>();
+        let following = informers.start();
+        following.synced().await;
+        api.state().held_back = Some("configmaps".to_owned());
+        let revision = create(&api, "a");
+        let mut callers = Vec::new();
+        for _ in 0..50 {
+            let following = following.clone();
+            let wait = async move { following.seen(api::resource::of::<ConfigMap>(), revision).await };
+            callers.push(rt::task::spawn("caller", wait).abort_on_drop());
+            rt::time::sleep(Duration::from_secs(1)).await;
+        }
+        // Each watch gets 20 s.
+        assert!(api.count("watch=") <= 3, "{:#?}", api.state().requests);
+    });
+}
+
+#[test]
 fn resumes_where_a_watch_ended() {
     block_on(async {
         let api = Api::start().await;
