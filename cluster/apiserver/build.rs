@@ -12,8 +12,6 @@ use std::{env, fs, io};
 const WORKSPACE: &str = "../..";
 /// Names the directory of `k8s-openapi`, for builds in which cargo cannot be asked.
 const OVERRIDE: &str = "SEAWORTHY_K8S_OPENAPI";
-/// The module of the feature that the workspace enables.
-const MODULE: &str = "src/v1_35";
 
 /// String literals by type and field. The field is empty for the type itself.
 type Descriptions = BTreeMap<(String, String), String>;
@@ -21,25 +19,30 @@ type Descriptions = BTreeMap<(String, String), String>;
 fn main() -> Result<(), Box<dyn Error>> {
     let mut descriptions = Descriptions::new();
     let remedy = format!("set {OVERRIDE} to the absolute path of the directory with its Cargo.toml");
-    let module = sources().map_err(|error| format!("cannot find k8s-openapi: {error}; {remedy}"))?.join(MODULE);
+    let workspace = fs::read_to_string(format!("{WORKSPACE}/Cargo.toml"))?;
+    let dependency = workspace.lines().find(|line| line.starts_with("k8s-openapi =")).ok_or("no k8s-openapi")?;
+    let feature = dependency.split('"').find(|word| word.starts_with("v1_")).ok_or("k8s-openapi has no version")?;
+    let module = format!("src/{feature}");
+    let sources =
+        sources(dependency, &module).map_err(|error| format!("cannot find k8s-openapi: {error}; {remedy}"))?;
+    let module = sources.join(module);
     collect(&module, &mut descriptions)
         .map_err(|error| format!("cannot read k8s-openapi's {}: {error}; {remedy}", module.display()))?;
     println!("cargo::rerun-if-env-changed={OVERRIDE}");
     let rows: Vec<_> = descriptions.iter().map(|(key, literal)| format!("({key:?}, {literal})")).collect();
     fs::write(Path::new(&env::var("OUT_DIR")?).join("descriptions.rs"), format!("&[{}]", rows.join(",\n")))?;
-    // The text belongs to the version of Kubernetes, which changes only with MODULE.
+    // The text belongs to the release of Kubernetes.
+    println!("cargo::rerun-if-changed=../api/src/release.rs");
     println!("cargo::rerun-if-changed=build.rs");
     Ok(())
 }
 
 /// Asks cargo for the directory of `k8s-openapi`, by way of a package with that one dependency. For the workspace, it
 /// would need the dependencies of all other crates and tests too.
-fn sources() -> Result<PathBuf, Box<dyn Error>> {
+fn sources(dependency: &str, module: &str) -> Result<PathBuf, Box<dyn Error>> {
     if let Some(directory) = env::var_os(OVERRIDE) {
         return Ok(directory.into());
     }
-    let workspace = fs::read_to_string(format!("{WORKSPACE}/Cargo.toml"))?;
-    let dependency = workspace.lines().find(|line| line.starts_with("k8s-openapi =")).ok_or("no k8s-openapi")?;
     let manifest = Path::new(&env::var("OUT_DIR")?).join("Cargo.toml");
     let package = "package.name = 'query'\nlib.path = 'descriptions.rs'\n[workspace]";
     fs::write(&manifest, format!("{package}\n[dependencies]\n{dependency}\n"))?;
@@ -57,7 +60,7 @@ fn sources() -> Result<PathBuf, Box<dyn Error>> {
     eprint!("{}", String::from_utf8_lossy(&output.stderr));
     let metadata = String::from_utf8(output.stdout)?;
     let manifests = metadata.split("\"manifest_path\":\"").skip(1).filter_map(|rest| rest.split('"').next());
-    let found = manifests.filter_map(|path| Path::new(path).parent()).find(|it| it.join(MODULE).is_dir());
+    let found = manifests.filter_map(|path| Path::new(path).parent()).find(|it| it.join(module).is_dir());
     Ok(found.ok_or("cargo does not list it")?.to_owned())
 }
 

@@ -1,10 +1,11 @@
 //! All webhooks and policies of a cluster as one immutable value.
 
 use crate::matching::Criteria;
-use crate::policy::{Binding, MatchedPolicy, Policy};
+use crate::mutation::Mutation;
+use crate::policy::{Binding, Bound, Checks, MatchedPolicy, Patches, Patching, Policy};
 use crate::request::{Objects, Operation, Request};
 use crate::spec;
-use crate::webhook::{MatchedWebhook, Mutation, Phase, Webhook};
+use crate::webhook::{MatchedWebhook, Phase, Webhook};
 use api::Status;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -13,22 +14,31 @@ use std::sync::Arc;
 /// The API group of [`KINDS`].
 pub const GROUP: &str = "admissionregistration.k8s.io";
 /// The kinds that a [`Configuration`] is made of.
-pub const KINDS: [&str; 4] = [MUTATING, VALIDATING, POLICY, BINDING];
+pub const KINDS: [&str; 6] = [MUTATING, VALIDATING, POLICY, BINDING, MUTATING_POLICY, MUTATING_BINDING];
 
 pub(crate) const MUTATING: &str = "MutatingWebhookConfiguration";
 pub(crate) const VALIDATING: &str = "ValidatingWebhookConfiguration";
 pub(crate) const POLICY: &str = "ValidatingAdmissionPolicy";
 pub(crate) const BINDING: &str = "ValidatingAdmissionPolicyBinding";
+pub(crate) const MUTATING_POLICY: &str = "MutatingAdmissionPolicy";
+const MUTATING_BINDING: &str = "MutatingAdmissionPolicyBinding";
 
 /// The stored webhooks, policies and bindings, with their expressions compiled. The default has none.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct Configuration {
     mutating: ByName<Vec<Webhook>>,
     validating: ByName<Vec<Webhook>>,
-    policies: ByName<Policy>,
+    checks: Policies<Checks>,
+    patches: Policies<Patches>,
+}
+
+/// The validating or the mutating policies, and their bindings.
+#[derive(Debug)]
+struct Policies<E> {
+    policies: ByName<Policy<E>>,
     bindings: ByName<Binding>,
-    /// The policies that have bindings, with those bindings, both in the order of their names.
-    bound: Vec<(Arc<Policy>, Vec<Arc<Binding>>)>,
+    /// The policies that have bindings, in the order of their names.
+    bound: Vec<Bound<E>>,
 }
 
 /// Parsed objects by name, each with the JSON that it was parsed from.
@@ -50,21 +60,15 @@ impl Configuration {
                 VALIDATING => {
                     reuse_or_parse(&self.validating, &mut new.validating, name, webhooks, parse(Phase::Validating))
                 }
-                POLICY => reuse_or_parse(&self.policies, &mut new.policies, name, spec, |it| {
-                    Policy::new(name, spec::read(it))
-                }),
-                BINDING => reuse_or_parse(&self.bindings, &mut new.bindings, name, spec, |it| {
-                    Binding::new(name, spec::read(it))
-                }),
+                POLICY => new.checks.add_policy(&self.checks, name, spec, Checks::compile),
+                BINDING => new.checks.add_binding(&self.checks, name, spec),
+                MUTATING_POLICY => new.patches.add_policy(&self.patches, name, spec, Patches::compile),
+                MUTATING_BINDING => new.patches.add_binding(&self.patches, name, spec),
                 _ => {}
             }
         }
-        let mut bindings: BTreeMap<&str, Vec<Arc<Binding>>> = BTreeMap::new();
-        for (_, binding) in new.bindings.values() {
-            bindings.entry(&binding.policy_name).or_default().push(binding.clone());
-        }
-        let bound = bindings.into_iter().filter_map(|(name, them)| Some((new.policies.get(name)?.1.clone(), them)));
-        new.bound = bound.collect();
+        new.checks.bind();
+        new.patches.bind();
         new
     }
 
@@ -72,22 +76,27 @@ impl Configuration {
     pub fn could_match(&self, group: &str, resource: &str, subresource: &str, operation: Operation) -> bool {
         let could = |criteria: &Criteria| criteria.could_match(group, resource, subresource, operation);
         let mut webhooks = webhooks(&self.mutating).chain(webhooks(&self.validating));
+        let validating = self.checks.bound.iter().map(|(policy, _)| &policy.criteria);
+        let mut policies = validating.chain(self.patches.bound.iter().map(|(policy, _)| &policy.criteria));
         (group != GROUP && webhooks.any(|webhook| could(&webhook.criteria)))
-            || (!is_exempt_from_policies(group, resource) && self.bound.iter().any(|(it, _)| could(&it.criteria)))
+            || (!is_exempt_from_policies(group, resource) && policies.any(could))
     }
 
-    /// Starts the mutating webhooks of a request, after the built-in mutations have run once.
-    pub fn mutation(&self) -> Mutation<'_> {
-        Mutation::new(webhooks(&self.mutating).collect())
+    /// Starts the mutating policies and webhooks of a request, after the built-in mutations have run once.
+    pub fn mutation(&self, request: &Request<'_>) -> (Mutation<'_>, Patching<'_>) {
+        let has_policies = !self.patches.bound.is_empty()
+            && request.operation != Operation::Delete
+            && !is_exempt_from_policies(&request.resource.group, &request.resource.plural);
+        (Mutation::new(webhooks(&self.mutating).collect(), has_policies), Patching::new(&self.patches.bound))
     }
 
-    /// Returns the policies that apply to a request. Evaluate all of them, for their warnings, and respond with the
-    /// first denial. They run after validation and before the validating webhooks.
+    /// Returns the validating policies that apply to a request. Evaluate all of them, for their warnings, and respond
+    /// with the first denial. They run after validation and before the validating webhooks.
     pub fn policies<'a>(&'a self, request: &Request<'a>, objects: Objects<'_>) -> Vec<MatchedPolicy<'a>> {
         if is_exempt_from_policies(&request.resource.group, &request.resource.plural) {
             return Vec::new();
         }
-        self.bound.iter().filter_map(|(policy, bindings)| policy.matches(bindings, request, objects)).collect()
+        self.checks.bound.iter().filter_map(|(policy, bindings)| policy.matches(bindings, request, objects)).collect()
     }
 
     /// Returns the validating webhooks that apply to a request. Call them concurrently, and respond with the first
@@ -102,6 +111,33 @@ impl Configuration {
     ) -> Result<Vec<MatchedWebhook<'a>>, Status> {
         let matched = webhooks(&self.validating).filter_map(|webhook| webhook.matches(request, objects).transpose());
         matched.enumerate().map(|(index, matched)| Ok(matched?.at(0, index))).collect()
+    }
+}
+
+impl<E> Default for Policies<E> {
+    fn default() -> Self {
+        Self { policies: ByName::new(), bindings: ByName::new(), bound: Vec::new() }
+    }
+}
+
+impl<E> Policies<E> {
+    fn add_policy(&mut self, old: &Self, name: &str, source: &Value, compile: fn(&spec::Policy) -> E) {
+        reuse_or_parse(&old.policies, &mut self.policies, name, source, |it| {
+            Policy::new(name, spec::read(it), compile)
+        });
+    }
+
+    fn add_binding(&mut self, old: &Self, name: &str, source: &Value) {
+        reuse_or_parse(&old.bindings, &mut self.bindings, name, source, |it| Binding::new(name, spec::read(it)));
+    }
+
+    fn bind(&mut self) {
+        let mut bindings: BTreeMap<&str, Vec<Arc<Binding>>> = BTreeMap::new();
+        for (_, binding) in self.bindings.values() {
+            bindings.entry(&binding.policy_name).or_default().push(binding.clone());
+        }
+        let bound = bindings.into_iter().filter_map(|(name, them)| Some((self.policies.get(name)?.1.clone(), them)));
+        self.bound = bound.collect();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Admission webhooks and ValidatingAdmissionPolicies as pure functions: matching, requests and decisions.
+//! Admission webhooks and policies as pure functions: matching, requests and decisions.
 //!
 //! The module `admission` of the crate `apiserver` calls these functions and the webhooks. It also has the built-in
 //! admission plugins, such as LimitRanger and PodSecurity.
@@ -6,7 +6,8 @@
 //! ```text
 //! stored objects ──rebuilt──▶ Configuration ──could_match──▶ no: nothing else to do
 //!                                  │
-//!   1. mutation ──next──▶ Step::Webhook ─┐
+//!   1. mutation ──next──▶ Step::Policies ─▶ Patching ─▶ patched object
+//!                     └─▶ Step::Webhook ─┐
 //!   3. validating_webhooks ──────────────┴▶ MatchedWebhook ──call──▶ Call ──HTTPS──▶ Outcome ──judge──▶ patched object
 //!   2. policies ──────────────────────────▶ MatchedPolicy ──evaluate──▶ allowed or denied
 //! ```
@@ -16,14 +17,16 @@
 //! then given the objects in that version. Every `Err(Status)` is the response to the client.
 //!
 //! [`validate`] checks the expressions of a configuration that is being written, and [`policy_status`] computes the
-//! status of a policy. Behaviour and messages follow `k8s.io/apiserver/pkg/admission/plugin` 0.35.
+//! status of a policy. Behaviour and messages follow `k8s.io/apiserver/pkg/admission/plugin`.
 //!
 //! **Invariant:** nothing can block a change of a policy, and only a policy can block a change of a webhook, so a
 //! broken one can always be removed (`configurations_are_exempt`).
 
 mod configuration;
 mod expressions;
+mod json_patch;
 mod matching;
+mod mutation;
 mod policy;
 mod remarks;
 mod request;
@@ -33,12 +36,13 @@ mod warnings;
 mod webhook;
 
 pub use configuration::{Configuration, GROUP, KINDS};
-pub use policy::{MatchedPolicy, ParamKind, Params, built_in_shape, policy_status};
+pub use mutation::{Mutation, Step};
+pub use policy::{MatchedPolicy, ParamKind, Params, Patch, Patching, Run, built_in_shape, policy_status};
 pub use remarks::{Annotations, Remarks};
 pub use request::{Authorize, Decision, Objects, Operation, Request};
 pub use validation::validate;
 pub use warnings::Warnings;
-pub use webhook::{Call, Client, Endpoint, MAX_RESPONSE_BYTES, MatchedWebhook, Mutation, Outcome, Step};
+pub use webhook::{Call, Client, Endpoint, MAX_RESPONSE_BYTES, MatchedWebhook, Outcome};
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! The four kinds of configuration as they are stored, reduced to the fields that admission reads.
+//! The kinds of configuration as they are stored, reduced to the fields that admission reads.
 //!
 //! Enumerations stay strings and every field is optional, so any object that fits the API's schema can be read.
 
@@ -76,7 +76,7 @@ pub struct Rule {
     pub resource_names: Vec<String>,
 }
 
-/// A match condition or a variable.
+/// A match condition, a variable, or the expression of a mutation, which has no name.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Named {
@@ -84,7 +84,7 @@ pub struct Named {
     pub expression: String,
 }
 
-/// The spec of a ValidatingAdmissionPolicy.
+/// The spec of a policy, mutating or validating.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Policy {
@@ -95,6 +95,17 @@ pub struct Policy {
     pub audit_annotations: Vec<AuditAnnotation>,
     pub match_conditions: Vec<Named>,
     pub variables: Vec<Named>,
+    pub mutations: Vec<Mutation>,
+    pub reinvocation_policy: String,
+}
+
+/// An entry of a policy's `mutations`. Only the expression that `patch_type` names is set.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Mutation {
+    pub patch_type: String,
+    pub apply_configuration: Named,
+    pub json_patch: Named,
 }
 
 /// The kind of the objects that hold the parameters of a policy.
@@ -134,7 +145,7 @@ pub struct AuditAnnotation {
     pub value_expression: String,
 }
 
-/// The spec of a ValidatingAdmissionPolicyBinding.
+/// The spec of a policy's binding.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Binding {

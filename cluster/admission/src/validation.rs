@@ -1,8 +1,9 @@
 //! The validation of webhook configurations, policies and bindings beyond the rules of `api`, mainly of their
 //! expressions.
 
-use crate::configuration::{BINDING, MUTATING, POLICY, VALIDATING};
+use crate::configuration::{BINDING, MUTATING, MUTATING_POLICY, POLICY, VALIDATING};
 use crate::expressions::{Declarations, Expression};
+use crate::policy::Patch;
 use crate::spec::{self, Named, ParamKind};
 use api::field::Errors;
 use api::names;
@@ -35,7 +36,7 @@ fn errors_of(object: &Value) -> Vec<FieldError> {
     let mut errors = Errors::default();
     match object["kind"].as_str().unwrap_or_default() {
         MUTATING | VALIDATING => check_webhooks(&spec::read::<Vec<_>>(&object["webhooks"]), &mut errors),
-        POLICY => check_policy(
+        POLICY | MUTATING_POLICY => check_policy(
             object["metadata"]["name"].as_str().unwrap_or_default(),
             &spec::read(&object["spec"]),
             &mut errors,
@@ -77,6 +78,16 @@ fn check_policy(name: &str, spec: &spec::Policy, errors: &mut Errors) {
     }
     for (index, validation) in spec.validations.iter().enumerate() {
         check_validation(&format!("spec.validations[{index}]"), validation, &declarations, errors);
+    }
+    for (index, mutation) in spec.mutations.iter().enumerate() {
+        let (name, given) = match mutation.patch_type.as_str() {
+            "JSONPatch" => ("jsonPatch", &mutation.json_patch),
+            _ => ("applyConfiguration", &mutation.apply_configuration),
+        };
+        let field = format!("spec.mutations[{index}].{name}.expression");
+        if is_given(&field, &given.expression, "", errors) {
+            check_compiled(&field, &Patch::compile(mutation, &declarations).expression, errors);
+        }
     }
     for (index, annotation) in spec.audit_annotations.iter().enumerate() {
         check_audit_annotation(&format!("spec.auditAnnotations[{index}]"), name, annotation, &declarations, errors);

@@ -1,11 +1,6 @@
 """Reads the resources of a Kubernetes release from its discovery documents and writes them as one table.
 
-Upstream keeps the documents of a release in its repository:
-
-  git clone --depth 1 --branch v1.35.0 --filter blob:none --sparse https://github.com/kubernetes/kubernetes
-  git -C kubernetes sparse-checkout set api/discovery
-  python3 cluster/api/facts/read_resources.py kubernetes/api/discovery
-
+Upstream keeps the documents of a release in `api/discovery` of its repository.
 A running API server also serves them: `kubectl get --raw /apis/apps/v1` prints the contents of `apis__apps__v1.json`,
 and `kubectl get --raw /api/v1` those of `api__v1.json`. Alpha and beta versions are skipped.
 """

@@ -2,26 +2,38 @@
 
 Upstream generates its OpenAPI document and its protobuf definitions from these sources: struct tags hold the names in
 JSON and the numbers in protobuf, and comments that begin with `+` (markers) say how lists are merged.
-Stable versions are read; alpha and beta versions are not. README.md beside this script explains the columns.
+Stable versions are read, and the types that they refer to. README.md beside this script explains the columns.
 """
 import argparse
 import functools
 import json
 import pathlib
 import re
-import subprocess
 import sys
 from dataclasses import dataclass, field, replace
 
 HERE = pathlib.Path(__file__).resolve().parent
 COLUMNS = ("type field kind req listType listMapKeys structType patchStrategy patchMergeKey default enum emit pnum "
-           "wire").split()
-# Where each module keeps types of the API.
+           "wire since").split()
+# Where each module keeps types of the API. Kubernetes 1.38 moves some from apiextensions-apiserver to apiextensions-api.
 PACKAGES = {
     "api": ["*/v[0-9]*"],
+    "apiextensions-api": ["pkg/apis/apiextensions/v[0-9]*"],
     "apiextensions-apiserver": ["pkg/apis/apiextensions/v[0-9]*"],
     "apimachinery": ["pkg/apis/meta/v[0-9]*", "pkg/version"],
     "kube-aggregator": ["pkg/apis/apiregistration/v[0-9]*"],
+}
+# Packages that have moved, with the name that OpenAPI still gives them.
+MOVED = {"io.k8s.apiextensions-api.": "io.k8s.apiextensions-apiserver."}
+# Feature gates of fields whose markers are missing, or do not say what the API server drops.
+GATES = {
+    ("CSINode", "status"): "CSIVolumeHealth",
+    ("Lifecycle", "stopSignal"): "ContainerStopSignals",
+    ("ListMeta", "shardInfo"): "ShardedListAndWatch",
+    ("ListOptions", "shardSelector"): "ShardedListAndWatch",
+    ("TokenRequestSpec", "attestations"): "APIServerWebhookAuthenticationToken",
+    # A claim loses its whole data source instead.
+    ("TypedObjectReference", "namespace"): "",
 }
 # Types with a custom JSON encoding, which their Go fields do not show.
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
@@ -124,7 +136,7 @@ def parse(package, source):
     comment = r"((?:^//[^\n]*\n)*)"
     for above, name, body in re.findall(comment + r"^type (\w+) struct ?\{(\}|.*?^\})", source, re.M | re.S):
         found = list(members(package, body))
-        package.types[name] = Declaration(markers(above), members=found, is_empty=body == "}")
+        package.types[name] = Declaration(markers(above), members=found, is_empty=re.sub(r"//.*|\s", "", body) == "}")
     for above, name, text in re.findall(comment + r"^type (\w+) (?:= )?([\w.\[\]*]+)$", source, re.M):
         package.types[name] = Declaration(markers(above), type=GoType(package, text))
     package.constants += re.findall(r'^(?:const |\t)(\w+)[ \t]*(\w*)[ \t]*= "([^"]*)"', source, re.M)
@@ -136,14 +148,18 @@ class Release:
     def __init__(self, folders):
         self.folders = folders  # Keyed by module name, without `k8s.io/`.
         self.package = functools.cache(self.read_package)
+        self.structs = {}  # The declarations that have been resolved, by full name.
 
     def read_package(self, path):
         """Returns a package by its import path, or None if it is outside the modules."""
         _, _, inside = path.partition("k8s.io/")
         module, _, folder = inside.partition("/")
-        if module not in self.folders:
+        if module not in self.folders or not self.folders[module].is_dir():
             return None
-        package = Package("io.k8s." + inside.replace("/", "."))
+        name = "io.k8s." + inside.replace("/", ".")
+        for new, old in MOVED.items():
+            name = name.replace(new, old)
+        package = Package(name)
         for file in sorted((self.folders[module] / folder).glob("*.go")):
             if not file.name.endswith("_test.go") and "generated" not in file.name:
                 parse(package, file.read_text(encoding="utf-8"))
@@ -151,14 +167,10 @@ class Release:
 
     def api_packages(self):
         """Yields the packages that define types of stable versions."""
-        for module, patterns in PACKAGES.items():
-            for pattern in patterns:
-                folders = sorted(self.folders[module].glob(pattern))
-                if not folders:
-                    raise Unreadable(f"{self.folders[module]} has no {pattern}: is it the module k8s.io/{module}?")
-                for folder in folders:
-                    if not re.search(r"(alpha|beta)\d+$", folder.name):
-                        yield self.package(f"k8s.io/{module}/{folder.relative_to(self.folders[module]).as_posix()}")
+        for module, root in self.folders.items():
+            for folder in sorted(folder for pattern in PACKAGES[module] for folder in root.glob(pattern)):
+                if not re.search(r"(alpha|beta)\d+$", folder.name):
+                    yield self.package(f"k8s.io/{module}/{folder.relative_to(root).as_posix()}")
 
     def find(self, go_type):
         """Returns the package and the name of a named type. The package is None if it is outside the modules."""
@@ -176,6 +188,7 @@ def resolve(release, go_type):
             raise Unreadable(f"{go_type.package.name} uses {go_type.text}, which is not a type of the modules")
         declaration = package.types[name]
         if declaration.members is not None:
+            release.structs[f"{package.name}.{name}"] = declaration
             return go_type, f"{package.name}.{name}", declaration
         go_type = declaration.type
     return go_type, None, None
@@ -278,6 +291,7 @@ def fields(release, declaration, number=""):
             "emit": emit(release, member, options),
             "pnum": path or "-",
             "wire": "!wrap" if is_wrapped(release, member.type) else "-",
+            "gates": ",".join(member.markers.get("featureGate", [])),
         }
 
 
@@ -286,56 +300,56 @@ def struct_type(found):
     return found.get("structType", found.get("mapType", ["-"]))[0]
 
 
-def rows(release):
-    """Returns the rows of the table as lists of cells: for each type one for itself, then its fields by name."""
+def types(release):
+    """Returns the cells of each type and field, by their names. The field of a type itself is empty."""
     table = {(full, ""): {"kind": kind_name} for full, kind_name in SPECIAL.items()}
-    for package in release.api_packages():
-        for name, declaration in package.types.items():
-            full = f"{package.name}.{name}"
-            # Structs whose members have no tags are not part of the API.
-            if full in SPECIAL or not (declaration.members or declaration.is_empty):
-                continue
-            table[full, ""] = {"kind": "object", "structType": struct_type(declaration.markers)}
-            for field_name, cells in fields(release, declaration):
-                table[full, field_name] = cells
-    return [[full, name or "."] + [table[full, name].get(column, "-") for column in COLUMNS[2:]]
-            for full, name in sorted(table)]
+    # Structs whose members have no tags are not part of the API.
+    due = {f"{package.name}.{name}": declaration for package in release.api_packages()
+           for name, declaration in package.types.items() if declaration.members or declaration.is_empty}
+    while due:
+        for full, declaration in due.items():
+            if full not in SPECIAL:
+                table[full, ""] = {"kind": "object", "structType": struct_type(declaration.markers)}
+                table.update(((full, name), cells) for name, cells in fields(release, declaration))
+        used = {cells["kind"].partition("object:")[2] for cells in table.values()}
+        due = {full: release.structs[full] for full in used if full and (full, "") not in table}
+    return table
+
+
+def since(gates, before, release, gates_off):
+    """Returns the release from which a field is accepted: `-` for all, and `off` if it is behind a gate that is off."""
+    if gates_off & set(gates.split(",")):
+        return "off"
+    return release if before in (None, "off") else before
+
+
+def rows(table, previous, release, gates_off):
+    """Returns the rows of the table as lists of cells: for each type one for itself, then its fields by name."""
+    for (full, name), cells in sorted(table.items()):
+        before = previous.get((full, name or ".")) if previous else "-"
+        gates = GATES.get((full.rpartition(".")[2], name), cells.get("gates", ""))
+        cells = {**cells, "since": since(gates, before, release, gates_off)}
+        yield [full, name or "."] + [cells.get(column, "-") for column in COLUMNS[2:]]
 
 
 # -------------------------------------------------------------------------------------------------------------- Command
 
-def download(version):
-    """Returns the directories of the modules of a release, fetched by Go."""
-    match = re.fullmatch(r"v?1\.(\d+\.\d+)", version)
-    if not match:
-        raise Unreadable(f"{version!r} is not a release of Kubernetes; write it as 1.35.0")
-    modules = [f"k8s.io/{module}@v0.{match[1]}" for module in PACKAGES]
-    try:
-        done = subprocess.run(["go", "mod", "download", "-json", *modules], capture_output=True, text=True)
-    except FileNotFoundError:
-        raise Unreadable("there is no `go` to download modules with: install Go, or see --modules") from None
-    if done.returncode:
-        reasons = re.findall(r'"Error": "(.*)"', done.stdout) or [done.stderr]
-        raise Unreadable(f"Go cannot download the modules; is there a release {version}? {reasons[0]}")
-    return dict(zip(PACKAGES, map(pathlib.Path, re.findall(r'"Dir": "(.*)"', done.stdout)), strict=True))
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    source = parser.add_mutually_exclusive_group(required=True)
-    source.add_argument("release", nargs="?", help="release of Kubernetes, such as 1.35.0; Go downloads its modules")
-    source.add_argument("--modules", metavar="DIR", type=pathlib.Path, help=(
-        "read this folder instead, which holds clones of github.com/kubernetes/{" + ",".join(PACKAGES) + "} "
-        "at the tag of the release, such as kubernetes-1.35.0"))
+    parser.add_argument("modules", type=pathlib.Path, help="directory with the modules " + ", ".join(PACKAGES))
+    parser.add_argument("release", help="release of the modules, such as 1.37")
+    parser.add_argument("--gates-off", default="", metavar="A,B", help="feature gates that are off by default")
     parser.add_argument("--output", metavar="FILE", type=pathlib.Path, default=HERE / "types.tsv",
-                        help="where to write the table (default: types.tsv beside this script)")
+                        help="the table to replace (default: types.tsv beside this script)")
     options = parser.parse_args()
+    old_rows = options.output.read_text(encoding="utf-8").splitlines()[1:] if options.output.exists() else []
+    previous = {(cells[0], cells[1]): cells[-1] for cells in (row.split("\t") for row in old_rows)}
     try:
-        folders = {name: options.modules / name for name in PACKAGES} if options.modules else download(options.release)
-        table = rows(Release(folders))
+        table = types(Release({name: options.modules / name for name in PACKAGES}))
     except Unreadable as error:
         sys.exit(f"read_types.py: {error}")
-    options.output.write_text("".join("\t".join(row) + "\n" for row in [COLUMNS, *table]), encoding="utf-8")
+    new_rows = rows(table, previous, options.release, set(options.gates_off.split(",")) - {""})
+    options.output.write_text("".join("\t".join(row) + "\n" for row in [COLUMNS, *new_rows]), encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@
 //! Everything here is pure: no clock, no randomness, no I/O. Callers pass the time as a [`Timestamp`].
 
 pub mod amounts;
+pub mod apps;
 pub mod codec;
 pub mod cron;
 pub mod csi;
@@ -27,6 +28,7 @@ pub mod pod;
 pub mod protobuf;
 pub mod quantity;
 pub mod quota;
+pub mod release;
 pub mod resource;
 pub mod revision;
 pub mod schema;
@@ -41,8 +43,8 @@ pub mod yaml;
 pub use k8s_openapi;
 pub use k8s_openapi::ByteString;
 pub use k8s_openapi::api::{
-    apps, authentication, authorization, autoscaling, batch, certificates, coordination, core, discovery, networking,
-    node, policy, rbac, scheduling, storage,
+    authentication, authorization, autoscaling, batch, certificates, coordination, core, discovery, networking, node,
+    policy, rbac, scheduling, storage,
 };
 pub use k8s_openapi::apimachinery::pkg::api::resource::Quantity as QuantityText;
 pub use k8s_openapi::apimachinery::pkg::apis::meta;

@@ -11,6 +11,7 @@
 
 use crate::go::url::escape_segment;
 use crate::kinds::{rules, versions};
+use crate::schema::{self, Since};
 use k8s_openapi::{Metadata, Resource as _};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -274,13 +275,15 @@ pub fn find(group: &str, kind: &str) -> Option<&'static Arc<Resource>> {
 }
 
 /// Reviews and measurements, which are not stored: source, group, version and kind.
-const NOT_STORED: [(Source, &str, &str, &str); 8] = [
+const NOT_STORED: [(Source, &str, &str, &str); 10] = [
     (Source::Review, "authentication.k8s.io", "v1", "SelfSubjectReview"),
     (Source::Review, "authentication.k8s.io", "v1", "TokenReview"),
     (Source::Review, "authorization.k8s.io", "v1", "LocalSubjectAccessReview"),
     (Source::Review, "authorization.k8s.io", "v1", "SelfSubjectAccessReview"),
     (Source::Review, "authorization.k8s.io", "v1", "SelfSubjectRulesReview"),
     (Source::Review, "authorization.k8s.io", "v1", "SubjectAccessReview"),
+    (Source::Measurement, "metrics.k8s.io", "v1", "NodeMetrics"),
+    (Source::Measurement, "metrics.k8s.io", "v1", "PodMetrics"),
     (Source::Measurement, "metrics.k8s.io", "v1beta1", "NodeMetrics"),
     (Source::Measurement, "metrics.k8s.io", "v1beta1", "PodMetrics"),
 ];
@@ -379,7 +382,7 @@ fn measurement(group: &'static str, version: &'static str, kind: &'static str) -
         categories: Vec::new(),
         namespaced,
         subresources: Vec::new(),
-        type_name: format!("io.k8s.metrics.pkg.apis.metrics.v1beta1.{kind}").into(),
+        type_name: format!("io.k8s.metrics.pkg.apis.metrics.{version}.{kind}").into(),
         source: Source::Measurement,
     }
 }
@@ -403,7 +406,9 @@ fn from_facts(facts: &[Fact], group: &'static str, version: &'static str, kind: 
     let [_, _, _, plural, singular, short_names, categories, namespaced, _, _, type_name] =
         row.unwrap_or_else(|| panic!("{group}/{version} {kind} is not in resources.tsv"));
     // The rows of subresources follow, and are of other kinds if their bodies are.
-    let subresources = rows.take_while(|row| row[..2] == [group, version] && row[3] == plural).map(|row| {
+    let is_off = |name| schema::find(type_name).and_then(|ty| ty.field(name)).is_some_and(|it| it.since == Since::Off);
+    let rows = rows.take_while(|row| row[..2] == [group, version] && row[3] == plural);
+    let subresources = rows.filter(|row| !is_off(row[9])).map(|row| {
         let of = |name| Subresource::ALL.iter().copied().find(|known| known.name() == name);
         of(row[9]).unwrap_or_else(|| panic!("subresource {} of {plural} is unknown", row[9]))
     });

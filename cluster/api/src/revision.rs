@@ -16,5 +16,5 @@ pub fn data(template: &PodTemplateSpec) -> RawExtension {
 
 /// Returns the template that a revision restores, or `None` if its data is something else.
 pub fn template(revision: &ControllerRevision) -> Option<PodTemplateSpec> {
-    PodTemplateSpec::from_value(revision.data.as_ref()?.0.pointer("/spec/template")?).ok()
+    PodTemplateSpec::from_value(revision.data.0.pointer("/spec/template")?).ok()
 }

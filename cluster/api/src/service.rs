@@ -102,9 +102,14 @@ pub fn is_ready(endpoint: &Endpoint) -> bool {
     endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true)
 }
 
+/// Returns the endpoints of a slice.
+pub fn endpoints(slice: &EndpointSlice) -> &[Endpoint] {
+    slice.endpoints.as_deref().unwrap_or_default()
+}
+
 /// Returns the endpoints of a slice that are ready. For a Service with `publishNotReadyAddresses`, all are.
 pub fn ready_endpoints(slice: &EndpointSlice) -> impl Iterator<Item = &Endpoint> {
-    slice.endpoints.iter().filter(|endpoint| is_ready(endpoint))
+    endpoints(slice).iter().filter(|endpoint| is_ready(endpoint))
 }
 
 /// Returns the addresses of an endpoint that are IP addresses.

@@ -130,7 +130,7 @@ impl AdmissionPlugins {
 pub struct AdmissionPluginError(String);
 
 /// Plugins that cannot be disabled. Enabling them is allowed, because configurations for Kubernetes often do.
-const ALWAYS_ENABLED: [&str; 21] = [
+const ALWAYS_ENABLED: [&str; 22] = [
     "CertificateApproval",
     "CertificateSigning",
     "CertificateSubjectRestriction",
@@ -138,6 +138,7 @@ const ALWAYS_ENABLED: [&str; 21] = [
     "DefaultStorageClass",
     "DefaultTolerationSeconds",
     "LimitRanger",
+    "MutatingAdmissionPolicy",
     "MutatingAdmissionWebhook",
     "NamespaceLifecycle",
     "NodeRestriction",

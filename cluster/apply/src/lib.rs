@@ -33,7 +33,7 @@ mod schema;
 mod set;
 mod update;
 
-pub use apply::{Applied, Apply, apply};
+pub use apply::{Applied, Apply, apply, mutate};
 pub use entries::{from_value, same_but_for_times, to_value, write_json};
 pub use manager::{Writer, manager_name, validate_manager};
 pub use scale::{from_scale, to_scale};

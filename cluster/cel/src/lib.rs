@@ -22,7 +22,6 @@
 //! depends on. `kube-cel` 0.8 is written against the values of `cel` 0.13. That leaves the parser, which cannot be used
 //! without the rest of the crate and the ANTLR runtime. Libraries are used for regular expressions, calendars and time
 //! zones, semantic versions and Base64.
-//! zones, semantic versions and Base64.
 
 mod access;
 mod bindings;
@@ -32,6 +31,7 @@ mod eval;
 mod issue;
 mod library;
 mod meter;
+mod patch;
 mod prepare;
 mod program;
 mod regex;

@@ -11,13 +11,14 @@ use crate::shape::{Field, Shape};
 use crate::tree::Expr;
 use crate::types::Type;
 use crate::value::Value;
-use crate::{check, cost, issue, prepare, syntax};
+use crate::{check, cost, issue, patch, prepare, syntax};
 
 /// The variables that expressions may use. All of Kubernetes' libraries are always available.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     variables: BTreeMap<String, Shape>,
     lazy: BTreeMap<String, Field>,
+    has_patch_types: bool,
 }
 
 impl Environment {
@@ -39,6 +40,12 @@ impl Environment {
         self
     }
 
+    /// Adds `Object`, `JSONPatch` and `jsonpatch.escapeKey`, for the mutations of a policy. The results of its programs
+    /// are [`Output::Patch`].
+    pub fn with_patch_types(self) -> Self {
+        Self { has_patch_types: true, ..self }
+    }
+
     /// Parses `source`, checks its types and estimates its cost.
     pub fn compile(&self, source: &str) -> Result<Program, CompileError> {
         let invalid = |issues| CompileError::Invalid(issue::render(issues, source));
@@ -47,13 +54,13 @@ impl Environment {
         if !self.lazy.is_empty() {
             variables.insert(LAZY_PARENT.to_owned(), Shape::of_fields("kubernetes.variables", self.lazy.clone(), 2));
         }
-        let issues = check::check(&mut tree, &variables);
+        let issues = check::check(&mut tree, &variables, self.has_patch_types);
         if !issues.is_empty() {
             return Err(invalid(issues));
         }
         let max_cost = cost::estimate(&tree, variables.get("self"));
         prepare::prepare(&mut tree).map_err(|error| CompileError::Instantiation(error.to_string()))?;
-        Ok(Program { tree: Arc::new(tree), max_cost })
+        Ok(Program { tree: Arc::new(tree), max_cost, is_patch: self.has_patch_types })
     }
 }
 
@@ -92,6 +99,7 @@ impl fmt::Display for CompileError {
 pub struct Program {
     tree: Arc<Expr>,
     max_cost: u64,
+    is_patch: bool,
 }
 
 impl Program {
@@ -113,11 +121,14 @@ impl Program {
     /// Evaluates the expression, and stops as soon as its cost exceeds `cost_limit`.
     pub fn evaluate(&self, bindings: &Bindings<'_>, cost_limit: u64) -> Evaluation {
         let meter = Meter::new(cost_limit);
-        let result = Interpreter::new(bindings, &meter, 0).evaluate(&self.tree).map(|value| match value {
-            Value::Null => Output::Null,
-            Value::Bool(value) => Output::Bool(value),
-            Value::String(text) => Output::String(text.as_str().to_owned()),
-            other => Output::Other(other.type_name()),
+        let result = Interpreter::new(bindings, &meter, 0).evaluate(&self.tree).and_then(|value| {
+            Ok(match value {
+                _ if self.is_patch => Output::Patch(patch::to_json(&value, &meter)?),
+                Value::Null => Output::Null,
+                Value::Bool(value) => Output::Bool(value),
+                Value::String(text) => Output::String(text.as_str().to_owned()),
+                other => Output::Other(other.type_name()),
+            })
         });
         Evaluation { result, cost: meter.total().saturating_add(bindings.take_lazy_cost()) }
     }
@@ -142,6 +153,8 @@ pub enum Output {
     Null,
     Bool(bool),
     String(String),
+    /// The result of a mutation as JSON, or the reason why it has no such form.
+    Patch(Result<serde_json::Value, String>),
     /// Any other value, by the name of its type.
     Other(String),
 }

@@ -95,6 +95,8 @@ pub struct Object {
     pub(crate) name: String,
     /// By the name that expressions use.
     pub(crate) fields: BTreeMap<String, Field>,
+    /// True if it may have any other field, of any type.
+    pub(crate) is_open: bool,
 }
 
 impl PartialEq for Object {
@@ -204,7 +206,7 @@ impl Shape {
 
     /// Declares an object whose fields are listed by the names that expressions use.
     pub(crate) fn of_fields(name: &str, fields: BTreeMap<String, Field>, min_serialized_bytes: u64) -> Self {
-        let object = Arc::new(Object { name: name.to_owned(), fields });
+        let object = Arc::new(Object { name: name.to_owned(), fields, is_open: false });
         Self::new(Kind::Object(object.clone()), Type::Object(object), 0, min_serialized_bytes)
     }
 

@@ -39,6 +39,8 @@ pub(crate) enum Op {
     List(Vec<bool>),
     /// Keys and values in turn. The flags mark the entries written with `?`.
     Map(Vec<bool>),
+    /// The values of the fields in `Name{field: value}`. The flags mark those written with `?`.
+    Object(Arc<str>, Vec<(Arc<str>, bool)>),
     /// Two or more terms of `||` (`decisive` is true) or `&&`.
     Logic {
         decisive: bool,

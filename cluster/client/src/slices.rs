@@ -64,7 +64,8 @@ impl Slices {
     /// Returns the time for which to collect changes after an update of these Services, so that the rollout of a large
     /// one takes only a few percent of a core.
     pub fn batch_period(&self, updated: &BTreeSet<ServiceKey>) -> Duration {
-        let endpoints: usize = updated.iter().flat_map(|key| self.of(key)).map(|slice| slice.endpoints.len()).sum();
+        let endpoints: usize =
+            updated.iter().flat_map(|key| self.of(key)).map(|slice| api::service::endpoints(slice).len()).sum();
         PERIOD_PER_ENDPOINT * u32::try_from(endpoints).unwrap_or(u32::MAX).min(MAX_COUNTED_ENDPOINTS)
     }
 
@@ -90,7 +91,8 @@ mod tests {
             labels: Some([(SERVICE_NAME.to_owned(), service.to_owned())].into()),
             ..ObjectMeta::default()
         };
-        let slice = EndpointSlice { metadata, endpoints: vec![<_>::default(); endpoints], ..EndpointSlice::default() };
+        let slice =
+            EndpointSlice { metadata, endpoints: Some(vec![<_>::default(); endpoints]), ..EndpointSlice::default() };
         (("default".to_owned(), service.to_owned()), Arc::new(slice))
     }
 

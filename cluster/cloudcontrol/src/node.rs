@@ -101,6 +101,11 @@ impl Driver for VolumeDriver {
     fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<(), DriverError>> {
         Box::pin(async move {
             let result = match call {
+                Call::Stage { volume, .. } if volume.is_block => Ok(()),
+                Call::Publish { volume, target, .. } if volume.is_block => self.link(volume, target).await,
+                Call::Unpublish { target, .. } if rt::fs::read_link(target).await.is_ok() => {
+                    rt::fs::remove_file(target).await
+                }
                 Call::Stage { volume, staging } => self.stage(volume, staging).await,
                 Call::Publish { staging, target, read_only, .. } => self.publish(staging, target, *read_only).await,
                 Call::Unstage { staging: target, .. } | Call::Unpublish { target, .. } => self.unmount(target).await,
@@ -135,6 +140,15 @@ impl VolumeDriver {
         Ok(())
     }
 
+    /// Points `target` to the volume's device, whose name can change with each boot.
+    async fn link(&self, volume: &Access, target: &str) -> io::Result<()> {
+        let disk = Disk::find(&self.0, &volume.handle).await?;
+        if rt::fs::read_link(target).await.is_ok() {
+            rt::fs::remove_file(target).await?;
+        }
+        rt::fs::symlink(&disk.path, target).await
+    }
+
     async fn unmount(&self, target: &str) -> io::Result<()> {
         let removed = async {
             if self.0.mounts.is_mounted(target).await? {
@@ -150,6 +164,6 @@ impl VolumeDriver {
         if disk.bytes < bytes {
             return Err(io::Error::other("the kernel has not seen the volume's new size yet"));
         }
-        disk.grow().await
+        if volume.is_block { Ok(()) } else { disk.grow().await }
     }
 }

@@ -152,7 +152,7 @@ pub(crate) fn budgets<'a>(caches: &'a Caches, node: &'a Node) -> impl Iterator<I
     let counted = all.map(|budget| {
         let selector = Selector::new(budget.spec.as_ref().and_then(|spec| spec.selector.as_ref()));
         let covers = |pod: &&Pod| pod.namespace() == budget.namespace() && selector.matches(pod.labels());
-        let allowed = budget.status.as_ref().map_or(0, |status| status.disruptions_allowed);
+        let allowed = budget.status.as_ref().and_then(|status| status.disruptions_allowed).unwrap_or(0);
         (usize::try_from(allowed).unwrap_or(0), tenants(caches, node).filter(covers).count())
     });
     counted.filter(|(_, pods)| *pods > 0)

@@ -46,7 +46,7 @@ impl History {
         let selects = |revision: &ControllerRevision| selector::matches(of.selector, revision.labels());
         let owner::Claims { own: mut older, mut writes } = owner::claim(caches, owner, |_| true, selects);
         older.sort_by_key(|revision| (revision.revision, revision.created()));
-        let next = older.last().map_or(1, |last| last.revision.saturating_add(1));
+        let next = older.last().and_then(|last| last.revision).unwrap_or(0).saturating_add(1);
         let is_present = |other: &Arc<ControllerRevision>| {
             revision::template(other).is_some_and(|other| api::kinds::same_template(&other, of.template))
         };
@@ -55,7 +55,7 @@ impl History {
             let latest = older.remove(place);
             if place < older.len() {
                 mark::sometimes!("a template is rolled back to an older revision");
-                writes.push(Write::update(&ControllerRevision { revision: next, ..(*latest).clone() }));
+                writes.push(Write::update(&ControllerRevision { revision: Some(next), ..(*latest).clone() }));
             }
             latest
         } else {
@@ -108,5 +108,5 @@ fn new_revision<O: Object>(owner: &O, of: &Templated<'_>, number: i64, collision
     let mut metadata = owner::dependent(owner, format!("{prefix}-{hash}"), of.template.metadata.as_ref());
     metadata.annotations.clone_from(&owner.metadata().annotations);
     label(&mut metadata, of.hash_label, hash);
-    ControllerRevision { metadata, data: Some(data), revision: number }
+    ControllerRevision { metadata, data, revision: Some(number) }
 }

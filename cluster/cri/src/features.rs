@@ -12,21 +12,38 @@ impl CriState {
     }
 
     pub(crate) fn update_features(&self, status: &StatusResponse) {
-        let features = &mut self.known().features;
-        features.strict_groups = status.supplemental_groups_policy == Some(true);
-        features.recursive_read_only = has_recursive_read_only(status);
+        let mut known = self.known();
+        known.features.strict_groups = status.supplemental_groups_policy == Some(true);
+        known.features.recursive_read_only = has_recursive_read_only(status);
+        // The runtime itself refuses a pod whose handler lacks them.
+        let mut handlers = status.runtime_handlers.iter().filter_map(|handler| handler.features);
+        known.features.user_namespaces = handlers.any(|features| features.user_namespaces);
+        known.features.image_volumes = has_image_volumes(&known.version);
     }
 }
 
 fn has_recursive_read_only(status: &StatusResponse) -> bool {
     let handlers = &status.runtime_handlers;
-    !handlers.is_empty() && handlers.iter().all(|handler| handler.recursive_read_only_mounts == Some(true))
+    !handlers.is_empty() && handlers.iter().all(|it| it.features.is_some_and(|it| it.recursive_read_only_mounts))
+}
+
+/// Returns whether a runtime such as `containerd://2.1.0` mounts images and their subPaths. CRI does not report this.
+fn has_image_volumes(runtime: &str) -> bool {
+    let (name, version) = runtime.split_once("://").unwrap_or_default();
+    let numbers: Vec<u32> = version.trim_start_matches('v').split('.').map_while(|part| part.parse().ok()).collect();
+    [("containerd", [2, 1]), ("cri-o", [1, 33])].iter().any(|(known, first)| *known == name && numbers[..] >= first[..])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use prost::Message;
+
+    #[test]
+    fn image_volumes_depend_on_the_version() {
+        let runtimes = ["containerd://1.7.30", "containerd://v2.0.4", "containerd://2.1.9+ds1", "cri-o://1.34.0", ""];
+        assert_eq!(runtimes.map(has_image_volumes), [false, false, true, true, false]);
+    }
 
     #[test]
     fn only_reported_features_count() {

@@ -4,14 +4,15 @@ use crate::labels;
 use crate::proto;
 use crate::signal;
 use kubelet::runtime::{
-    ContainerConfig, Credentials, Dns, HostPort, Namespaces, Profile, Propagation, Resources, SandboxConfig, Security,
+    ContainerConfig, Credentials, Dns, HostPort, Mount, Namespaces, Profile, Propagation, Resources, SandboxConfig,
+    Security, USER_NAMESPACE_IDS,
 };
 
 /// Returns a sandbox's configuration.
 pub(crate) fn sandbox(config: &SandboxConfig) -> proto::PodSandboxConfig {
     let SandboxConfig { pod, security, .. } = config;
     let context = proto::LinuxSandboxSecurityContext {
-        namespace_options: Some(namespaces(config.namespaces, None)),
+        namespace_options: Some(namespaces(config, None)),
         selinux_options: selinux(security),
         run_as_user: security.user,
         run_as_group: security.group,
@@ -61,8 +62,9 @@ fn port(port: &HostPort) -> proto::PortMapping {
     }
 }
 
-fn namespaces(namespaces: Namespaces, target: Option<&str>) -> proto::NamespaceOption {
+fn namespaces(sandbox: &SandboxConfig, target: Option<&str>) -> proto::NamespaceOption {
     use proto::NamespaceMode::{Container, Node, Pod, Target};
+    let namespaces = sandbox.namespaces;
     let pid = match (target, namespaces) {
         (Some(_), _) => Target,
         (None, Namespaces { host_pid: true, .. }) => Node,
@@ -75,6 +77,37 @@ fn namespaces(namespaces: Namespaces, target: Option<&str>) -> proto::NamespaceO
         pid: pid.into(),
         ipc: shared(namespaces.host_ipc).into(),
         target_id: target.unwrap_or_default().to_owned(),
+        userns_options: ids(sandbox).map(|ids| proto::UserNamespace {
+            mode: Pod.into(),
+            uids: vec![ids],
+            gids: vec![ids],
+        }),
+    }
+}
+
+/// Returns the mapping of a sandbox's users and groups, if it has a user namespace.
+fn ids(sandbox: &SandboxConfig) -> Option<proto::IdMapping> {
+    Some(proto::IdMapping { host_id: sandbox.first_host_id?, container_id: 0, length: USER_NAMESPACE_IDS })
+}
+
+fn mount(mount: &Mount, sandbox: &SandboxConfig) -> proto::Mount {
+    let path_if = |is_used: bool| if is_used { mount.host_path.clone() } else { String::new() };
+    proto::Mount {
+        container_path: mount.container_path.clone(),
+        host_path: path_if(mount.image.is_none()),
+        image: mount.image.as_deref().map(image),
+        image_sub_path: path_if(mount.image.is_some()),
+        readonly: mount.read_only,
+        selinux_relabel: mount.relabel,
+        propagation: match mount.propagation {
+            Propagation::Private => proto::MountPropagation::Private.into(),
+            Propagation::HostToContainer => proto::MountPropagation::HostToContainer.into(),
+            Propagation::Bidirectional => proto::MountPropagation::Bidirectional.into(),
+        },
+        // Files keep their owners on the node, whichever range the pod has.
+        uid_mappings: ids(sandbox).into_iter().collect(),
+        gid_mappings: ids(sandbox).into_iter().collect(),
+        recursive_read_only: mount.recursive_read_only,
     }
 }
 
@@ -94,18 +127,6 @@ fn selinux(security: &Security) -> Option<proto::SeLinuxOption> {
 
 /// Returns a container's configuration.
 pub(crate) fn container(config: &ContainerConfig, sandbox: &SandboxConfig) -> proto::ContainerConfig {
-    let mount = |mount: &kubelet::runtime::Mount| proto::Mount {
-        container_path: mount.container_path.clone(),
-        host_path: mount.host_path.clone(),
-        readonly: mount.read_only,
-        selinux_relabel: mount.relabel,
-        propagation: match mount.propagation {
-            Propagation::Private => proto::MountPropagation::Private.into(),
-            Propagation::HostToContainer => proto::MountPropagation::HostToContainer.into(),
-            Propagation::Bidirectional => proto::MountPropagation::Bidirectional.into(),
-        },
-        recursive_read_only: mount.recursive_read_only,
-    };
     let device = |device: &kubelet::runtime::Device| proto::Device {
         container_path: device.container_path.clone(),
         host_path: device.host_path.clone(),
@@ -119,7 +140,7 @@ pub(crate) fn container(config: &ContainerConfig, sandbox: &SandboxConfig) -> pr
         args: config.args.clone(),
         working_dir: config.working_dir.clone(),
         envs: config.env.iter().map(variable).collect(),
-        mounts: config.mounts.iter().map(mount).collect(),
+        mounts: config.mounts.iter().map(|it| mount(it, sandbox)).collect(),
         devices: config.devices.iter().map(device).collect(),
         labels: labels::of_container(config),
         cdi_devices: config.cdi_devices.iter().map(|name| proto::CdiDevice { name: name.clone() }).collect(),
@@ -130,13 +151,13 @@ pub(crate) fn container(config: &ContainerConfig, sandbox: &SandboxConfig) -> pr
         tty: config.tty,
         linux: Some(proto::LinuxContainerConfig {
             resources: Some(resources(&config.resources)),
-            security_context: Some(confinement(config)),
+            security_context: Some(confinement(config, sandbox)),
         }),
         stop_signal: signal::number(&config.stop_signal),
     }
 }
 
-fn confinement(config: &ContainerConfig) -> proto::LinuxContainerSecurityContext {
+fn confinement(config: &ContainerConfig, sandbox: &SandboxConfig) -> proto::LinuxContainerSecurityContext {
     let security = &config.security;
     proto::LinuxContainerSecurityContext {
         capabilities: Some(proto::Capability {
@@ -144,7 +165,7 @@ fn confinement(config: &ContainerConfig) -> proto::LinuxContainerSecurityContext
             drop_capabilities: security.drop_capabilities.clone(),
         }),
         privileged: security.privileged,
-        namespace_options: Some(namespaces(config.namespaces, config.process_target.as_deref())),
+        namespace_options: Some(namespaces(sandbox, config.process_target.as_deref())),
         selinux_options: selinux(security),
         run_as_user: security.user,
         run_as_group: security.group,

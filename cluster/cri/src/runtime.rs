@@ -76,9 +76,6 @@ impl ContainerRuntime for Cri {
 
     fn run_sandbox<'a>(&'a self, config: &'a SandboxConfig) -> BoxFuture<'a, Result<String, RuntimeError>> {
         Box::pin(async move {
-            if config.namespaces.own_users {
-                return Err(RuntimeError::Refused("user namespaces are not supported yet".to_owned()));
-            }
             let request = proto::RunPodSandboxRequest {
                 config: Some(request::sandbox(config)),
                 runtime_handler: config.handler.clone(),

@@ -65,7 +65,7 @@ pub fn slice_of(service: &Service, text: &str) -> EndpointSlice {
             ..ObjectMeta::default()
         },
         address_type: "IPv4".to_owned(),
-        endpoints: text.split_whitespace().map(endpoint).collect(),
+        endpoints: Some(text.split_whitespace().map(endpoint).collect()),
         ports: Some(ports.into_iter().map(port).collect()),
     }
 }

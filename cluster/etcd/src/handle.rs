@@ -40,6 +40,7 @@ pub(crate) struct Shared {
 pub(crate) struct State {
     pub(crate) tree: Tree,
     pub(crate) identity: Identity,
+    pub(crate) format: Option<Format>,
     /// The roster, once this server is in it.
     pub(crate) roster: Option<Arc<Roster>>,
     /// The keyspace of the session, if there is one.
@@ -240,9 +241,9 @@ impl Store for EtcdStore {
         state.roster.is_none().then(|| state.problem.clone())
     }
 
-    /// Returns the first format that could be kept in etcd. Servers have no way to agree on a later one.
+    /// Returns the marker's format, and until that is known, the first that could be kept in etcd.
     fn format(&self) -> Format {
-        Format::ROSTER
+        self.state().format.unwrap_or(Format::ROSTER)
     }
 
     fn lease(&self, ttl_seconds: i64) -> BoxFuture<'_, Result<i64, ClientError>> {

@@ -63,7 +63,7 @@ impl Keyspace {
             return self.range(any, PAGE_TIMEOUT).await?.kvs.first().map_or(Ok(None), |kv| Err(self.foreign(&kv.key)));
         };
         let marker: Marker = records::parse(kv).map_err(|_| self.foreign(&MARKER))?;
-        Format::new(marker.format).map_err(|_| Error::Format(marker.format))?;
+        marker.check_format(Format::LATEST)?;
         (self.offset, self.marked_at) = (marker.offset, kv.mod_revision);
         Ok(Some(marker))
     }

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use store::roster::MemberAddress;
-use store::{ClientError, RefusedKind, Store};
+use store::{ClientError, Format, RefusedKind, Store};
 
 /// Age of etcd's history at which a warning about missing compaction is logged.
 const UNCOMPACTED_WARNING_AGE: Duration = Duration::from_secs(6 * 3600);
@@ -42,6 +42,8 @@ pub struct ServerConfig {
     pub authorities: Vec<String>,
     /// True if it may found a cluster under an empty prefix.
     pub may_found: bool,
+    /// The newest format that it reads: [`Format::ROSTER`] or later.
+    pub format: Format,
 }
 
 /// The tasks that keep an [`EtcdStore`] current. Dropping it aborts them immediately, like a kill.

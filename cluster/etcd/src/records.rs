@@ -7,7 +7,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use store::mvcc::Tree;
 use store::roster::{MemberAddress, Roster, RosterEntry};
-use store::{Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest, RequestOp, TxnRequest};
+use store::{
+    Compare, CompareResult, CompareTarget, DeleteRangeRequest, Format, KeyValue, PutRequest, RequestOp, TxnRequest,
+};
 
 /// Prefix of these keys. Snapshots omit them.
 pub(crate) const META: &[u8] = b"/meta/";
@@ -20,12 +22,12 @@ pub(crate) const ABSENT: Bytes = Bytes::from_static(b"/meta/absent");
 /// The first key and the end of all keys of a cluster.
 pub(crate) const ALL: (Bytes, Bytes) = (Bytes::from_static(b"/"), Bytes::from_static(b"0"));
 
-/// The claim of a cluster to a prefix. It never changes once it is complete.
+/// The claim of a cluster to a prefix. Once it is complete, only its format can change.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Marker {
     pub(crate) cluster: u64,
     /// The store format of the values.
-    pub(crate) format: u8,
+    pub(crate) format: Format,
     /// The difference between the cluster's revisions and etcd's.
     pub(crate) offset: i64,
     /// False during a restore.
@@ -50,6 +52,25 @@ pub struct Identity {
     pub disk: u64,
     /// A revision that the server has seen.
     pub revision: i64,
+}
+
+impl Marker {
+    pub(crate) fn of(tree: &Tree) -> Result<Self, Error> {
+        parse(tree.get(&MARKER).ok_or(Error::Missing)?)
+    }
+
+    /// Checks that a server that reads formats up to `reads` can use the cluster.
+    pub(crate) fn check_format(&self, reads: Format) -> Result<(), Error> {
+        self.format.within(reads).map(drop).map_err(|_| Error::Format(self.format.number()))
+    }
+
+    /// Returns the marker with a newer format, if the heartbeats of all servers announce one. Those of servers that
+    /// read only [`Format::ROSTER`] are null.
+    pub(crate) fn upgraded(tree: &Tree) -> Option<Self> {
+        let announced = |member: &u64| parse::<Format>(tree.get(&heartbeat(*member))?).ok();
+        let format = Servers::of(tree).ok()?.roster.members.keys().map(announced).min()??;
+        Self::of(tree).ok().filter(|marker| marker.format < format).map(|marker| Self { format, ..marker })
+    }
 }
 
 impl Servers {
@@ -96,7 +117,7 @@ impl Servers {
     }
 }
 
-/// Returns the key that exists while a server runs.
+/// Returns the key that exists while a server runs. Its value is the newest format that the server reads.
 pub(crate) fn heartbeat(member: u64) -> Bytes {
     format!("/meta/running/{member}").into()
 }

@@ -1,8 +1,9 @@
-//! A server's entry in the roster, its heartbeat, and the removal of servers.
+//! A server's entry in the roster, its heartbeat, the agreement on the format, and the removal of servers.
 
 use crate::error::unavailable;
-use crate::records::{self, Identity, Servers};
+use crate::records::{self, Identity, MARKER, Marker, SERVERS, Servers};
 use crate::{Error, EtcdStore, session};
+use bytes::Bytes;
 use rt::time::sleep;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,8 +61,23 @@ async fn join(store: &EtcdStore) -> Result<(), Error> {
 }
 
 async fn send_heartbeat(store: &EtcdStore) -> Result<(), ClientError> {
-    let put = records::put(records::heartbeat(store.member()), &(), store.lease(HEARTBEAT_TTL_SECONDS).await?);
-    store.txn(records::txn(Vec::new(), vec![put])).await.map(drop)
+    let lease = store.lease(HEARTBEAT_TTL_SECONDS).await?;
+    let put = records::put(records::heartbeat(store.member()), &store.0.server.format, lease);
+    store.txn(records::txn(Vec::new(), vec![put])).await?;
+    if store.format() < store.0.server.format {
+        agree_on_format(store).await?;
+    }
+    Ok(())
+}
+
+/// Raises the format once every server reads a newer one. From then on, earlier releases refuse to start.
+async fn agree_on_format(store: &EtcdStore) -> Result<(), ClientError> {
+    let tree = store.tree().await?;
+    if let (Some(marker), Some(servers)) = (Marker::upgraded(&tree), tree.get(&SERVERS)) {
+        let same_servers = records::changed_at((SERVERS, Bytes::new()), servers.mod_revision);
+        store.txn(records::txn(vec![same_servers], vec![records::put(MARKER, &marker, 0)])).await?;
+    }
+    Ok(())
 }
 
 /// Saves the tree's revision. A full disk only makes the check at the next start weaker.

@@ -88,7 +88,7 @@ async fn identify(store: &EtcdStore, keyspace: &mut Keyspace) -> Result<(), Erro
     let mut marker = keyspace.read_marker().await?;
     if marker.is_none() && known == 0 && server.may_found {
         let cluster = random_id();
-        let first = Marker { cluster, format: store.format().number(), offset: 0, complete: true };
+        let first = Marker { cluster, format: server.format, offset: 0, complete: true };
         let authority = server.authorities.first().cloned().unwrap_or_default();
         let servers = Servers { roster: Roster::listed(cluster, &BTreeMap::new()), authority };
         let puts = vec![records::put(MARKER, &first, 0), records::put(SERVERS, &servers, 0)];
@@ -99,7 +99,9 @@ async fn identify(store: &EtcdStore, keyspace: &mut Keyspace) -> Result<(), Erro
         None if known == 0 => Err(unavailable("the prefix holds no cluster to join").into()),
         Some(marker) if !marker.complete => Err(Error::Unfinished),
         Some(marker) if known == 0 || known == marker.cluster => {
-            store.state().identity.cluster = marker.cluster;
+            marker.check_format(server.format)?;
+            let mut state = store.state();
+            (state.identity.cluster, state.format) = (marker.cluster, Some(marker.format));
             Ok(())
         }
         Some(_) | None => Err(Error::Missing),
@@ -163,7 +165,12 @@ fn apply(state: &mut State, update: Update) -> Result<(), Error> {
         Update::Events(mut events) => {
             events.retain(|event| event.kv.mod_revision > before);
             // Nodes must not observe a wiped prefix, or they would stop all pods.
-            if events.iter().any(|event| event.kv.key == MARKER) {
+            let is_same_cluster = |kv: &KeyValue| {
+                records::parse::<Marker>(kv)
+                    .is_ok_and(|marker| marker.complete && marker.cluster == state.identity.cluster)
+            };
+            let markers: Vec<&KeyValue> = events.iter().map(|event| &event.kv).filter(|kv| kv.key == MARKER).collect();
+            if !markers.iter().copied().all(is_same_cluster) {
                 return Err(Error::Missing);
             }
             for events in events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision) {
@@ -171,6 +178,11 @@ fn apply(state: &mut State, update: Update) -> Result<(), Error> {
             }
             if events.iter().any(|event| event.kv.key == SERVERS) {
                 follow_roster(state)?;
+            }
+            // A session's transactions compare the marker that it began with.
+            if !markers.is_empty() {
+                state.wake();
+                return Err(unavailable("the servers have agreed on a newer store format; reconnecting").into());
             }
         }
     }

@@ -52,7 +52,8 @@ async fn export(keyspace: &Keyspace, tree: &Tree) -> Result<StateMachine, Error>
     for lease in leases {
         ttls.insert(lease, keyspace.time_to_live(lease).await?.max(MIN_LEASE_TTL_S));
     }
-    Ok(rt::task::compute(|| StateMachine::from_keys(tree.revision(), keys, |lease| ttls[&lease], roster)))
+    let format = Marker::of(tree)?.format;
+    Ok(rt::task::compute(|| StateMachine::from_keys(tree.revision(), keys, |lease| ttls[&lease], roster, format)))
 }
 
 /// Writes `state` under an empty prefix as the cluster `roster`, with revisions above `revision`. Servers that know
@@ -77,7 +78,8 @@ pub async fn restore(
         None => {}
     }
     let offset = (revision - keyspace.revision().await?).max(0);
-    let marker = Marker { cluster: roster.cluster, format: Format::ROSTER.number(), offset, complete: false };
+    let format = state.formats().agreed().max(Format::ROSTER);
+    let marker = Marker { cluster: roster.cluster, format, offset, complete: false };
     keyspace.txn(records::txn(vec![records::changed_at(ALL, 0)], vec![records::put(MARKER, &marker, 0)])).await?;
     if keyspace.read_marker().await?.is_none_or(|found| found.cluster != marker.cluster) {
         return Err(keyspace.foreign(&MARKER));

@@ -40,7 +40,13 @@ impl ContainerRuntime for Hollow {
 
     fn features(&self) -> Features {
         // Hollow containers have no processes to confine, so no pod has to be refused.
-        Features { apparmor: true, recursive_read_only: true, strict_groups: true }
+        Features {
+            apparmor: true,
+            recursive_read_only: true,
+            strict_groups: true,
+            user_namespaces: true,
+            image_volumes: true,
+        }
     }
 
     fn set_pod_cidr<'a>(&'a self, cidr: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {

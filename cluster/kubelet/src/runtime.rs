@@ -20,6 +20,9 @@ use streams::{Duplex, Session};
 
 pub use rt::task::BoxFuture;
 
+/// Number of user and group IDs in a user namespace, as in Kubernetes.
+pub const USER_NAMESPACE_IDS: u32 = 65_536;
+
 /// A container runtime. Its methods may be called at any time, from several tasks.
 ///
 /// **Invariant:** the start of a container is on disk before the container does anything
@@ -150,6 +153,10 @@ pub struct Features {
     pub recursive_read_only: bool,
     /// True if a process can do without the groups that its image gives to its user.
     pub strict_groups: bool,
+    /// True if a pod can have a user namespace of its own.
+    pub user_namespaces: bool,
+    /// True if an image can be mounted into a container.
+    pub image_volumes: bool,
 }
 
 /// An error of a container runtime.
@@ -244,6 +251,8 @@ pub struct SandboxConfig {
     pub hostname: String,
     /// The node's namespaces that it shares.
     pub namespaces: Namespaces,
+    /// The first of the node's [`USER_NAMESPACE_IDS`] user and group IDs, if the pod has a user namespace of its own.
+    pub first_host_id: Option<u32>,
     /// Directory for its containers' logs; empty for none.
     pub log_directory: String,
     /// Content of `/etc/resolv.conf`; `None` leaves that to the runtime.
@@ -274,8 +283,6 @@ pub struct Namespaces {
     pub host_ipc: bool,
     /// True if all containers of the pod see each other's processes.
     pub shared_pid: bool,
-    /// True if the pod has a user namespace of its own.
-    pub own_users: bool,
 }
 
 /// The content of `/etc/resolv.conf`.
@@ -342,8 +349,6 @@ pub struct ContainerConfig {
     pub tty: bool,
     pub resources: Resources,
     pub security: Security,
-    /// The node's namespaces that it shares; the same as its sandbox's.
-    pub namespaces: Namespaces,
     /// Id of the container whose process namespace it joins, for debugging.
     pub process_target: Option<String>,
     /// Path of its termination message; empty for none.
@@ -360,7 +365,10 @@ pub struct ContainerConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mount {
     pub container_path: String,
+    /// Path on the node, or in `image`.
     pub host_path: String,
+    /// Id of the image that is mounted in place of the node's files.
+    pub image: Option<String>,
     pub read_only: bool,
     /// True if mounts below it are read-only, too.
     pub recursive_read_only: bool,

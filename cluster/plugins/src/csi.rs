@@ -105,7 +105,8 @@ fn capability(volume: &Access) -> Option<VolumeCapability> {
         flags: volume.mount_options.clone(),
         group: volume.group.map(|group| group.to_string()).unwrap_or_default(),
     };
-    Some(VolumeCapability { mount: Some(mount), mode: Some(volume.mode as i32) })
+    let (block, mount) = if volume.is_block { (Some(()), None) } else { (None, Some(mount)) };
+    Some(VolumeCapability { block, mount, mode: Some(volume.mode as i32) })
 }
 
 // prost encodes a bare number like a message with that value in field 1, which saves a type for each such message.
@@ -140,6 +141,8 @@ struct Capability {
 
 #[derive(Clone, PartialEq, Message)]
 struct VolumeCapability {
+    #[prost(message, optional, tag = "1")]
+    block: Option<()>,
     #[prost(message, optional, tag = "2")]
     mount: Option<MountVolume>,
     #[prost(message, optional, tag = "3")]

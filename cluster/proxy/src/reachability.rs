@@ -225,7 +225,7 @@ fn choose_peers(caches: &Caches, own: &str) -> BTreeMap<String, Peer> {
     let mut pods: BTreeMap<&str, Vec<SocketAddr>> = BTreeMap::new();
     for slice in caches.all::<EndpointSlice>() {
         let port = slice.ports.iter().flatten().find_map(|port| u16::try_from(port.port?).ok());
-        for endpoint in slice.endpoints.iter().filter(|endpoint| is_ready(endpoint)) {
+        for endpoint in slice.endpoints.iter().flatten().filter(|endpoint| is_ready(endpoint)) {
             let Some(node) = endpoint.node_name.as_deref().filter(|node| *node != own) else { continue };
             let known = pods.entry(node).or_default();
             if known.len() < PROBES {

@@ -158,7 +158,11 @@ fn served(caches: &Caches) -> BTreeMap<(Protocol, SocketAddr), BTreeSet<String>>
     let mut served = BTreeMap::<_, BTreeSet<String>>::new();
     // Most clusters have no external IPs, and many endpoints.
     for slice in caches.all::<EndpointSlice>().take_while(|_| !external.is_empty()) {
-        let pods = slice.endpoints.iter().filter(|it| it.target_ref.iter().any(|of| of.kind.as_deref() == Some("Pod")));
+        let pods = slice
+            .endpoints
+            .iter()
+            .flatten()
+            .filter(|it| it.target_ref.iter().any(|of| of.kind.as_deref() == Some("Pod")));
         for ip in ips(pods.flat_map(|it| &it.addresses)).filter(|ip| external.contains(ip)) {
             let ports = slice.ports.iter().flatten();
             let ports = ports.filter_map(|it| Protocol::parse(it.protocol.as_deref()).zip(it.port?.try_into().ok()));

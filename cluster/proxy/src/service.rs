@@ -163,8 +163,10 @@ pub fn expose<'a>(
     }
     if let Some(port) = spec.health_check_node_port.and_then(|port| u16::try_from(port).ok()).filter(|port| *port > 0) {
         let here = |endpoint: &&Endpoint| is_ready(endpoint) && is_on(endpoint, place);
-        let ready: BTreeSet<&String> =
-            slices.flat_map(|slice| slice.endpoints.iter().filter(here)).flat_map(|it| &it.addresses).collect();
+        let ready: BTreeSet<&String> = slices
+            .flat_map(|slice| slice.endpoints.iter().flatten().filter(here))
+            .flat_map(|it| &it.addresses)
+            .collect();
         exposure.health = Some(Health { port, endpoints: ready.len() });
     }
     exposure
@@ -216,7 +218,7 @@ impl<'a> PortEndpoints<'a> {
                     && Protocol::parse(at.protocol.as_deref()) == Some(protocol)
             });
             let Some(number) = at.and_then(|at| u16::try_from(at.port?).ok()) else { continue };
-            for endpoint in &slice.endpoints {
+            for endpoint in slice.endpoints.iter().flatten() {
                 if is_ready(endpoint) {
                     found.ready.push((endpoint, number));
                 } else if serves_while_terminating(endpoint) {

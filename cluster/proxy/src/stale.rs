@@ -66,7 +66,7 @@ mod tests {
     fn only_flows_to_serving_endpoints_are_kept() {
         let mut tables = Tables::new("node", "cluster.local");
         let (key, service, mut slice) = testing::parse("web 10.96.0.1 port=30080 external=203.0.113.1 to=a,b");
-        let leaving = slice.endpoints[0].conditions.as_mut().unwrap();
+        let leaving = slice.endpoints.as_mut().unwrap()[0].conditions.as_mut().unwrap();
         (leaving.ready, leaving.terminating) = (Some(false), Some(true));
         tables.update(&key, Some(&service), [&slice].into_iter());
         let flows = Flows::new(&tables);

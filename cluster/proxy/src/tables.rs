@@ -299,7 +299,7 @@ mod tests {
                 ..ObjectMeta::default()
             },
             address_type: "IPv4".to_owned(),
-            endpoints: text.split_whitespace().map(endpoint).collect(),
+            endpoints: Some(text.split_whitespace().map(endpoint).collect()),
             ports: Some(vec![EndpointPort {
                 name: Some("http".to_owned()),
                 port: Some(8080),

@@ -1,6 +1,6 @@
 """Writes policy.tsv: the default roles and bindings of Kubernetes.
 
-    python3 read_policy.py KUBERNETES
+    python3 read_policy.py KUBERNETES OUTPUT
 
 KUBERNETES is a checkout of the release, of which plugin/pkg/auth/authorizer/rbac/bootstrappolicy/testdata is enough.
 """
@@ -47,7 +47,7 @@ def rows(item):
 
 def main():
     folder = pathlib.Path(sys.argv[1]) / FOLDER
-    with open(pathlib.Path(__file__).with_name("policy.tsv"), "w") as out:
+    with open(sys.argv[2], "w") as out:
         for name in FILES:
             for item in yaml.safe_load((folder / f"{name}.yaml").read_text())["items"]:
                 for row in rows(item):

@@ -351,7 +351,7 @@ impl PriorityOf {
             Some("system-node-critical") => 2_000_001_000,
             _ => 0,
         };
-        let priority = spec.priority.unwrap_or_else(|| looked_up.map_or(built_in, |class| class.value));
+        let priority = spec.priority.unwrap_or_else(|| looked_up.and_then(|class| class.value).unwrap_or(built_in));
         let policy = spec.preemption_policy.as_ref().or_else(|| looked_up.and_then(|it| it.preemption_policy.as_ref()));
         Self { priority, may_preempt: policy.is_none_or(|policy| policy != "Never") }
     }

@@ -205,7 +205,7 @@ impl Budgets {
     fn new(view: View<'_>) -> Self {
         let budget = |it: &Arc<PodDisruptionBudget>| {
             let selector = Selector::new(it.spec.as_ref().and_then(|spec| spec.selector.as_ref()));
-            let allowed = it.status.as_ref().map_or(0, |status| status.disruptions_allowed);
+            let allowed = it.status.as_ref().and_then(|status| status.disruptions_allowed).unwrap_or(0);
             (it.clone(), selector, allowed)
         };
         Self(view.caches.all::<PodDisruptionBudget>().map(budget).filter(|(_, it, _)| !it.is_everything()).collect())

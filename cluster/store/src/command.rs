@@ -238,7 +238,7 @@ mod tests {
         let mut data = put().encode(Format::LATEST).to_vec();
         data[0] = Format::LATEST.number() + 1;
         let error = Command::decode(&data.into()).unwrap_err().to_string();
-        assert_eq!(error, "it has format 5, but this version reads only up to format 4");
+        assert_eq!(error, "it has format 6, but this version reads only up to format 5");
     }
 
     #[test]

@@ -38,8 +38,10 @@ impl Format {
     pub const MANAGED: Format = Format(3);
     /// The state has a [`crate::roster::Roster`], members exchange reports, and values of the API can be encrypted.
     pub const ROSTER: Format = Format(4);
+    /// API objects can have the kinds and fields of Kubernetes 1.37, which earlier API servers would drop.
+    pub const KUBERNETES_1_37: Format = Format(5);
     /// The newest format that this build reads.
-    pub const LATEST: Format = Format::ROSTER;
+    pub const LATEST: Format = Format::KUBERNETES_1_37;
 
     /// Returns the format with this number.
     ///
@@ -103,7 +105,7 @@ pub struct Formats {
 impl Default for Formats {
     /// No member has announced a format.
     fn default() -> Self {
-        Self { agreed: Format::FIRST, read: BTreeMap::new() }
+        Self::starting_at(Format::FIRST)
     }
 }
 
@@ -126,6 +128,11 @@ impl Formats {
             mark::sometimes!("newer format agreed");
             self.agreed = all;
         }
+    }
+
+    /// Returns the formats of a state that was written in `agreed` and has no members yet.
+    pub(crate) fn starting_at(agreed: Format) -> Self {
+        Self { agreed, read: BTreeMap::new() }
     }
 
     /// Removes the members that are not in `roster`. New members read at least the agreed format.
@@ -181,10 +188,10 @@ mod tests {
     fn unknown_format_is_reported_by_number() {
         let error = |number| Format::new(number).unwrap_err().to_string();
         assert_eq!(Format::new(Format::LATEST.number()), Ok(Format::LATEST));
-        assert_eq!(error(0), "it has format 0, but this version reads only up to format 4");
-        assert_eq!(error(Format::LATEST.number() + 1), "it has format 5, but this version reads only up to format 4");
+        assert_eq!(error(0), "it has format 0, but this version reads only up to format 5");
+        assert_eq!(error(Format::LATEST.number() + 1), "it has format 6, but this version reads only up to format 5");
         assert_eq!("2".parse(), Ok(Format::CHECKED));
-        assert_eq!("7".parse::<Format>(), Err("unknown store format 7; use 1 to 4".to_owned()));
+        assert_eq!("7".parse::<Format>(), Err("unknown store format 7; use 1 to 5".to_owned()));
         assert!(Format::CHECKED.within(Format::FIRST).is_err() && Format::FIRST.within(Format::CHECKED).is_ok());
     }
 }

@@ -18,7 +18,7 @@ mod snapshot;
 pub use snapshot::{Chunks, RestoreError};
 
 use crate::command::{Action, Command, CommandError};
-use crate::format::Formats;
+use crate::format::{Format, Formats};
 use crate::lease::{Lease, LeaseChange, LeaseTable};
 use crate::mvcc::{Tree, mix};
 use crate::roster::Roster;
@@ -80,7 +80,13 @@ impl StateMachine {
     }
 
     /// Creates a state from the keys of another store, for a snapshot. `ttl_s` returns the time to live of a lease.
-    pub fn from_keys(revision: i64, keys: Vec<KeyValue>, ttl_s: impl Fn(i64) -> i64, roster: Roster) -> Self {
+    pub fn from_keys(
+        revision: i64,
+        keys: Vec<KeyValue>,
+        ttl_s: impl Fn(i64) -> i64,
+        roster: Roster,
+        format: Format,
+    ) -> Self {
         let mut leases = LeaseTable::default();
         for kv in keys.iter().filter(|kv| kv.lease != 0) {
             if leases.get(kv.lease).is_none() {
@@ -89,7 +95,8 @@ impl StateMachine {
             }
             leases.rebind(&kv.key, 0, kv.lease);
         }
-        Self { tree: Tree::from_keys(revision, keys), leases, ..Self::default() }.founded(roster)
+        let formats = Formats::starting_at(format);
+        Self { tree: Tree::from_keys(revision, keys), leases, formats, ..Self::default() }.founded(roster)
     }
 
     /// Makes this the first state of the cluster `roster`, as if by one more entry.

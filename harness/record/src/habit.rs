@@ -182,7 +182,7 @@ pub const FILLER: &str = "filler";
 /// Name of the claim with the access mode `ReadWriteOncePod`.
 pub const EXCLUSIVE_CLAIM: &str = "exclusive";
 
-/// The namespace of [`Habit::AdmissionRules`], and the name of its LimitRange, its policy and the policy's binding.
+/// The namespace of [`Habit::AdmissionRules`], and the name of its LimitRange, its policies and their bindings.
 pub const GUARDED: &str = "guarded";
 
 /// The label with which a namespace enforces a Pod Security Standard.
@@ -196,10 +196,13 @@ pub enum AdmissionRule {
     LimitRange,
     /// In force while both the ValidatingAdmissionPolicy and its binding exist.
     Policy,
+    /// In force while both the MutatingAdmissionPolicy and its binding exist. It adds the label [`GUARDED`] to a pod,
+    /// and refuses none.
+    Mutation,
 }
 
 impl AdmissionRule {
-    pub const ALL: [Self; 3] = [Self::PodSecurity, Self::LimitRange, Self::Policy];
+    pub const ALL: [Self; 4] = [Self::PodSecurity, Self::LimitRange, Self::Policy, Self::Mutation];
 
     /// Returns the name of the pod that breaks this rule and no other.
     pub fn offender(self) -> &'static str {
@@ -207,6 +210,7 @@ impl AdmissionRule {
             Self::PodSecurity => "privileged",
             Self::LimitRange => "oversized",
             Self::Policy => "unsigned",
+            Self::Mutation => "unlabelled",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A reimplementation of Kubernetes' conformance tests. Each behaviour in the suite of release 1.35 is tested by a
+//! A reimplementation of Kubernetes' conformance tests. Each behaviour in the suite of the release is tested by a
 //! function that takes a [`Context`].
 //!
 //! ```text

@@ -22,6 +22,18 @@ pub struct Managed {
     pub status_change: Option<Value>,
 }
 
+/// Returns a change of a label, for objects whose spec is immutable.
+pub fn new_label() -> Value {
+    json!({"metadata": {"labels": {"example.com/test": "test"}}})
+}
+
+/// Returns a change of the status that adds a condition.
+pub fn new_condition() -> Value {
+    let time = "2025-01-01T00:00:00Z";
+    let condition = json!({"type": "Test", "status": "True", "reason": "Test", "lastTransitionTime": time});
+    json!({"status": {"conditions": [condition]}})
+}
+
 /// Timeout for a deleted object to disappear.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(30);
 const EVENT_TIMEOUT: Duration = Duration::from_secs(60);

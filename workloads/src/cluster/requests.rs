@@ -66,7 +66,7 @@ pub(crate) fn collection(resource: &str, namespace: &str) -> String {
         "clusterroles" => "/apis/rbac.authorization.k8s.io/v1",
         "ingresses" | "networkpolicies" => "/apis/networking.k8s.io/v1",
         "priorityclasses" => "/apis/scheduling.k8s.io/v1",
-        "validatingadmissionpolicies" | "validatingadmissionpolicybindings" => "/apis/admissionregistration.k8s.io/v1",
+        _ if resource.contains("admissionpolic") => "/apis/admissionregistration.k8s.io/v1",
         _ => "/api/v1",
     };
     if namespace.is_empty() {

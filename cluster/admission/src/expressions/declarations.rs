@@ -1,6 +1,7 @@
 //! The variables that expressions may use, and their types.
 
 use super::{Expression, Returns};
+use crate::spec::Named;
 use cel::{Environment, Field, ListType, Shape, Type};
 use std::sync::Arc;
 
@@ -39,6 +40,11 @@ impl Declarations {
         Self { with_authorizer, without_authorizer: common }
     }
 
+    /// Compiles and declares the variables of a policy, and returns them with their names.
+    pub fn variables(&mut self, variables: &[Named]) -> Vec<(String, Expression)> {
+        variables.iter().map(|it| (it.name.clone(), self.variable(&it.name, &it.expression))).collect()
+    }
+
     /// Compiles a variable of a policy, and declares it for the expressions that follow.
     pub fn variable(&mut self, name: &str, source: &str) -> Expression {
         let expression = Expression::compile(source, &self.with_authorizer, Returns::Anything);
@@ -62,6 +68,11 @@ impl Declarations {
     /// Compiles the `valueExpression` of an audit annotation.
     pub fn audit_annotation(&self, source: &str) -> Expression {
         Expression::compile(source, &self.with_authorizer, Returns::StringOrNull)
+    }
+
+    /// Compiles a mutation whose result has the type `returns`.
+    pub fn patch(&self, source: &str, returns: &'static str) -> Expression {
+        Expression::compile(source, &self.with_authorizer.clone().with_patch_types(), Returns::Patch(returns))
     }
 
     /// Returns the errors of the type checker, whatever the type of the result.

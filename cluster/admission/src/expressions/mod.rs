@@ -24,6 +24,8 @@ enum Returns {
     Bool,
     String,
     StringOrNull,
+    /// The type with this name.
+    Patch(&'static str),
     Anything,
 }
 
@@ -39,6 +41,7 @@ impl Expression {
                 Returns::Bool => (*actual == Type::Bool, "bool"),
                 Returns::String => (*actual == Type::String, "string"),
                 Returns::StringOrNull => (matches!(actual, Type::String | Type::Null), "one of [string null_type]"),
+                Returns::Patch(name) => (actual.to_string() == name, name),
                 Returns::Anything => (true, ""),
             };
             if fits { Ok(program) } else { Err(format!("must evaluate to {expected} but got {actual}")) }

@@ -65,9 +65,7 @@ impl Checks {
     /// Compiles a policy. An error in an expression is reported when it is evaluated.
     pub fn compile(spec: &spec::Policy) -> Self {
         let mut declarations = Declarations::of_policy(spec.param_kind.is_some());
-        let variables =
-            spec.variables.iter().map(|it| (it.name.clone(), declarations.variable(&it.name, &it.expression)));
-        let variables = variables.collect();
+        let variables = declarations.variables(&spec.variables);
         let annotations = spec
             .audit_annotations
             .iter()

@@ -1,12 +1,16 @@
-//! ValidatingAdmissionPolicies and their bindings: matching them to a request, and acting on their failures.
+//! Policies and their bindings: matching them to a request, and acting on the failures of validating ones.
 //!
 //! A policy runs once for each binding that matches and each object of parameters that the binding selects.
 
 mod checks;
+mod mutating;
 mod params;
 mod status;
 
 pub use crate::spec::ParamKind;
+pub(crate) use checks::Checks;
+pub(crate) use mutating::Patches;
+pub use mutating::{Patch, Patching, Run};
 pub use params::Params;
 pub use status::{built_in_shape, policy_status};
 
@@ -16,7 +20,7 @@ use crate::remarks::Remarks;
 use crate::request::{Authorize, Objects, Request, with_cause};
 use crate::spec::{self, ParamRef};
 use api::Status;
-use checks::{Checks, Failure};
+use checks::Failure;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,12 +31,16 @@ const VALIDATION_FAILURE: &str = "validation.policy.admission.k8s.io/validation_
 /// The distinct values of a policy's audit annotations over all of its runs, by key.
 type Published = BTreeMap<String, Vec<String>>;
 
+/// A policy with its bindings, in the order of their names.
+pub(crate) type Bound<E> = (Arc<Policy<E>>, Vec<Arc<Binding>>);
+
+/// A policy whose compiled expressions are `E`: [`Checks`] or [`Patches`].
 #[derive(Debug)]
-pub(crate) struct Policy {
+pub(crate) struct Policy<E> {
     name: String,
     pub criteria: Criteria,
     param_kind: Option<ParamKind>,
-    checks: Checks,
+    expressions: E,
     ignores_failures: bool,
 }
 
@@ -50,10 +58,10 @@ pub(crate) struct Binding {
 
 /// A policy whose constraints match a request.
 #[derive(Debug)]
-pub struct MatchedPolicy<'a> {
+pub struct MatchedPolicy<'a, E = Checks> {
     /// The `apiVersion` in which it needs the objects, if that is not the one of the request.
     pub convert_to: Option<&'a str>,
-    policy: &'a Policy,
+    policy: &'a Policy<E>,
     equivalent: Option<&'a str>,
     /// The error of matching the policy, if there was one.
     error: Option<Status>,
@@ -61,12 +69,12 @@ pub struct MatchedPolicy<'a> {
     bindings: Vec<(&'a Binding, Option<Status>)>,
 }
 
-impl Policy {
-    /// Compiles a ValidatingAdmissionPolicy.
-    pub fn new(name: &str, spec: spec::Policy) -> Self {
+impl<E> Policy<E> {
+    /// Compiles a policy.
+    pub fn new(name: &str, spec: spec::Policy, compile: fn(&spec::Policy) -> E) -> Self {
         Self {
             name: name.to_owned(),
-            checks: Checks::compile(&spec),
+            expressions: compile(&spec),
             criteria: Criteria::new(spec.match_constraints),
             param_kind: spec.param_kind,
             ignores_failures: spec.failure_policy == "Ignore",
@@ -79,7 +87,7 @@ impl Policy {
         bindings: &'a [Arc<Binding>],
         request: &Request<'a>,
         objects: Objects<'_>,
-    ) -> Option<MatchedPolicy<'a>> {
+    ) -> Option<MatchedPolicy<'a, E>> {
         let mut matched =
             MatchedPolicy { convert_to: None, policy: self, equivalent: None, error: None, bindings: Vec::new() };
         match self.criteria.matches(request, objects).transpose()? {
@@ -103,7 +111,7 @@ impl Policy {
 }
 
 impl Binding {
-    /// Parses a ValidatingAdmissionPolicyBinding.
+    /// Parses a binding.
     pub fn new(name: &str, spec: spec::Binding) -> Self {
         let has = |action: &str| spec.validation_actions.iter().any(|it| it == action);
         Self {
@@ -118,6 +126,19 @@ impl Binding {
         }
     }
 
+    /// Returns the parameters for each run, unless matching the binding has failed with `error`.
+    fn select(
+        &self,
+        error: Option<&Status>,
+        source: &params::Source<'_>,
+        request: &Request<'_>,
+    ) -> Result<Vec<Option<Value>>, String> {
+        match error {
+            Some(status) => Err(status.message.clone()),
+            None => source.select(self.param_ref.as_ref(), request.reported_namespace()),
+        }
+    }
+
     /// Returns whether a run can add a warning or an audit annotation. Only the first denial is reported, but all of
     /// these are.
     fn may_remark(&self, remarks: &Remarks) -> bool {
@@ -129,6 +150,19 @@ impl Binding {
         let [message, policy, binding] = [message, &self.policy_name, &self.name].map(|text| json!(text));
         let cause = format!(r#""message":{message},"policy":{policy},"binding":{binding}"#);
         format!(r#"[{{{cause},"expressionIndex":{index},"validationActions":{}}}]"#, json!(self.actions))
+    }
+}
+
+impl<'a, E> MatchedPolicy<'a, E> {
+    /// Returns the source of the policy's parameters, or the error of its configuration.
+    fn source<'p>(&self, params: &'p dyn Params) -> Result<params::Source<'p>, String>
+    where
+        'a: 'p,
+    {
+        match &self.error {
+            Some(status) => Err(status.message.clone()),
+            None => params::Source::find(self.policy.param_kind.as_ref(), params),
+        }
     }
 }
 
@@ -151,11 +185,7 @@ impl<'a> MatchedPolicy<'a> {
         remarks: &mut Remarks,
     ) -> Result<(), Status> {
         let policy = self.policy;
-        let source = match &self.error {
-            Some(status) => Err(status.message.clone()),
-            None => params::Source::find(policy.param_kind.as_ref(), params),
-        };
-        let source = match source {
+        let source = match self.source(params) {
             Ok(source) => source,
             Err(why) => return self.misconfigured(request, objects, &why),
         };
@@ -167,10 +197,7 @@ impl<'a> MatchedPolicy<'a> {
             if verdict.is_err() && !binding.may_remark(remarks) {
                 continue;
             }
-            let selected = match error {
-                Some(status) => Err(status.message.clone()),
-                None => source.select(binding.param_ref.as_ref(), request.reported_namespace()),
-            };
+            let selected = binding.select(error.as_ref(), &source, request);
             let outcome = match selected {
                 Ok(_) if !request.namespace.is_empty() && request.namespace_object.is_none() => {
                     return Err(request.namespace_not_found());
@@ -231,7 +258,7 @@ impl<'a> MatchedPolicy<'a> {
         published: &mut Published,
     ) -> Result<(), Failure> {
         let policy = self.policy;
-        let report = policy.checks.run(inputs);
+        let report = policy.expressions.run(inputs);
         let mut failures = report.failures;
         failures.retain(|failure| !(failure.is_error && policy.ignores_failures));
         for Failure { message, .. } in failures.iter().filter(|_| binding.warns) {
@@ -260,10 +287,17 @@ impl<'a> MatchedPolicy<'a> {
         let binding = by.map(|binding| format!(" with binding '{}'", binding.name)).unwrap_or_default();
         let message =
             format!("ValidatingAdmissionPolicy '{}'{binding} denied request: {}", self.name(), failure.message);
-        let metadata = |field: &str| objects.object.and_then(|object| object["metadata"][field].as_str());
-        let names = [Some(request.name), metadata("name"), metadata("generateName")];
-        let name = names.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or("Unknown");
         let (code, reason) = failure.reason;
-        with_cause(Status { code, reason, ..Status::forbidden(request.resource, name, &message) }, &message)
+        with_cause(
+            Status { code, reason, ..Status::forbidden(request.resource, name(request, objects), &message) },
+            &message,
+        )
     }
+}
+
+/// Returns the name by which a denial refers to the object.
+fn name<'a>(request: &Request<'a>, objects: Objects<'a>) -> &'a str {
+    let metadata = |field: &str| objects.object.and_then(|object| object["metadata"][field].as_str());
+    let names = [Some(request.name), metadata("name"), metadata("generateName")];
+    names.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or("Unknown")
 }

@@ -49,9 +49,7 @@ fn warnings(spec: &spec::Policy, served: &[&Resource], custom: &dyn Fn(&Resource
     for resource in kinds.into_iter().take(MAX_KINDS) {
         let Some(object) = shape(resource) else { continue };
         let mut declarations = Declarations::new(object, params.clone());
-        for variable in &spec.variables {
-            declarations.variable(&variable.name, &variable.expression);
-        }
+        declarations.variables(&spec.variables);
         checkers.push((format!("{}/{}, Kind={}", resource.group, resource.version, resource.kind), declarations));
     }
     let mut warnings = Vec::new();

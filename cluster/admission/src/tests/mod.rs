@@ -91,9 +91,11 @@ impl Case {
     /// Returns the call to the first webhook that matches, mutating or validating.
     fn call<'a>(&'a self, configuration: &'a Configuration) -> Result<Option<Call<'a>>, Status> {
         let (request, objects) = (self.request(), self.objects());
-        let matched = match configuration.mutation().next(&request, objects)? {
+        let matched = match configuration.mutation(&request).0.next(&request, objects)? {
             Step::Webhook(matched) => Some(matched),
-            Step::BuiltIn | Step::Done => configuration.validating_webhooks(&request, objects)?.first().copied(),
+            Step::Policies | Step::BuiltIn | Step::Done => {
+                configuration.validating_webhooks(&request, objects)?.first().copied()
+            }
         };
         matched.map_or(Ok(None), |matched| matched.call(&request, objects, "u1", &authorize))
     }

@@ -11,10 +11,11 @@ fn steps(webhooks: &str, built_in_changes: bool) -> String {
         mutating(name, &[webhook(json!({"name": name, "reinvocationPolicy": policy}))])
     });
     let (configuration, case) = (configuration(&objects.collect::<Vec<_>>()), case("CREATE v1 pods"));
-    let (mut mutation, mut object, mut steps) = (configuration.mutation(), json!({}), String::new());
+    let (mut mutation, mut object, mut steps) = (configuration.mutation(&case.request()).0, json!({}), String::new());
     loop {
         let changes = match mutation.next(&case.request(), Objects { object: Some(&object), old: None }).unwrap() {
             Step::Done => return steps,
+            Step::Policies => unreachable!("there are none"),
             Step::BuiltIn => {
                 steps.push('|');
                 built_in_changes
@@ -60,7 +61,7 @@ fn a_webhook_is_matched_against_the_object_as_earlier_ones_left_it() {
     let second = webhook(json!({"name": "second", "objectSelector": {"matchLabels": {"a": "b"}}}));
     let (configuration, case) =
         (configuration(&[mutating("m", &[webhook(json!({})), second])]), case("CREATE v1 pods"));
-    let mut mutation = configuration.mutation();
+    let (mut mutation, _) = configuration.mutation(&case.request());
     mutation.next(&case.request(), case.objects()).unwrap();
     let labelled = json!({"metadata": {"labels": {"a": "b"}}});
     let step = mutation.next(&case.request(), Objects { object: Some(&labelled), old: None }).unwrap();

@@ -1,11 +1,8 @@
 //! Admission webhooks: from a match to the call that the API server sends.
 
 mod annotations;
-mod mutation;
-mod patch;
 mod response;
 
-pub use mutation::{Mutation, Step};
 pub use response::{MAX_RESPONSE_BYTES, Outcome};
 
 use crate::configuration::GROUP;
@@ -36,7 +33,7 @@ pub(crate) struct Webhook {
     review_version: Result<ReviewVersion, String>,
     ignores_failures: bool,
     supports_dry_run: bool,
-    reinvocable: bool,
+    pub reinvocable: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

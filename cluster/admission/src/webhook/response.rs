@@ -1,7 +1,7 @@
 //! Validates and applies the response of a webhook. Nothing in a response is trusted.
 
-use super::patch::{self, MAX_OBJECT_BYTES};
 use super::{Call, Phase, ReviewVersion, internal};
+use crate::json_patch::{self, MAX_OBJECT_BYTES};
 use crate::remarks::Remarks;
 use crate::spec::remove_nulls;
 use api::Status;
@@ -131,7 +131,7 @@ impl Call<'_> {
         if response.patch.is_empty() || webhook.phase == Phase::Validating {
             return Ok(None);
         }
-        let operations = match parse(&response.patch).and_then(patch::operations) {
+        let operations = match parse(&response.patch).and_then(json_patch::operations) {
             Ok(operations) if operations.is_empty() => return Ok(None),
             Ok(operations) => operations,
             Err(why) => return self.failed(remarks, &format!("received undecodable patch in webhook response: {why}")),
@@ -145,7 +145,8 @@ impl Call<'_> {
                 self.failed(remarks, &format!("unsupported patch type {:?}", quoted(other)))
             }
             (ReviewVersion::V1 | ReviewVersion::V1Beta1, _) => {
-                let patched = patch::apply(object, &operations).map_err(|why| internal(quoted(&why)))?;
+                let patched = json_patch::apply(object, &operations).map_err(|it| internal(quoted(&it.why)))?;
+                json_patch::check_size(&patched).map_err(|why| internal(quoted(&why)))?;
                 if let Some(annotations) = &mut remarks.annotations {
                     self.annotate_patch(&operations, annotations);
                 }

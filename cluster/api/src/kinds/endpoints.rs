@@ -39,7 +39,7 @@ impl Kind for EndpointSlice {
                 port.protocol = Some("TCP".to_owned());
             }
         }
-        for endpoint in &mut self.endpoints {
+        for endpoint in self.endpoints.get_or_insert_default() {
             endpoint.conditions.get_or_insert_default();
             endpoint.deprecated_topology = None;
         }
@@ -60,10 +60,11 @@ impl Kind for EndpointSlice {
     fn validate(&self, errors: &mut Errors) {
         errors.one_of(&Path::Root("addressType"), &self.address_type, &["FQDN", "IPv4", "IPv6"]);
         let path = Path::Root("endpoints");
-        if self.endpoints.len() > MAX_ENDPOINTS {
-            errors.too_many(&path, self.endpoints.len(), MAX_ENDPOINTS);
+        let endpoints = list(&self.endpoints);
+        if endpoints.len() > MAX_ENDPOINTS {
+            errors.too_many(&path, endpoints.len(), MAX_ENDPOINTS);
         }
-        for (i, endpoint) in self.endpoints.iter().enumerate() {
+        for (i, endpoint) in endpoints.iter().enumerate() {
             validate_endpoint(endpoint, &self.address_type, &path.index(i), errors);
         }
         let (path, ports) = (Path::Root("ports"), list(&self.ports));
@@ -98,7 +99,7 @@ impl Kind for EndpointSlice {
             None if !text(&port.name).is_empty() => text(&port.name).to_owned(),
             None => "*".to_owned(),
         });
-        let addresses = self.endpoints.iter().flat_map(|endpoint| endpoint.addresses.iter().cloned());
+        let addresses = list(&self.endpoints).iter().flat_map(|endpoint| endpoint.addresses.iter().cloned());
         vec![
             self.name().into(),
             self.address_type.as_str().into(),
@@ -269,12 +270,10 @@ impl Kind for IPAddress {
 
     fn validate(&self, errors: &mut Errors) {
         let path = SPEC.child("parentRef");
-        let Some(parent) =
-            self.spec.as_ref().map(|spec| &spec.parent_ref).filter(|p| **p != ParentReference::default())
-        else {
-            errors.required(&path, "");
-            return;
-        };
+        let parent = &self.spec.parent_ref;
+        if *parent == ParentReference::default() {
+            return errors.required(&path, "");
+        }
         let group = text(&parent.group);
         if !group.is_empty() {
             errors.each(&path.child("group"), group, names::dns1123_subdomain(group));
@@ -293,27 +292,20 @@ impl Kind for IPAddress {
     }
 
     fn validate_update(&self, old: &Self, errors: &mut Errors) {
-        let parent = |address: &Self| address.spec.as_ref().map(|spec| spec.parent_ref.clone());
-        if differs(&parent(self), &parent(old), "io.k8s.api.networking.v1.ParentReference") {
-            errors.invalid(&SPEC.child("parentRef"), shown(&parent(self)), IMMUTABLE);
+        if differs(&self.spec.parent_ref, &old.spec.parent_ref, "io.k8s.api.networking.v1.ParentReference") {
+            errors.invalid(&SPEC.child("parentRef"), shown(&self.spec.parent_ref), IMMUTABLE);
         }
     }
 
     fn cells(&self, _now: Timestamp) -> Vec<Value> {
-        let parent = self.spec.as_ref().map(|spec| &spec.parent_ref);
-        let parent = parent.map_or_else(
-            || "<none>".to_owned(),
-            |parent| {
-                let mut shown = parent.resource.clone();
-                for (between, part) in [(".", text(&parent.group)), ("/", text(&parent.namespace))] {
-                    if !part.is_empty() {
-                        shown.push_str(between);
-                        shown.push_str(part);
-                    }
-                }
-                format!("{shown}/{}", parent.name)
-            },
-        );
-        vec![self.name().into(), parent.into()]
+        let parent = &self.spec.parent_ref;
+        let mut shown = parent.resource.clone();
+        for (between, part) in [(".", text(&parent.group)), ("/", text(&parent.namespace))] {
+            if !part.is_empty() {
+                shown.push_str(between);
+                shown.push_str(part);
+            }
+        }
+        vec![self.name().into(), format!("{shown}/{}", parent.name).into()]
     }
 }

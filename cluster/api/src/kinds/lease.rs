@@ -11,19 +11,6 @@ impl Kind for Lease {
     const COLUMNS: &'static [Column] =
         &[Column::names(), Column::new("Holder", "string", "Identity of the current holder."), super::AGE];
 
-    fn on_create(&mut self) {
-        self.on_update(&Self::default());
-    }
-
-    fn on_update(&mut self, old: &Self) {
-        // Coordinated leader election is behind a feature gate that is off.
-        if let Some(spec) = &mut self.spec
-            && old.spec.as_ref().is_none_or(|old| old.strategy.is_none())
-        {
-            (spec.strategy, spec.preferred_holder) = (None, None);
-        }
-    }
-
     fn validate(&self, errors: &mut Errors) {
         let Some(spec) = &self.spec else { return };
         if let Some(seconds) = spec.lease_duration_seconds.filter(|seconds| *seconds <= 0) {

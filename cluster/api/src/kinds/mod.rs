@@ -54,6 +54,7 @@ pub(crate) use amounts::{is_extended, is_native};
 pub use fields::{check_field, field, selectable_fields, selectable_paths};
 pub use meta::merge_equal_owners;
 pub use pod::{bind, fill_amounts, same_template, write_amounts_alike};
+pub use rules::gates::newer_than;
 pub use rules::stamp_phase;
 pub use warnings::{dropped_fields, on_any_request, on_write, stored_only};
 
@@ -71,6 +72,7 @@ use go_forms::{decode_error, with_zero_times, without_empty_names};
 use meta::NameCheck;
 use serde::Serialize;
 use serde_json::Value;
+use std::borrow::Cow;
 
 const AGE: Column = Column::new("Age", "string", "Time since the object was created.");
 
@@ -446,6 +448,7 @@ fn cells<T: Kind>(object: &Value, now: Timestamp) -> Option<Vec<Value>> {
 
 /// Parses a body with its quantities and sets defaults.
 fn read<T: Kind>(resource: &Resource, object: &Value) -> Result<T, Status> {
+    let object = &*rules::gates::without_gated(resource, Cow::Borrowed(object));
     let mut object = match T::from_value(object) {
         Ok(object) => object,
         Err(error) => {

@@ -4,7 +4,7 @@ use super::meta::{NameCheck, validate_selector};
 use super::rules::parts;
 use super::{Kind, differs, next_generation};
 use crate::field::{Errors, IMMUTABLE, METADATA, Path, SPEC, STATUS, shown, text};
-use crate::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
+use crate::policy::v1::PodDisruptionBudget;
 use crate::scheduling::v1::PriorityClass;
 use crate::table::Column;
 use crate::{IntOrString, ObjectExt, Timestamp, names};
@@ -50,11 +50,21 @@ impl Kind for PodDisruptionBudget {
 
     fn fill(&mut self) {
         self.spec.get_or_insert_default();
-        self.status.get_or_insert_default();
+        let status = self.status.get_or_insert_default();
+        // Go writes these even if they are zero.
+        for count in [
+            &mut status.disruptions_allowed,
+            &mut status.current_healthy,
+            &mut status.desired_healthy,
+            &mut status.expected_pods,
+        ] {
+            count.get_or_insert(0);
+        }
     }
 
     fn on_create(&mut self) {
-        self.status = Some(PodDisruptionBudgetStatus::default());
+        self.status = None;
+        self.fill();
         self.metadata.generation = Some(1);
     }
 
@@ -100,7 +110,7 @@ impl Kind for PodDisruptionBudget {
             ("desiredHealthy", status.desired_healthy),
             ("expectedPods", status.expected_pods),
         ] {
-            errors.non_negative(&STATUS.child(name), value);
+            errors.non_negative(&STATUS.child(name), value.unwrap_or_default());
         }
     }
 
@@ -115,7 +125,7 @@ impl Kind for PodDisruptionBudget {
             self.name().into(),
             shown(&spec.min_available).into(),
             shown(&spec.max_unavailable).into(),
-            self.status.as_ref().map(|status| status.disruptions_allowed).unwrap_or_default().into(),
+            self.status.as_ref().and_then(|status| status.disruptions_allowed).unwrap_or_default().into(),
             self.age(now),
         ]
     }
@@ -131,6 +141,7 @@ impl Kind for PriorityClass {
     ];
 
     fn fill(&mut self) {
+        self.value.get_or_insert(0);
         if self.preemption_policy.is_none() {
             self.preemption_policy = Some("PreemptLowerPriority".to_owned());
         }
@@ -145,7 +156,7 @@ impl Kind for PriorityClass {
         if name.starts_with(SYSTEM_PREFIX) {
             let why = match SYSTEM_CLASSES.iter().find(|(known, _)| *known == name) {
                 None => Some(format!("{name} is not a known system priority class")),
-                Some((_, value)) if *value != self.value => {
+                Some((_, value)) if Some(*value) != self.value => {
                     Some(format!("value of {name} PriorityClass must be {value}"))
                 }
                 Some(_) if self.global_default == Some(true) => {
@@ -159,7 +170,7 @@ impl Kind for PriorityClass {
                 );
                 errors.forbidden(&METADATA.child("name"), &why);
             }
-        } else if self.value > HIGHEST_USER_PRIORITY {
+        } else if self.value > Some(HIGHEST_USER_PRIORITY) {
             let why = format!("maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}");
             errors.forbidden(&Path::Root("value"), &why);
         }
@@ -179,7 +190,7 @@ impl Kind for PriorityClass {
     fn cells(&self, now: Timestamp) -> Vec<Value> {
         vec![
             self.name().into(),
-            self.value.into(),
+            self.value.unwrap_or_default().into(),
             self.global_default.unwrap_or_default().into(),
             self.age(now),
             text(&self.preemption_policy).into(),

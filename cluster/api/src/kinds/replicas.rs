@@ -101,18 +101,18 @@ impl Kind for ReplicaSet {
     const FIELDS: &'static [Field] = &[Field::number("status.replicas")];
 
     fn quantities(&mut self, visit: &mut dyn FnMut(&mut QuantityText)) {
-        pod::visit_template(self.spec.as_mut().and_then(|spec| spec.template.as_mut()), visit);
+        pod::visit_template(self.spec.template.as_mut(), visit);
     }
 
     fn fill(&mut self) {
-        let spec = self.spec.get_or_insert_default();
+        let spec = &mut self.spec;
         spec.replicas.get_or_insert(1);
         fill_template(spec.template.get_or_insert_default());
         self.status.get_or_insert_default();
     }
 
     fn pod_spec(&mut self) -> Option<&mut PodSpec> {
-        self.spec.as_mut()?.template.as_mut()?.spec.as_mut()
+        self.spec.template.as_mut()?.spec.as_mut()
     }
 
     fn on_create(&mut self) {
@@ -132,7 +132,7 @@ impl Kind for ReplicaSet {
     }
 
     fn validate(&self, errors: &mut Errors) {
-        let Some(spec) = &self.spec else { return };
+        let spec = &self.spec;
         errors.non_negative(&SPEC.child("replicas"), spec.replicas.unwrap_or_default());
         errors.non_negative(&SPEC.child("minReadySeconds"), spec.min_ready_seconds.unwrap_or_default());
         validate_own_selector(&spec.selector, errors);
@@ -143,10 +143,8 @@ impl Kind for ReplicaSet {
 
     fn validate_update(&self, old: &Self, errors: &mut Errors) {
         self.validate(errors);
-        if let (Some(new), Some(old)) = (&self.spec, &old.spec)
-            && differs(&new.selector, &old.selector, LABEL_SELECTOR)
-        {
-            errors.invalid(&SPEC.child("selector"), shown(&new.selector), IMMUTABLE);
+        if differs(&self.spec.selector, &old.spec.selector, LABEL_SELECTOR) {
+            errors.invalid(&SPEC.child("selector"), shown(&self.spec.selector), IMMUTABLE);
         }
     }
 
@@ -162,7 +160,8 @@ impl Kind for ReplicaSet {
     }
 
     fn cells(&self, now: Timestamp) -> Vec<Value> {
-        let (spec, status) = (self.spec.clone().unwrap_or_default(), self.status.clone().unwrap_or_default());
+        let spec = &self.spec;
+        let status = self.status.clone().unwrap_or_default();
         let (names, images) = containers(spec.template.as_ref().and_then(|template| template.spec.as_ref()));
         vec![
             self.name().into(),

@@ -32,13 +32,11 @@ fn read(resource: &Resource, object: &Value) -> Result<Replicas, Status> {
         }
         ("apps", "ReplicaSet") => {
             let ReplicaSet { metadata, spec, status } = ReplicaSet::from_value(object).map_err(unreadable)?;
-            let spec = spec.unwrap_or_default();
             let present = status.map(|status| status.replicas).unwrap_or_default();
             Replicas { metadata, wanted: spec.replicas.unwrap_or(1), present, selector: spec.selector }
         }
         ("apps", "StatefulSet") => {
             let StatefulSet { metadata, spec, status } = StatefulSet::from_value(object).map_err(unreadable)?;
-            let spec = spec.unwrap_or_default();
             let present = status.map(|status| status.replicas).unwrap_or_default();
             Replicas { metadata, wanted: spec.replicas.unwrap_or(1), present, selector: spec.selector }
         }

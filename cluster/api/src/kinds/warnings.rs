@@ -1,8 +1,8 @@
 //! Warnings for users who write valid but questionable objects: upstream's `GetWarningsFor...`.
 
 use super::pod::{APP_ARMOR, POD_SECCOMP, SECCOMP};
-use super::rules::{at, items, parts, plain};
-use super::{ROWS, amounts, find, rules, template_path};
+use super::rules::{at, gates, items, parts, plain};
+use super::{ROWS, amounts, find, rules};
 use crate::codec::Decode;
 use crate::core::v1::{Container, ContainerPort, EnvVar, PodSpec, Secret, Service};
 use crate::field::{Path, ROOT, SPEC, list, text};
@@ -93,17 +93,10 @@ pub fn on_write(resource: &Resource, object: &Value) -> Vec<String> {
     warnings
 }
 
-/// Returns warnings about the fields of a pod or pod template that the server drops, given the object as it was sent.
+/// Returns warnings about the fields that the server drops, given the object as it was sent.
 pub fn dropped_fields(resource: &Resource, object: &Value) -> Vec<String> {
-    let (pod, path) = match template_path(resource) {
-        Some(path) => (at(object, path), Path::Root(path)),
-        None if resource.names() == ("", "Pod") => (object, ROOT),
-        None => return Vec::new(),
-    };
-    let mut warnings = Vec::new();
-    parts::warn("core/DroppedFields", &pod["spec"], &path.child("spec"), &mut warnings);
-    warnings.truncate(MAX_WARNINGS);
-    warnings
+    let paths = gates::gated(resource, object).into_iter().take(MAX_WARNINGS);
+    paths.map(|path| format!("{path}: dropped, because its feature gate is off")).collect()
 }
 
 /// Adds the warnings for a pod or pod template.

@@ -21,11 +21,13 @@ pub struct JsonPatchError {
     pub status: Status,
     /// The `path` of the operation that failed because the path does not exist.
     pub missing_path: Option<String>,
+    /// True if the operation that failed is a `test`.
+    pub is_test: bool,
 }
 
 impl From<Status> for JsonPatchError {
     fn from(status: Status) -> Self {
-        Self { status, missing_path: None }
+        Self { status, missing_path: None, is_test: false }
     }
 }
 
@@ -59,6 +61,7 @@ pub fn apply(mut object: Value, patch: Value, max_bytes: usize) -> Result<Value,
         json_patch::patch_unsafe(&mut object, one).map_err(|error| JsonPatchError {
             status: unprocessable(&error.to_string()),
             missing_path: matches!(error.kind, PatchErrorKind::InvalidPointer).then(|| error.path.to_string()),
+            is_test: matches!(operation, PatchOperation::Test(_)),
         })?;
         bounds.after(&object)?;
     }

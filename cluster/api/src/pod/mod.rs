@@ -41,6 +41,15 @@ pub fn is_sidecar(init_container: &Container) -> bool {
     init_container.restart_policy.as_deref() == Some("Always")
 }
 
+/// The action of a restart rule that starts the whole pod over.
+pub const RESTART_ALL: &str = "RestartAllContainers";
+
+/// Returns whether any container has a rule with the action [`RESTART_ALL`].
+pub fn can_restart_all(spec: &crate::core::v1::PodSpec) -> bool {
+    let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    containers.flat_map(|container| container.restart_policy_rules.iter().flatten()).any(|it| it.action == RESTART_ALL)
+}
+
 /// Returns the sidecars in the order in which they start.
 pub fn sidecars(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     spec.init_containers.iter().flatten().filter(|container| is_sidecar(container))

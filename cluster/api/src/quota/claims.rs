@@ -65,7 +65,8 @@ pub(super) fn attributes_classes(claim: &PersistentVolumeClaim) -> BTreeSet<Stri
 /// Returns the usage of a ResourceClaim. Of alternatives, the one with most devices of a class counts.
 pub(super) fn device_usage(claim: &ResourceClaim) -> Amounts {
     let mut usage = Amounts::from([("count/resourceclaims.resource.k8s.io".to_owned(), Quantity::of(1))]);
-    for request in claim.spec.devices.iter().flat_map(|devices| devices.requests.iter().flatten()) {
+    let requests = claim.spec.as_ref().and_then(|spec| spec.devices.as_ref()?.requests.as_ref());
+    for request in requests.into_iter().flatten() {
         let mut most = BTreeMap::<&str, i64>::new();
         let alternatives = request.first_available.as_deref().unwrap_or_default();
         if let Some(exactly) = request.exactly.as_ref().filter(|_| alternatives.is_empty()) {

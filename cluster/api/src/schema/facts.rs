@@ -1,13 +1,13 @@
 //! Parses the type table, once.
 
-use super::{Emit, Field, Kind, ListType, SchemaOr, Type, TypeId};
+use super::{Emit, Field, Kind, ListType, SchemaOr, Since, Type, TypeId};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 static TABLE: &str = include_str!("../../facts/types.tsv");
 
 /// The names of the table's columns in order. Any other table is refused.
-const COLUMNS: [&str; 14] = [
+const COLUMNS: [&str; 15] = [
     "type",
     "field",
     "kind",
@@ -22,6 +22,7 @@ const COLUMNS: [&str; 14] = [
     "emit",
     "pnum",
     "wire",
+    "since",
 ];
 
 struct Facts {
@@ -71,6 +72,7 @@ fn read(table: &'static str) -> Facts {
         if row[1] == "." {
             ty.kind = if row[2] == "object" { Kind::Object(id) } else { kind(row[2], &ids) };
             ty.atomic = row[6] == "atomic";
+            ty.since = since(row[14]);
         } else {
             ty.fields.push(field(row, &ids));
         }
@@ -83,7 +85,7 @@ fn read(table: &'static str) -> Facts {
 }
 
 fn empty(name: &'static str) -> Type {
-    Type { name, kind: Kind::Raw, atomic: false, fields: Vec::new(), keeps_unknown: false }
+    Type { name, kind: Kind::Raw, atomic: false, fields: Vec::new(), keeps_unknown: false, since: Since::Always }
 }
 
 /// Returns the type of custom objects. Its type and metadata fields are copied from ConfigMap, which has no other
@@ -132,6 +134,15 @@ fn field(row: &[&'static str], ids: &BTreeMap<&'static str, TypeId>) -> Field {
             "schemaorstrings" => Some(SchemaOr::Strings),
             _ => None,
         },
+        since: since(row[14]),
+    }
+}
+
+fn since(text: &str) -> Since {
+    match text {
+        "-" => Since::Always,
+        "off" => Since::Off,
+        release => Since::Minor(release.trim_start_matches("1.").parse().expect("a release is written as 1.37")),
     }
 }
 

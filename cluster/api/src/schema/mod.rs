@@ -36,6 +36,7 @@ pub struct Type {
     pub fields: Vec<Field>,
     /// True if other fields are kept as they are: in objects of kinds that have no type.
     pub keeps_unknown: bool,
+    pub since: Since,
 }
 
 impl Type {
@@ -115,6 +116,18 @@ pub struct Field {
     pub envelope: bool,
     /// Set if its value, or each value of its map, is a union in protobuf. The kind of such a value is [`Kind::Raw`].
     pub schema_or: Option<SchemaOr>,
+    pub since: Since,
+}
+
+/// The first release of Kubernetes with which Seaworthy stores a type or a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Since {
+    /// 1.35, the first that Seaworthy followed.
+    Always,
+    /// A later one, by its minor version.
+    Minor(u8),
+    /// None yet: its feature gate is off by default.
+    Off,
 }
 
 /// The alternative to a schema in a field of a CustomResourceDefinition, such as `items` or `additionalProperties`.

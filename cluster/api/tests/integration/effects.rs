@@ -1,7 +1,8 @@
-//! Walks the schemas of pods, Services and workloads, and checks each field against `effects.txt`.
+//! Checks against `effects.txt` each field of pods, Services and workloads, and each new field of other kinds.
 
 use crate::common::{causes, create, edited, resource, valid, warnings, yaml};
-use api::schema::{self, Field, Kind};
+use api::resource::Kinds;
+use api::schema::{self, Field, Kind, Since};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -33,6 +34,10 @@ fn no_field_is_silently_ignored() {
     for valid in KINDS.map(valid) {
         walk.visit(&valid, &schema::find(&resource(&valid).type_name).unwrap().field("spec").unwrap().kind, "spec");
     }
+    for kind in Kinds::built_in().served().filter(|kind| api::kinds::stored_only(kind).is_none()) {
+        let empty = json!({"apiVersion": kind.api_version(), "kind": kind.kind});
+        walk.visit_new(&empty, &schema::find(&kind.type_name).unwrap().kind, "", &mut BTreeSet::new());
+    }
     assert!(walk.wrong.is_empty(), "{:#?}", walk.wrong);
     let unknown: Vec<_> = walk.classes.keys().filter(|field| !walk.seen.contains(*field)).collect();
     assert!(unknown.is_empty(), "not in the schema: {unknown:?}");
@@ -54,28 +59,60 @@ impl Walk {
             _ => return,
         };
         for field in &ty.fields {
-            let (key, path) = ((ty.short_name(), field.name), format!("{path}.{}", field.name));
-            let class = self.classes.get(&key).copied().unwrap_or("in any class");
-            let is_first = self.seen.insert(key);
-            let holds = match class.split_once(' ').unwrap_or((class, "")) {
-                ("acts", module) => {
-                    self.visit(valid, &field.kind, &path);
-                    !is_first || reads(self.sources.entry(module).or_insert_with(|| source(module)), field.name)
-                }
-                ("refused", value) => {
-                    // As in Kubernetes, causes do not name the item of a downward API volume.
-                    let cause = path.replace("downwardAPI.items[0]", "downwardAPI");
-                    causes(&create(&with(valid, &path, field, value))).contains(&cause.as_str())
-                }
-                ("warned", value) => {
-                    warnings(&with(valid, &path, field, value)).iter().any(|it| it.starts_with(&format!("{path}: ")))
-                }
-                _ => false,
-            };
-            if !holds {
-                self.wrong.insert(format!("{key:?} is not: {class}"));
+            let path = format!("{path}.{}", field.name);
+            if self.judge(valid, ty.short_name(), field, &path).starts_with("acts") {
+                self.visit(valid, &field.kind, &path);
             }
         }
+    }
+
+    /// Judges the fields that Kubernetes has gained since 1.35, unless `visit` has seen them.
+    fn visit_new(&mut self, valid: &Value, kind: &Kind, path: &str, visited: &mut BTreeSet<&'static str>) {
+        let ty = match kind {
+            Kind::List(item) | Kind::Map(item) => return self.visit_new(valid, item, &format!("{path}[0]"), visited),
+            Kind::Object(id) if visited.insert(id.get().name) => id.get(),
+            _ => return,
+        };
+        for field in ty.fields.iter().filter(|field| !["apiVersion", "kind"].contains(&field.name)) {
+            let key = (ty.short_name(), field.name);
+            let path = format!("{path}.{}", field.name).trim_start_matches('.').to_owned();
+            let has_effect = match field.since {
+                Since::Off => false,
+                _ if self.seen.contains(&key) => self.classes.get(&key).is_some_and(|it| it.starts_with("acts")),
+                Since::Always => true,
+                Since::Minor(_) => self.judge(valid, key.0, field, &path).starts_with("acts"),
+            };
+            if has_effect {
+                self.visit_new(valid, &field.kind, &path, visited);
+            }
+        }
+    }
+
+    /// Checks that a field is of its class, and returns the class.
+    fn judge(&mut self, valid: &Value, ty: &'static str, field: &Field, path: &str) -> &'static str {
+        let key = (ty, field.name);
+        let unlisted = if field.since == Since::Off { "warned" } else { "in any class" };
+        let class = self.classes.get(&key).copied().unwrap_or(unlisted);
+        let is_first = self.seen.insert(key);
+        let holds = match class.split_once(' ').unwrap_or((class, "")) {
+            ("acts", module) => {
+                !is_first || reads(self.sources.entry(module).or_insert_with(|| source(module)), field.name)
+            }
+            ("refused", value) => {
+                // As in Kubernetes, causes do not name the item of a downward API volume.
+                let cause = path.replace("downwardAPI.items[0]", "downwardAPI");
+                causes(&create(&with(valid, path, field, value))).contains(&cause.as_str())
+            }
+            ("warned", value) => {
+                warnings(&with(valid, path, field, value)).iter().any(|it| it.starts_with(&format!("{path}: ")))
+            }
+            ("reported", _) => path.starts_with("status."),
+            _ => false,
+        };
+        if !holds {
+            self.wrong.insert(format!("{key:?} is not: {class}"));
+        }
+        class
     }
 }
 
@@ -83,7 +120,9 @@ impl Walk {
 fn with(valid: &Value, path: &str, field: &Field, value: &str) -> Value {
     let value = match &field.kind {
         _ if !value.is_empty() => yaml(value),
+        Kind::List(item) if matches!(**item, Kind::String) => json!(["word"]),
         Kind::List(_) => json!([{}]),
+        Kind::Int32 | Kind::Int64 => json!(1),
         Kind::String => json!("word"),
         _ => json!({}),
     };

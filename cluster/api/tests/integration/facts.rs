@@ -9,6 +9,8 @@ fn run(test: &str, script: &str, args: &[&str]) -> String {
     needs::programs(&["python3"]);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("facts").join(script);
     let table = test_dir(test).join("table.tsv");
+    // The script would take the table of an earlier run for that of the previous release.
+    drop(std::fs::remove_file(&table));
     let done =
         Command::new("python3").arg(script).args(args).arg("--output").arg(&table).output().expect("python3 runs");
     if done.status.success() {
@@ -76,6 +78,8 @@ type Boat struct {
 	Hull `json:",inline" protobuf:"bytes,3,opt,name=hull"`
 	Crew map[string]Names `json:"crew" protobuf:"bytes,4,rep,name=crew"`
 	Built *metav1.Time `json:"built,omitempty" protobuf:"bytes,5,opt,name=built"`
+	// +featureGate=Wings
+	Wings int32 `json:"wings,omitempty" protobuf:"varint,6,opt,name=wings"`
 	hidden int
 }
 
@@ -101,7 +105,7 @@ type Hull struct {
             ("kube-aggregator/pkg/apis/apiregistration/v1/types.go", "package v1\n"),
         ],
     );
-    let table = run("go", "read_types.py", &["--modules", &modules]);
+    let table = run("go", "read_types.py", &[&modules, "1.37", "--gates-off", "Wings"]);
     let of_demo: Vec<_> = table.lines().filter_map(|row| row.strip_prefix("io.k8s.api.demo.")).collect();
     check(
         &of_demo.join("\n"),

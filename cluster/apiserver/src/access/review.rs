@@ -49,7 +49,7 @@ pub async fn answer(
         }
         "TokenReview" => {
             let mut review: TokenReview = read(question)?;
-            if review.spec.token.as_deref().unwrap_or_default().is_empty() {
+            if review.spec.token.is_empty() {
                 // This is upstream's message.
                 return Err(Status::bad_request("token is required for TokenReview in authentication"));
             }
@@ -118,7 +118,7 @@ fn user_info(user: &User) -> UserInfo {
 async fn token(core: &Core, asked: &TokenReviewSpec) -> Result<TokenReviewStatus, Status> {
     core.catch_up().await?;
     let tokens = &core.config.tokens;
-    let text = asked.token.as_deref().unwrap_or_default();
+    let text = asked.token.as_str();
     let accepted = tokens.accepted_audiences();
     let wanted = asked.audiences.as_ref().filter(|audiences| !audiences.is_empty()).unwrap_or(&accepted);
     let found = match core.authenticator.user_of_token(text) {

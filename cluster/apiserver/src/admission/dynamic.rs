@@ -17,18 +17,20 @@ use crate::request::route::Target;
 use crate::storage::lookup::object;
 use crate::storage::stored::remove_meta;
 use admission::{
-    Annotations, Client, Decision, MatchedWebhook, Objects, Operation, Outcome, ParamKind, Params, Remarks, Request,
-    Step,
+    Annotations, Client, Decision, MatchedWebhook, Objects, Operation, Outcome, ParamKind, Params, Patching, Remarks,
+    Request, Step,
 };
 use api::core::v1::Namespace;
 use api::kinds::versions;
 use api::resource::Subresource;
 use api::{ObjectExt, Resource, Status};
+use apply::Schema;
 use bytes::Bytes;
 use futures::future::join_all;
 use rt::hash::fnv64;
 use rt::lock;
 use rt::random::Random;
+use rt::task::compute;
 use rt::time::Instant;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
@@ -109,7 +111,7 @@ pub struct Review<'a> {
     namespace: Option<Value>,
 }
 
-/// A built-in mutation, which runs again after webhooks have changed the object.
+/// A built-in mutation, which runs again after policies or webhooks have changed the object.
 type BuiltIn<'a> = &'a (dyn Fn(&mut Value) -> Result<(), Status> + Sync);
 
 /// The new and the old object of a request, if it has them.
@@ -169,10 +171,10 @@ impl<'a> Review<'a> {
         Ok(object)
     }
 
-    /// Calls the mutating webhooks in order, and returns the mutated object.
+    /// Runs the mutating policies and webhooks in order, and returns the mutated object.
     ///
     /// # Errors
-    /// A webhook refuses the request, or fails and may not be ignored.
+    /// One of them refuses the request, or fails and may not be ignored.
     pub async fn mutate(
         &self,
         name: &str,
@@ -182,24 +184,69 @@ impl<'a> Review<'a> {
     ) -> Result<Option<Value>, Status> {
         let request = self.request(name);
         let mut states = self.as_addressed(object, old);
-        let mut mutation = self.catalog.admission.mutation();
+        let (mut mutation, mut patching) = self.catalog.admission.mutation(&request);
         loop {
             match mutation.next(&request, states.borrow())? {
                 Step::Done => return Ok(states.object.map(|object| self.as_decided(object))),
                 Step::BuiltIn => states.object.as_mut().map_or(Ok(()), built_in)?,
+                Step::Policies => {
+                    if Box::pin(self.patch(&mut patching, &request, &mut states)).await? {
+                        mutation.patched();
+                    }
+                }
                 Step::Webhook(webhook) => {
                     let Some(patched) = self.call(&webhook, &request, &states).await? else { continue };
                     mutation.called();
                     if let Some(patched) = patched {
                         mark::sometimes!("object changed by a webhook");
-                        states.object = Some(self.decode_patched(patched, webhook.convert_to).await?);
+                        states.object = Some(self.decode_patched(patched, webhook.convert_to, false).await?);
                     }
                 }
             }
         }
     }
 
-    /// Evaluates the policies, and then calls all validating webhooks concurrently.
+    /// Runs one round of the mutating policies. Returns whether any patch succeeded.
+    async fn patch<'r>(
+        &self,
+        patching: &mut Patching<'r>,
+        request: &Request<'r>,
+        states: &mut States,
+    ) -> Result<bool, Status> {
+        let authorize = |user: &User, asked: &Attributes<'_>| self.authorize(user, asked);
+        let mut is_patched = false;
+        let runs = patching.begin(request, states.borrow(), self)?;
+        for run in runs {
+            let schema = self.schema(run.convert_to);
+            let mut converted = self.converted(states, run.convert_to).await?;
+            let objects = converted.as_ref().unwrap_or(states).borrow();
+            let patches = compute(|| patching.patches(&run, request, objects, &authorize));
+            for patch in patches {
+                let objects = converted.as_ref().unwrap_or(states).borrow();
+                let patched = compute(|| patching.apply((&run, patch), request, objects, &schema, &authorize));
+                let Some(patched) = patched else { continue };
+                mark::sometimes!("object patched by a policy");
+                let is_strict = patch.is_json && self.attempt.target.custom.is_none();
+                states.object = Some(self.decode_patched(patched, run.convert_to, is_strict).await?);
+                converted = self.converted(states, run.convert_to).await?;
+                is_patched = true;
+            }
+        }
+        patching.end(request, states.borrow()).map(|()| is_patched)
+    }
+
+    /// Returns the merge schema of the objects in `version`, or in that of the request.
+    fn schema(&self, version: Option<&str>) -> Schema {
+        let other = self.versions.iter().find(|it| Some(&*it.api_version()) == version);
+        match (other, &self.attempt.target.custom) {
+            (Some(other), None) => Schema::built_in(Expected::object(other).facts()),
+            (Some(other), Some(custom)) if let Some(other) = custom.kind.version(&other.version) => other.schema(),
+            (None, Some(custom)) if self.expected.resource == &**self.attempt.target.addressed() => custom.schema(),
+            _ => Schema::built_in(self.expected.facts()),
+        }
+    }
+
+    /// Evaluates the validating policies, and then calls all validating webhooks concurrently.
     ///
     /// # Errors
     /// One of them refuses the request, or fails and may not be ignored.
@@ -212,7 +259,7 @@ impl<'a> Review<'a> {
                 Ok(converted) => {
                     let (objects, remarks) = (converted.as_ref().unwrap_or(&states).borrow(), &self.reviews.remarks);
                     let authorize = |user: &User, asked: &Attributes<'_>| self.authorize(user, asked);
-                    rt::task::compute(|| policy.evaluate(&request, objects, self, &authorize, &mut lock(remarks)))
+                    compute(|| policy.evaluate(&request, objects, self, &authorize, &mut lock(remarks)))
                 }
                 Err(status) => policy.conversion_failed(&request, states.borrow(), &status.message),
             };
@@ -269,15 +316,19 @@ impl<'a> Review<'a> {
         new_uid(&mut Random::from_seed(fnv64(&question)))
     }
 
-    /// Decodes and defaults an object that a webhook has patched in `version`, and returns it in that of the request.
-    async fn decode_patched(&self, patched: Value, version: Option<&str>) -> Result<Value, Status> {
+    /// Decodes and defaults an object that was patched in `version`, and returns it in that of the request. Unknown
+    /// fields are dropped, unless `is_strict` is set.
+    async fn decode_patched(&self, patched: Value, version: Option<&str>, is_strict: bool) -> Result<Value, Status> {
         let target = self.attempt.target;
         let addressed = self.expected.resource.api_version();
         let patched = match version {
             Some(version) => self.convert(patched, version, &addressed).await?,
             None => patched,
         };
-        let (mut object, _) = self.expected.decode(patched).map_err(|status| Status::internal(status.message))?;
+        let (mut object, unknown) = self.expected.decode(patched).map_err(|status| Status::internal(status.message))?;
+        if is_strict && !unknown.is_empty() {
+            return Err(Status::internal(format!("strict decoding error: {}", unknown.join(", "))));
+        }
         remove_meta(&mut object, "managedFields");
         if self.expected.resource != &*target.resource {
             return Ok(object);

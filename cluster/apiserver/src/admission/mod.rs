@@ -29,6 +29,7 @@ mod quota;
 mod reserve;
 mod runtime_class;
 mod service_account;
+mod upgrade;
 
 pub use node_restriction::check_token;
 pub use service_account::with_namespace;
@@ -86,6 +87,7 @@ pub fn validate(
     change: Change<'_>,
     txn: &mut PendingTxn,
 ) -> Result<Vec<String>, Status> {
+    upgrade::check(request, change)?;
     limit_ranger::check(request, change, txn)?;
     service_account::check_ephemeral(request, change)?;
     node_restriction::check(request, change)?;

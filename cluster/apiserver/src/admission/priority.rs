@@ -30,7 +30,7 @@ pub fn admit(tree: &Tree, pods: &Arc<Resource>, pod: &mut Value) -> Result<(), S
         let missing = || forbidden(format!("no PriorityClass with name {class_name} was found"));
         Some(found.ok_or_else(missing)?.parse()?)
     };
-    let priority = class.as_ref().map_or(NO_PRIORITY, |class| class.value);
+    let priority = class.as_ref().and_then(|class| class.value).unwrap_or(NO_PRIORITY);
     let policy = class.as_ref().and_then(|class| class.preemption_policy.as_deref()).unwrap_or("PreemptLowerPriority");
     if let Some(given) = spec.get("priority").and_then(Value::as_i64).filter(|given| *given != i64::from(priority)) {
         return Err(forbidden(format!(

@@ -17,10 +17,10 @@ use rt::hash::fnv64;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Version of Kubernetes whose API this is: major, minor and full.
-pub const VERSION: (&str, &str, &str) = ("1", "35", "v1.35.0+seaworthy");
-/// As in upstream, the previous minor version.
-const MIN_COMPATIBILITY_MINOR: &str = "34";
+/// Returns the version that the server reports, such as `v1.37.0+seaworthy`.
+pub fn git_version() -> String {
+    format!("{}+seaworthy", api::release::version())
+}
 
 /// The form of discovery that a client requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub fn paths(catalog: &Catalog) -> Reply {
 /// Returns the document at `/version`. `gitTreeState` is `archive` if no commit is known. Otherwise it is empty,
 /// because nothing checks whether files were changed since the commit.
 pub fn version(build: &Build) -> Reply {
-    let (major, minor, version) = VERSION;
+    let minor = api::release::MINOR;
     let Build { commit, date } = build;
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -77,13 +77,13 @@ pub fn version(build: &Build) -> Reply {
         other => other,
     };
     let body = json!({
-        "major": major,
-        "minor": minor,
-        "emulationMajor": major,
-        "emulationMinor": minor,
-        "minCompatibilityMajor": major,
-        "minCompatibilityMinor": MIN_COMPATIBILITY_MINOR,
-        "gitVersion": version,
+        "major": "1",
+        "minor": minor.to_string(),
+        "emulationMajor": "1",
+        "emulationMinor": minor.to_string(),
+        "minCompatibilityMajor": "1",
+        "minCompatibilityMinor": (minor - 1).to_string(),
+        "gitVersion": git_version(),
         "gitCommit": commit,
         "gitTreeState": if commit.is_empty() { "archive" } else { "" },
         "buildDate": if date.is_empty() { "1970-01-01T00:00:00Z" } else { date },

@@ -1,6 +1,6 @@
 //! The API server's part of `/metrics`, with kube-apiserver's names and labels.
 
-use crate::answer::discovery::VERSION;
+use crate::answer::discovery::git_version;
 use crate::audit::AuditCounts;
 use crate::catalog::Catalog;
 use crate::core::Core;
@@ -22,7 +22,7 @@ impl Core {
         text.counter("apiserver_watch_events_total", "Events sent to watches.", view.events);
         text.gauge("apiserver_open_connections", "Open client connections.", view.connections);
         self.metrics.write(text);
-        telemetry::process::write_version(text, VERSION.2);
+        telemetry::process::write_version(text, &git_version());
     }
 }
 

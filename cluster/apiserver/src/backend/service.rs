@@ -83,7 +83,7 @@ fn choose(
         let ports = slice.ports.iter().flatten();
         let number = ports.filter(|its| its.name.as_deref().unwrap_or_default() == port).find_map(|its| its.port);
         let Some(number) = number.and_then(|number| u16::try_from(number).ok()) else { continue };
-        let ready = slice.endpoints.iter().filter(|endpoint| is_ready(endpoint));
+        let ready = slice.endpoints.iter().flatten().filter(|endpoint| is_ready(endpoint));
         addresses.extend(ready.filter_map(|endpoint| {
             let (pod, ip) = match pod(tree, namespace, endpoint) {
                 Some((pod, ip)) => (Some(pod), ip),

@@ -151,8 +151,13 @@ fn objects(core: &Core, port: u16) -> Vec<(Target, Value)> {
     objects.push((Target::built_in("storage.k8s.io", "StorageClass", "", "local-path"), class));
     if core.config.node_gateways {
         // Charts find cluster DNS by the first label. It has no endpoints, because each node serves it itself.
-        let labels =
-            json!({"k8s-app": "kube-dns", "kubernetes.io/cluster-service": "true", "kubernetes.io/name": "CoreDNS"});
+        let labels = json!({
+            "k8s-app": "kube-dns",
+            "kubernetes.io/cluster-service": "true",
+            "kubernetes.io/name": "CoreDNS",
+            // Each node serves the address itself. Another proxy would refuse it, since the Service has no endpoints.
+            "service.kubernetes.io/service-proxy-name": "seaworthy",
+        });
         let port =
             |name: &str, protocol: &str| json!({"name": name, "protocol": protocol, "port": 53, "targetPort": 53});
         let service = json!({

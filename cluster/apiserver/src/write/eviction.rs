@@ -91,7 +91,7 @@ fn allows_unready_eviction(budget: &PodDisruptionBudget) -> bool {
     let healthy = budget
         .status
         .as_ref()
-        .is_some_and(|status| status.current_healthy >= status.desired_healthy && status.desired_healthy > 0);
+        .is_some_and(|status| status.current_healthy >= status.desired_healthy && status.desired_healthy > Some(0));
     policy == Some("AlwaysAllow") || healthy
 }
 
@@ -104,14 +104,15 @@ fn decrement(budget: &PodDisruptionBudget, pod: &str, now: Timestamp) -> Result<
         let why = format!("The disruption budget {name} is still being processed by the server.");
         return Err(Status::too_many_requests(VIOLATES, 10).cause("DisruptionBudget", &why, ""));
     }
-    if status.disruptions_allowed < 0 {
+    let allowed = status.disruptions_allowed.unwrap_or(0);
+    if allowed < 0 {
         return Err(Status::forbidden(budgets(), &name, "pdb disruptions allowed is negative"));
     }
     if status.disrupted_pods.as_ref().is_some_and(|pods| pods.len() > MAX_DISRUPTED) {
         let why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
         return Err(Status::forbidden(budgets(), &name, why));
     }
-    if status.disruptions_allowed == 0 {
+    if allowed == 0 {
         mark::sometimes!("eviction refused by a budget");
         let conditions = status.conditions.as_deref().unwrap_or_default();
         let failed = conditions.iter().find(|condition| condition.type_ == "DisruptionAllowed");
@@ -119,15 +120,16 @@ fn decrement(budget: &PodDisruptionBudget, pod: &str, now: Timestamp) -> Result<
             Some(condition) => condition.message.clone(),
             None => format!(
                 "The disruption budget {name} needs {} healthy pods and has {} currently",
-                status.desired_healthy, status.current_healthy
+                status.desired_healthy.unwrap_or(0),
+                status.current_healthy.unwrap_or(0)
             ),
         };
         let mut refused = Status::too_many_requests(VIOLATES, 0).cause("DisruptionBudget", &why, "");
         refused.details.retry_after_seconds = None;
         return Err(refused);
     }
-    status.disruptions_allowed -= 1;
-    if status.disruptions_allowed == 0 {
+    status.disruptions_allowed = Some(allowed - 1);
+    if allowed == 1 {
         mark_exhausted(status.conditions.get_or_insert_default(), status.observed_generation, now);
     }
     status.disrupted_pods.get_or_insert_default().insert(pod.to_owned(), api::object::seconds(now));
@@ -294,7 +296,12 @@ mod tests {
                 let status = budget.status.unwrap();
                 let conditions: Vec<_> = status.conditions.into_iter().flatten().map(|c| c.reason).collect();
                 let pods: Vec<_> = status.disrupted_pods.into_iter().flatten().map(|(name, _)| name).collect();
-                format!("allowed={} pods={} {}", status.disruptions_allowed, pods.join(","), conditions.join(","))
+                format!(
+                    "allowed={} pods={} {}",
+                    status.disruptions_allowed.unwrap(),
+                    pods.join(","),
+                    conditions.join(",")
+                )
             }
             Err(status) => {
                 let cause = status.details.causes.iter().flatten().next().and_then(|cause| cause.message.clone());

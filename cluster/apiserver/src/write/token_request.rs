@@ -91,11 +91,13 @@ impl Core {
         }
         let account = read(tree, &self.config.encryption, accounts, namespace, name)?;
         let tokens = &self.config.tokens;
-        let spec = &mut request.spec;
+        let spec = request.spec.get_or_insert_default();
+        spec.attestations = None;
+        let audiences = spec.audiences.get_or_insert_default();
         let asked = AdmissionRequest { core: self, tree, target, user, reviews: Some(reviews) };
-        admission::check_token(&asked, &spec.audiences, spec.bound_object_ref.as_ref())?;
-        if spec.audiences.is_empty() {
-            spec.audiences.clone_from(&tokens.audiences);
+        admission::check_token(&asked, audiences, spec.bound_object_ref.as_ref())?;
+        if audiences.is_empty() {
+            audiences.clone_from(&tokens.audiences);
         }
         let seconds = *spec.expiration_seconds.get_or_insert(DEFAULT_SECONDS);
         check_seconds(seconds, tokens.min_seconds)?;
@@ -108,14 +110,14 @@ impl Core {
 
         let now = self.now();
         let issued = now.as_second();
-        let for_servers = spec.audiences.iter().all(|audience| tokens.audiences.contains(audience));
+        let for_servers = audiences.iter().all(|audience| tokens.audiences.contains(audience));
         let mut valid = seconds;
         if seconds == MOUNTED_SECONDS && kubernetes.pod.is_some() && for_servers {
             kubernetes.warnafter = Some(issued + seconds);
             valid = EXTENDED_SECONDS;
         }
         let claims = Claims {
-            aud: spec.audiences.clone(),
+            aud: audiences.clone(),
             exp: issued + valid,
             iat: issued,
             iss: tokens.issuer.clone(),
@@ -126,7 +128,8 @@ impl Core {
         };
         let expires = now.checked_add(SignedDuration::from_secs(seconds)).map_err(Status::internal)?;
         request.metadata.creation_timestamp = Some(Time(now));
-        request.status = Some(TokenRequestStatus { token: tokens.sign(&claims)?, expiration_timestamp: Time(expires) });
+        request.status =
+            Some(TokenRequestStatus { token: Some(tokens.sign(&claims)?), expiration_timestamp: Some(Time(expires)) });
         reviews.annotate("authentication.kubernetes.io/issued-credential-id", format_args!("JTI={}", claims.jti));
         Ok(request.to_value())
     }

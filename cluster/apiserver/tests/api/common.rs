@@ -40,6 +40,7 @@ async fn new_store() -> Arc<dyn Store> {
         remember: Box::new(|_| Box::pin(async { Ok(()) })),
         authorities: vec![String::new()],
         may_found: true,
+        format: store::Format::LATEST,
     };
     let (mirror, began) = (etcd::Mirror::start(config, server), rt::time::Instant::now());
     let store = mirror.store();

@@ -15,7 +15,7 @@ fn health_checks_have_upstreams_names() {
         let slis = api.call("GET", "/metrics/slis", "").await.text;
         assert!(slis.contains("kubernetes_healthcheck{name=\"store\",type=\"readyz\"} 1\n"), "{slis}");
         let version = api.call("GET", "/version", "").await.body;
-        assert_eq!([&version["emulationMinor"], &version["minCompatibilityMinor"]], ["35", "34"]);
+        assert_eq!([&version["emulationMinor"], &version["minCompatibilityMinor"]], ["37", "36"]);
     });
 }
 
@@ -67,7 +67,7 @@ fn metrics_have_the_series_that_alerts_select() {
             r#"apiserver_request_sli_duration_seconds_bucket{PODS,le="30"} 1"#,
             r#"aggregator_unavailable_apiservice{name="v1.a.example"} 1"#,
             r#"aggregator_unavailable_apiservice_total{name="v1.a.example",reason="ServiceNotFound"} 1"#,
-            r#"kubernetes_build_info{git_version="v1.35.0+seaworthy",major="1",minor="35"} 1"#,
+            r#"kubernetes_build_info{git_version="v1.37.0+seaworthy",major="1",minor="37"} 1"#,
         ] {
             assert!(text.lines().any(|it| it == line), "{line}\n{text}");
         }

@@ -400,6 +400,21 @@ fn no_managed_fields_are_stored_until_every_member_reads_them() {
 }
 
 #[test]
+fn nothing_new_is_stored_while_a_server_would_lose_it() {
+    simulator::block_on(async {
+        let current = Api::new().await;
+        let mixed = Api::over(Arc::new(Lagging { format: Format::ROSTER, ..Lagging::over(&current) }));
+        let drivers = "/apis/storage.k8s.io/v1/csidrivers";
+        mixed.create(drivers, &json!({"metadata": {"name": "plain"}, "spec": {}})).await;
+        let new = json!({"metadata": {"name": "new"}, "spec": {"preventPodSchedulingIfMissing": true}});
+        let refused = mixed.call("POST", drivers, &new.to_string()).await;
+        assert_eq!(refused.code, 503);
+        assert!(refused.text.contains("spec.preventPodSchedulingIfMissing needs store format 5"), "{}", refused.text);
+        current.create(drivers, &new).await;
+    });
+}
+
+#[test]
 fn a_write_in_flight_gets_the_new_key() {
     simulator::block_on(async {
         let current = Api::new().await;

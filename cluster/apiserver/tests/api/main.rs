@@ -17,6 +17,7 @@ mod identities;
 mod lagging;
 mod member;
 mod memory;
+mod mutations;
 mod objects;
 mod outside;
 mod policy;

@@ -84,6 +84,8 @@ fn node_and_pod_usage_is_read_on_demand() {
         let (_, pod) = get("/namespaces/a/pods/b").await;
         assert_eq!(pod["containers"], json!([{"name": "c", "usage": {"cpu": "250000000n", "memory": "1Mi"}}]));
         assert_eq!((&pod["kind"], &pod["window"]), (&json!("PodMetrics"), &json!("1s")));
+        let (_, stable) = call(&server, "GET", "/apis/metrics.k8s.io/v1/namespaces/a/pods/b", &json!({})).await;
+        assert_eq!((&stable["apiVersion"], &stable["containers"]), (&json!("metrics.k8s.io/v1"), &pod["containers"]));
         let (code, status) = get("/namespaces/a/pods/x").await;
         assert_eq!((code, &status["message"]), (404, &json!("pods.metrics.k8s.io \"x\" not found")));
         assert_eq!(call(&server, "POST", &format!("{METRICS}/nodes"), &json!({})).await.0, 405);

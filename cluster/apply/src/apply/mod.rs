@@ -11,7 +11,10 @@ mod conflict;
 mod fields;
 mod last_applied;
 mod merge;
+mod mutation;
 mod prune;
+
+pub use mutation::mutate;
 
 use crate::diff::diff;
 use crate::entries::{self, Entry, Operation, Owner};

@@ -9,14 +9,15 @@ use std::sync::Arc;
 use unify::{Inference, instantiate, most_general};
 
 use crate::issue::Issue;
-use crate::library;
 use crate::shape::Shape;
 use crate::tree::{Call, Expr, Macro, Op, Selection};
 use crate::types::Type;
+use crate::{library, patch};
 
 /// Checks `expr` and returns its errors.
-pub(crate) fn check(expr: &mut Expr, variables: &BTreeMap<String, Shape>) -> Vec<Issue> {
-    let mut checker = Checker { variables, locals: Vec::new(), inference: Inference::default(), issues: Vec::new() };
+pub(crate) fn check(expr: &mut Expr, variables: &BTreeMap<String, Shape>, has_patch_types: bool) -> Vec<Issue> {
+    let mut checker =
+        Checker { variables, has_patch_types, locals: Vec::new(), inference: Inference::default(), issues: Vec::new() };
     checker.visit(expr);
     if checker.issues.is_empty() {
         checker.finish(expr);
@@ -27,6 +28,7 @@ pub(crate) fn check(expr: &mut Expr, variables: &BTreeMap<String, Shape>) -> Vec
 
 struct Checker<'e> {
     variables: &'e BTreeMap<String, Shape>,
+    has_patch_types: bool,
     locals: Vec<(String, Type)>,
     inference: Inference,
     issues: Vec<Issue>,
@@ -58,6 +60,7 @@ impl Checker<'_> {
             && call.has_receiver
             && let Some(name) = dotted_name(&expr.args[0]).map(|prefix| format!("{prefix}.{}", call.name))
             && !library::overloads(&name).is_empty()
+            && (self.has_patch_types || !name.starts_with("jsonpatch."))
         {
             (call.name, call.has_receiver) = (name, false);
             expr.args.remove(0);
@@ -108,6 +111,7 @@ impl Checker<'_> {
                 self.join(args.iter().step_by(2).map(|key| (key, false)).collect()),
                 self.join(args.iter().skip(1).step_by(2).zip(optional.iter().copied()).collect()),
             ),
+            Op::Object(name, fields) => self.object(name, fields, args, at),
             Op::Logic { .. } => {
                 let misfits = args.iter().filter(|term| !self.expect(term, &Type::Bool)).count();
                 if misfits == 0 { Type::Bool } else { Type::Error }
@@ -122,12 +126,31 @@ impl Checker<'_> {
         }
     }
 
+    fn object(&mut self, name: &str, fields: &[(Arc<str>, bool)], values: &[Expr], at: usize) -> Type {
+        let Some(ty) = patch::literal_type(name).filter(|_| self.has_patch_types) else {
+            return self.undeclared(at, name);
+        };
+        for ((field, optional), value) in fields.iter().zip(values) {
+            let wanted =
+                self.select(&ty, field, if *optional { Selection::Optional } else { Selection::Plain }, value.at);
+            if !self.inference.assign(&[(&value.ty, &wanted)]) {
+                let found = self.inference.finish(&value.ty);
+                self.error(
+                    value.at,
+                    format!("expected type of field '{field}' is '{wanted}' but provided type is '{found}'"),
+                );
+            }
+        }
+        ty
+    }
+
     fn select(&mut self, operand: &Type, field: &str, selection: Selection, at: usize) -> Type {
         let (operand, is_chained) = operand.without_optional();
         let ty = match operand {
             Type::Map(_, value) => Type::clone(value),
             Type::Object(object) => match object.fields.get(field) {
                 Some(field) => field.shape.ty().clone(),
+                None if object.is_open => Type::Dyn,
                 None => self.error(at, format!("undefined field '{field}'")),
             },
             Type::Opaque(_) => self.error(at, format!("undefined field '{field}'")),

@@ -1,7 +1,7 @@
 //! Estimates the maximum cost of an expression from the declared sizes of its variables.
 
 use super::{CHARACTER, calls, loop_condition, loop_step, new_list, scale};
-use crate::eval::{LIST_COST, MAP_COST};
+use crate::eval::{LIST_COST, MAP_COST, OBJECT_COST};
 use crate::shape::{Kind, Shape};
 use crate::tree::{Expr, Macro, Op, Selection};
 use crate::types::Type;
@@ -128,6 +128,7 @@ impl Estimator<'_> {
             },
             Op::Index { .. } => Estimate::new(1, None),
             Op::List(_) => literal(LIST_COST, args.len(), Size::exactly(1), widest(args.iter())),
+            Op::Object(..) => Estimate::new(OBJECT_COST, None),
             Op::Map(_) => literal(
                 MAP_COST,
                 args.len() / 2,

@@ -17,6 +17,8 @@ use crate::value::{Entries, List, Text, Value, no_overload};
 pub(crate) const LIST_COST: u64 = 10;
 /// The cost of building a map, as upstream.
 pub(crate) const MAP_COST: u64 = 30;
+/// The cost of building an object, as upstream.
+pub(crate) const OBJECT_COST: u64 = 40;
 /// The depth that a lazy variable adds, for the stack frames between its use and its own tree.
 const LAZY_DEPTH: usize = 2;
 /// Maximum recursion depth, including lazy variables. A single expression never reaches it.
@@ -59,6 +61,7 @@ impl<'i, 'a> Interpreter<'i, 'a> {
             Op::Index { optional } => self.index(args, *optional),
             Op::List(optional) => self.list(args, optional),
             Op::Map(optional) => self.map(args, optional),
+            Op::Object(name, fields) => self.object(name, fields, args),
             Op::Logic { decisive } => self.logic(args, *decisive),
             Op::Conditional => self.test(&args[0]).and_then(|holds| self.resolve(&args[if holds { 1 } else { 2 }])),
             Op::Call(call) => self.call(call, args),
@@ -150,6 +153,17 @@ impl<'i, 'a> Interpreter<'i, 'a> {
             }
         }
         self.meter.charge(MAP_COST)?;
+        entries.build().map(Value::Map)
+    }
+
+    fn object(&mut self, name: &Arc<str>, fields: &[(Arc<str>, bool)], args: &[Expr]) -> Outcome<Value<'a>> {
+        let mut entries = Entries::of_object(name.clone());
+        for ((field, optional), arg) in fields.iter().zip(args) {
+            if let Some(value) = self.element(arg, *optional)? {
+                entries.insert(Value::String(Text::Shared(field.clone())), value, self.meter)?;
+            }
+        }
+        self.meter.charge(OBJECT_COST)?;
         entries.build().map(Value::Map)
     }
 

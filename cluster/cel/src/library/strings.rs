@@ -34,6 +34,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function("string:replace(string, string) string; string:replace(string, string, int) string", Replace, replace),
     Function("string:split(string) [string]; string:split(string, int) [string]", Split, split),
     Function("[string]:join() string; [string]:join(string) string", Join, join),
+    Function("jsonpatch.escapeKey(string) string", Rewrite, |a| {
+        a.string(&a.text(0)?.replace('~', "~0").replace('/', "~1"))
+    }),
     Function("strings.quote(string) string", Quote, |a| a.string(&quote(a.text(0)?))),
     Function("string:format([dyn]) string", Scan, |a| format::format(a.text(0)?, a.list(1)?, a.meter).map(Value::from)),
 ];

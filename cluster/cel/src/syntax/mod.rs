@@ -166,6 +166,9 @@ impl<'s> Parser<'s> {
         if self.peek(0).kind != Kind::Identifier {
             return self.literal();
         }
+        if let Some(tokens) = self.type_name_length() {
+            return self.object(tokens);
+        }
         let (name, at) = self.advance();
         if RESERVED.contains(&name) {
             return Err(Issue::new(at, format!("reserved identifier: {name}")));
@@ -175,6 +178,37 @@ impl<'s> Parser<'s> {
         } else {
             Ok(Expr::new(Op::Name(name.into()), Vec::new(), at))
         }
+    }
+
+    /// Returns the number of tokens in the name of a type, if `a.b.c{` follows.
+    fn type_name_length(&self) -> Option<usize> {
+        let mut length = 1;
+        while self.is_at(length, ".") && self.peek(length + 1).kind == Kind::Identifier {
+            length += 2;
+        }
+        self.is_at(length, "{").then_some(length)
+    }
+
+    fn object(&mut self, name_tokens: usize) -> Parsed {
+        let name: String = (0..name_tokens).map(|_| self.advance().0).collect();
+        let (_, at) = self.advance();
+        let (mut args, mut fields) = (Vec::new(), Vec::new());
+        while !self.is_at(0, "}") {
+            let optional = self.take("?").is_some();
+            if self.peek(0).kind != Kind::Identifier {
+                return Err(self.unexpected("mismatched", "{'}', ',', '?', IDENTIFIER, ESC_IDENTIFIER}"));
+            }
+            fields.push((self.advance().0.into(), optional));
+            self.expect(":")?;
+            args.push(self.expression()?);
+            if self.take(",").is_none() {
+                break;
+            }
+        }
+        if self.take("}").is_none() {
+            return Err(self.unexpected("mismatched", "{'}', ','}"));
+        }
+        bounded(Expr::new(Op::Object(name.into(), fields), args, at))
     }
 
     fn aggregate(&mut self) -> Parsed {

@@ -138,7 +138,11 @@ pub(crate) enum Map<'a> {
 
 /// The entries of a map that is being built. Each holds its key as it was written, and its value.
 #[derive(Debug, Default)]
-pub(crate) struct Entries<'a>(BTreeMap<Key<'a>, (Value<'a>, Value<'a>)>);
+pub(crate) struct Entries<'a> {
+    by_key: BTreeMap<Key<'a>, (Value<'a>, Value<'a>)>,
+    /// Set for the fields of an object literal.
+    type_name: Option<Arc<str>>,
+}
 
 /// A normalized key, under which equal numbers of different types are the same.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -165,24 +169,36 @@ impl<'a> Key<'a> {
 }
 
 impl<'a> Entries<'a> {
+    pub(crate) fn of_object(type_name: Arc<str>) -> Self {
+        Self { by_key: BTreeMap::new(), type_name: Some(type_name) }
+    }
+
     /// Sets an entry, and returns true if its key is new.
     pub(crate) fn insert(&mut self, key: Value<'a>, value: Value<'a>, meter: &Meter) -> Outcome<bool> {
         meter.allocate_items(3)?;
         meter.work(key.bytes() as u64)?;
         let normal = Key::of(&key).ok_or_else(|| format!("unsupported key type: {}", key.type_name()))?;
-        Ok(self.0.insert(normal, (key, value)).is_none())
+        Ok(self.by_key.insert(normal, (key, value)).is_none())
     }
 
     pub(crate) fn build(self) -> Outcome<Map<'a>> {
-        Ok(Map::Built { depth: depth_around(self.0.values().map(|(_, value)| value))?, entries: Arc::new(self) })
+        Ok(Map::Built { depth: depth_around(self.by_key.values().map(|(_, value)| value))?, entries: Arc::new(self) })
     }
 }
 
 impl<'a> Map<'a> {
+    /// Returns the type of the object literal that built this, if one did.
+    pub(crate) fn type_name(&self) -> Option<&str> {
+        match self {
+            Self::Json(..) => None,
+            Self::Built { entries, .. } => entries.type_name.as_deref(),
+        }
+    }
+
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Json(map, _) => map.len(),
-            Self::Built { entries, .. } => entries.0.len(),
+            Self::Built { entries, .. } => entries.by_key.len(),
         }
     }
 
@@ -200,7 +216,7 @@ impl<'a> Map<'a> {
             }
             (Self::Json(..), None) => Ok(None),
             (Self::Built { entries, .. }, _) => {
-                Ok(Key::of(key).and_then(|key| entries.0.get(&key)).map(|(_, value)| value.clone()))
+                Ok(Key::of(key).and_then(|key| entries.by_key.get(&key)).map(|(_, value)| value.clone()))
             }
         }
     }
@@ -215,7 +231,7 @@ impl<'a> Map<'a> {
                 present.filter(|name| shape.field(name).is_some()).map(Value::from).collect()
             }
             Self::Json(map, _) => map.keys().map(|key| Value::String(Text::Borrowed(key))).collect(),
-            Self::Built { entries, .. } => entries.0.values().map(|(key, _)| key.clone()).collect(),
+            Self::Built { entries, .. } => entries.by_key.values().map(|(key, _)| key.clone()).collect(),
         })
     }
 

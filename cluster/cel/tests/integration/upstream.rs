@@ -60,6 +60,7 @@ fn evaluate_case(environment: &Environment, source: &str, object: &Value, evalua
                 Ok(Output::String(text)) => ("result", json!(text)),
                 Ok(Output::Null) => ("type", json!("null_type")),
                 Ok(Output::Other(name)) => ("type", json!(name)),
+                Ok(Output::Patch(_)) => unreachable!("the environment has no patch types"),
                 Err(error) => ("error", json!(error.to_string())),
             });
         }

@@ -103,7 +103,7 @@ fn relations(object: &dyn Held, add: &mut dyn FnMut(Option<By<'_>>)) {
     } else if let Some(account) = typed::<ServiceAccount>(object) {
         account.secrets.iter().flatten().for_each(|it| add(it.name.as_ref().map(|name| By::Secret(namespace, name))));
     } else if let Some(autoscaler) = typed::<HorizontalPodAutoscaler>(object) {
-        add(autoscaler.spec.as_ref().map(|spec| By::Target(namespace, &spec.scale_target_ref.name)));
+        add(Some(By::Target(namespace, &autoscaler.spec.scale_target_ref.name)));
     } else if let Some(service) = typed::<Service>(object) {
         add(api::service::external_ips(service).first().map(|_| By::ExternalIps));
     }
@@ -113,10 +113,10 @@ fn relations(object: &dyn Held, add: &mut dyn FnMut(Option<By<'_>>)) {
 pub(super) fn required_labels(object: &dyn Held) -> Option<&BTreeMap<String, String>> {
     static NONE: BTreeMap<String, String> = BTreeMap::new();
     let selector = None
-        .or_else(|| Some(&typed::<ReplicaSet>(object)?.spec.as_ref()?.selector))
+        .or_else(|| Some(&typed::<ReplicaSet>(object)?.spec.selector))
         .or_else(|| Some(&typed::<Deployment>(object)?.spec.as_ref()?.selector))
-        .or_else(|| Some(&typed::<StatefulSet>(object)?.spec.as_ref()?.selector))
-        .or_else(|| Some(&typed::<DaemonSet>(object)?.spec.as_ref()?.selector))
+        .or_else(|| Some(&typed::<StatefulSet>(object)?.spec.selector))
+        .or_else(|| Some(&typed::<DaemonSet>(object)?.spec.selector))
         .or_else(|| typed::<Job>(object)?.spec.as_ref()?.selector.as_ref())
         .or_else(|| typed::<PodDisruptionBudget>(object)?.spec.as_ref()?.selector.as_ref());
     selector

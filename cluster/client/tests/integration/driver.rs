@@ -31,7 +31,7 @@ fn watches() -> Vec<Watch> {
 fn reconcile(caches: &Caches, key: &Key, _now: Now) -> Plan {
     let mut plan = Plan::nothing();
     let Some(set) = caches.get::<ReplicaSet>(&key.namespace, &key.name) else { return plan };
-    let wanted = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
+    let wanted = set.spec.replicas.unwrap_or(1);
     let there: Vec<&Arc<Pod>> = caches.controlled::<Pod>(set.uid()).collect();
     for n in 0..wanted {
         let metadata = ObjectMeta {
@@ -60,8 +60,7 @@ fn row() -> Box<dyn Controller> {
 fn set(replicas: i32) -> serde_json::Value {
     let metadata = ObjectMeta { name: Some("web".into()), namespace: Some("default".into()), ..ObjectMeta::default() };
     let spec = ReplicaSetSpec { replicas: Some(replicas), ..ReplicaSetSpec::default() };
-    serde_json::to_value(ReplicaSet { metadata, spec: Some(spec), ..ReplicaSet::default() })
-        .expect("it has a form in JSON")
+    serde_json::to_value(ReplicaSet { metadata, spec, ..ReplicaSet::default() }).expect("it has a form in JSON")
 }
 
 fn scale(api: &Api, replicas: i32) {

@@ -89,7 +89,8 @@ impl<'a> Simulation<'a> {
         node.metadata.name = Some(name.clone());
         node.metadata.labels.get_or_insert_default().insert(HOSTNAME.to_owned(), name.clone());
         self.cache.put_node(Arc::new(node));
-        for (set, spec) in self.caches.all::<DaemonSet>().filter_map(|set| Some((set, set.spec.as_ref()?))) {
+        for set in self.caches.all::<DaemonSet>() {
+            let spec = &set.spec;
             let mut daemon = pod::from_template(&spec.template, set.namespace());
             daemon.metadata.uid = Some(format!("{name} {}", set.uid()));
             // The API server derives missing requests from limits, but only in pods.

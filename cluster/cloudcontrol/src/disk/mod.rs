@@ -22,7 +22,7 @@ const SUPERBLOCKS: [(u64, usize); 2] = [(0, 1024), (32_768, 0)];
 pub struct Disk<'a> {
     linux: &'a Linux,
     volume: String,
-    path: String,
+    pub(crate) path: String,
     pub(crate) bytes: u64,
 }
 

@@ -132,9 +132,6 @@ fn settings(claim: &Claim, class: &StorageClass) -> Result<NewVolume, String> {
     if spec.access_modes.iter().flatten().any(|mode| !mode.starts_with("ReadWriteOnce")) {
         return Err("An EBS volume has one node; use the access mode ReadWriteOnce or ReadWriteOncePod".to_owned());
     }
-    if spec.volume_mode.as_deref() == Some("Block") {
-        return Err("Nodes do not support volumeMode Block with any driver; use Filesystem".to_owned());
-    }
     let unsupported = [
         ("selector", spec.selector.is_some()),
         ("dataSource", spec.data_source.is_some() || spec.data_source_ref.is_some()),
@@ -182,6 +179,7 @@ fn persistent_volume(claim: &Claim, class: &StorageClass, volume: &Volume) -> Pe
     let values = Some(vec![volume.zone.clone()]);
     let zone = NodeSelectorRequirement { key: ZONE.to_owned(), operator: "In".to_owned(), values };
     let node_selector_terms = vec![NodeSelectorTerm { match_expressions: Some(vec![zone]), match_fields: None }];
+    let block_mode = claim.spec.as_ref().and_then(|spec| spec.volume_mode.clone()).filter(|mode| mode == "Block");
     let spec = PersistentVolumeSpec {
         access_modes: claim.spec.as_ref().and_then(|spec| spec.access_modes.clone()),
         capacity: Some(storage(volume.size_gib)),
@@ -189,13 +187,14 @@ fn persistent_volume(claim: &Claim, class: &StorageClass, volume: &Volume) -> Pe
         csi: Some(CSIPersistentVolumeSource {
             driver: DRIVER.to_owned(),
             volume_handle: volume.id.clone(),
-            fs_type: Some(FILE_SYSTEM.to_owned()),
+            fs_type: block_mode.is_none().then(|| FILE_SYSTEM.to_owned()),
             ..CSIPersistentVolumeSource::default()
         }),
         mount_options: class.mount_options.clone(),
         node_affinity: Some(VolumeNodeAffinity { required: Some(NodeSelector { node_selector_terms }) }),
         persistent_volume_reclaim_policy: class.reclaim_policy.clone(),
         storage_class_name: class.metadata.name.clone(),
+        volume_mode: block_mode,
         ..PersistentVolumeSpec::default()
     };
     let (name, finalizers) = (Some(volume_name(claim)), Some(vec![FINALIZER.to_owned()]));

@@ -39,6 +39,8 @@ const PERIOD: Duration = Duration::from_secs(15);
 const ABLE: &str = "AbleToScale";
 const ACTIVE: &str = "ScalingActive";
 const LIMITED: &str = "ScalingLimited";
+/// The condition that tells a target that the autoscaler has emptied from one that a user has paused.
+const AT_ZERO: &str = "ScaledToZero";
 
 /// The controller.
 #[derive(Default)]
@@ -70,7 +72,7 @@ impl Controller for Autoscalers {
 
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
         let autoscaler = caches.get::<Autoscaler>(&key.namespace, &key.name).map(|autoscaler| &**autoscaler);
-        let Some(autoscaler @ Autoscaler { spec: Some(spec), .. }) = autoscaler else {
+        let Some(autoscaler @ Autoscaler { spec, .. }) = autoscaler else {
             self.memories.remove(key);
             return Plan::nothing();
         };
@@ -90,9 +92,12 @@ impl Controller for Autoscalers {
             memory.answers.clear();
             memory.due = now.monotonic + PERIOD;
         }
-        let Round { status, mut plan, .. } = round;
+        let Round { mut status, mut plan, .. } = round;
+        status.observed_generation = autoscaler.metadata.generation;
         if status != old {
-            plan.writes.push(Write::update_status(&Autoscaler { status: Some(status), ..autoscaler.clone() }));
+            // A target at zero without its condition would never be scaled again.
+            let place = if status.desired_replicas == 0 { 0 } else { plan.writes.len() };
+            plan.writes.insert(place, Write::update_status(&Autoscaler { status: Some(status), ..autoscaler.clone() }));
         }
         plan.requeue(memory.due.saturating_sub(now.monotonic));
         plan
@@ -145,6 +150,10 @@ impl Round<'_> {
         self.set(ABLE, true, "SucceededGetScale", "the HPA controller was able to get the target's current scale");
         let current = scale.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(0);
         set_count(&mut self.status.current_replicas, size(current));
+        // Only now, because the write that scales up from zero may have been refused.
+        if current > 0 && self.is_at_zero() {
+            self.set(AT_ZERO, false, "NotScaledToZero", "the HPA controller did not scale the workload to zero");
+        }
         let Some((desired, why)) = self.desired(&scale, current, memory) else { return };
         self.status.desired_replicas = desired;
         if desired != current {
@@ -155,6 +164,9 @@ impl Round<'_> {
             self.plan.note(self.autoscaler, "SuccessfulRescale", format!("New size: {desired}; reason: {why}"));
             let message = format!("the HPA controller was able to update the target scale to {desired}");
             self.set(ABLE, true, "SucceededRescale", &message);
+            if desired == 0 {
+                self.set(AT_ZERO, true, AT_ZERO, "the HPA controller scaled the workload to zero");
+            }
             self.status.last_scale_time = Some(seconds(self.now.wall));
         }
     }
@@ -162,11 +174,12 @@ impl Round<'_> {
     /// Returns the size that the target should have with the reason, or `None` if it cannot be computed.
     fn desired(&mut self, scale: &Scale, current: i32, memory: &mut Memory) -> Option<(i32, String)> {
         let (least, most) = (self.spec.min_replicas.unwrap_or(1), self.spec.max_replicas);
-        if current == 0 || !(least..=most).contains(&current) {
+        let is_paused = current == 0 && !self.is_at_zero();
+        if is_paused || !(least..=most).contains(&current) {
             // No metrics are read, so the last ones would stay in the status forever.
             self.status.current_metrics = None;
         }
-        if current == 0 {
+        if is_paused {
             self.set(
                 ACTIVE,
                 false,
@@ -252,6 +265,10 @@ impl Round<'_> {
         largest.filter(|(replicas, _)| is_whole || *replicas >= current)
     }
 
+    fn is_at_zero(&self) -> bool {
+        self.since(AT_ZERO, "True").is_some()
+    }
+
     /// Returns another autoscaler of the same target.
     fn conflicting_autoscaler(&self) -> Option<Key> {
         let ours = &self.spec.scale_target_ref;
@@ -260,7 +277,7 @@ impl Round<'_> {
             .caches
             .related::<Autoscaler>(By::Target(self.autoscaler.namespace(), &ours.name))
             .filter(|it| it.uid() != self.autoscaler.uid());
-        others.find(|other| other.spec.as_ref().is_some_and(is_same)).map(|other| Key::of(&**other))
+        others.find(|other| is_same(&other.spec)).map(|other| Key::of(&**other))
     }
 
     fn fail(&mut self, type_: &str, reason: &'static str, effect: &str, cause: &str) {
@@ -276,6 +293,7 @@ impl Round<'_> {
             reason: Some(reason.to_owned()),
             message: Some(message.to_owned()),
             last_transition_time: Some(seconds(self.since(type_, status).unwrap_or(self.now.wall))),
+            observed_generation: None,
         };
         let conditions = self.status.conditions.get_or_insert_default();
         match conditions.iter_mut().find(|condition| condition.type_ == type_) {

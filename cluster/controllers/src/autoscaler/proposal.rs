@@ -113,17 +113,22 @@ impl Workload<'_> {
         if let Some(each) = target.average_value.as_ref().filter(|_| target.type_ != "Value" || target.value.is_none())
         {
             let pods = f64::from(self.current);
-            status.average_value = text((total / pods).ceil());
-            return Ok((self.scaled(total, milli(each) * pods, pods), status));
+            status.average_value = text((total / pods.max(1.0)).ceil());
+            return Ok((self.scaled(total, milli(each) * pods.max(1.0), pods), status));
         }
         let wanted = target.value.as_ref().ok_or("neither a value target nor an average value target was set")?;
         let ready = self.pods.iter().filter(|pod| pod::is_ready(pod)).count();
         status.value = text(total);
-        Ok((self.scaled(total, milli(wanted), ready as f64), status))
+        // Pods that are still starting must not take a target with work to do back to zero.
+        Ok((self.scaled(total, milli(wanted), ready as f64).max((total > 0.0).into()), status))
     }
 
     fn scaled(&self, level: f64, wanted: f64, pods: f64) -> i32 {
-        if self.tolerated.contains(&(level / wanted)) { self.current } else { (level * pods / wanted).ceil() as i32 }
+        match self.current {
+            0 => (level / wanted).ceil() as i32,
+            _ if self.tolerated.contains(&(level / wanted)) => self.current,
+            _ => (level * pods / wanted).ceil() as i32,
+        }
     }
 
     /// Returns whether CPU usage measured from `since` on may include the pod's initialization.

@@ -163,3 +163,17 @@ fn a_missing_metric_prevents_scaling_down_but_not_up() {
     assert_eq!(scaled.after(15, &[120; 4]), 6);
     assert_eq!(scaled.events, ["FailedGetResourceMetric", "SuccessfulRescale"]);
 }
+
+#[test]
+fn only_a_target_that_the_autoscaler_has_emptied_is_scaled_from_zero() {
+    let target = json!({"type": "AverageValue", "averageValue": "100m"});
+    let spec = json!({
+        "minReplicas": 0,
+        "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}},
+        "metrics": [{"type": "External", "external": {"metric": {"name": "queue"}, "target": target}}],
+    });
+    let mut scaled = Scaled::new(&spec);
+    assert_eq!([0, 0, 300, 300].map(|queue| scaled.after(15, &[queue])), [0, 0, 3, 3]);
+    scaled.replicas = 0;
+    assert_eq!(scaled.after(15, &[300]), 0, "a user has paused it");
+}

@@ -50,7 +50,7 @@ impl Controller for CronJobs {
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
         let before = self.followed.remove(key);
         let cron = caches.get::<CronJob>(&key.namespace, &key.name).map(|cron| &**cron);
-        let Some(cron @ CronJob { spec: Some(spec), .. }) = cron else { return Plan::nothing() };
+        let Some(cron @ CronJob { spec, .. }) = cron else { return Plan::nothing() };
         let times = (spec.schedule.clone(), spec.time_zone.clone());
         let since = match before.filter(|before| before.uid == cron.uid()) {
             // An edit does not cancel a run that is overdue.

@@ -63,7 +63,7 @@ impl Controller for DaemonSets {
 }
 
 fn selects<T: Object>(set: &DaemonSet, object: &T) -> bool {
-    set.spec.as_ref().is_some_and(|spec| selector::matches(&spec.selector, object.labels()))
+    selector::matches(&set.spec.selector, object.labels())
 }
 
 /// A set with everything that its plan depends on.
@@ -77,7 +77,7 @@ struct View<'a> {
 }
 
 fn plan(caches: &Caches, set: &DaemonSet, backoff: &mut Backoff, now: Now) -> Plan {
-    let Some(spec) = &set.spec else { return Plan::nothing() };
+    let spec = &set.spec;
     let is_present = |pod: &Pod| !(pod.is_terminating() && pod::is_terminal(pod));
     let pods = owner::claim(caches, set, is_present, |pod: &Pod| selects(set, pod));
     if !pods.writes.is_empty() {

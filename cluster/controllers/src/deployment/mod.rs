@@ -236,7 +236,7 @@ impl<'a> Rollout<'a> {
         }
         let mut set = sets::make(self.deployment, &self.wanted, &hash, &self.old);
         let total = self.old.iter().map(|old| old.replicas).sum();
-        set.spec.get_or_insert_default().replicas = Some(self.new_size(0, total));
+        set.spec.replicas = Some(self.new_size(0, total));
         self.note_created(set.name());
         self.new = Some(Set::new(Arc::new(set)));
         self.creates = true;

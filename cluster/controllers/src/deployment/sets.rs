@@ -98,7 +98,7 @@ impl Set {
             return None;
         }
         let mut set = ReplicaSet::clone(&self.set);
-        set.spec.get_or_insert_default().replicas = Some(self.replicas);
+        set.spec.replicas = Some(self.replicas);
         let annotated = annotate_size(&mut set, wanted);
         (annotated || self.replicas != self.set.replicas()).then_some(set)
     }
@@ -183,12 +183,12 @@ pub fn make(deployment: &Deployment, wanted: &Wanted, hash: &str, old: &[Set]) -
             owner_references: Some(vec![deployment.controller_ref()]),
             ..ObjectMeta::default()
         },
-        spec: Some(ReplicaSetSpec {
+        spec: ReplicaSetSpec {
             replicas: Some(0),
             min_ready_seconds: wanted.min_ready_seconds,
             selector,
             template: Some(template),
-        }),
+        },
         status: None,
     };
     annotate(&mut set, deployment, next_revision(old));
@@ -213,7 +213,7 @@ pub fn next_revision(old: &[Set]) -> i64 {
 pub fn refreshed(new: &Set, deployment: &Deployment, wanted: &Wanted, old: &[Set]) -> Option<ReplicaSet> {
     let mut set = ReplicaSet::clone(&new.set);
     let mut changed = annotate(&mut set, deployment, next_revision(old));
-    let spec = set.spec.get_or_insert_default();
+    let spec = &mut set.spec;
     if spec.min_ready_seconds.unwrap_or(0) != wanted.min_ready_seconds.unwrap_or(0) {
         spec.min_ready_seconds = wanted.min_ready_seconds;
         changed = true;
@@ -312,7 +312,7 @@ mod tests {
     #[test]
     fn an_equivalent_quantity_is_not_a_new_template() {
         let set = ReplicaSet {
-            spec: Some(ReplicaSetSpec { template: Some(template("1Gi")), ..ReplicaSetSpec::default() }),
+            spec: ReplicaSetSpec { template: Some(template("1Gi")), ..ReplicaSetSpec::default() },
             ..ReplicaSet::default()
         };
         assert!(divide(&[Arc::new(set.clone())], &template("1073741824")).0.is_some());

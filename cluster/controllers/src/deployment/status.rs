@@ -128,7 +128,7 @@ impl Rollout<'_> {
         } else if self.has_progressed(status) {
             let mut progressing = make("True", SET_UPDATED, "is progressing.");
             // Each step renews `lastUpdateTime`, but only the first one renews `lastTransitionTime`.
-            if let Some(before) = before.filter(|before| before.status == "True") {
+            if let Some(before) = before.filter(|before| before.status.as_deref() == Some("True")) {
                 progressing.last_transition_time = before.last_transition_time.clone();
             }
             remove(status, PROGRESSING);
@@ -191,8 +191,13 @@ impl Rollout<'_> {
 
     /// Returns the condition that explains why a ReplicaSet cannot create pods. The new ReplicaSet takes precedence.
     fn failure(&self) -> Option<DeploymentCondition> {
-        let failure =
-            |set: &Set| set.set.counts().conditions.into_iter().find(|condition| condition.type_ == REPLICA_FAILURE);
+        let failure = |set: &Set| {
+            set.set
+                .counts()
+                .conditions
+                .into_iter()
+                .find(|condition| condition.type_.as_deref() == Some(REPLICA_FAILURE))
+        };
         self.new.iter().chain(&self.old).find_map(failure).map(of_set)
     }
 
@@ -237,18 +242,19 @@ fn time_left(progressing: &DeploymentCondition, deadline_s: i32, now: Timestamp)
 }
 
 fn find<'a>(status: &'a DeploymentStatus, type_: &str) -> Option<&'a DeploymentCondition> {
-    status.conditions.iter().flatten().find(|condition| condition.type_ == type_)
+    status.conditions.iter().flatten().find(|condition| condition.type_.as_deref() == Some(type_))
 }
 
 fn remove(status: &mut DeploymentStatus, type_: &str) {
     if let Some(conditions) = &mut status.conditions {
-        conditions.retain(|condition| condition.type_ != type_);
+        conditions.retain(|condition| condition.type_.as_deref() != Some(type_));
     }
 }
 
 /// Replaces the condition of the same type. Keeps the old one if its status and reason are the same.
 fn set(status: &mut DeploymentStatus, mut condition: DeploymentCondition) {
-    if let Some(old) = find(status, &condition.type_) {
+    let type_ = condition.type_.clone().unwrap_or_default();
+    if let Some(old) = find(status, &type_) {
         if old.status == condition.status && old.reason == condition.reason {
             return;
         }
@@ -256,14 +262,14 @@ fn set(status: &mut DeploymentStatus, mut condition: DeploymentCondition) {
             condition.last_transition_time = old.last_transition_time.clone();
         }
     }
-    remove(status, &condition.type_);
+    remove(status, &type_);
     status.conditions.get_or_insert_default().push(condition);
 }
 
 fn condition(type_: &str, status: &str, reason: &str, message: String, now: Timestamp) -> DeploymentCondition {
     DeploymentCondition {
-        type_: type_.to_owned(),
-        status: status.to_owned(),
+        type_: Some(type_.to_owned()),
+        status: Some(status.to_owned()),
         reason: Some(reason.to_owned()),
         message: Some(message),
         last_update_time: Some(seconds(now)),

@@ -145,7 +145,9 @@ impl World {
         let deployment = self.deployment();
         let conditions = deployment.status.iter().flat_map(|status| status.conditions.iter().flatten());
         let mut conditions: Vec<String> = conditions
-            .map(|condition| format!("{}={}", condition.type_, condition.reason.as_deref().unwrap_or_default()))
+            .map(|condition| {
+                format!("{}={}", condition.type_.as_deref().unwrap(), condition.reason.as_deref().unwrap_or_default())
+            })
             .collect();
         conditions.sort();
         let revision = deployment.annotations().get(sets::REVISION).cloned().unwrap_or_default();
@@ -176,7 +178,7 @@ fn a_new_deployment_gets_its_set_and_comes_up() {
     let set = world.model.caches.all::<ReplicaSet>().next().unwrap();
     let hash = &set.labels()[sets::HASH_LABEL];
     assert_eq!(set.name(), format!("web-{hash}"));
-    assert_eq!(set.spec.as_ref().unwrap().selector.match_labels.as_ref().unwrap()[sets::HASH_LABEL], *hash);
+    assert_eq!(set.spec.selector.match_labels.as_ref().unwrap()[sets::HASH_LABEL], *hash);
     expect!["ScalingReplicaSet Scaled up replica set web-k7fv5t5f7r from 0 to 3"]
         .assert_eq(&world.model.events.join("\n"));
     world.settle();
@@ -216,7 +218,7 @@ fn step(replicas: i32, surge: &str, unavailable: &str, sizes: &str) -> String {
         let old: Vec<Set> = world.model.caches.all::<ReplicaSet>().cloned().map(Set::new).collect();
         let mut set = sets::make(&deployment, &wanted, &hash, &old);
         set.metadata.owner_references.as_mut().unwrap()[0].uid = uid.clone();
-        set.spec.as_mut().unwrap().replicas = Some(size.parse().unwrap());
+        set.spec.replicas = Some(size.parse().unwrap());
         let available = available.parse().unwrap();
         let replicas = size.parse().unwrap();
         let (available, observed_generation) = (Some(available), Some(1));

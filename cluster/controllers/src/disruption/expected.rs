@@ -95,7 +95,7 @@ pub fn size_of(caches: &Caches, scales: &Answers, pod: &Pod) -> Size {
 /// Deployment above that.
 fn cached_size(caches: &Caches, pod: &Pod) -> Option<(String, i32)> {
     if let Some(set) = owner::of::<StatefulSet, Pod>(caches, pod) {
-        return Some((set.uid().to_owned(), set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)));
+        return Some((set.uid().to_owned(), set.spec.replicas.unwrap_or(1)));
     }
     if let Some(set) = owner::of::<ReplicationController, Pod>(caches, pod) {
         return Some((set.uid().to_owned(), set.replicas()));

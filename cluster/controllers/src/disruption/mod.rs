@@ -238,11 +238,11 @@ fn counted(
     let generation = budget.generation();
     PodDisruptionBudgetStatus {
         conditions: Some(with_condition(budget, truth, reason, "", Some(generation), now)),
-        current_healthy: healthy,
-        desired_healthy: desired,
+        current_healthy: Some(healthy),
+        desired_healthy: Some(desired),
         disrupted_pods: (!disrupted.is_empty()).then_some(disrupted),
-        disruptions_allowed: allowed,
-        expected_pods: expected,
+        disruptions_allowed: Some(allowed),
+        expected_pods: Some(expected),
         observed_generation: Some(generation),
     }
 }
@@ -251,7 +251,7 @@ fn counted(
 fn failed(budget: &PodDisruptionBudget, error: &str, now: Timestamp) -> PodDisruptionBudgetStatus {
     let old = budget.status.clone().unwrap_or_default();
     let conditions = with_condition(budget, "False", "SyncFailed", error, old.observed_generation, now);
-    PodDisruptionBudgetStatus { disruptions_allowed: 0, conditions: Some(conditions), ..old }
+    PodDisruptionBudgetStatus { disruptions_allowed: Some(0), conditions: Some(conditions), ..old }
 }
 
 /// Sets a condition of the budget. Its transition time changes only with its status.

@@ -53,7 +53,7 @@ fn set(replicas: i32, owned: bool) -> ReplicaSet {
     let mut metadata = meta("set");
     metadata.owner_references = owned.then(|| vec![deployment(0).controller_ref()]);
     let spec = ReplicaSetSpec { replicas: Some(replicas), ..ReplicaSetSpec::default() };
-    ReplicaSet { metadata, spec: Some(spec), status: None }
+    ReplicaSet { metadata, spec, status: None }
 }
 
 /// Creates a pod: `r1` is ready, `u2` is not, `t3` is ready and being deleted, `o4` is ready and has no controller.
@@ -87,10 +87,10 @@ fn show(budget: &PodDisruptionBudget) -> String {
     let disrupted: Vec<&str> = status.disrupted_pods.iter().flatten().map(|(name, _)| name.as_str()).collect();
     format!(
         "healthy {}/{} of {}, allowed {}, {} {:?}, disrupted {disrupted:?}",
-        status.current_healthy,
-        status.desired_healthy,
-        status.expected_pods,
-        status.disruptions_allowed,
+        status.current_healthy.unwrap(),
+        status.desired_healthy.unwrap(),
+        status.expected_pods.unwrap(),
+        status.disruptions_allowed.unwrap(),
         condition.reason,
         condition.message
     )

@@ -84,7 +84,7 @@ fn plan(
     let mut free: VecDeque<Arc<EndpointSlice>> = VecDeque::new();
     let fill = |slice: &mut EndpointSlice, wanted: Wanted| {
         slice.ports = Some(wanted.ports);
-        slice.endpoints = wanted.endpoints.into_values().collect();
+        slice.endpoints = Some(wanted.endpoints.into_values().collect());
         slice.metadata.labels = Some(labels.clone());
         slice.metadata.annotations = Some(annotations.clone()).filter(|annotations| !annotations.is_empty());
     };

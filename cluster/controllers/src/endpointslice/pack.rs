@@ -86,7 +86,7 @@ pub(super) fn pack(
 fn keep(slice: &Arc<EndpointSlice>, desired: &mut BTreeMap<EndpointKey, Endpoint>, stale: bool) -> Option<SliceDraft> {
     let mut endpoints = Vec::new();
     let mut changed = stale;
-    for endpoint in &slice.endpoints {
+    for endpoint in slice.endpoints.iter().flatten() {
         match desired.remove(&key(endpoint)) {
             Some(wanted) => {
                 changed |= wanted != *endpoint;

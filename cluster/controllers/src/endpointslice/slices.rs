@@ -137,7 +137,7 @@ fn distribute(view: &ServiceView<'_>, family: &str, groups: &mut BTreeMap<PortSe
     let slices = view.slices.iter().filter(|slice| slice.address_type == family);
     let hint = |endpoint: &Endpoint| Some(endpoint.hints.as_ref()?.for_zones.as_ref()?.first()?.name.clone());
     let of_slice = |slice: &Arc<EndpointSlice>| {
-        slice.endpoints.iter().filter_map(|it| Some((pack::key(it), hint(it)?))).collect::<Vec<_>>()
+        slice.endpoints.iter().flatten().filter_map(|it| Some((pack::key(it), hint(it)?))).collect::<Vec<_>>()
     };
     let known: BTreeMap<EndpointKey, String> = slices.flat_map(of_slice).collect();
     let mut endpoints: Vec<&mut Endpoint> =
@@ -183,7 +183,7 @@ fn reconcile_family(view: &ServiceView<'_>, family: &str, groups: BTreeMap<PortS
         changes.create.extend(create.into_iter().map(|endpoints| (family.to_owned(), group.ports.clone(), endpoints)));
         changes.update.extend(update.into_iter().map(|(slice, endpoints)| {
             let mut slice = EndpointSlice::clone(&slice);
-            slice.endpoints = endpoints;
+            slice.endpoints = Some(endpoints);
             slice.metadata.labels = Some(labels.clone());
             slice
         }));
@@ -193,7 +193,10 @@ fn reconcile_family(view: &ServiceView<'_>, family: &str, groups: BTreeMap<PortS
         // A Service without pods still gets a slice, so that watchers of slices learn of it.
         let is_placeholder = |slice: &EndpointSlice| {
             let no_ports = slice.ports.as_ref().is_none_or(Vec::is_empty);
-            slice.endpoints.is_empty() && no_ports && is_owned(slice, view.service) && *slice.labels() == labels
+            api::service::endpoints(slice).is_empty()
+                && no_ports
+                && is_owned(slice, view.service)
+                && *slice.labels() == labels
         };
         match deleted.iter().position(|slice| is_placeholder(slice)) {
             Some(index) => drop(deleted.remove(index)),
@@ -214,7 +217,7 @@ fn reuse(service: &Service, changes: &mut Changes) {
                 let (_, ports, endpoints) = changes.create.remove(index);
                 let mut slice = EndpointSlice::clone(&old);
                 slice.ports = Some(ports);
-                slice.endpoints = endpoints;
+                slice.endpoints = Some(endpoints);
                 slice.metadata.labels = Some(labels(service));
                 changes.update.push(slice);
             }
@@ -246,7 +249,12 @@ fn write(view: &ServiceView<'_>, changes: Changes, plan: &mut Plan) {
         };
         names.assign(&mut metadata, view.taken);
         annotate(&mut metadata);
-        plan.writes.push(Write::create(&EndpointSlice { address_type, endpoints, metadata, ports: Some(ports) }));
+        plan.writes.push(Write::create(&EndpointSlice {
+            address_type,
+            endpoints: Some(endpoints),
+            metadata,
+            ports: Some(ports),
+        }));
     }
     for mut slice in changes.update {
         annotate(&mut slice.metadata);

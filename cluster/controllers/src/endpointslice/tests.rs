@@ -111,7 +111,7 @@ fn show(fake: &Fake) -> String {
                 flag(conditions.ready, "r") + &flag(conditions.serving, "s") + &flag(conditions.terminating, "t");
             format!("{address}={flags}")
         };
-        let endpoints: Vec<String> = slice.endpoints.iter().map(endpoint).collect();
+        let endpoints: Vec<String> = slice.endpoints.iter().flatten().map(endpoint).collect();
         let endpoints = if endpoints.len() > 12 { format!("({})", endpoints.len()) } else { endpoints.join(" ") };
         lines.push(format!("[{}] {endpoints}", ports.join(" ")));
     }
@@ -257,7 +257,7 @@ fn a_slice_carries_owner_labels_zone_and_target() {
     let mut fake = world(service(|spec| spec.traffic_distribution = Some("PreferClose".to_owned())), "r");
     settle(&mut fake);
     let slice = fake.caches.all::<EndpointSlice>().next().unwrap();
-    let endpoint = &slice.endpoints[0];
+    let endpoint = &slice.endpoints.as_ref().unwrap()[0];
     expect![[r#"
         owner Service web
         labels {"endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io", "kubernetes.io/service-name": "web"}
@@ -450,7 +450,7 @@ fn a_service_may_have_its_endpoints_divided_among_zones() {
     automatic.metadata.annotations = Some(map("service.kubernetes.io/topology-mode", "Auto"));
     let mut fake = world(automatic, "rrrr");
     let zone = |fake: &Fake| {
-        let endpoints = fake.caches.all::<EndpointSlice>().flat_map(|slice| slice.endpoints.clone());
+        let endpoints = fake.caches.all::<EndpointSlice>().flat_map(|slice| slice.endpoints.clone().unwrap());
         let zone = |it: api::discovery::v1::Endpoint| it.hints?.for_zones?.first().map(|zone| zone.name.clone());
         endpoints.filter_map(zone).collect::<Vec<_>>().join(" ")
     };

@@ -206,7 +206,7 @@ fn is_local(service: &Service) -> bool {
 }
 
 fn ready_nodes(slice: &EndpointSlice) -> impl Iterator<Item = String> {
-    let ready = slice.endpoints.iter().filter(|endpoint| is_ready(endpoint));
+    let ready = slice.endpoints.iter().flatten().filter(|endpoint| is_ready(endpoint));
     ready.filter_map(|endpoint| endpoint.node_name.clone())
 }
 

@@ -47,16 +47,16 @@ pub struct Counts {
 impl Replicated for ReplicaSet {
     const COUNTS_TERMINATING: bool = true;
     fn replicas(&self) -> i32 {
-        self.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)
+        self.spec.replicas.unwrap_or(1)
     }
     fn min_ready_seconds(&self) -> i32 {
-        self.spec.as_ref().and_then(|spec| spec.min_ready_seconds).unwrap_or(0)
+        self.spec.min_ready_seconds.unwrap_or(0)
     }
     fn selects(&self, labels: &BTreeMap<String, String>) -> bool {
-        self.spec.as_ref().is_some_and(|spec| selector::matches(&spec.selector, labels))
+        selector::matches(&self.spec.selector, labels)
     }
     fn template(&self) -> Option<&PodTemplateSpec> {
-        self.spec.as_ref().and_then(|spec| spec.template.as_ref())
+        self.spec.template.as_ref()
     }
     fn counts(&self) -> Counts {
         let Some(status) = &self.status else { return Counts::default() };
@@ -136,8 +136,8 @@ fn from_controller(condition: ReplicationControllerCondition) -> ReplicaSetCondi
         last_transition_time: condition.last_transition_time,
         message: condition.message,
         reason: condition.reason,
-        status: condition.status,
-        type_: condition.type_,
+        status: Some(condition.status),
+        type_: Some(condition.type_),
     }
 }
 
@@ -146,7 +146,7 @@ fn to_controller(condition: ReplicaSetCondition) -> ReplicationControllerConditi
         last_transition_time: condition.last_transition_time,
         message: condition.message,
         reason: condition.reason,
-        status: condition.status,
-        type_: condition.type_,
+        status: condition.status.unwrap_or_default(),
+        type_: condition.type_.unwrap_or_default(),
     }
 }

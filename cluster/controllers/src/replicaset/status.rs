@@ -44,17 +44,17 @@ fn conditions(
     failure: Option<&Failure>,
     now: Timestamp,
 ) -> Vec<ReplicaSetCondition> {
-    let already = old.iter().any(|condition| condition.type_ == REPLICA_FAILURE);
+    let already = old.iter().any(|condition| condition.type_.as_deref() == Some(REPLICA_FAILURE));
     match failure {
         Some(failure) if !already => old.push(ReplicaSetCondition {
-            type_: REPLICA_FAILURE.to_owned(),
-            status: "True".to_owned(),
+            type_: Some(REPLICA_FAILURE.to_owned()),
+            status: Some("True".to_owned()),
             last_transition_time: Some(seconds(now)),
             reason: Some(failure.reason.to_owned()),
             message: Some(failure.message.clone()),
         }),
         Some(_) => {}
-        None => old.retain(|condition| condition.type_ != REPLICA_FAILURE),
+        None => old.retain(|condition| condition.type_.as_deref() != Some(REPLICA_FAILURE)),
     }
     old
 }

@@ -25,12 +25,12 @@ fn set(replicas: i32) -> ReplicaSet {
             generation: Some(1),
             ..ObjectMeta::default()
         },
-        spec: Some(ReplicaSetSpec {
+        spec: ReplicaSetSpec {
             replicas: Some(replicas),
             selector: LabelSelector { match_labels: Some(labels("web")), match_expressions: None },
             template: Some(template),
             ..ReplicaSetSpec::default()
-        }),
+        },
         status: None,
     }
 }
@@ -194,7 +194,7 @@ fn a_set_that_is_being_deleted_only_writes_its_status() {
 #[test]
 fn status_counts_by_label_readiness_and_time() {
     let mut min_ready = set(5);
-    min_ready.spec.as_mut().unwrap().min_ready_seconds = Some(30);
+    min_ready.spec.min_ready_seconds = Some(30);
     let plan = run(&caches(min_ready, ["r29", "r30", "u1", "t1", "f1"].map(pod)));
     let Verb::Update { body, .. } = &plan.writes[0].verb else { panic!("no update") };
     let written: ReplicaSet = serde_json::from_str(body).unwrap();
@@ -259,7 +259,7 @@ fn converges_without_ever_overshooting() {
                 0 if step < 200 => {
                     let replicas = draws.below(6) as i32;
                     most = most.max(replicas);
-                    model.edit::<ReplicaSet>("web", |set| set.spec.as_mut().unwrap().replicas = Some(replicas));
+                    model.edit::<ReplicaSet>("web", |set| set.spec.replicas = Some(replicas));
                 }
                 1 if step < 200 && !names.is_empty() => {
                     let mut pod =
@@ -292,7 +292,7 @@ fn a_replication_controller_is_run_by_the_same_rules() {
     let spec = api::core::v1::ReplicationControllerSpec {
         replicas: Some(2),
         selector: Some(labels("web")),
-        template: set(0).spec.unwrap().template,
+        template: set(0).spec.template,
         ..api::core::v1::ReplicationControllerSpec::default()
     };
     let mut model = Model::new();

@@ -52,7 +52,7 @@ fn watches() -> Vec<Watch> {
 }
 
 fn selects<T: Object>(set: &StatefulSet, object: &T) -> bool {
-    set.spec.as_ref().is_some_and(|spec| selector::matches(&spec.selector, object.labels()))
+    selector::matches(&set.spec.selector, object.labels())
 }
 
 /// Splits a name such as `web-2`.
@@ -78,7 +78,7 @@ struct View<'a> {
 
 fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     let Some(set) = caches.get::<StatefulSet>(&key.namespace, &key.name) else { return Plan::nothing() };
-    let (set, Some(spec)) = (&**set, &set.spec) else { return Plan::nothing() };
+    let set @ StatefulSet { spec, .. } = &**set;
     let ordinal = |pod: &Pod| split_name(pod.name()).filter(|(name, _)| *name == set.name()).map(|it| it.1);
     let pods = owner::claim(caches, set, |_| true, |pod: &Pod| ordinal(pod).is_some() && selects(set, pod));
     if !pods.writes.is_empty() {

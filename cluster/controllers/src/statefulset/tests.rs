@@ -50,7 +50,7 @@ fn a_broken_template_stops_at_one_pod_and_a_rollback_replaces_that() {
     assert_eq!(after(&mut fake, &with_image("v1")), "-0 | +0 | +1");
     assert_eq!(after(&mut fake, &with_image("broken")), "-1 | +1");
     assert_eq!(after(&mut fake, &with_image("v1")), "-1 | +1");
-    assert_eq!(fake.caches.all::<ControllerRevision>().map(|it| it.revision).collect::<Vec<_>>(), [4]);
+    assert_eq!(fake.caches.all::<ControllerRevision>().flat_map(|it| it.revision).collect::<Vec<_>>(), [4]);
 }
 
 #[test]

@@ -99,7 +99,7 @@ pub fn prepare_update(crd: &mut Value, old: &Value) -> Result<Vec<String>, Vec<F
 pub fn prepare_status_update(crd: &mut Value, old: &Value) -> Result<(), Vec<FieldError>> {
     set_defaults(crd);
     replace(crd, "spec", old.get("spec").cloned());
-    // The feature gate CRDObservedGenerationTracking is off in 1.35.
+    // Servers do not keep these fields current, so they are left out.
     let status = entry(crd, "status");
     remove(status, "observedGeneration");
     for condition in status.get_mut("conditions").and_then(Value::as_array_mut).into_iter().flatten() {

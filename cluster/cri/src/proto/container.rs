@@ -32,8 +32,16 @@ pub(crate) struct Mount {
     pub(crate) selinux_relabel: bool,
     #[prost(enumeration = "MountPropagation", tag = "5")]
     pub(crate) propagation: i32,
+    #[prost(message, repeated, tag = "6")]
+    pub(crate) uid_mappings: Vec<super::IdMapping>,
+    #[prost(message, repeated, tag = "7")]
+    pub(crate) gid_mappings: Vec<super::IdMapping>,
     #[prost(bool, tag = "8")]
     pub(crate) recursive_read_only: bool,
+    #[prost(message, optional, tag = "9")]
+    pub(crate) image: Option<super::ImageSpec>,
+    #[prost(string, tag = "10")]
+    pub(crate) image_sub_path: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -62,9 +62,16 @@ pub(crate) struct StatusResponse {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RuntimeHandler {
-    /// Field 1 of `RuntimeHandlerFeatures`.
     #[prost(message, optional, tag = "2")]
-    pub(crate) recursive_read_only_mounts: Option<bool>,
+    pub(crate) features: Option<RuntimeHandlerFeatures>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct RuntimeHandlerFeatures {
+    #[prost(bool, tag = "1")]
+    pub(crate) recursive_read_only_mounts: bool,
+    #[prost(bool, tag = "2")]
+    pub(crate) user_namespaces: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -109,6 +109,7 @@ pub fn server(name: &str) -> ServerConfig {
         remember: Box::new(|_| Box::pin(async { Ok(()) })),
         authorities: vec!["ca".to_owned()],
         may_found: true,
+        format: store::Format::LATEST,
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::roster::Roster;
 use store::state::StateMachine;
-use store::{ClientError, Compare, CompareResult, CompareTarget, KeyValue, Store, TxnRequest};
+use store::{ClientError, Compare, CompareResult, CompareTarget, Format, KeyValue, Store, TxnRequest};
 
 #[test]
 fn reads_are_linearizable_beside_other_users() {
@@ -43,6 +43,26 @@ fn disconnected_server_resumes_its_watch_or_relists() {
             until(async || store.tree().await.is_ok()).await;
             assert_eq!((store.latest().get(b"/k"), store.latest().compacted() > written), (None, is_compacted));
         }
+    });
+}
+
+#[test]
+fn newer_format_is_agreed_only_after_the_last_server_is_upgraded() {
+    run(async |etcd| {
+        let start_old =
+            |name| Mirror::start(etcd.config.clone(), ServerConfig { format: Format::ROSTER, ..server(name) });
+        let old = start_old("a");
+        until(async || !old.store().running().is_empty()).await;
+        let new = join(&etcd.config, "b").await;
+        assert_eq!(new.store().format(), Format::ROSTER);
+        old.shutdown().await;
+        let upgraded = join(&etcd.config, "a").await;
+        for store in [new.store(), upgraded.store()] {
+            until(async || store.format() == Format::LATEST && store.is_connected()).await;
+            until(async || store.txn(put("/k", "")).await.is_ok_and(|response| response.succeeded)).await;
+        }
+        assert_eq!(new.store().pinned().await.unwrap().formats().agreed(), Format::LATEST);
+        assert_eq!(start_old("c").stopped().await, Error::Format(Format::LATEST.number()));
     });
 }
 
@@ -151,7 +171,13 @@ fn an_interrupted_restore_is_refused_and_can_be_repeated() {
             value: vec![0; bytes].into(),
             ..KeyValue::default()
         };
-        StateMachine::from_keys(9, sizes.into_iter().enumerate().map(kv).collect(), |_| 0, Roster::default())
+        StateMachine::from_keys(
+            9,
+            sizes.into_iter().enumerate().map(kv).collect(),
+            |_| 0,
+            Roster::default(),
+            Format::LATEST,
+        )
     };
     run(async |etcd| {
         assert!(restore(&etcd.config, 7, &state(2 << 20)).await.is_err());

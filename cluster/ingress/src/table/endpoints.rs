@@ -32,12 +32,16 @@ pub(super) fn ports<'a>(slices: impl Iterator<Item = &'a EndpointSlice>, avoided
     let (mut ready, mut terminating) = (BTreeMap::<&str, Vec<_>>::new(), BTreeMap::<&str, Vec<_>>::new());
     let mut on_avoided = BTreeSet::new();
     for slice in slices {
-        let lost = slice.endpoints.iter().filter(|it| it.node_name.as_ref().is_some_and(|node| avoided.contains(node)));
+        let lost = slice
+            .endpoints
+            .iter()
+            .flatten()
+            .filter(|it| it.node_name.as_ref().is_some_and(|node| avoided.contains(node)));
         on_avoided.extend(lost.flat_map(|it| &it.addresses).filter_map(|address| address.parse::<IpAddr>().ok()));
         for port in slice.ports.iter().flatten().filter(|port| port.protocol.as_deref().is_none_or(|it| it == "TCP")) {
             let Some(number) = port.port.and_then(|number| u16::try_from(number).ok()) else { continue };
             let name = port.name.as_deref().unwrap_or_default();
-            for endpoint in &slice.endpoints {
+            for endpoint in slice.endpoints.iter().flatten() {
                 let known = if is_ready(endpoint) {
                     &mut ready
                 } else if serves_while_terminating(endpoint) {

@@ -104,7 +104,7 @@ fn slice_of(service: &str, text: &str) -> EndpointSlice {
     EndpointSlice {
         metadata: ObjectMeta { labels: Some(labels), ..metadata(service) },
         address_type: "IPv4".to_owned(),
-        endpoints: text.split_whitespace().map(endpoint).collect(),
+        endpoints: Some(text.split_whitespace().map(endpoint).collect()),
         ports: Some(vec![port("http", 8000), port("admin", 9000)]),
     }
 }
@@ -558,6 +558,7 @@ fn an_avoided_node_gets_requests_only_if_it_has_the_last_endpoints() {
     slice
         .endpoints
         .iter_mut()
+        .flatten()
         .zip(["n1", "n2"])
         .for_each(|(endpoint, node)| endpoint.node_name = Some(node.to_owned()));
     let caches = caches_of("web 1 /x>a").with(slice);

@@ -6,7 +6,7 @@ use super::effects::{self, Work};
 use super::entry::{Entry, must_be_deleted};
 use super::hooks;
 use super::view::Inner;
-use crate::pod::{Decision, Record, SANDBOX, Step, View, Wanted, ephemeral, pod_actions, same};
+use crate::pod::{Decision, Record, SANDBOX, Step, View, Wanted, ephemeral, pod_actions, same, users};
 use crate::probe::{self, Kind, Subject};
 use crate::runtime::ContainerState;
 use api::ObjectExt;
@@ -20,11 +20,14 @@ use tokio::sync::Notify;
 impl Core {
     /// Decides the next actions for one pod, and starts them.
     pub(super) fn sync_pod(&mut self, inner: &mut Inner, uid: &str) {
-        let Some(record) = self.tools.records.get(uid) else { return };
+        let Some(mut record) = self.tools.records.get(uid) else { return };
         let network_ready = inner.network_ready;
         let resize = self.decide_resize(inner, uid, &record);
         let address_is_claimed = self.is_address_claimed(inner, uid);
         let Some(entry) = inner.pods.get_mut(uid) else { return };
+        if record.first_host_id.is_none() && users::is_isolated(&entry.pod) {
+            record.first_host_id = users::free_range(uid, &self.tools.records.all());
+        }
         entry.facts.address_is_claimed = address_is_claimed;
         let now = self.now();
         entry.facts.notice(&entry.listing, now);
@@ -152,8 +155,15 @@ impl Core {
         let ready = entry.listing.sandboxes.iter().filter(|sandbox| sandbox.ready);
         let sandbox = ready.max_by_key(|sandbox| sandbox.attempt).cloned();
         let cancel = Arc::new(Notify::new());
-        let work =
-            Work { pod: record.allocated_pod(&entry.pod), record, sandbox, image, listing: entry.listing.clone() };
+        let volume_images = entry.facts.volume_images.clone();
+        let work = Work {
+            pod: record.allocated_pod(&entry.pod),
+            record,
+            sandbox,
+            image,
+            volume_images,
+            listing: entry.listing.clone(),
+        };
         let (tools, sender) = (self.tools.clone(), self.sender.clone());
         let (doing, hurry) = (step.clone(), cancel.clone());
         let task = rt::task::spawn("kubelet-pod", async move {

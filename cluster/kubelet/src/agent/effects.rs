@@ -9,7 +9,7 @@ use crate::config::AgentConfig;
 use crate::csi::Mounter;
 use crate::devices::Devices;
 use crate::images::PullRecords;
-use crate::pod::{FailureKind, Kind, Record, Step, Volumes, find, sizes};
+use crate::pod::{FailureKind, Kind, Record, Step, Volumes, find, shared_sizes, sizes};
 use crate::runtime::{
     ContainerConfig, ContainerRuntime, ContainerState, Image, Listing, RuntimeError, Sandbox, SandboxConfig,
 };
@@ -22,6 +22,7 @@ use client::plan::reference;
 use client::{Client, Following, Note, Recorder};
 use mark::sometimes;
 use rt::task::JoinError;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,10 +68,10 @@ pub(crate) struct Outcome {
 pub(super) enum StepResult {
     /// The step succeeded.
     Done,
-    /// The image for the container's next start.
-    Image(Image),
-    /// The container was resized to these sizes.
-    Resized(ResourceRequirements),
+    /// The image for the container's next start, and the ids of those of its volumes.
+    Images(Image, BTreeMap<String, String>),
+    /// The container was resized to these sizes of its own and of its pod.
+    Resized(ResourceRequirements, Option<ResourceRequirements>),
     /// The new state of the pod's volumes.
     Volumes(Volumes),
     /// The step failed and certainly had no effect.
@@ -113,6 +114,8 @@ pub(super) struct Work {
     pub(super) sandbox: Option<Sandbox>,
     /// The image that was found for the container that starts next.
     pub(super) image: Option<Image>,
+    /// Ids of the images that were found for volumes, by volume name.
+    pub(super) volume_images: BTreeMap<String, String>,
     /// The runtime's listing of the pod.
     pub(super) listing: Listing,
 }
@@ -260,7 +263,7 @@ async fn remove_volumes(tools: &Tools, work: &Work) -> StepResult {
 
 /// Creates and starts a container. Also returns its id, and whether its postStart hook has to run.
 async fn start(tools: &Tools, work: &Work, name: &str, attempt: u32) -> (StepResult, Option<(String, bool)>) {
-    let Work { pod, record, sandbox, image, listing } = work;
+    let Work { pod, record, sandbox, image, listing, .. } = work;
     let nothing = |kind, error: &dyn ToString| (StepResult::Nothing(kind, error.to_string()), None);
     let Some((container, _)) = find(pod, name) else {
         return nothing(FailureKind::Config, &"no such container");
@@ -271,7 +274,7 @@ async fn start(tools: &Tools, work: &Work, name: &str, attempt: u32) -> (StepRes
     };
     let emit_event = |warning, reason, message| tools.recorder.record(&note(pod, name, warning, reason, message));
     let start = Start { pod, container, attempt, sandbox, image, listing, env: Vec::new(), mounts: Vec::new() };
-    let (config, around) = match configure(tools, record, start).await {
+    let (config, around) = match configure(tools, work, start).await {
         Ok(configs) => configs,
         Err(message) => {
             emit_event(true, "Failed", format!("Error: {message}"));
@@ -320,25 +323,22 @@ async fn resize(tools: &Tools, work: &Work, name: &str, id: &str) -> StepResult 
         return StepResult::nothing(FailureKind::Resize, &error);
     }
     match if grown.is_err() { group().await } else { Ok(()) } {
-        Ok(()) => StepResult::Resized(sizes(&container)),
+        Ok(()) => StepResult::Resized(sizes(&container), shared_sizes(&work.pod)),
         Err(error) => StepResult::nothing(FailureKind::Resize, &error),
     }
 }
 
 /// Returns the configuration of a new container, and that of the sandbox it runs in.
-async fn configure(
-    tools: &Tools,
-    record: &Record,
-    start: Start<'_>,
-) -> Result<(ContainerConfig, SandboxConfig), String> {
+async fn configure(tools: &Tools, work: &Work, start: Start<'_>) -> Result<(ContainerConfig, SandboxConfig), String> {
     let (pod, container, node) = (start.pod, start.container, &tools.config);
-    let addresses = Addresses { pod: record.ip.unwrap_or(node.ip), node: node.ip };
+    let addresses = Addresses { pod: work.record.ip.unwrap_or(node.ip), node: node.ip };
     let sources = env::sources(tools, pod, container).await?;
     let env = translate::environment(pod, container, &sources, addresses, node)?;
     let (around, _) = sandbox::config(tools, pod, start.sandbox.attempt).await?;
     let mut mounts = start.mounts;
     if let Some(volumes) = &tools.volumes {
-        mounts.extend(volumes.mounts(pod, container, &env, tools.runtime.features().recursive_read_only).await?);
+        let recursive = tools.runtime.features().recursive_read_only;
+        mounts.extend(volumes.mounts(pod, container, &env, &work.volume_images, recursive).await?);
     } else if let Some(mounter) = &tools.mounter {
         mounts.extend(mounter.hollow_mounts(pod, container));
     }
@@ -349,6 +349,9 @@ async fn configure(
         mounts.extend(files::mount_termination_message(tools, pod, container, start.attempt).await.map_err(failed)?);
     }
     let mut config = translate::container(Start { env, mounts, ..start }, node)?;
+    if let Some(volumes) = &tools.volumes {
+        config.devices = volumes.devices(pod, container).await?;
+    }
     if let Some(devices) = &tools.devices {
         devices.add_to_container(pod, container, &mut config).await?;
     }

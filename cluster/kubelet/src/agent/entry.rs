@@ -167,15 +167,17 @@ impl Tools {
         };
         match outcome.left {
             StepResult::Done => drop(entry.facts.failures.remove(&name)),
-            StepResult::Image(image) => {
+            StepResult::Images(image, of_volumes) => {
+                entry.facts.volume_images.extend(of_volumes);
                 entry.facts.failures.retain(|of, failure| *of != name || failure.is_of_creation());
                 entry.facts.images.insert(name.clone(), image);
             }
-            StepResult::Resized(sizes) => {
+            StepResult::Resized(sizes, shared) => {
                 entry.facts.failures.remove(&name);
                 self.records.change(uid, |record| {
                     if let Some(container) = record.containers.get_mut(&name) {
                         container.sizes = Some(sizes);
+                        container.shared_sizes = shared;
                     }
                 });
             }

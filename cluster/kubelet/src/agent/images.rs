@@ -3,36 +3,62 @@
 use super::effects::{StepResult, Tools, Work, note};
 use super::sandbox;
 use crate::images::{Keyring, Login, PROVIDER_TIMEOUT, PullPolicy, PullRecords, Reference, duration};
-use crate::pod::{FailureKind, find};
+use crate::pod::{FailureKind, find, volumes};
 use crate::runtime::{Image, RuntimeError, SandboxConfig};
 use crate::upkeep::images::is_of;
 use api::core::v1::{Pod, Secret};
 use client::Note;
 use client::plan::reference;
 use rt::time::{Instant, timeout};
+use std::collections::BTreeMap;
 
-/// Finds a container's image on the node or pulls it, according to its pull policy.
+/// Finds or pulls the image of a container, and those of the volumes that it mounts.
 pub(super) async fn pull(tools: &Tools, work: &Work, name: &str) -> StepResult {
-    let Some((container, _)) = find(&work.pod, name) else {
-        return StepResult::nothing(FailureKind::Config, &"no such container");
+    let pulled = async {
+        let (container, _) = find(&work.pod, name).ok_or((FailureKind::Config, "no such container".to_owned()))?;
+        let mut of_volumes = BTreeMap::new();
+        for (volume, source) in volumes::images(&work.pod, &container) {
+            if !tools.runtime.features().image_volumes {
+                let runtime = tools.runtime.version();
+                let why =
+                    format!("volume {volume:?} is an image, which {runtime} cannot mount; use containerd 2.1 or later");
+                tools.recorder.record(&note(&work.pod, name, true, "Failed", format!("Error: {why}")));
+                return Err((FailureKind::Config, why));
+            }
+            let image = provide(tools, work, name, source.reference.as_deref(), source.pull_policy.as_deref()).await?;
+            of_volumes.insert(volume.to_owned(), image.id);
+        }
+        let image = provide(tools, work, name, container.image.as_deref(), container.image_pull_policy.as_deref());
+        Ok(StepResult::Images(image.await?, of_volumes))
     };
+    pulled.await.unwrap_or_else(|(kind, message)| StepResult::Nothing(kind, message))
+}
+
+/// Finds an image on the node or pulls it, according to its pull policy. Events are about the container `name`.
+async fn provide(
+    tools: &Tools,
+    work: &Work,
+    name: &str,
+    written: Option<&str>,
+    policy: Option<&str>,
+) -> Result<Image, (FailureKind, String)> {
     let emit_event = |warning, reason, message| tools.recorder.record(&note(&work.pod, name, warning, reason, message));
-    let written = container.image.as_deref().unwrap_or_default();
+    let written = written.unwrap_or_default();
     let image = match Reference::parse(written) {
         Ok(image) => image,
         Err(message) => {
             emit_event(true, "InspectFailed", message.clone());
             emit_event(true, "Failed", "Error: InvalidImageName".to_owned());
-            return StepResult::Nothing(FailureKind::ImageName, message);
+            return Err((FailureKind::ImageName, message));
         }
     };
-    let policy = PullPolicy::of(&container);
+    let policy = PullPolicy::of(policy);
     let found = if policy == PullPolicy::Always { Ok(None) } else { tools.runtime.image(&image.image).await };
     if let Err(error) = &found {
         let message = format!("Failed to inspect image \"{written}\": {error}");
         emit_event(true, "InspectFailed", message.clone());
         emit_event(true, "Failed", "Error: ImageInspectError".to_owned());
-        return StepResult::Nothing(FailureKind::Inspect, message);
+        return Err((FailureKind::Inspect, message));
     }
     if let Ok(Some(found)) = found
         && may_use(tools, work, &image, &found).await
@@ -40,13 +66,13 @@ pub(super) async fn pull(tools: &Tools, work: &Work, name: &str) -> StepResult {
         let message =
             format!("Container image \"{written}\" already present on machine and can be accessed by the pod");
         emit_event(false, "Pulled", message);
-        return StepResult::Image(found);
+        return Ok(found);
     }
     if policy == PullPolicy::Never {
         let message = format!("Container image \"{written}\" is not present with pull policy of Never");
         emit_event(true, "ErrImageNeverPull", message.clone());
         emit_event(true, "Failed", "Error: ErrImageNeverPull".to_owned());
-        return StepResult::Nothing(FailureKind::NeverPull, message);
+        return Err((FailureKind::NeverPull, message));
     }
     emit_event(false, "Pulling", format!("Pulling image \"{written}\""));
     let began = Instant::now();
@@ -63,12 +89,12 @@ pub(super) async fn pull(tools: &Tools, work: &Work, name: &str) -> StepResult {
                      bytes."
                 ),
             );
-            StepResult::Image(pulled)
+            Ok(pulled)
         }
         Err(message) => {
             emit_event(true, "Failed", format!("Failed to pull image \"{written}\": {message}"));
             emit_event(true, "Failed", "Error: ErrImagePull".to_owned());
-            StepResult::Nothing(FailureKind::Pull, message)
+            Err((FailureKind::Pull, message))
         }
     }
 }

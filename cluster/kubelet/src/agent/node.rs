@@ -6,7 +6,7 @@
 use super::health::Health;
 use super::registration::{self, architecture};
 use super::view::AgentState;
-use crate::config::{AgentConfig, VERSION};
+use crate::config::AgentConfig;
 use crate::csi::{Drivers, Mounter};
 use crate::devices::Devices;
 use crate::resources::Amounts;
@@ -87,7 +87,7 @@ pub(super) fn status(
         boot_id: boot_id.clone(),
         container_runtime_version: runtime.clone(),
         kernel_version: fact(|facts| &facts.kernel, ""),
-        kubelet_version: VERSION.to_owned(),
+        kubelet_version: api::release::version(),
         machine_id: fact(|facts| &facts.machine_id, &config.node),
         operating_system: "linux".to_owned(),
         os_image: fact(|facts| &facts.os_image, "Seaworthy"),

@@ -2,9 +2,10 @@
 
 use super::effects::{StepResult, Tools, Work};
 use super::files;
-use crate::pod::FailureKind;
+use crate::pod::{FailureKind, users};
 use crate::runtime::SandboxConfig;
 use crate::translate;
+use api::ObjectExt;
 use api::core::v1::Pod;
 use api::node::v1::RuntimeClass;
 use client::Note;
@@ -57,12 +58,29 @@ async fn run(tools: &Tools, work: &Work, config: &SandboxConfig) -> Result<Strin
 /// # Errors
 /// The reason why the pod cannot have a sandbox.
 pub(super) async fn config(tools: &Tools, pod: &Pod, attempt: u32) -> Result<(SandboxConfig, Vec<String>), String> {
-    let config = translate::sandbox(pod, attempt, &tools.config)?;
+    let config =
+        SandboxConfig { first_host_id: first_host_id(tools, pod)?, ..translate::sandbox(pod, attempt, &tools.config)? };
     if !tools.runtime.has_filesystem() {
         return Ok((config, Vec::new()));
     }
     let (dns, left_out) = translate::dns(pod, &tools.config, &files::node_resolver().await);
     Ok((SandboxConfig { dns: Some(dns), handler: handler(tools, pod).await?, ..config }, left_out))
+}
+
+/// Returns the range of the pod's user namespace, if it asks for one.
+fn first_host_id(tools: &Tools, pod: &Pod) -> Result<Option<u32>, String> {
+    if !users::is_isolated(pod) {
+        return Ok(None);
+    }
+    if !tools.runtime.features().user_namespaces {
+        return Err(format!(
+            "hostUsers: false needs user namespaces, which {} does not offer on this node; they need containerd 2.0, \
+             runc 1.2 and Linux 6.3, or later",
+            tools.runtime.version()
+        ));
+    }
+    let first = tools.records.get(pod.uid()).and_then(|record| record.first_host_id);
+    first.map(Some).ok_or_else(|| "all ranges of user IDs on this node are in use".to_owned())
 }
 
 /// Returns the runtime's handler for the pod's RuntimeClass; empty for the default one.

@@ -20,9 +20,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The Kubernetes version that this agent is compatible with.
-pub(crate) const VERSION: &str = "v1.35.0";
-
 /// Settings of a node agent.
 #[derive(Clone, Debug)]
 pub struct AgentConfig {

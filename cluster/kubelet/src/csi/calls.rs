@@ -2,7 +2,7 @@
 
 use super::driver::{Access, Call, DriverError, Registered};
 use super::ledger::{Place, Step};
-use super::request::{CONTEXT, Request, staging};
+use super::request::{CONTEXT, Request, devices_root, staging};
 use super::{Attachment, Mounter};
 use crate::ownership;
 use crate::pod::token_request;
@@ -75,6 +75,10 @@ impl Mounter {
                 drop(fs::remove_dir(staging).await);
                 drop(fs::remove_dir(parent(staging)).await);
             }
+        }
+        if self.has_files && place.target.starts_with(&devices_root(&self.folders)) {
+            // It fails while another pod has the device.
+            drop(fs::remove_dir(parent(&place.target)).await);
         }
         self.ledger.change(|ledger| {
             ledger.forget(place);

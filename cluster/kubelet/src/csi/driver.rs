@@ -37,6 +37,8 @@ pub enum Call {
 pub struct Access {
     pub handle: String,
     pub mode: AccessMode,
+    /// True if pods get the device itself, as a file at the target.
+    pub is_block: bool,
     pub fs_type: String,
     pub mount_options: Vec<String>,
     /// The group that the driver must set as the owner of the files.

@@ -29,6 +29,7 @@ pub(super) struct Request {
     pub(super) stage_secret: Option<SecretReference>,
     pub(super) publish_secret: Option<SecretReference>,
     pub(super) expand_secret: Option<SecretReference>,
+    is_block: bool,
     modes: Vec<String>,
     fs_type: String,
     mount_options: Vec<String>,
@@ -39,6 +40,11 @@ pub(super) struct Request {
 /// Returns the directory that has the staging directories of all drivers.
 pub(crate) fn staging_root(folders: &Folders) -> String {
     format!("{}/plugins/kubernetes.io/csi", folders.root)
+}
+
+/// Returns the directory that has one directory for each published block volume.
+pub(super) fn devices_root(folders: &Folders) -> String {
+    format!("{}/volumeDevices/publish", staging_root(folders))
 }
 
 /// Returns the directory at which a volume is staged.
@@ -61,8 +67,11 @@ impl Request {
         let (Some(id), Some(source), Some(spec)) = (VolumeId::of(bound), csi::source(bound), &bound.spec) else {
             return Err(format!("persistentvolume {:?} has no CSI driver", bound.name()));
         };
-        if spec.volume_mode.as_deref() == Some("Block") {
-            return Err(format!("volume {} has volumeMode Block, but is specified in volumeMounts", volume.name));
+        let is_block = crate::pod::volumes::check_mode(pod, volume, bound)?;
+        let mut common = Self::new(folders, pod, volume, id, Some(bound.name()), driver)?;
+        if is_block {
+            common.place.target = format!("{}/{}/{}", devices_root(folders), bound.name(), pod.uid());
+            common.group = None;
         }
         // A pod may name a claim twice, and gets one mount for both.
         let claim = claim_name(pod, volume);
@@ -78,7 +87,8 @@ impl Request {
             fs_type: source.fs_type.clone().unwrap_or_default(),
             mount_options: spec.mount_options.clone().unwrap_or_default(),
             attributes: source.volume_attributes.clone().unwrap_or_default(),
-            ..Self::new(folders, pod, volume, id, Some(bound.name()), driver)?
+            is_block,
+            ..common
         })
     }
 
@@ -134,6 +144,7 @@ impl Request {
             stage_secret: None,
             publish_secret: None,
             expand_secret: None,
+            is_block: false,
             modes: vec!["ReadWriteOnce".to_owned()],
             fs_type: String::new(),
             mount_options: Vec::new(),
@@ -158,6 +169,7 @@ impl Request {
         Access {
             handle: self.place.id.handle.clone(),
             mode,
+            is_block: self.is_block,
             fs_type: self.fs_type.clone(),
             mount_options: self.mount_options.clone(),
             group: self.group.filter(|_| can.sets_group),

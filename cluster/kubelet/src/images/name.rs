@@ -1,6 +1,5 @@
 //! Image names and pull policies, and durations for events about pulls.
 
-use api::core::v1::Container;
 use std::time::Duration;
 
 /// The registry of images that name none.
@@ -123,9 +122,9 @@ pub(crate) enum PullPolicy {
 }
 
 impl PullPolicy {
-    /// Returns the policy of a container. The API server sets a default; without one, an image on the node is enough.
-    pub(crate) fn of(container: &Container) -> PullPolicy {
-        match container.image_pull_policy.as_deref() {
+    /// Parses a policy. The API server sets a default; without one, an image on the node is enough.
+    pub(crate) fn of(name: Option<&str>) -> PullPolicy {
+        match name {
             Some("Always") => PullPolicy::Always,
             Some("Never") => PullPolicy::Never,
             Some(_) | None => PullPolicy::IfNotPresent,

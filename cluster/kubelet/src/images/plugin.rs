@@ -126,7 +126,7 @@ impl Plugin {
             return Ok(Keyring::default());
         }
         let issued = client.create_token(pod.namespace(), &name, &request).await.map_err(|error| error.to_string())?;
-        let token = issued.status.ok_or("the API server issued no token")?.token;
+        let token = issued.status.and_then(|status| status.token).ok_or("the API server issued no token")?;
         self.fetch_credentials(repository, Some(Account { uid: found.uid().to_owned(), annotations }), Some(&token))
             .await
     }

@@ -138,6 +138,7 @@ pub enum Step {
 pub fn pod_actions(view: &View<'_>) -> Decision {
     let mut life = DecisionBuilder::new(view);
     life.record_runtime_state();
+    life.reset_if_asked();
     life.decide_verdict();
     let ending = view.wanted == Wanted::End || life.record.verdict.is_some() || life.is_complete();
     let mut ended = false;

@@ -6,9 +6,9 @@
 //!
 //! Containers get only what is allocated, and the node counts it from the moment of the grant.
 
-use super::record::Record;
-use super::spec::{containers, sizes};
-use api::core::v1::{Container, Pod, ResourceRequirements};
+use super::record::{Record, SANDBOX};
+use super::spec::{containers, shared_sizes, sizes};
+use api::core::v1::{Pod, ResourceRequirements};
 use std::sync::Arc;
 
 impl Record {
@@ -17,16 +17,23 @@ impl Record {
         self.allocated.get(name).or(self.container(name).sizes.as_ref())
     }
 
+    /// Returns the sizes that are granted to the pod as a whole.
+    pub(super) fn shared_allocation(&self) -> Option<&ResourceRequirements> {
+        self.allocated.get(SANDBOX)
+    }
+
     /// Grants the sizes in the pod's spec.
     pub(super) fn allocate(&mut self, pod: &Pod) {
         self.allocated = containers(pod).iter().map(|it| (it.name().to_owned(), sizes(it.container))).collect();
+        self.allocated.extend(shared_sizes(pod).map(|sizes| (SANDBOX.to_owned(), sizes)));
     }
 
     /// Returns whether the pod's spec asks for other sizes than are granted.
     pub fn awaits_allocation(&self, pod: &Pod) -> bool {
-        containers(pod)
-            .iter()
-            .any(|it| self.allocation(it.name()).is_some_and(|granted| *granted != sizes(it.container)))
+        self.shared_allocation() != shared_sizes(pod).as_ref()
+            || containers(pod)
+                .iter()
+                .any(|it| self.allocation(it.name()).is_some_and(|granted| *granted != sizes(it.container)))
     }
 
     /// Returns the pod with the sizes that are granted in place of those that it asks for.
@@ -37,17 +44,23 @@ impl Record {
         {
             for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
                 if let Some(granted) = self.allocation(&container.name) {
-                    container.resources = Some(with_sizes(container, granted));
+                    container.resources = Some(with_sizes(container.resources.as_ref(), granted));
                 }
+            }
+            if let Some(granted) = self.shared_allocation() {
+                spec.resources = Some(with_sizes(spec.resources.as_ref(), granted));
             }
         }
         pod
     }
 }
 
-/// Returns a container's resources with other CPU and memory.
-pub(super) fn with_sizes(container: &Container, sizes: &ResourceRequirements) -> ResourceRequirements {
-    let mut resources = container.resources.clone().unwrap_or_default();
+/// Returns resources with other CPU and memory.
+pub(super) fn with_sizes(
+    resources: Option<&ResourceRequirements>,
+    sizes: &ResourceRequirements,
+) -> ResourceRequirements {
+    let mut resources = resources.cloned().unwrap_or_default();
     for (list, by) in [(&mut resources.requests, &sizes.requests), (&mut resources.limits, &sizes.limits)] {
         let mut amounts = list.take().unwrap_or_default();
         amounts.retain(|name, _| !matches!(name.as_str(), "cpu" | "memory"));
@@ -82,6 +95,18 @@ mod tests {
         assert_eq!(granted(&record, &larger), [1000, 1]);
         record.allocate(&larger);
         assert_eq!(granted(&record, &larger), [3000, 1]);
+    }
+
+    #[test]
+    fn the_sizes_of_the_pod_as_a_whole_are_granted_in_the_same_way() {
+        let shared = |cpu: &str| -> Arc<Pod> {
+            let spec = json!({"containers": [{"name": "a"}], "resources": {"requests": {"cpu": cpu}}});
+            Arc::new(serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap())
+        };
+        let mut record = Record::new(&shared("1"), &Listing::default(), Timestamp::UNIX_EPOCH);
+        assert_eq!(granted(&record, &shared("3")), [1000]);
+        record.allocate(&shared("3"));
+        assert_eq!(granted(&record, &shared("3")), [3000]);
     }
 
     #[test]

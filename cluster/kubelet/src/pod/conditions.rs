@@ -2,13 +2,13 @@
 
 use super::life::DecisionBuilder;
 use super::record::{FailureKind, Resize, UNKNOWN_REASON, Verdict};
-use super::spec::Kind;
+use super::spec::{self, Kind};
 use api::Time;
 use api::core::v1::{ContainerStateTerminated, ContainerStatus, PodCondition, PodStatus};
 use api::object::seconds;
 
 /// Conditions that the agent owns. It leaves others as they are.
-const OWN_CONDITIONS: [&str; 7] = [
+const OWN_CONDITIONS: [&str; 8] = [
     "PodReadyToStartContainers",
     "Initialized",
     "Ready",
@@ -16,6 +16,7 @@ const OWN_CONDITIONS: [&str; 7] = [
     "PodScheduled",
     "PodResizePending",
     "PodResizeInProgress",
+    "AllContainersRestarting",
 ];
 /// Condition of a pod that was terminated for an external reason. Others write it too, with other reasons.
 const DISRUPTION: &str = "DisruptionTarget";
@@ -60,8 +61,24 @@ pub(super) fn conditions(life: &DecisionBuilder<'_>, status: &PodStatus) -> Vec<
     let replaced = disruption.as_ref().map_or("", |content| content.kind);
     let foreign = life.view.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let foreign = foreign.filter(|it| !OWN_CONDITIONS.contains(&it.type_.as_str()) && it.type_ != replaced).cloned();
-    let own = content.into_iter().chain(resize(life)).chain(disruption).map(|content| condition(life, content));
+    let own = content
+        .into_iter()
+        .chain(resize(life))
+        .chain(restart_of_all(life))
+        .chain(disruption)
+        .map(|content| condition(life, content));
     foreign.chain(own).collect()
+}
+
+/// Returns the condition of a pod whose rules can restart all of its containers.
+fn restart_of_all(life: &DecisionBuilder<'_>) -> Option<ConditionContent> {
+    let holds = life.is_restarting_all();
+    spec::can_restart_all(life.view.pod).then(|| ConditionContent {
+        kind: "AllContainersRestarting",
+        holds,
+        reason: holds.then_some("RestartAllContainersStarted"),
+        message: holds.then(|| "container exited with restart policy rule".to_owned()),
+    })
 }
 
 /// Returns the condition for a resize that is not finished, if there is one.

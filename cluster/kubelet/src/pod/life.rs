@@ -219,7 +219,7 @@ impl<'a> DecisionBuilder<'a> {
     pub(super) fn failed_to_initialize(&self) -> bool {
         let initial = self.containers.iter().filter(|named| named.kind == Kind::Init);
         let failed = |named: &&Named<'_>| match self.state(named.name()) {
-            State::Ended(exit) => exit.code != 0 && !spec::restarts(self.view.pod, **named, exit.code),
+            State::Ended(exit) => exit.code != 0 && !self.starts_again(**named, exit.code),
             State::Fresh | State::Starting | State::Created(_) | State::Running(..) => false,
         };
         initial.filter(failed).count() > 0
@@ -238,14 +238,17 @@ impl<'a> DecisionBuilder<'a> {
     pub(super) fn starts_again(&self, named: Named<'_>, code: i32) -> bool {
         let record = self.record.container(named.name());
         let is_replaced = record.id.is_some() && record.id == record.replaced;
-        (is_replaced || spec::restarts(self.view.pod, named, code)) && !spec::at_most_once(self.view.pod, named)
+        (is_replaced || record.is_reset() || spec::restarts(self.view.pod, named, code))
+            && !spec::at_most_once(self.view.pod, named)
     }
 
-    /// Returns the sizes that a container runs with and those that are granted to it, if they differ.
+    /// Returns the sizes that a container runs with and those that are granted to it, if they or the pod's differ.
     pub(super) fn pending_resize(&self, named: Named<'_>) -> Option<(&ResourceRequirements, &ResourceRequirements)> {
         let runs = matches!(self.state(named.name()), State::Running(..));
         let (from, to) = (self.record.container(named.name()).sizes.as_ref()?, self.record.allocation(named.name())?);
-        (runs && from != to).then_some((from, to))
+        let is_shared_stale =
+            self.record.container(named.name()).shared_sizes.as_ref() != self.record.shared_allocation();
+        (runs && (from != to || is_shared_stale)).then_some((from, to))
     }
 
     /// Returns whether the image in a container's spec has changed since its latest start.

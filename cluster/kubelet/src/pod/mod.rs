@@ -12,20 +12,22 @@
 //! - [`Record`] outlives the agent: number of starts of each container, their exits, the pod's verdict.
 //! - [`Facts`] live as long as the agent: probe results, hooks, failures of the runtime.
 //!
-//! **Invariant:** under restartPolicy Never, a regular container starts at most once, and a terminal phase never
-//! changes (`random_lifecycles_keep_the_invariants` in tests).
+//! **Invariant:** under restartPolicy Never, a regular container starts at most once unless a rule restarts it, and
+//! a terminal phase never changes (`random_lifecycles_keep_the_invariants` in tests).
 
 mod actions;
 mod allocation;
 mod conditions;
 mod life;
 mod record;
+mod restart_all;
 mod spec;
 mod status;
 mod steps;
 #[cfg(test)]
 mod tests;
 mod token;
+pub(crate) mod users;
 pub(crate) mod volumes;
 
 pub use actions::{Decision, Step, Stop, View, Wanted, pod_actions};
@@ -36,6 +38,6 @@ pub use record::{
     ContainerRecord, EVICTED, Eviction, Facts, Failure, FailureKind, Hook, ProbeResults, Record, Resize, SANDBOX,
     VOLUMES, Verdict, Volumes,
 };
-pub use spec::{Kind, Named, containers, ephemeral, find, grace, policy_is_never, sizes};
+pub use spec::{Kind, Named, containers, ephemeral, find, grace, policy_is_never, shared_sizes, sizes};
 pub(crate) use status::shown;
 pub(crate) use token::token_request;

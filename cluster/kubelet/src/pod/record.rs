@@ -42,9 +42,12 @@ pub struct Record {
     pub initialized: Option<String>,
     /// Containers by name.
     pub containers: BTreeMap<String, ContainerRecord>,
-    /// CPU and memory that the node has granted, by container.
+    /// CPU and memory that the node has granted, by container, and under [`SANDBOX`] for the pod as a whole.
     #[serde(default)]
     pub allocated: BTreeMap<String, ResourceRequirements>,
+    /// The node's user and group ID to which root in the pod's user namespace is mapped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_host_id: Option<u32>,
     /// The final decision about the pod, if there is one.
     pub verdict: Option<Verdict>,
     /// Details of the pod's eviction, if the node evicts it.
@@ -86,6 +89,12 @@ pub struct ContainerRecord {
     /// CPU and memory that the latest container runs with, in the form of [`sizes`](super::sizes); `None` if unknown.
     #[serde(default)]
     pub sizes: Option<ResourceRequirements>,
+    /// CPU and memory of the pod as a whole that the latest container runs with, if the pod has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_sizes: Option<ResourceRequirements>,
+    /// Value of `starts` at the last restart of all containers.
+    #[serde(default)]
+    pub reset_starts: u32,
     /// Id of the last container that the agent stopped in order to restart it. Its exit code does not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced: Option<String>,
@@ -151,6 +160,8 @@ pub struct Facts {
     pub ending: Option<Duration>,
     /// Images for the next start, by container name.
     pub images: BTreeMap<String, Image>,
+    /// Ids of the images that were found for volumes, by volume name.
+    pub volume_images: BTreeMap<String, String>,
     pub volumes: Volumes,
     /// True if the node is under disk pressure: nothing of the pod may stay once it has terminated, not even its logs.
     pub reclaim: bool,
@@ -300,6 +311,7 @@ impl Record {
             initialized: None,
             containers: BTreeMap::new(),
             allocated: BTreeMap::new(),
+            first_host_id: None,
             verdict: None,
             eviction: None,
         };
@@ -349,6 +361,8 @@ static NEVER_STARTED: ContainerRecord = ContainerRecord {
     last: None,
     backoff_s: 0,
     sizes: None,
+    shared_sizes: None,
+    reset_starts: 0,
     replaced: None,
 };
 
@@ -372,13 +386,9 @@ fn restored(status: &ContainerStatus, wall: Timestamp) -> Option<ContainerRecord
     Some(ContainerRecord {
         starts: u32::try_from(status.restart_count).unwrap_or(0).saturating_add(1),
         id: status.container_id.as_deref().map(bare_id),
-        image: String::new(),
         image_id: status.image_id.clone(),
         exit: Some(exit),
-        last: None,
-        backoff_s: 0,
-        sizes: None,
-        replaced: None,
+        ..ContainerRecord::default()
     })
 }
 

@@ -1,7 +1,9 @@
 //! Reads the containers and their policies from a pod's spec.
 
 use api::QuantityText;
-use api::core::v1::{Container, EphemeralContainer, Pod, PodSpec, ResourceRequirements};
+use api::core::v1::{
+    Container, ContainerRestartRuleOnExitCodes, EphemeralContainer, Pod, PodSpec, ResourceRequirements,
+};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,6 +75,11 @@ pub fn ephemeral(pod: &Pod) -> Vec<Container> {
 /// Returns the part of a container's resources that can change while it runs.
 pub fn sizes(container: &Container) -> ResourceRequirements {
     container.resources.as_ref().map(resizable).unwrap_or_default()
+}
+
+/// Returns the CPU and memory of the pod as a whole, if it has any.
+pub fn shared_sizes(pod: &Pod) -> Option<ResourceRequirements> {
+    pod.spec.as_ref()?.resources.as_ref().map(resizable)
 }
 
 /// Returns the CPU and memory among resources.
@@ -171,17 +178,7 @@ pub(super) fn restarts(pod: &Pod, named: Named<'_>, code: i32) -> bool {
     if named.kind == Kind::Ephemeral {
         return false;
     }
-    let rules = named.container.restart_policy_rules.iter().flatten();
-    let fits = |rule: &&api::core::v1::ContainerRestartRule| {
-        let Some(codes) = &rule.exit_codes else { return false };
-        let among = codes.values.iter().flatten().any(|value| *value == code);
-        match codes.operator.as_str() {
-            "In" => among,
-            "NotIn" => !among,
-            _ => false,
-        }
-    };
-    if named.kind != Kind::Sidecar && rules.filter(|rule| rule.action == "Restart").any(|rule| fits(&rule)) {
+    if action(named.container, code).is_some() {
         return true;
     }
     let own = named.container.restart_policy.as_deref();
@@ -195,16 +192,31 @@ pub(super) fn restarts(pod: &Pod, named: Named<'_>, code: i32) -> bool {
     }
 }
 
+/// Returns the action of the first restart rule that matches an exit code.
+pub(super) fn action(container: &Container, code: i32) -> Option<&str> {
+    let matches = |codes: &ContainerRestartRuleOnExitCodes| {
+        let is_listed = codes.values.iter().flatten().any(|value| *value == code);
+        codes.operator == if is_listed { "In" } else { "NotIn" }
+    };
+    let mut rules = container.restart_policy_rules.iter().flatten();
+    rules.find(|rule| rule.exit_codes.as_ref().is_some_and(matches)).map(|rule| rule.action.as_str())
+}
+
+/// Returns whether a rule can restart all containers of the pod.
+pub(super) fn can_restart_all(pod: &Pod) -> bool {
+    pod.spec.as_ref().is_some_and(api::pod::can_restart_all)
+}
+
 /// Returns the pod's restartPolicy.
 pub(super) fn policy(pod: &Pod) -> &str {
     pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).unwrap_or("Always")
 }
 
 /// Returns whether a container may start only once: a regular one without restart rules of its own, in a pod with
-/// restartPolicy Never.
+/// restartPolicy Never that cannot restart as a whole.
 pub(super) fn at_most_once(pod: &Pod, named: Named<'_>) -> bool {
     let own = named.container.restart_policy.is_some() || named.container.restart_policy_rules.is_some();
-    named.kind == Kind::Regular && policy_is_never(pod) && !own
+    named.kind == Kind::Regular && policy_is_never(pod) && !own && !can_restart_all(pod)
 }
 
 /// Returns whether the pod's restartPolicy is Never.

@@ -84,7 +84,7 @@ fn keep_completed(life: &DecisionBuilder<'_>, status: &mut PodStatus) {
     for ((now, before), named) in status.init_container_statuses.iter_mut().flatten().zip(before).zip(&life.containers)
     {
         let is_final = named.kind == Kind::Init && code(before) == Some(0) && spec::policy(life.view.pod) != "Always";
-        if is_final && code(now).is_none() {
+        if is_final && code(now).is_none() && !spec::can_restart_all(life.view.pod) {
             now.clone_from(before);
         }
     }
@@ -202,7 +202,7 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
     let last = record.last.as_ref().map(|(id, exit)| ended_state(id.as_ref(), exit, scheme));
     // A start counts only once it has happened, because it can be undone until then.
     let pending = u32::from(matches!(life.state(named.name()), State::Starting | State::Created(_)));
-    let resources = |sizes| with_sizes(named.container, sizes);
+    let resources = |sizes| with_sizes(named.container.resources.as_ref(), sizes);
     // The scheduler would otherwise count a pod that waits to start with sizes that it was refused.
     let shows_sizes =
         record.starts > pending || matches!(life.view.facts.resize, Resize::Deferred(_) | Resize::Infeasible(_));
@@ -240,6 +240,10 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
                     status.last_state = Some(ended_state(record.id.as_ref(), &exit, scheme));
                     waiting_for(life, named, failure.kind, &failure.message)
                 }
+                None if !is_over && record.is_reset() && life.backoff_left(named.name(), &exit).is_zero() => {
+                    status.last_state = Some(ended_state(record.id.as_ref(), &exit, scheme));
+                    waiting_state("RestartingAllContainers", None)
+                }
                 None => ended_or_backoff(life, named, &mut status, record, &exit),
             }
         }
@@ -247,7 +251,9 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
             status.container_id = record.last.as_ref().and_then(|(id, _)| full_id(id));
             match (failure.filter(|failure| failure.is_of_creation()), &record.last) {
                 (Some(failure), _) => waiting_for(life, named, failure.kind, &failure.message),
-                (None, Some((_, exit))) if looks_final(life, named, exit) => waiting_state("ContainerCreating", None),
+                (None, Some((_, exit))) if record.reset_starts > 0 || looks_final(life, named, exit) => {
+                    waiting_state("ContainerCreating", None)
+                }
                 (None, Some((id, exit))) => ended_state(id.as_ref(), exit, scheme),
                 (None, None) => waiting(life),
             }
@@ -278,6 +284,7 @@ fn volume_mounts(life: &DecisionBuilder<'_>, named: Named<'_>) -> Option<Vec<Vol
             mount_path: mount.mount_path.clone(),
             read_only,
             recursive_read_only: read_only.map(|_| mode.to_owned()),
+            volume_status: None,
         }
     };
     let mounts = named.container.volume_mounts.as_ref().filter(|mounts| !mounts.is_empty())?;

@@ -24,6 +24,9 @@ const MIN_GRACE: Duration = Duration::from_secs(2);
 impl<'a> DecisionBuilder<'a> {
     /// Chooses the next step of a pod that has to run.
     pub(super) fn run(&mut self) {
+        if self.is_restarting_all() {
+            return self.kill_reset();
+        }
         self.stop_strays();
         self.stop_unhealthy();
         if self.is_busy() {
@@ -235,7 +238,7 @@ impl<'a> DecisionBuilder<'a> {
     /// starts it again.
     pub(super) fn is_done_or_restarts(&mut self, named: Named<'a>, exit: &Exit) -> bool {
         let here = self.is_here(self.current(named.name()));
-        if named.kind == Kind::Init && here && exit.code == 0 {
+        if named.kind == Kind::Init && here && exit.code == 0 && !self.record.container(named.name()).is_reset() {
             return true;
         }
         self.restart(named, exit);
@@ -300,7 +303,9 @@ impl<'a> DecisionBuilder<'a> {
             last: before.exit.clone().map(|exit| (before.id.clone(), exit)).or_else(|| before.last.clone()),
             backoff_s,
             sizes: self.record.allocation(named.name()).cloned().or_else(|| Some(spec::sizes(named.container))),
+            shared_sizes: self.record.shared_allocation().cloned(),
             replaced: before.replaced.clone(),
+            reset_starts: before.reset_starts,
         };
         self.step = Some(Step::Start { container: named.name().to_owned(), attempt: before.starts });
         let mut planned = self.record.clone();
@@ -418,9 +423,15 @@ impl<'a> DecisionBuilder<'a> {
 }
 
 impl ContainerRecord {
+    /// Returns whether the latest start was before a restart of all containers, so that another has to follow.
+    pub(super) fn is_reset(&self) -> bool {
+        self.starts > 0 && self.starts == self.reset_starts
+    }
+
     /// Undoes a start that certainly did not happen.
     pub fn undo_start(&mut self) {
         self.starts = self.starts.saturating_sub(1);
+        self.reset_starts = self.reset_starts.min(self.starts);
         if let Some((id, exit)) = self.last.take() {
             self.id = id;
             self.exit = Some(exit);

@@ -9,8 +9,9 @@ pub(crate) fn token_request(pod: &Pod, audience: &str, seconds: Option<i64>) -> 
     let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
     let account = account.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".to_owned());
     let request = TokenRequest {
-        spec: TokenRequestSpec {
-            audiences: Some(audience.to_owned()).into_iter().filter(|audience| !audience.is_empty()).collect(),
+        spec: Some(TokenRequestSpec {
+            audiences: (!audience.is_empty()).then(|| vec![audience.to_owned()]),
+            attestations: None,
             expiration_seconds: seconds,
             bound_object_ref: Some(BoundObjectReference {
                 api_version: Some("v1".to_owned()),
@@ -18,7 +19,7 @@ pub(crate) fn token_request(pod: &Pod, audience: &str, seconds: Option<i64>) -> 
                 name: Some(pod.name().to_owned()),
                 uid: Some(pod.uid().to_owned()),
             }),
-        },
+        }),
         ..TokenRequest::default()
     };
     (account, request)

@@ -13,8 +13,6 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The `User-Agent` of probes.
-const PROBE_AGENT: &str = "kube-probe/1.35";
 /// Timeout of a hook's action. In Kubernetes, only the grace period limits it.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Delay before a hook's command is sent again to a runtime that did not respond.
@@ -67,7 +65,7 @@ impl Check {
             };
             Check::Exec(exec.command.iter().flatten().map(|word| expand(word, value)).collect())
         } else if let Some(get) = &probe.http_get {
-            http(get, container, ip, PROBE_AGENT)
+            http(get, container, ip, &user_agent("probe"))
         } else if let Some(tcp) = &probe.tcp_socket {
             tcp_to(tcp.host.as_deref(), &tcp.port, container, ip)
         } else if let Some(grpc) = &probe.grpc {
@@ -86,7 +84,7 @@ impl Check {
         if let Some(exec) = &hook.exec {
             Check::Exec(exec.command.clone().unwrap_or_default())
         } else if let Some(get) = &hook.http_get {
-            http(get, container, ip, "kube-lifecycle/1.35")
+            http(get, container, ip, &user_agent("lifecycle"))
         } else if let Some(sleep) = &hook.sleep {
             Check::Sleep(Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or(0)))
         } else {
@@ -174,6 +172,10 @@ pub(super) fn dial_error(address: &str, error: &io::Error) -> String {
     }
 }
 
+fn user_agent(purpose: &str) -> String {
+    format!("kube-{purpose}/{}", api::release::name())
+}
+
 fn http(get: &HTTPGetAction, container: &Container, ip: IpAddr, agent: &str) -> Check {
     match Get::new(get, container, ip, agent) {
         Ok(get) => Check::Http(get),
@@ -221,7 +223,7 @@ async fn grpc(address: &str, service: &str, limit: Duration) -> Result<(), Strin
         }
     };
     let left = deadline - Instant::now();
-    match timeout(left, health::check(Box::new(stream), address, PROBE_AGENT, service)).await {
+    match timeout(left, health::check(Box::new(stream), address, &user_agent("probe"), service)).await {
         Ok(Ok(ServingStatus::Serving)) => Ok(()),
         Ok(Ok(status)) => Err(format!("service unhealthy (responded with {:?})", status.name())),
         Ok(Err(CallError::Status { code: code::UNIMPLEMENTED, message })) => Err(format!(

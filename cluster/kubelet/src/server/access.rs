@@ -192,7 +192,7 @@ impl<T: Clone> TtlCache<T> {
 impl Reviews for Client {
     fn user<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Option<UserInfo>, String>> {
         Box::pin(async move {
-            let spec = TokenReviewSpec { token: Some(token.to_owned()), ..TokenReviewSpec::default() };
+            let spec = TokenReviewSpec { token: token.to_owned(), ..TokenReviewSpec::default() };
             let review = TokenReview { spec, ..TokenReview::default() };
             let result: TokenReview =
                 create_review(self, "/apis/authentication.k8s.io/v1/tokenreviews", &review).await?;

@@ -44,7 +44,7 @@ fn cpu_and_memory(text: &mut Text, prefix: &str, series: &[(Vec<(&str, &str)>, U
 
 /// Adds the state of the agent to `/metrics`.
 pub(super) fn agent(text: &mut Text, node: &str, pods: &[KnownPod]) {
-    telemetry::process::write_version(text, crate::config::VERSION);
+    telemetry::process::write_version(text, &api::release::version());
     text.family("kubelet_node_name", Kind::Gauge, "The node's name.").sample(&[("node", node)], 1);
     let states = pods.iter().flat_map(|pod| &pod.listing.containers).map(|it| match it.state {
         ContainerState::Created => "created",

@@ -1,13 +1,13 @@
-//! The environment of a container: values, the downward API, ConfigMaps, Secrets and Services.
+//! The environment of a container: values, the downward API, ConfigMaps, Secrets, files and Services.
 //!
 //! Variables come in this order: those of `envFrom`, those of `env`, those of Services. A later one replaces an earlier
 //! one of the same name, except that those of Services replace nothing.
 
 use super::downward::{self, Addresses};
-use super::services;
+use super::{env_file, services};
 use crate::config::AgentConfig;
 use api::ObjectExt;
-use api::core::v1::{ConfigMap, Container, EnvVarSource, Pod, Secret, Service};
+use api::core::v1::{ConfigMap, Container, EnvVarSource, FileKeySelector, Pod, Secret, Service};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -18,6 +18,8 @@ pub(crate) struct Sources {
     pub(crate) config_maps: BTreeMap<String, ConfigMap>,
     /// Secrets by name: those that the container refers to and that exist.
     pub(crate) secrets: BTreeMap<String, Secret>,
+    /// The files that the container refers to and that exist, by volume and path; `None` on a node without files.
+    pub(crate) files: Option<BTreeMap<(String, String), String>>,
     /// All known Services, of any namespace.
     pub(crate) services: Vec<Arc<Service>>,
 }
@@ -141,8 +143,14 @@ fn resolve(
         let why = || format!("couldn't find key {} in Secret {}/{}", key.key, pod.namespace(), key.name);
         return required(value, key.optional, why)?.map(|value| text(&key.name, &key.key, &value.0)).transpose();
     }
-    if let Some(file) = &source.file_key_ref {
-        return Err(format!("fileKeyRef of volume {} is not supported by this node", file.volume_name));
+    if let (Some(FileKeySelector { volume_name, path, key, optional }), Some(files)) =
+        (&source.file_key_ref, &sources.files)
+    {
+        let file = format!("file {path:?} of volume {volume_name:?}");
+        let text =
+            required(files.get(&(volume_name.clone(), path.clone())), *optional, || format!("{file} not found"))?;
+        let value = env_file::find(text.map_or("", String::as_str), key).map_err(|why| format!("{file}: {why}"))?;
+        return required(value, *optional, || format!("environment variable key {key:?} not found in {file}"));
     }
     Ok(None)
 }
@@ -244,7 +252,7 @@ mod tests {
         let sources = Sources {
             config_maps: [("m".to_owned(), ConfigMap { data: Some(map.into()), ..ConfigMap::default() })].into(),
             secrets: [("s".to_owned(), Secret { data: Some(data), ..Secret::default() })].into(),
-            services: Vec::new(),
+            ..Sources::default()
         };
         let metadata =
             ObjectMeta { name: Some("p".to_owned()), namespace: Some("d".to_owned()), ..ObjectMeta::default() };

@@ -10,6 +10,7 @@
 //! Errors are texts for the user: a container's status shows them as the message of `CreateContainerConfigError`.
 
 mod downward;
+mod env_file;
 mod environment;
 mod network;
 mod resources;
@@ -105,7 +106,6 @@ pub(crate) fn container(start: Start<'_>, node: &AgentConfig) -> Result<Containe
         tty: container.tty == Some(true),
         resources: resources::container(pod, container, node),
         security: security::container(pod, container, image, node)?,
-        namespaces: namespaces(pod),
         process_target: process_target(pod, &container.name, listing)?,
         termination_message_path: container.termination_message_path.clone().unwrap_or_default(),
         termination_message_from_log: container.termination_message_policy.as_deref() == Some("FallbackToLogsOnError"),
@@ -142,6 +142,5 @@ fn namespaces(pod: &Pod) -> Namespaces {
         host_pid: spec.host_pid == Some(true),
         host_ipc: spec.host_ipc == Some(true),
         shared_pid: spec.share_process_namespace == Some(true),
-        own_users: spec.host_users == Some(false),
     }
 }

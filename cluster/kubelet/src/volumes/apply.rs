@@ -42,6 +42,7 @@ pub(crate) async fn set_up(
     now: Timestamp,
 ) -> Result<(), String> {
     match (plan, folder) {
+        (Plan::Image, _) => Ok(()),
         (Plan::HostPath(host_path), _) => check(host_path).await,
         (Plan::EmptyDir { medium, group }, Some(folder)) => {
             provide(mounts, folder, *medium, *group).await.map_err(|error| error.to_string())

@@ -8,7 +8,7 @@ use super::nfs::Export;
 use super::{Volumes, host_path};
 use crate::folders::Folders;
 use crate::ownership;
-use crate::pod::volumes::is_read_only;
+use crate::pod::volumes::{check_mode, is_read_only};
 use api::codec::Decode;
 use api::core::v1::{HostPathVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use api::volume::{self, NFS_PROVISIONER, PROVISIONED_BY, local_path};
@@ -35,21 +35,22 @@ async fn create_parent(path: &str) -> io::Result<()> {
 impl Volumes {
     /// Prepares the storage of a claim and makes `link` point to it if it is on the node. Idempotent.
     pub(super) async fn link_claim(&self, pod: &Pod, source: &Volume, link: &str) -> Result<(), String> {
-        if self.csi_path(pod, &source.name).is_some() || self.claim_path(pod, &source.name, link).await.is_some() {
+        if self.storage_path(pod, &source.name).await.is_some() {
             return Ok(());
         }
         let bound = self.bound_volume(pod, source).await?;
         if api::csi::source(&bound).is_some() {
             return self.mount_csi(pod, source, Some(&bound)).await;
         }
-        if let Some(export) = bound.spec.as_ref().and_then(Export::of) {
+        let is_block = check_mode(pod, source, &bound)?;
+        if let Some(export) = bound.spec.as_ref().and_then(Export::of).filter(|_| !is_block) {
             return self.mount_nfs(pod, source, &bound, &export).await.map_err(|error| error.to_string());
         }
-        let path = self.provide(&bound).await?;
+        let path = self.provide(&bound, is_block).await?;
         let failed = |error: io::Error| format!("{path}: {error}");
         // As upstream, the files of a hostPath keep their owners.
         let is_owned = !is_read_only(source) && bound.spec.as_ref().is_some_and(|spec| spec.host_path.is_none());
-        if let Some(group) = ownership::group(pod).filter(|_| is_owned) {
+        if let Some(group) = ownership::group(pod).filter(|_| is_owned && !is_block) {
             self.apply_group(pod, bound.name(), &path, group).await.map_err(failed)?;
         }
         create_parent(link).await.map_err(failed)?;
@@ -87,9 +88,13 @@ impl Volumes {
         Ok(false)
     }
 
-    /// Returns the path of a claim's data, if it is linked or mounted from NFS.
-    pub(super) async fn claim_path(&self, pod: &Pod, volume: &str, link: &str) -> Option<String> {
-        if let Ok(path) = fs::read_link(link).await {
+    /// Returns the path of a volume's data, if a driver has mounted it, or it is linked or mounted from NFS.
+    pub(super) async fn storage_path(&self, pod: &Pod, volume: &str) -> Option<String> {
+        if let Some(path) = self.csi_path(pod, volume) {
+            return Some(path);
+        }
+        let link = Layout::new(&self.folders, pod.uid()).volume(Kind::Claim, volume)?;
+        if let Ok(path) = fs::read_link(&link).await {
             return Some(path);
         }
         let folder = self.nfs_folder(pod, volume);
@@ -146,8 +151,11 @@ impl Volumes {
     }
 
     /// Returns the path of a volume's data, which it creates if the volume is new.
-    async fn provide(&self, volume: &PersistentVolume) -> Result<String, String> {
+    async fn provide(&self, volume: &PersistentVolume, is_block: bool) -> Result<String, String> {
         let spec = volume.spec.clone().unwrap_or_default();
+        if is_block && spec.local.is_none() {
+            return Err(format!("persistentvolume {:?} has volumeMode Block, which needs csi or local", volume.name()));
+        }
         if spec.csi.is_some_and(|csi| csi.driver == local_path::DRIVER) {
             let path = directory(&self.folders, volume.name());
             let failed = |error: io::Error| format!("{path}: {error}");
@@ -155,8 +163,8 @@ impl Volumes {
             fs::create_dir_all(&path, VOLUME_MODE).await.map_err(failed)?;
             return Ok(path);
         }
-        let local =
-            spec.local.map(|local| HostPathVolumeSource { path: local.path, type_: Some("Directory".to_owned()) });
+        let type_ = Some(if is_block { "BlockDevice" } else { "Directory" }.to_owned());
+        let local = spec.local.map(|local| HostPathVolumeSource { path: local.path, type_ });
         let unsupported = || {
             format!(
                 "persistentvolume {:?} has a source that is not supported by this node; use csi, nfs, local or \

@@ -1,7 +1,6 @@
 //! The kinds of volumes that this node supports, and their directories.
 
 use crate::folders::Folders;
-use crate::pod::containers;
 use crate::pod::volumes::used;
 use api::core::v1::{Pod, Volume};
 
@@ -19,6 +18,8 @@ pub(crate) enum Kind {
     /// An inline volume of a CSI driver.
     Csi,
     Nfs,
+    /// The files of an image, which the runtime mounts.
+    Image,
 }
 
 impl Kind {
@@ -37,6 +38,7 @@ impl Kind {
             (Kind::Claim, volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some()),
             (Kind::Csi, volume.csi.is_some()),
             (Kind::Nfs, volume.nfs.is_some()),
+            (Kind::Image, volume.image.is_some()),
         ];
         if let Some((kind, _)) = supported.into_iter().find(|(_, is_it)| *is_it) {
             return Ok(kind);
@@ -53,7 +55,7 @@ impl Kind {
     pub(super) fn folder(self) -> Option<&'static str> {
         match self {
             Kind::EmptyDir => Some("kubernetes.io~empty-dir"),
-            Kind::HostPath => None,
+            Kind::HostPath | Kind::Image => None,
             Kind::ConfigMap => Some("kubernetes.io~configmap"),
             Kind::Secret => Some("kubernetes.io~secret"),
             Kind::DownwardApi => Some("kubernetes.io~downward-api"),
@@ -68,7 +70,7 @@ impl Kind {
     /// sources.
     pub(crate) fn is_written(self) -> bool {
         match self {
-            Kind::EmptyDir | Kind::HostPath | Kind::Claim | Kind::Csi | Kind::Nfs => false,
+            Kind::EmptyDir | Kind::HostPath | Kind::Claim | Kind::Csi | Kind::Nfs | Kind::Image => false,
             Kind::ConfigMap | Kind::Secret | Kind::DownwardApi | Kind::Projected => true,
         }
     }
@@ -77,7 +79,6 @@ impl Kind {
 /// Returns the name of a volume's source, if this node does not support it.
 fn unsupported(volume: &Volume) -> Option<&'static str> {
     let kinds = [
-        ("image", volume.image.is_some()),
         ("iscsi", volume.iscsi.is_some()),
         ("fc", volume.fc.is_some()),
         ("flexVolume", volume.flex_volume.is_some()),
@@ -123,7 +124,7 @@ impl Layout {
         format!("{}/volume-subpaths", self.pod)
     }
 
-    /// Returns the directory of a volume; `None` for a hostPath.
+    /// Returns the directory of a volume; `None` for a hostPath or an image.
     pub(crate) fn volume(&self, kind: Kind, name: &str) -> Option<String> {
         kind.folder().map(|folder| format!("{}/{folder}/{name}", self.volumes()))
     }
@@ -132,18 +133,6 @@ impl Layout {
     pub(crate) fn sub_path(&self, volume: &str, container: &str, index: usize) -> String {
         format!("{}/{volume}/{container}/{index}", self.sub_paths())
     }
-}
-
-/// Returns the volumes that can never be set up, with the reasons: containers want them as devices instead of files.
-pub(crate) fn devices(pod: &Pod) -> Vec<(String, String)> {
-    let devices = containers(pod).into_iter().flat_map(|named| {
-        let devices = named.container.volume_devices.iter().flatten();
-        devices.map(move |device| {
-            let why = format!("volumeDevices of container {} are not supported by this node yet", named.name());
-            (device.name.clone(), why)
-        })
-    });
-    devices.collect()
 }
 
 /// Returns the volumes whose files the agent has to keep up to date.

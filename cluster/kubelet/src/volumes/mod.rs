@@ -40,12 +40,12 @@ pub(crate) use statistics::ClaimUsage;
 use crate::config::AgentConfig;
 use crate::csi::{self, Mounter};
 use crate::folders::Folders;
-use crate::pod::volumes::used;
-use crate::runtime::Mount;
+use crate::pod::volumes::{all, is_read_only, used};
+use crate::runtime::{Device, Mount};
 use crate::translate::Addresses;
 use crate::upkeep::logs;
 use api::ObjectExt;
-use api::core::v1::{Container, Pod, Volume};
+use api::core::v1::{Container, Pod, Volume, VolumeDevice};
 use client::plan::reference;
 use client::{Client, Note, Recorder};
 use kind::{Kind, Layout};
@@ -53,6 +53,7 @@ use linux::Linux;
 use linux::mounts::Mounts;
 use mark::sometimes;
 use plan::{Found, Missing, Reference};
+use rt::folder::Folder;
 use rt::fs;
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep, timeout};
@@ -180,11 +181,7 @@ impl Volumes {
         let is_read = |source: &Reference| !matches!(found.get(source), None | Some(Err(Missing::Unknown(_))));
         let mut volumes = used(pod);
         volumes.retain(|volume| !is_adopted || plan::references_of(volume).iter().all(is_read));
-        let mut failures = kind::devices(pod);
-        for (volume, why) in &failures {
-            self.emit_event(pod, format!("MapVolume.SetUp failed for volume \"{volume}\" : {why}"));
-        }
-        failures.extend(self.write(pod, volumes, &found).await);
+        let failures = self.write(pod, volumes, &found).await;
         if let Some((volume, why)) = failures.first() {
             return Err(format!("volume \"{volume}\": {why}"));
         }
@@ -256,8 +253,9 @@ impl Volumes {
         self.recorder.record(&Note { regarding: reference(pod), warning: true, reason, message });
     }
 
-    /// Returns a container's mounts of its pod's volumes, which must be set up. `env` is the container's environment.
-    /// `recursive` is true if the runtime can make mounts below a mount read-only.
+    /// Returns a container's mounts of its pod's volumes, which must be set up. `env` is the container's environment,
+    /// and `images` has the ids for image volumes. `recursive` is true if the runtime can make mounts below a mount
+    /// read-only.
     ///
     /// # Errors
     /// The error in the container's spec or in a subPath.
@@ -266,19 +264,18 @@ impl Volumes {
         pod: &Pod,
         container: &Container,
         env: &[(String, String)],
+        images: &BTreeMap<String, String>,
         recursive: bool,
     ) -> Result<Vec<Mount>, String> {
         let layout = Layout::new(&self.folders, pod.uid());
         let mut mounts = Vec::new();
         for planned in mounts::plan(pod, container, env, &layout, recursive)? {
             let mut mount = planned.mount;
-            if let Some(path) = self.csi_path(pod, &planned.volume) {
-                mount.host_path = path;
-            } else if planned.kind == Kind::Csi {
-                return Err(format!("volume {:?} is not mounted", planned.volume));
-            } else if planned.kind == Kind::Claim {
-                let path = self.claim_path(pod, &planned.volume, &mount.host_path).await;
-                mount.host_path = path.ok_or_else(|| format!("volume {:?} is not mounted", planned.volume))?;
+            let missing = || format!("volume {:?} is not mounted", planned.volume);
+            if matches!(planned.kind, Kind::Claim | Kind::Csi) {
+                mount.host_path = self.storage_path(pod, &planned.volume).await.ok_or_else(missing)?;
+            } else if planned.kind == Kind::Image {
+                mount.image = Some(images.get(&planned.volume).ok_or_else(missing)?.clone());
             }
             if let Some((path, target)) = planned.sub_path {
                 if let Err(error) = apply::bind(&*self.linux.mounts, &mount.host_path, &path, &target).await {
@@ -298,6 +295,35 @@ impl Volumes {
             mounts.push(mount);
         }
         Ok(mounts)
+    }
+
+    /// Returns the block devices that a container gets from its pod's volumes, which must be set up.
+    ///
+    /// # Errors
+    /// One of them is not.
+    pub(crate) async fn devices(&self, pod: &Pod, container: &Container) -> Result<Vec<Device>, String> {
+        let mut devices = Vec::new();
+        for VolumeDevice { name, device_path } in container.volume_devices.iter().flatten() {
+            let only_reads = all(pod).any(|volume| volume.name == *name && is_read_only(volume));
+            devices.push(Device {
+                container_path: device_path.clone(),
+                host_path: self
+                    .storage_path(pod, name)
+                    .await
+                    .ok_or_else(|| format!("volume {name:?} is not mapped"))?,
+                permissions: if only_reads { "r" } else { "rwm" }.to_owned(),
+            });
+        }
+        Ok(devices)
+    }
+
+    /// Reads up to `limit` bytes of a file in an emptyDir.
+    ///
+    /// # Errors
+    /// The path leads out of the volume or to no regular file, or any error of the file system.
+    pub(crate) async fn read_file(&self, pod: &Pod, volume: &str, path: &str, limit: usize) -> io::Result<Vec<u8>> {
+        let folder = Layout::new(&self.folders, pod.uid()).volume(Kind::EmptyDir, volume).unwrap_or_default();
+        Ok(Folder::open(&folder).await?.read_at(path.trim_start_matches('/'), 0, limit).await?.0)
     }
 
     /// Removes a pod's volumes with everything in them.

@@ -2,10 +2,10 @@
 
 use super::kind::{Kind, Layout};
 use super::payload::has_backsteps;
-use crate::pod::volumes::is_read_only;
+use crate::pod::volumes::{all, is_read_only};
 use crate::runtime::{Mount, Propagation};
 use crate::translate::expand;
-use api::core::v1::{Container, Pod, Volume, VolumeMount};
+use api::core::v1::{Container, Pod, VolumeMount};
 use std::collections::BTreeSet;
 
 /// A mount of a container.
@@ -32,16 +32,17 @@ pub(crate) fn plan(
     layout: &Layout,
     recursive: bool,
 ) -> Result<Vec<Planned>, String> {
-    let volumes: Vec<&Volume> = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).collect();
     let mounts = container.volume_mounts.iter().flatten().enumerate();
     let planned = mounts.map(|(index, mount)| {
         let missing = || format!("cannot find volume {:?} to mount into container {:?}", mount.name, container.name);
-        let volume = volumes.iter().find(|volume| volume.name == mount.name).ok_or_else(missing)?;
+        let volume = all(pod).find(|volume| volume.name == mount.name).ok_or_else(missing)?;
         let kind = Kind::of(volume)?;
-        let host_path = layout.volume(kind, &volume.name);
-        let host_path =
-            host_path.or_else(|| volume.host_path.as_ref().map(|it| it.path.clone())).ok_or_else(missing)?;
-        let sub_path = sub_path(mount, env)?;
+        let mut sub_path = sub_path(mount, env)?;
+        let host_path = match (kind, &volume.host_path) {
+            (Kind::Image, _) => sub_path.take().unwrap_or_default(),
+            (_, Some(source)) => source.path.clone(),
+            (_, None) => layout.volume(kind, &volume.name).ok_or_else(missing)?,
+        };
         let propagation = propagation(mount)?;
         let recursive_read_only = recursive_read_only(mount, recursive)
             .map_err(|why| format!("failed to resolve recursive read-only mode: {why}"))?;
@@ -52,9 +53,13 @@ pub(crate) fn plan(
             mount: Mount {
                 container_path: format!("{slash}{}", mount.mount_path),
                 host_path,
-                read_only: mount.read_only == Some(true) || kind.is_written() || is_read_only(volume),
+                image: None,
+                read_only: mount.read_only == Some(true)
+                    || kind.is_written()
+                    || kind == Kind::Image
+                    || is_read_only(volume),
                 recursive_read_only,
-                relabel: !matches!(kind, Kind::HostPath | Kind::Claim | Kind::Csi | Kind::Nfs),
+                relabel: !matches!(kind, Kind::HostPath | Kind::Claim | Kind::Csi | Kind::Nfs | Kind::Image),
                 propagation,
             },
             sub_path: sub_path.map(|path| (path, layout.sub_path(&volume.name, &container.name, index))),
@@ -123,7 +128,7 @@ fn recursive_read_only(mount: &VolumeMount, possible: bool) -> Result<bool, Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::core::v1::{ConfigMapVolumeSource, EmptyDirVolumeSource, HostPathVolumeSource, PodSpec};
+    use api::core::v1::{ConfigMapVolumeSource, EmptyDirVolumeSource, HostPathVolumeSource, PodSpec, Volume};
     use expect_test::{Expect, expect};
 
     /// Checks a mount in a pod with the volumes `e` (emptyDir), `c` (configMap) and `h` (hostPath /srv).

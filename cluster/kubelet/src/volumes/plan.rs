@@ -42,6 +42,8 @@ pub(crate) enum Plan {
     Csi,
     /// A directory of an NFS server.
     Nfs(Export),
+    /// The files of an image, which is pulled with the containers' own.
+    Image,
     /// Files that containers read.
     Files { medium: Medium, payload: Payload },
 }
@@ -136,6 +138,7 @@ pub(crate) fn plan(pod: &Pod, volume: &Volume, found: &Found, node: Node) -> Res
         }
         Kind::Claim => return Ok(Plan::Claim),
         Kind::Csi => return Ok(Plan::Csi),
+        Kind::Image => return Ok(Plan::Image),
         Kind::Nfs => {
             return Ok(Plan::Nfs(Export { source: volume.nfs.clone().unwrap_or_default(), options: Vec::new() }));
         }
@@ -241,7 +244,8 @@ impl PayloadBuilder<'_> {
         wrong
     }
 
-    /// Adds the files of all sources. A later file replaces an earlier one at the same path.
+    /// Adds the files of all sources. A later file replaces an earlier one at the same path. Trust bundles and
+    /// certificates are skipped, of which the API server has warned.
     fn projected(&mut self, projected: &ProjectedVolumeSource) -> Result<(), String> {
         self.mode = projected.default_mode.unwrap_or(DEFAULT_MODE);
         let mut wrong = Vec::new();
@@ -257,10 +261,6 @@ impl PayloadBuilder<'_> {
             } else if let Some(source) = &source.service_account_token {
                 let reference = token(source.audience.as_ref(), source.expiration_seconds);
                 wrong.extend(self.token(&reference, &source.path).err());
-            } else if source.cluster_trust_bundle.is_some() {
-                wrong.push("clusterTrustBundle projection is disabled in this cluster".to_owned());
-            } else if source.pod_certificate.is_some() {
-                wrong.push("podCertificate projection is disabled in this cluster".to_owned());
             }
         }
         aggregate(wrong)

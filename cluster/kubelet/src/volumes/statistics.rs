@@ -1,10 +1,9 @@
 //! The number of volumes, the duration of mounts, and the free space of claims.
 
 use super::Volumes;
-use super::kind::{Kind, Layout};
+use super::kind::Kind;
 use crate::metrics::STORAGE_OPERATION;
-use crate::pod::volumes::used;
-use api::ObjectExt;
+use crate::pod::volumes::{is_device, used};
 use api::core::v1::{Pod, Volume};
 use rt::fs::{self, Space};
 use rt::time::{Instant, timeout};
@@ -50,14 +49,9 @@ impl Volumes {
 
     async fn measure_claims(&self, pod: &Arc<Pod>) -> Vec<ClaimUsage> {
         let mut claims = Vec::new();
-        for volume in used(pod) {
+        for volume in used(pod).into_iter().filter(|volume| !is_device(pod, volume)) {
             let Some(claim) = api::volume::claim_name(pod, volume) else { continue };
-            let link = Layout::new(&self.folders, pod.uid()).volume(Kind::Claim, &volume.name).unwrap_or_default();
-            let path = match self.csi_path(pod, &volume.name) {
-                Some(path) => Some(path),
-                None => self.claim_path(pod, &volume.name, &link).await,
-            };
-            if let Some(path) = path
+            if let Some(path) = self.storage_path(pod, &volume.name).await
                 && let Ok(space) = fs::space(&path).await
             {
                 claims.push(ClaimUsage { pod: pod.clone(), volume: volume.name.clone(), claim, space });
@@ -92,6 +86,7 @@ impl Volumes {
     /// Returns the name of the kubelet's plugin for a volume.
     fn plugin(&self, pod: &Pod, volume: &Volume) -> String {
         let kind = if self.csi_path(pod, &volume.name).is_some() { Ok(Kind::Csi) } else { Kind::of(volume) };
-        kind.map_or("unsupported", |kind| kind.folder().unwrap_or("kubernetes.io~host-path")).replace('~', "/")
+        let in_place = if volume.image.is_some() { "kubernetes.io~image" } else { "kubernetes.io~host-path" };
+        kind.map_or("unsupported", |kind| kind.folder().unwrap_or(in_place)).replace('~', "/")
     }
 }

@@ -1,8 +1,8 @@
 //! Tests of the plans for volumes.
 
-use super::kind::{devices, exposes_metadata, written};
+use super::kind::{exposes_metadata, written};
 use super::plan::{Data, Found, Medium, Missing, Node, Plan, Reference, plan, references};
-use crate::pod::volumes::used;
+use crate::pod::volumes::{check_mode, used};
 use crate::resources::Capacity;
 use crate::translate::Addresses;
 use api::core::v1::Pod;
@@ -194,10 +194,20 @@ fn empty_dirs_are_on_disk_or_in_memory() {
 #[test]
 fn unsupported_sources_are_rejected_by_name() {
     check(json!({"fc": {}}), json!({}), expect!["error: fc volumes are not supported by this node yet"]);
-    let devices_of = json!([{"name": "web", "volumeDevices": [{"name": "v", "devicePath": "/dev/x"}]}]);
-    let pod = pod(&json!([{"name": "v"}]), &json!({"containers": devices_of}));
-    let why = "volumeDevices of container web are not supported by this node yet";
-    assert_eq!(devices(&pod), [("v".to_owned(), why.to_owned())]);
+}
+
+#[test]
+fn containers_must_use_a_volume_in_its_mode() {
+    let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]);
+    let mapping = json!({"containers": [{"name": "web", "volumeDevices": [{"name": "v", "devicePath": "/dev/x"}]}]});
+    let checked = |spec: &Value, mode: &str| {
+        let pod = pod(&volumes, spec);
+        let bound = serde_json::from_value(json!({"metadata": {}, "spec": {"volumeMode": mode}})).unwrap();
+        check_mode(&pod, used(&pod)[0], &bound)
+    };
+    assert_eq!([checked(&mapping, "Block"), checked(&json!({}), "Filesystem")], [Ok(true), Ok(false)]);
+    assert!(checked(&mapping, "Filesystem").unwrap_err().ends_with("specified in volumeDevices"));
+    assert!(checked(&json!({}), "Block").unwrap_err().ends_with("specified in volumeMounts"));
 }
 
 #[test]

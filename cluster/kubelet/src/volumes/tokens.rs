@@ -95,11 +95,12 @@ impl Tokens {
         let (account, request) = token_request(pod, audience, Some(*seconds));
         let answer = self.client.create_token(pod.namespace(), &account, &request).await;
         let answer = answer.map_err(|error| error.to_string())?;
-        let status = answer.status.ok_or("the response contains no token")?;
+        let issued = answer.status.and_then(|status| status.token.zip(status.expiration_timestamp));
+        let (token, expires) = issued.ok_or("the response contains no token")?;
         Ok(Issued {
-            data: Arc::new(Data { keys: [(String::new(), status.token.into())].into(), immutable: false }),
-            expires: status.expiration_timestamp.0,
-            seconds: answer.spec.expiration_seconds.unwrap_or(*seconds),
+            data: Arc::new(Data { keys: [(String::new(), token.into())].into(), immutable: false }),
+            expires: expires.0,
+            seconds: answer.spec.and_then(|spec| spec.expiration_seconds).unwrap_or(*seconds),
         })
     }
 

@@ -237,7 +237,7 @@ fn a_forced_deletion_cuts_a_long_grace_period_short() {
 fn a_grpc_probe_asks_for_health() {
     check(|scene| async move {
         let grpc = |service: &str| {
-            let action = GRPCAction { port: 80, service: Some(service.to_owned()) };
+            let action = GRPCAction { port: 80, service: Some(service.to_owned()), mode: None };
             Probe { grpc: Some(action), failure_threshold: Some(1), ..Probe::default() }
         };
         scene.api.create_pod(&web_probed("a", "hollow/web:1", "Always", &[], grpc("")));

@@ -84,7 +84,7 @@ pub fn parse(text: &str) -> ((String, String), core::Service, EndpointSlice) {
     let slice = EndpointSlice {
         metadata: metadata(&format!("{}-1", words[0])),
         address_type: if words[1].contains(':') { "IPv6" } else { "IPv4" }.to_owned(),
-        endpoints: list("to").unwrap_or_default().into_iter().map(endpoint).collect(),
+        endpoints: Some(list("to").unwrap_or_default().into_iter().map(endpoint).collect()),
         ports: Some(protocols.iter().map(at).collect()),
     };
     (("default".to_owned(), words[0].to_owned()), service, slice)

@@ -145,7 +145,7 @@ fn tables(address: Ipv4Addr, pod: IpAddr) -> Tables {
     };
     let slice = EndpointSlice {
         address_type: "IPv4".to_owned(),
-        endpoints: vec![Endpoint { addresses: vec![pod.to_string()], ..Endpoint::default() }],
+        endpoints: Some(vec![Endpoint { addresses: vec![pod.to_string()], ..Endpoint::default() }]),
         ports: Some(vec![EndpointPort { port: Some(port), ..EndpointPort::default() }]),
         metadata: ObjectMeta::default(),
     };

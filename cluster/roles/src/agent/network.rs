@@ -67,11 +67,7 @@ pub(super) fn run_dir(dir: &str) -> String {
 pub(crate) fn guard_simulated(node: &str, containers: Arc<dyn ContainerRuntime>, client: Client) -> Arc<dyn PodGuard> {
     let running = list_running(containers);
     let policies = PolicyConfig { node: node.to_owned(), dns: Vec::new(), host: Arc::new(SimulatedHost), running };
-    Arc::new(Guard {
-        policies: Some(networkpolicy::start(policies, client)),
-        services: Arc::default(),
-        view: Arc::default(),
-    })
+    Arc::new(Guard { policies: Some(networkpolicy::start(policies, client)), services: None, view: Arc::default() })
 }
 
 fn list_running(containers: Arc<dyn ContainerRuntime>) -> ListRunning {
@@ -108,27 +104,11 @@ impl NodeNetwork {
         let journals = super::memory::journals(config.memory_dir.as_deref(), "network", super::memory::AGENT_PATIENCE);
         let sharing = |component| client(component).with_informers(&informers).with_journals(journals.clone());
 
-        if !runtime.keeps_unreachable_nodes {
-            config.proxy.avoided().set(super::avoided::read(&names.run_dir).await);
+        if !runtime.has_foreign_proxy {
+            tasks.push(start_proxy(config, &names, &linux, servers, sharing("kube-proxy")).await);
+        } else if let Err(error) = proxy::remove(&*linux.network, &names.services).await {
+            tracing::warn!(%error, "cannot remove the rules of Services");
         }
-        let rules = proxy::Nftables::new(linux.network.clone(), &names.services);
-        let proxy = ProxyConfig {
-            machine: Some(proxy::Machine {
-                network: linux.network.clone(),
-                servers: servers.clone(),
-                services: range(runtime.services),
-            }),
-            view: config.proxy.clone(),
-            network: Arc::new(rules),
-            served_here: vec![dns],
-            avoids_unreachable: !runtime.keeps_unreachable_nodes,
-            foreign_ipam: runtime.pod_network == PodNetwork::None,
-            ..ProxyConfig::new(&config.node, &config.domain)
-        };
-        tasks.push({
-            let client = sharing("kube-proxy").with_metrics(&config.metrics);
-            rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
-        });
 
         let filter = networkpolicy::Nftables::new(linux.network.clone(), &names.policies);
         let policies = if runtime.pod_network == PodNetwork::None {
@@ -145,7 +125,8 @@ impl NodeNetwork {
         let mut routes =
             PodNetworkConfig::new(&config.node, config.ip, vec![range(runtime.pods)], range(runtime.services));
         routes.network = runtime.pod_network;
-        let guard = Arc::new(Guard { policies, services: config.proxy.clone(), view: routes.view.clone() });
+        let services = (!runtime.has_foreign_proxy).then(|| config.proxy.clone());
+        let guard = Arc::new(Guard { policies, services, view: routes.view.clone() });
         let run = podnet::run(routes, sharing("pod-network"), linux.clone());
         tasks.push(rt::task::spawn("pod-network", run).abort_on_drop());
 
@@ -178,6 +159,32 @@ impl NodeNetwork {
     }
 }
 
+async fn start_proxy(
+    config: &AgentConfig,
+    names: &Names,
+    linux: &Linux,
+    servers: &Servers,
+    client: Client,
+) -> AbortOnDrop<()> {
+    let runtime = &config.runtime;
+    if !runtime.keeps_unreachable_nodes {
+        config.proxy.avoided().set(super::avoided::read(&names.run_dir).await);
+    }
+    let machine =
+        proxy::Machine { network: linux.network.clone(), servers: servers.clone(), services: range(runtime.services) };
+    let proxy = ProxyConfig {
+        machine: Some(machine),
+        view: config.proxy.clone(),
+        network: Arc::new(proxy::Nftables::new(linux.network.clone(), &names.services)),
+        served_here: vec![IpAddr::V4(runtime.services.dns())],
+        avoids_unreachable: !runtime.keeps_unreachable_nodes,
+        foreign_ipam: runtime.pod_network == PodNetwork::None,
+        ..ProxyConfig::new(&config.node, &config.domain)
+    };
+    let client = client.with_metrics(&config.metrics);
+    rt::task::supervise("proxy", move || proxy::run(proxy.clone(), client.clone()))
+}
+
 /// Stops the gateway of the node with this directory, whose agent is not running, and removes the node's network state
 /// from the kernel.
 ///
@@ -201,13 +208,14 @@ pub(crate) async fn remove(dir: &str, linux: &Linux) -> io::Result<()> {
 struct Guard {
     /// `None` if another program enforces NetworkPolicies.
     policies: Option<Policies>,
-    services: Arc<ProxyView>,
+    /// `None` if the node has no real service proxy of ours.
+    services: Option<Arc<ProxyView>>,
     view: Arc<PodNetworkView>,
 }
 
 impl PodGuard for Guard {
     fn trouble(&self) -> Option<String> {
-        self.view.fault().or_else(|| self.services.trouble())
+        self.view.fault().or_else(|| self.services.as_ref()?.trouble())
     }
 
     fn remark(&self) -> Option<String> {
@@ -218,7 +226,9 @@ impl PodGuard for Guard {
         match &self.policies {
             Some(policies) => Box::pin(policies.protect(pod, addresses)),
             None => Box::pin(async move {
-                self.services.await_pod(addresses).await;
+                if let Some(services) = &self.services {
+                    services.await_pod(addresses).await;
+                }
                 Ok(())
             }),
         }

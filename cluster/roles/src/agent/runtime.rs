@@ -88,6 +88,8 @@ pub struct RuntimeConfig {
     pub services: ServiceCidr,
     /// How traffic reaches the pods of other nodes.
     pub pod_network: PodNetwork,
+    /// True if another program serves the addresses and ports of Services.
+    pub has_foreign_proxy: bool,
     /// True if Services and Ingresses use the pods of nodes that this one cannot reach, as in Kubernetes.
     pub keeps_unreachable_nodes: bool,
     /// The proxies in front of Ingresses.

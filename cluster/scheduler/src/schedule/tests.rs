@@ -39,8 +39,10 @@ impl World {
         budget.metadata.namespace = Some("default".to_owned());
         let selector = Some(selector(&format!("app={name}")));
         budget.spec = Some(PodDisruptionBudgetSpec { selector, ..PodDisruptionBudgetSpec::default() });
-        budget.status =
-            Some(PodDisruptionBudgetStatus { disruptions_allowed: allowed, ..PodDisruptionBudgetStatus::default() });
+        budget.status = Some(PodDisruptionBudgetStatus {
+            disruptions_allowed: Some(allowed),
+            ..PodDisruptionBudgetStatus::default()
+        });
         self.caches = self.caches.with(budget);
         self
     }

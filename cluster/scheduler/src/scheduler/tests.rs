@@ -368,7 +368,7 @@ fn each_pod_is_placed_by_the_profile_that_it_names_and_all_share_the_nodes() {
 #[test]
 fn priority_comes_from_the_class_if_the_spec_has_none() {
     use api::scheduling::v1::PriorityClass;
-    let mut class = PriorityClass { value: 7, ..PriorityClass::default() };
+    let mut class = PriorityClass { value: Some(7), ..PriorityClass::default() };
     class.metadata.name = Some("gold".to_owned());
     let mut scheduler = Scheduler::new(Profiles::default());
     scheduler.put_pod(pod_object("a class=gold"), seconds(0));

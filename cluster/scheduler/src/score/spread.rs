@@ -126,12 +126,8 @@ fn default_selector(pod: &PodInfo, caches: &Caches) -> Selector {
         owner.and_then(|it| it.spec.as_ref()).and_then(|spec| spec.selector.as_ref()).into_iter().for_each(equal);
     }
     let of_owner = match owner.kind.as_str() {
-        "ReplicaSet" => {
-            caches.get::<ReplicaSet>(pod.namespace(), &owner.name).and_then(|it| Some(&it.spec.as_ref()?.selector))
-        }
-        "StatefulSet" => {
-            caches.get::<StatefulSet>(pod.namespace(), &owner.name).and_then(|it| Some(&it.spec.as_ref()?.selector))
-        }
+        "ReplicaSet" => caches.get::<ReplicaSet>(pod.namespace(), &owner.name).map(|it| &it.spec.selector),
+        "StatefulSet" => caches.get::<StatefulSet>(pod.namespace(), &owner.name).map(|it| &it.spec.selector),
         _ => None,
     };
     if let Selector::All(all) = Selector::new(of_owner) {

@@ -7,6 +7,7 @@ use etcd::{Identity, Mirror};
 use roles::{ServerError, StoreHandle, files, up_address};
 use rt::disk::Dir;
 use std::io;
+use store::Format;
 use store::server::{Member, StopReason};
 
 pub(crate) const IDENTITY_FILE: &str = "etcd.json";
@@ -24,6 +25,7 @@ impl Backend {
         own: &Named,
         stage: Stage,
         keyring: &Keyring,
+        format: Format,
     ) -> Result<Self, ServerProcessError> {
         let server = etcd::ServerConfig {
             address: if own.peer == up_address().peer { up_address() } else { own.into() },
@@ -32,6 +34,7 @@ impl Backend {
             authorities: keyring.authority_hashes().collect(),
             // With the keys of an existing cluster, an empty prefix means that the flags are wrong.
             may_found: stage == Stage::Founding && !keyring.published,
+            format: format.max(Format::ROSTER),
         };
         Ok(Self::Etcd(Mirror::start(config, server)))
     }

@@ -195,7 +195,9 @@ impl Launch<'_> {
         now: Timestamp,
     ) -> Result<Backend, ServerProcessError> {
         if let Some(etcd) = self.options.etcd.clone() {
-            return Backend::on_etcd(etcd, data.dir.clone(), &self.known.own, self.stage, &shared.keyring()).await;
+            let keyring = shared.keyring();
+            return Backend::on_etcd(etcd, data.dir.clone(), &self.known.own, self.stage, &keyring, self.store.format)
+                .await;
         }
         let mut store = self.store.clone();
         // The store's clients are the API servers, each in the process of its member.

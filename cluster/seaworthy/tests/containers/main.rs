@@ -11,6 +11,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod cluster;
+mod gateway;
 mod machine;
 #[path = "../../../cri/tests/common/registry.rs"]
 mod registry;
@@ -42,6 +43,8 @@ sessions!(
     a_pod_has_its_names_and_resolver,
     volumes_of_every_kind_are_there,
     a_claim_keeps_its_data_until_it_is_deleted,
+    a_claim_can_be_a_block_device,
+    all_containers_start_again_with_new_variables,
     a_renamed_sub_path_holds_up_no_other_pod,
     a_volume_gets_its_group_unless_it_is_in_use,
     files_beside_volumes_count_as_ephemeral_storage,
@@ -58,6 +61,19 @@ sessions!(
     an_application_answers_behind_its_proxy,
     a_scraper_hands_what_it_reads_to_a_collector
 );
+
+/// Debian 12 has containerd 1.6, and the nightly job `containerd-2` has a newer one.
+#[test]
+#[ignore = "needs root, containerd and kubectl"]
+fn a_pod_gets_a_user_namespace_and_an_image_volume_or_an_event() {
+    let cluster = Cluster::start("isolated");
+    cluster.check(&format!("kubectl apply -f {}/tests/containers/isolated.yaml", env!("CARGO_MANIFEST_DIR")));
+    if cluster.check("kubectl get nodes -o wide").contains("containerd://1.") {
+        session::play_on(&cluster, "an_old_runtime", include_str!("sessions/an_old_runtime.txt"));
+    } else {
+        session::play_on(&cluster, "a_new_runtime", include_str!("sessions/a_new_runtime.txt"));
+    }
+}
 
 #[test]
 #[ignore = "needs root, containerd and kubectl"]

@@ -6,12 +6,17 @@
 
 use crate::fixture::Cluster;
 use crate::host::until;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use store::Format;
 
 const THREE: [&str; 3] = ["s1", "s2", "s3"];
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+const APPS: &str = "/apis/apps/v1/namespaces/default";
+const WORKLOADS: [&str; 3] = ["deployments", "statefulsets", "daemonsets"];
+const BINDINGS: &str = "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings";
+/// An object of a kind that is new in store format 5.
+const BINDING: &str = r#"{"metadata": {"name": "new"}, "spec": {"policyName": "none"}}"#;
 
 #[test]
 #[ignore = "nightly: needs the program of the last release in SEAWORTHY_OLD"]
@@ -23,6 +28,11 @@ fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
     cluster.found(&THREE, "");
     cluster.agent("n1", "s1", "");
     cluster.run_pod("s1", "before");
+    for resource in WORKLOADS {
+        assert_eq!(cluster.request("s1", "POST", &format!("{APPS}/{resource}"), &workload(resource)).0, 201);
+    }
+    until("the workloads run", || running(&cluster, "s1").len() == WORKLOADS.len());
+    let pods = running(&cluster, "s1");
     let old_format = format_of(&cluster, "s1").expect("the old program shows its format");
     let latest = u64::from(Format::LATEST.number());
     let load = cluster.load(&THREE);
@@ -39,6 +49,10 @@ fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
             assert_eq!(cluster.request(server, "GET", SECRETS, "").1.matches("czNjcmV0").count(), step + 1);
         }
     }
+    if old_format < Format::KUBERNETES_1_37.number().into() {
+        let (code, refusal) = cluster.request("s1", "POST", BINDINGS, BINDING);
+        assert!(code != 201 && refusal.contains("needs store format 5"), "{code} {refusal}");
+    }
     cluster.server("s4", &["s4"], &format!("--join {} --token-file server-token", cluster.api("s1")));
     if old_format < Format::ROSTER.number().into() {
         cluster.logged("s4", "has not agreed on store format");
@@ -52,6 +66,11 @@ fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
     switch(&mut cluster, "s3", &new);
     until("the format is agreed", || THREE.iter().all(|server| format_of(&cluster, server) == Some(latest)));
     cluster.ready("s4");
+    assert_eq!(cluster.request("s3", "POST", BINDINGS, BINDING).0, 201);
+    // Replacing a workload by its own manifest adds the new defaults.
+    for resource in WORKLOADS {
+        assert_eq!(cluster.request("s3", "PUT", &format!("{APPS}/{resource}/{resource}"), &workload(resource)).0, 200);
+    }
     cluster.run_pod("s3", "old-agent");
     switch(&mut cluster, "n1", &new);
     cluster.run_pod("s3", "new-agent");
@@ -66,6 +85,9 @@ fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
     }
     let (_, pod) = cluster.request("s2", "GET", "/api/v1/namespaces/default/pods/before", "");
     assert!(pod.contains(r#""phase":"Running""#) && pod.contains(r#""restartCount":0"#), "{pod}");
+    assert_eq!(running(&cluster, "s2"), pods);
+    let count = |resource: &str| items(&cluster, "s2", &format!("{APPS}/{resource}")).len();
+    assert_eq!([count("replicasets"), count("controllerrevisions")], [1, 2], "no rollout has started");
     println!("{}", cluster.ok("status --data-dir s1"));
     switch(&mut cluster, "s3", &old);
     if old_format < latest {
@@ -73,6 +95,26 @@ fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
     } else {
         cluster.ready("s3");
     }
+}
+
+fn workload(name: &str) -> String {
+    let labels = json!({"workload": name});
+    let container = json!({"name": "web", "image": "nginx", "readinessProbe": {"httpGet": {"port": 80}}});
+    let volumes = json!([{"name": "cache", "emptyDir": {}}, {"name": "facts", "downwardAPI": {}}]);
+    let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [container], "volumes": volumes}});
+    json!({"metadata": {"name": name}, "spec": {"selector": {"matchLabels": labels}, "template": template}}).to_string()
+}
+
+/// Returns the UID and the restarts of each running pod of the workloads.
+fn running(cluster: &Cluster, server: &str) -> Vec<Value> {
+    let pods = items(cluster, server, "/api/v1/namespaces/default/pods?labelSelector=workload");
+    let running = pods.iter().filter(|pod| pod["status"]["phase"] == "Running");
+    running.map(|pod| json!([pod["metadata"]["uid"], pod["status"]["containerStatuses"][0]["restartCount"]])).collect()
+}
+
+fn items(cluster: &Cluster, server: &str, path: &str) -> Vec<Value> {
+    let list: Value = serde_json::from_str(&cluster.request(server, "GET", path, "").1).unwrap_or_default();
+    list["items"].as_array().cloned().unwrap_or_default()
 }
 
 fn switch(cluster: &mut Cluster, name: &str, program: &Path) {

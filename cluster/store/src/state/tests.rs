@@ -114,7 +114,7 @@ fn damaged_snapshot_is_refused() {
     let mut other = good;
     other[0] = Format::LATEST.number() + 1;
     let why = StateMachine::decode([&other]).unwrap_err().to_string();
-    assert_eq!(why, "cannot read the snapshot: it has format 5, but this version reads only up to format 4");
+    assert_eq!(why, "cannot read the snapshot: it has format 6, but this version reads only up to format 5");
 }
 
 #[test]
@@ -196,6 +196,6 @@ fn applied_entry_reports_its_origin_and_changes() {
 fn an_entry_of_an_unknown_format_is_not_applied() {
     let mut state = StateMachine::new();
     let why = state.apply(1, 1, &Bytes::from_static(&[99])).unwrap_err().to_string();
-    assert_eq!(why, "it has format 99, but this version reads only up to format 4");
+    assert_eq!(why, "it has format 99, but this version reads only up to format 5");
     assert_eq!(state.index(), 0);
 }

@@ -52,7 +52,7 @@ fn condition<'a>(job: &'a Job, name: &str) -> Option<&'a JobCondition> {
 }
 
 pub(super) fn cron_job(view: &View<'_>, cron: &CronJob) -> Seen<Finding> {
-    if cron.spec.as_ref().is_some_and(|it| it.suspend == Some(true)) {
+    if cron.spec.suspend == Some(true) {
         return Ok(Finding::waiting("starts no Jobs").with([suspended()]));
     }
     let has_finished = |job: &&Job| ["Complete", "Failed"].into_iter().any(|name| condition(job, name).is_some());
@@ -73,7 +73,7 @@ pub(super) fn cron_job(view: &View<'_>, cron: &CronJob) -> Seen<Finding> {
 
 /// Returns a cause if the last run was replaced before it had finished, which leaves no Job behind.
 fn replaced(view: &View<'_>, cron: &CronJob, finished: Option<&Job>) -> Option<Finding> {
-    cron.spec.as_ref().filter(|it| or_empty(&it.concurrency_policy) == "Replace")?;
+    Some(&cron.spec).filter(|it| or_empty(&it.concurrency_policy) == "Replace")?;
     let deleted_at = last_seen(view.events(&cron.metadata, &["SuccessfulDelete"]).first()?);
     let succeeded_at = cron.status.as_ref().and_then(|it| it.last_successful_time.as_ref()).map(|it| it.0);
     let failed_at = finished.and_then(|job| condition(job, "Failed")?.last_transition_time.as_ref()).map(|it| it.0);

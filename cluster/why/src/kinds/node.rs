@@ -78,7 +78,10 @@ fn selector(budget: &Budget) -> Selector {
 
 fn guards_unready_pods(budget: &Budget) -> bool {
     budget.spec.as_ref().is_some_and(|it| or_empty(&it.unhealthy_pod_eviction_policy) != "AlwaysAllow")
-        && budget.status.as_ref().is_none_or(|it| it.current_healthy < it.desired_healthy || it.desired_healthy == 0)
+        && budget
+            .status
+            .as_ref()
+            .is_none_or(|it| it.current_healthy < it.desired_healthy || it.desired_healthy == Some(0))
 }
 
 pub(super) fn budget(view: &View<'_>, budget: &Budget) -> Seen<Finding> {
@@ -90,18 +93,18 @@ pub(super) fn budget(view: &View<'_>, budget: &Budget) -> Seen<Finding> {
     if status.observed_generation < budget.metadata.generation {
         return Ok(Finding::waiting("has a status that is older than its spec").next(IF_IT_LASTS));
     }
-    if status.disruptions_allowed > 0 {
-        return Ok(Finding::healthy(format!("allows evictions: {} at once", status.disruptions_allowed)));
+    let [allowed, desired, expected, healthy] =
+        [status.disruptions_allowed, status.desired_healthy, status.expected_pods, status.current_healthy]
+            .map(Option::unwrap_or_default);
+    if allowed > 0 {
+        return Ok(Finding::healthy(format!("allows evictions: {allowed} at once")));
     }
     let selector = selector(budget);
     let pods: Vec<&Pod> = view.list::<Pod>(budget.namespace())?.filter(|it| selector.matches(it.labels())).collect();
-    let text = format!(
-        "allows no eviction: it needs {} of {} pods to be healthy, and has {}",
-        status.desired_healthy, status.expected_pods, status.current_healthy
-    );
+    let text = format!("allows no eviction: it needs {desired} of {expected} pods to be healthy, and has {healthy}");
     Ok(if pods.is_empty() {
         Finding::healthy("selects no pods, so it holds up nothing")
-    } else if status.desired_healthy >= status.expected_pods {
+    } else if desired >= expected {
         Finding::cause(text, "relax the budget, or add replicas if it sets minAvailable")
     } else {
         Finding::waiting(text).with(problems(view, pods.into_iter().filter(|it| !api::pod::is_terminal(it))))

@@ -91,10 +91,10 @@ fn sources<'a>(view: &View<'a>, namespace: &str) -> Vec<Source<'a>> {
         all.extend(it.spec.as_ref().and_then(|spec| source(it, &spec.template, spec.replicas)));
     }
     for it in view.list::<StatefulSet>(namespace).into_iter().flatten() {
-        all.extend(it.spec.as_ref().and_then(|spec| source(it, &spec.template, spec.replicas)));
+        all.extend(source(it, &it.spec.template, it.spec.replicas));
     }
     for it in view.list::<DaemonSet>(namespace).into_iter().flatten() {
-        all.extend(it.spec.as_ref().and_then(|spec| source(it, &spec.template, None)));
+        all.extend(source(it, &it.spec.template, None));
     }
     all
 }

@@ -79,7 +79,7 @@ pub(super) fn deployment(view: &View<'_>, deployment: &Deployment) -> Seen<Findi
 
 pub(super) fn replica_set(view: &View<'_>, set: &ReplicaSet) -> Seen<Finding> {
     let status = set.status.clone().unwrap_or_default();
-    let wanted = set.spec.as_ref().and_then(|it| it.replicas);
+    let wanted = set.spec.replicas;
     let counts = [wanted, Some(status.replicas), status.available_replicas];
     Ok(replicas(view, set, counts, replicaset::replicasets()))
 }
@@ -104,7 +104,7 @@ fn replicas(view: &View<'_>, set: &impl Object, counts: [Option<i32>; 3], contro
 }
 
 pub(super) fn stateful_set(view: &View<'_>, set: &StatefulSet) -> Seen<Finding> {
-    let spec = set.spec.clone().unwrap_or_default();
+    let spec = &set.spec;
     let status = set.status.clone().unwrap_or_default();
     let rollout = Rollout {
         wanted: spec.replicas.unwrap_or(1),
@@ -118,7 +118,7 @@ pub(super) fn stateful_set(view: &View<'_>, set: &StatefulSet) -> Seen<Finding> 
         let finding = finding.with(governing_service(view, set.namespace(), or_empty(&spec.service_name)));
         return Ok(with_restarts(view, finding, set.namespace(), &spec.selector));
     }
-    let strategy = spec.update_strategy.unwrap_or_default();
+    let strategy = spec.update_strategy.clone().unwrap_or_default();
     let partition = strategy.rolling_update.and_then(|it| it.partition).unwrap_or(0);
     if status.current_revision != status.update_revision {
         finding.children.extend(on_delete(&strategy.type_, &rollout));
@@ -150,7 +150,7 @@ fn governing_service(view: &View<'_>, namespace: &str, name: &str) -> Option<Fin
 }
 
 pub(super) fn daemon_set(view: &View<'_>, set: &DaemonSet) -> Seen<Finding> {
-    let spec = set.spec.clone().unwrap_or_default();
+    let spec = &set.spec;
     let status = set.status.clone().unwrap_or_default();
     let rollout = Rollout {
         wanted: status.desired_number_scheduled,
@@ -160,7 +160,7 @@ pub(super) fn daemon_set(view: &View<'_>, set: &DaemonSet) -> Seen<Finding> {
         is_observed: status.observed_generation >= set.metadata.generation,
     };
     if rollout.wanted == 0 && rollout.is_observed {
-        let cause = no_nodes(view, &spec.template.spec.unwrap_or_default());
+        let cause = no_nodes(view, &spec.template.spec.clone().unwrap_or_default());
         return Ok(Finding::waiting("has no node to run on").with(cause));
     }
     let finding = rollout.finding();
@@ -169,7 +169,7 @@ pub(super) fn daemon_set(view: &View<'_>, set: &DaemonSet) -> Seen<Finding> {
     }
     let planner = Planner::new(view, set).reading::<Pod>().and_then(Planner::reading::<ControllerRevision>);
     let plan = planner.and_then(Planner::reading::<Node>).map(|it| it.plan(daemonset::DaemonSets::default()));
-    let finding = finding.with(on_delete(&spec.update_strategy.unwrap_or_default().type_, &rollout));
+    let finding = finding.with(on_delete(&spec.update_strategy.clone().unwrap_or_default().type_, &rollout));
     Ok(finding.with(pods(view, set, |_| true)).with(of_plan(view, &set.metadata, plan)))
 }
 

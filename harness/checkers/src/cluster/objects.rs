@@ -108,7 +108,7 @@ macro_rules! parted {
             type Status = $status;
 
             fn into_parts(self) -> (ObjectMeta, Option<$spec>, Option<$status>) {
-                (self.metadata, self.spec, self.status)
+                (self.metadata, Option::from(self.spec), self.status)
             }
         }
     )*};
@@ -238,7 +238,7 @@ pub(crate) struct Slice {
 impl Slice {
     fn parse(json: &str, before: Option<&Self>) -> Option<Self> {
         let EndpointSlice { metadata, endpoints, .. } = Decode::from_json(json.as_bytes()).ok()?;
-        let mut endpoints: Vec<_> = endpoints.iter().cloned().map(Rc::new).collect();
+        let mut endpoints: Vec<_> = endpoints.into_iter().flatten().map(Rc::new).collect();
         if let Some(before) = before {
             share_each(&mut endpoints, &before.endpoints);
         }

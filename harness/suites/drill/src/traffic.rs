@@ -307,7 +307,7 @@ fn routes<'a>(
         let backends = slices.flat_map(ready_endpoints).filter_map(|it| backend(it, ANY_PORT)).collect();
         return [Route { port: ANY_PORT, client: None, backends }].into();
     }
-    let endpoints = slices.clone().flat_map(|slice| &slice.endpoints);
+    let endpoints = slices.clone().flat_map(|slice| slice.endpoints.iter().flatten());
     let by_ip: BTreeMap<IpAddr, &Endpoint> =
         endpoints.flat_map(|it| endpoint_ips(it).map(move |ip| (ip, it))).collect();
     let mut routes = Vec::new();

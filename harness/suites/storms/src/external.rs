@@ -38,6 +38,7 @@ pub(crate) fn connect(members: u32, member: u32) -> Mirror {
         remember: Box::new(|_| Box::pin(async { Ok(()) })),
         authorities: vec![String::new()],
         may_found: true,
+        format: store::Format::LATEST,
     };
     Mirror::start(config, server)
 }

@@ -156,7 +156,7 @@ pub const JOBS: &[Job] = &[
         about: "Upgrades a cluster under load from the last release, or from the program in SEAWORTHY_OLD",
         prepare: &[r#"if [ -z "${SEAWORTHY_OLD:-}" ]; then
       rm -rf "$JOBS/old" && git clone --quiet --shared --no-checkout . "$JOBS/old" && cd "$JOBS/old"
-      git checkout --quiet 7f9d4386 && cargo build --locked --profile {{release|dev}} --bin seaworthy
+      git checkout --quiet 16d7df1a && cargo build --locked --profile {{release|dev}} --bin seaworthy
     fi"#],
         steps: &[r#"export SEAWORTHY_OLD=${SEAWORTHY_OLD:-$JOBS/old/target/{{release|debug}}/seaworthy}
     cargo test -p seaworthy --test integration -- --ignored --nocapture upgrade::"#],
@@ -249,12 +249,24 @@ pub const JOBS: &[Job] = &[
         about: "Runs the tests of real containers on containerd 2",
         root: true,
         debian: &[HOSTS, CONTAINERS, "curl docker-registry openssl procps skopeo wget"],
-        conda: &[KUBECTL],
+        // User namespaces need runc 1.2.
+        conda: &[KUBECTL, "runc=1.4"],
         prepare: &[r#"harness/xtask/containerd-2.sh "$JOBS/tools/containerd-2""#],
         steps: &[
             r#"PATH="$JOBS/tools/containerd-2/usr/bin:$PATH" cargo test -p cri --test containerd -- --ignored"#,
-            r#"PATH="$JOBS/tools/containerd-2/usr/bin:$PATH" cargo test -p seaworthy --test containers -- --ignored{{| a_pod_}}"#,
+            r#"PATH="$JOBS/tools/containerd-2/usr/bin:$PATH" cargo test -p seaworthy --test containers -- --ignored \
+      --skip gateway::{{| a_pod_}}"#,
         ],
+    },
+    Job {
+        name: "gateway",
+        about: "Sends HTTP, HTTPS and gRPC through Traefik and the Gateway API",
+        root: true,
+        debian: &[HOSTS, CONTAINERS, "curl docker-registry openssl skopeo"],
+        conda: &[GO, KUBECTL, "etcd=3.4", "traefik=3.7"],
+        prepare: &[r#"go mod download -json sigs.k8s.io/gateway-api@v1.5.1 >"$OUT/module.json""#],
+        steps: &[r#"export GATEWAY_API=$(sed -n 's/.*"Dir": "\(.*\)".*/\1/p' "$OUT/module.json")
+    cargo test -p seaworthy --test containers -- --ignored --nocapture gateway::"#],
     },
     Job {
         name: "archive",

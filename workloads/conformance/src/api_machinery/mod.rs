@@ -15,9 +15,11 @@ mod discovery;
 mod field_validation;
 mod flowcontrol;
 mod garbage_collector;
+mod mutatingadmissionpolicy;
 mod namespace;
 mod resource_quota;
 mod server_version;
+mod storage_version_migration;
 mod table_conversion;
 mod validatingadmissionpolicy;
 mod watch;
@@ -37,9 +39,11 @@ pub(crate) const TESTS: &[&[(&str, Test)]] = &[
     field_validation::TESTS,
     flowcontrol::TESTS,
     garbage_collector::TESTS,
+    mutatingadmissionpolicy::TESTS,
     namespace::TESTS,
     resource_quota::TESTS,
     server_version::TESTS,
+    storage_version_migration::TESTS,
     table_conversion::TESTS,
     validatingadmissionpolicy::TESTS,
     watch::TESTS,

@@ -23,7 +23,7 @@ table! {
         => bindings_can_be_managed,
 }
 
-const API_VERSION: &str = "admissionregistration.k8s.io/v1";
+pub(super) const API_VERSION: &str = "admissionregistration.k8s.io/v1";
 /// Kind and plural.
 const POLICY: (&str, &str) = ("ValidatingAdmissionPolicy", "validatingadmissionpolicies");
 const BINDING: (&str, &str) = ("ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings");
@@ -75,7 +75,7 @@ async fn enforces(context: &Context, mut spec: Value, denied: &[(u32, &str)], al
     Ok(())
 }
 
-fn own_deployments(context: &Context) -> Value {
+pub(super) fn own_deployments(context: &Context) -> Value {
     json!({
         "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": context.namespace()}},
         "resourceRules": [
@@ -87,7 +87,7 @@ fn own_deployments(context: &Context) -> Value {
     })
 }
 
-fn workload(kind: &str, replicas: u32) -> Value {
+pub(super) fn workload(kind: &str, replicas: u32) -> Value {
     let name = kind.to_lowercase();
     let labels = json!({"app": name});
     let template = json!({"metadata": {"labels": labels}, "spec": pod("", &labels)["spec"]});
@@ -139,7 +139,7 @@ fn selector(context: &Context) -> String {
 }
 
 /// Creates three objects, and sets a field of the last one's spec by a patch and by an update. Returns that object.
-async fn check_updates(
+pub(super) async fn check_updates(
     context: &Context,
     (kind, plural): (&str, &str),
     spec: &Value,
@@ -179,7 +179,7 @@ async fn check_updates(
 }
 
 /// Deletes one of the three objects by its name, and the others by their label.
-async fn check_deletion(context: &Context, objects: &Objects<'_>, one: &Value) -> Outcome {
+pub(super) async fn check_deletion(context: &Context, objects: &Objects<'_>, one: &Value) -> Outcome {
     let selected = format!("?{}", selector(context));
     objects.delete(name_of(one)).await?;
     is_gone_or_held(objects.get(name_of(one)).await)?;

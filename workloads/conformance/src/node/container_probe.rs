@@ -15,9 +15,9 @@ table! {
         => a_container_is_ready_after_the_delay_of_its_probe,
     "Probing container with readiness probe that fails should never be ready and never restart [NodeConformance]"
         => a_container_whose_probe_fails_is_not_ready,
-    "Probing container should be restarted with a exec \"cat health\" liveness probe [NodeConformance]"
+    "Probing container should be restarted with a exec \"cat /tmp/health\" liveness probe [NodeConformance]"
         => a_command_that_fails_restarts_a_container,
-    "Probing container should *not* be restarted with a exec \"cat health\" liveness probe [NodeConformance]"
+    "Probing container should *not* be restarted with a exec \"cat /tmp/health\" liveness probe [NodeConformance]"
         => a_successful_command_causes_no_restart,
     "Probing container should be restarted with a /healthz http liveness probe [NodeConformance]"
         => an_http_error_restarts_a_container,

@@ -3,11 +3,12 @@
 use crate::behaviour::table;
 use crate::context::Context;
 use crate::failure::Outcome;
-use crate::managed::{Managed, can_be_managed};
+use crate::managed::{Managed, can_be_managed, new_condition, new_label};
 use serde_json::{Value, json};
 
 table! {
     "[DRA] CRUD Tests resource.k8s.io/v1 DeviceClass" => device_classes_can_be_managed,
+    "[DRA] CRUD Tests resource.k8s.io/v1 DeviceTaintRule" => taint_rules_can_be_managed,
     "[DRA] CRUD Tests resource.k8s.io/v1 ResourceClaim" => claims_can_be_managed,
     "[DRA] CRUD Tests resource.k8s.io/v1 ResourceClaimTemplate" => claim_templates_can_be_managed,
     "[DRA] CRUD Tests resource.k8s.io/v1 ResourceSlice" => resource_slices_can_be_managed,
@@ -28,13 +29,21 @@ async fn device_classes_can_be_managed(context: &Context) -> Outcome {
     can_be_managed(context, &classes).await
 }
 
-fn claim_spec() -> Value {
-    json!({"devices": {"requests": [{"name": "device", "exactly": {"deviceClassName": "dra.example.com"}}]}})
+async fn taint_rules_can_be_managed(context: &Context) -> Outcome {
+    let rules = Managed {
+        group: GROUP,
+        kind: "DeviceTaintRule",
+        plural: "devicetaintrules",
+        is_namespaced: false,
+        spec: json!({"taint": {"key": "test", "effect": "None"}}),
+        change: json!({"spec": {"taint": {"effect": "NoExecute"}}}),
+        status_change: Some(new_condition()),
+    };
+    can_be_managed(context, &rules).await
 }
 
-/// Returns a label change, for objects whose spec is immutable.
-fn new_label() -> Value {
-    json!({"metadata": {"labels": {"dra.example.com/test": "test"}}})
+fn claim_spec() -> Value {
+    json!({"devices": {"requests": [{"name": "device", "exactly": {"deviceClassName": "dra.example.com"}}]}})
 }
 
 async fn claims_can_be_managed(context: &Context) -> Outcome {

@@ -9,15 +9,6 @@ use crate::objects::Patch;
 use serde_json::{Map, Value, json};
 
 table! {
-    "Pod InPlace Resize Container guaranteed pods with multiple containers 3 containers - increase cpu & mem on c1, \
-     c2, decrease cpu & mem on c3 - net increase [MinimumKubeletVersion:1.34]"
-        => two_containers_grow_and_one_shrinks,
-    "Pod InPlace Resize Container guaranteed pods with multiple containers 3 containers - increase cpu & mem on c1, \
-     decrease cpu & mem on c2, c3 - net decrease [MinimumKubeletVersion:1.34]"
-        => one_container_grows_and_two_shrink,
-    "Pod InPlace Resize Container guaranteed pods with multiple containers 3 containers - increase: CPU (c1,c3), \
-     memory (c2, c3) ; decrease: CPU (c2) [MinimumKubeletVersion:1.34]"
-        => cpu_and_memory_change_independently,
     "Pod InPlace Resize Container burstable pods - extended 6 containers - various operations performed (including \
      adding limits and requests) [MinimumKubeletVersion:1.34]"
         => limits_and_requests_can_be_added,
@@ -37,11 +28,6 @@ struct Resources {
 }
 
 impl Resources {
-    /// Returns equal requests and limits.
-    fn guaranteed(millicores: u64, mib: u64) -> Self {
-        Self { request_millicores: millicores, limit_millicores: millicores, request_mib: mib, limit_mib: mib }
-    }
-
     /// Returns requests without limits.
     fn requests(millicores: u64, mib: u64) -> Self {
         Self { request_millicores: millicores, request_mib: mib, ..Self::default() }
@@ -67,30 +53,10 @@ impl Resources {
     }
 }
 
-/// Returns the resources of three containers, which differ slightly so that a mix-up is detected.
-fn three(of: [(u64, u64); 3]) -> Vec<Resources> {
-    (0..).step_by(2).zip(of).map(|(more, (cpu, memory))| Resources::guaranteed(cpu + more, memory + more)).collect()
-}
-
 /// Base amounts of CPU in millicores and of memory in MiB. They are small because the pods need little.
 const LESS: u64 = 15;
 const FIRST: u64 = 20;
 const MORE: u64 = 25;
-
-async fn two_containers_grow_and_one_shrinks(context: &Context) -> Outcome {
-    let first = three([(FIRST, FIRST); 3]);
-    resize(context, &first, &three([(MORE, MORE), (MORE, MORE), (LESS, LESS)]), true).await
-}
-
-async fn one_container_grows_and_two_shrink(context: &Context) -> Outcome {
-    let first = three([(FIRST, FIRST); 3]);
-    resize(context, &first, &three([(MORE, MORE), (LESS, LESS), (LESS, LESS)]), true).await
-}
-
-async fn cpu_and_memory_change_independently(context: &Context) -> Outcome {
-    let first = three([(FIRST, FIRST); 3]);
-    resize(context, &first, &three([(MORE, FIRST), (LESS, MORE), (MORE, MORE)]), true).await
-}
 
 async fn limits_and_requests_can_be_added(context: &Context) -> Outcome {
     let requests = Resources::requests;

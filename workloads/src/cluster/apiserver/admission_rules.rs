@@ -45,6 +45,8 @@ fn change(rule: AdmissionRule, random: &mut Random) -> ApiWrite {
         AdmissionRule::Policy => {
             ("validatingadmissionpolicybindings", "", json!({"policyName": GUARDED, "validationActions": ["Deny"]}))
         }
+        AdmissionRule::Mutation if random.chance(500) => ("mutatingadmissionpolicies", "", mutating_policy(random)),
+        AdmissionRule::Mutation => ("mutatingadmissionpolicybindings", "", json!({"policyName": GUARDED})),
     };
     if sets {
         ApiWrite::create_object(resource, namespace, GUARDED, json!({"metadata": {"name": GUARDED}, "spec": spec}))
@@ -54,12 +56,26 @@ fn change(rule: AdmissionRule, random: &mut Random) -> ApiWrite {
 }
 
 fn policy() -> Value {
-    let pods = json!({"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]});
-    let namespaces = json!({"matchLabels": {"kubernetes.io/metadata.name": GUARDED}});
     json!({
-        "matchConstraints": {"resourceRules": [pods], "namespaceSelector": namespaces},
+        "matchConstraints": new_guarded_pods(),
         "validations": [{"expression": "object.metadata.labels.signed == 'yes'", "reason": "Forbidden"}],
     })
+}
+
+fn mutating_policy(random: &mut Random) -> Value {
+    let mutation = if random.chance(500) {
+        let expression = format!("Object{{metadata: Object.metadata{{labels: {{'{GUARDED}': 'yes'}}}}}}");
+        json!({"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}})
+    } else {
+        let expression = format!("[JSONPatch{{op: 'add', path: '/metadata/labels/{GUARDED}', value: 'yes'}}]");
+        json!({"patchType": "JSONPatch", "jsonPatch": {"expression": expression}})
+    };
+    json!({"matchConstraints": new_guarded_pods(), "mutations": [mutation], "reinvocationPolicy": "IfNeeded"})
+}
+
+fn new_guarded_pods() -> Value {
+    let pods = json!({"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]});
+    json!({"resourceRules": [pods], "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": GUARDED}}})
 }
 
 /// Returns a pod that violates a rule. Its scheduling gate keeps it from using node capacity.

@@ -54,9 +54,6 @@ pub(super) fn validate(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
         }
         validate_host_ports(std::slice::from_ref(container), &init, errors);
         if crate::pod::is_sidecar(container) {
-            if !list(&container.restart_policy_rules).is_empty() {
-                errors.forbidden(&path.child("restartPolicyRules"), "may not be set for sidecars");
-            }
             handlers::validate(container, shared.grace_seconds, &path, errors);
         } else {
             for (name, given) in [

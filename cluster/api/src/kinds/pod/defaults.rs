@@ -117,11 +117,6 @@ pub fn fill_amounts(spec: &mut PodSpec) {
 
 /// Keeps `podIP` equal to the first of `podIPs`. If they differ, `podIP` wins, because old agents only know that one.
 fn fill_status(status: &mut PodStatus) {
-    // These fields are behind feature gates that are off.
-    status.extended_resource_claim_status = None;
-    for container in status.container_statuses.iter_mut().chain(&mut status.init_container_statuses).flatten() {
-        container.allocated_resources_status = None;
-    }
     for ip in [&mut status.pod_ip, &mut status.host_ip, &mut status.nominated_node_name, &mut status.phase] {
         drop_empty(ip);
     }
@@ -133,7 +128,7 @@ fn fill_status(status: &mut PodStatus) {
     }
 }
 
-/// Sets the defaults of a pod's spec, also in templates, and drops the fields behind feature gates that are off.
+/// Sets the defaults of a pod's spec, also in templates.
 pub(in super::super) fn fill_spec(spec: &mut PodSpec) {
     default_text(&mut spec.dns_policy, "ClusterFirst");
     default_text(&mut spec.restart_policy, "Always");
@@ -161,7 +156,6 @@ pub(in super::super) fn fill_spec(spec: &mut PodSpec) {
     }
     spec.ephemeral_containers.iter_mut().flatten().for_each(fill_ephemeral);
     amounts::round(&mut spec.overhead);
-    spec.workload_ref = None;
 }
 
 fn fill_container(container: &mut Container) {
@@ -181,6 +175,7 @@ fn fill_container(container: &mut Container) {
     if let Some(lifecycle) = &mut container.lifecycle {
         lifecycle.post_start.iter_mut().for_each(fill_handler);
         lifecycle.pre_stop.iter_mut().for_each(fill_handler);
+        // The first releases stored it, although its feature gate is off.
         lifecycle.stop_signal = None;
     }
     container.env.iter_mut().flatten().for_each(fill_variable);
@@ -269,7 +264,6 @@ fn fill_volume(volume: &mut Volume) {
     if let Some(projected) = &mut volume.projected {
         projected.default_mode.get_or_insert(FILE_MODE);
         for source in projected.sources.iter_mut().flatten() {
-            (source.cluster_trust_bundle, source.pod_certificate) = (None, None);
             if let Some(token) = &mut source.service_account_token {
                 token.expiration_seconds.get_or_insert(TOKEN_SECONDS);
             }

@@ -213,12 +213,13 @@ pub(super) fn validate_status(new: &Pod, old: &Pod, errors: &mut Errors) {
     errors.unchanged(&STATUS.child("qosClass"), text(&status.qos_class), text(&before.qos_class));
     let policy = text(&old_spec.restart_policy);
     let none = BTreeSet::new();
+    let restarts_all = crate::pod::can_restart_all(old_spec);
     // A container with its own restart policy can be restarted whatever the pod's policy is.
     let own: BTreeSet<&str> = old_spec
         .containers
         .iter()
         .chain(list(&old_spec.init_containers))
-        .filter(|container| container.restart_policy.is_some())
+        .filter(|container| restarts_all || container.restart_policy.is_some())
         .map(|container| container.name.as_str())
         .collect();
     for (name, new, old, policy, restarted) in [

@@ -186,7 +186,7 @@ fn validate_projected(projected: &ProjectedVolumeSource, path: &Path<'_>, errors
             }
         }
         let path = all.index(i);
-        let mut given = 0;
+        let mut given = u8::from(source.cluster_trust_bundle.is_some()) + u8::from(source.pod_certificate.is_some());
         if let Some(secret) = &source.secret {
             given += 1;
             if secret.name.is_empty() {

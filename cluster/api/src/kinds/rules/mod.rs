@@ -16,6 +16,7 @@ mod cells;
 mod changes;
 mod checks;
 mod functions;
+pub(super) mod gates;
 pub(super) mod parts;
 mod shows;
 mod table;
@@ -39,6 +40,7 @@ use crate::{Timestamp, document, names, schema};
 use cells::Cell;
 use changes::{Change, ChangeRule};
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use table::Table;
@@ -56,8 +58,6 @@ pub struct Rules {
     generation: Vec<Vec<Step>>,
     /// The generation of a new object.
     first_generation: Option<i64>,
-    /// Fields behind feature gates that are off.
-    gated: Vec<Vec<Step>>,
     /// True if an update of `status` cannot change metadata, either.
     status_keeps_metadata: bool,
     defaults: Vec<FieldDefault>,
@@ -82,7 +82,6 @@ impl Default for Rules {
             name: names::dns1123_subdomain,
             generation: Vec::new(),
             first_generation: None,
-            gated: Vec::new(),
             status_keeps_metadata: false,
             defaults: Vec::new(),
             prepare: Vec::new(),
@@ -194,7 +193,6 @@ impl Rules {
             map.remove("status");
         }
         let mut object = self.read(resource, object)?;
-        self.drop_gated(&mut object, &NULL);
         let mut metadata = metadata_of(&object);
         meta::before_create(&mut metadata);
         metadata.generation = self.first_generation.or(metadata.generation);
@@ -225,7 +223,6 @@ impl Rules {
     ) -> Result<Value, Status> {
         let mut new = self.read(resource, new)?;
         let old = self.read(resource, stored.clone()).map_err(|status| Status::internal(&status.message))?;
-        self.drop_gated(&mut new, &old);
         let before = metadata_of(&old);
         let mut metadata = metadata_of(&new);
         meta::before_update(&mut metadata, &before);
@@ -285,22 +282,6 @@ impl Rules {
         };
         for change in changes {
             change.run(new, old, &|path| is_invalid(old, path) && !is_invalid(new, path), errors);
-        }
-    }
-
-    /// Removes the fields behind feature gates that are off, unless the old object uses them.
-    fn drop_gated(&self, object: &mut Value, old: &Value) {
-        let present = |object: &Value, path: &[Step]| {
-            let mut pointers = Vec::new();
-            Place::root(object)
-                .all(path, &mut |place| pointers.extend((!place.value.is_null()).then(|| place.pointer())));
-            pointers
-        };
-        for path in self.gated.iter().filter(|path| present(old, path).is_empty()) {
-            for pointer in present(object, path) {
-                let (parent, name) = pointer.rsplit_once('/').unwrap_or_default();
-                object.pointer_mut(parent).into_iter().for_each(|parent| remove(parent, name));
-            }
         }
     }
 
@@ -398,7 +379,7 @@ impl Rules {
         }
         let Resource { type_name, .. } = resource;
         let mut object = match schema::decode(schema::find_or_custom(type_name), object) {
-            Ok(decoded) => decoded.value,
+            Ok(decoded) => gates::without_gated(resource, Cow::Owned(decoded.value)).into_owned(),
             Err(error) => return Err(schema::cannot_be_handled(resource, &error.to_string())),
         };
         object["apiVersion"] = resource.api_version().into();

@@ -46,6 +46,13 @@ pub(super) fn text(name: &str) -> Option<Text> {
         "dangling" => dangling,
         "param-kind" => |kind| format!("{}/{}", plain(get(kind, "apiVersion")), plain(get(kind, "kind"))),
         "param-ref" => param_ref,
+        "group-resource" => {
+            |it| format!("{}.{}", plain(&it["resource"]), plain(&it["group"])).trim_end_matches('.').into()
+        }
+        "last-condition" => |conditions| {
+            let last = items(conditions).iter().rfind(|condition| condition["status"] == "True");
+            last.map_or("Unknown".into(), |condition| plain(&condition["type"])).into_owned()
+        },
         _ => return None,
     })
 }

@@ -143,7 +143,6 @@ impl Rules {
                 self.generation.push(row.path.clone());
                 self.first_generation = (row.value != "updates").then_some(1);
             }
-            "drop" => self.gated.push(row.path.clone()),
             "keeps-metadata" => self.status_keeps_metadata = true,
             "default" | "nonzero" => {
                 let value = serde_json::from_str(row.value).map_err(|error| error.to_string())?;

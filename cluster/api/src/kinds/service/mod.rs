@@ -26,7 +26,7 @@ const AFFINITY_SECONDS: i32 = 10_800;
 const NONE: &str = "None";
 
 impl Kind for Service {
-    const NAME: NameCheck = names::dns1035_label;
+    const NAME: NameCheck = names::dns1123_label;
     const COLUMNS: &'static [Column] = &[
         Column::names(),
         Column::new("Type", "string", "Type of the service."),

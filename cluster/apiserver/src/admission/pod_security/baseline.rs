@@ -25,7 +25,7 @@ const CAPABILITIES: [&str; 13] = [
 pub const SE_LINUX_TYPES: [&str; 5] = ["", "container_t", "container_init_t", "container_kvm_t", "container_engine_t"];
 
 /// Sysctls that pods may set, in the order in which versions of Kubernetes allowed them.
-pub const SYSCTLS: [&str; 12] = [
+pub const SYSCTLS: [&str; 14] = [
     "kernel.shm_rmid_forced",
     "net.ipv4.ip_local_port_range",
     "net.ipv4.tcp_syncookies",
@@ -36,7 +36,9 @@ pub const SYSCTLS: [&str; 12] = [
     "net.ipv4.tcp_fin_timeout",
     "net.ipv4.tcp_keepalive_intvl",
     "net.ipv4.tcp_keepalive_probes",
+    "net.ipv4.tcp_notsent_lowat",
     "net.ipv4.tcp_rmem",
+    "net.ipv4.tcp_slow_start_after_idle",
     "net.ipv4.tcp_wmem",
 ];
 

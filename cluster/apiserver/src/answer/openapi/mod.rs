@@ -6,7 +6,7 @@
 mod descriptions;
 pub mod v2;
 
-use crate::answer::discovery::{VERSION, groups_and_versions, has_deletecollection, kind_of, of, tagged};
+use crate::answer::discovery::{git_version, groups_and_versions, has_deletecollection, kind_of, of, tagged};
 use crate::catalog::Catalog;
 use crate::catalog::custom::CustomVersion;
 use crate::reply::Reply;
@@ -67,7 +67,7 @@ pub fn index(catalog: &Catalog) -> Reply {
         let path = if group.is_empty() { format!("api/{version}") } else { format!("apis/{group}/{version}") };
         let custom = of(&catalog.kinds, group, version).filter_map(|resource| catalog.custom(resource));
         let editions: Vec<String> = custom.map(|custom| custom.kind.edition()).collect();
-        let hash = fnv64(format!("{VERSION:?} {:?} {editions:?}", BUILT_IN.get(&(group, version))).as_bytes());
+        let hash = fnv64(format!("{} {:?} {editions:?}", git_version(), BUILT_IN.get(&(group, version))).as_bytes());
         paths.insert(path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}?hash={hash:016X}")}));
     }
     for service in catalog.services.values().filter(|service| service.resources().is_some()) {
@@ -113,7 +113,7 @@ fn document(catalog: &Catalog, group: &str, version: &str, format: OpenApi) -> V
     schemas.extend(types.into_iter().map(|(name, ty)| (name.to_owned(), object_schema(Kinds::built_in(), ty))));
     json!({
         "openapi": "3.0.0",
-        "info": {"title": "Kubernetes", "version": VERSION.2},
+        "info": {"title": "Kubernetes", "version": git_version()},
         "paths": paths,
         "components": {"schemas": schemas},
     })

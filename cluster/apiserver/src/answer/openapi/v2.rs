@@ -6,7 +6,7 @@
 //! ```
 
 use super::{described, document};
-use crate::answer::discovery::{VERSION, tagged_bytes};
+use crate::answer::discovery::{git_version, tagged_bytes};
 use crate::catalog::Catalog;
 use crate::reply::Reply;
 use crate::request::accept::media_types;
@@ -49,7 +49,7 @@ fn convert_all(catalog: &Catalog) -> Value {
     }
     json!({
         "swagger": "2.0",
-        "info": {"title": "Kubernetes", "version": VERSION.2},
+        "info": {"title": "Kubernetes", "version": git_version()},
         "paths": paths,
         "definitions": definitions,
     })

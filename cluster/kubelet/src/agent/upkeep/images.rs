@@ -1,6 +1,8 @@
 //! Lists the node's images, and removes unused ones.
 
 use super::{Memory, UpkeepLoop, is_due};
+use crate::images::Reference;
+use crate::pod::volumes::used;
 use crate::upkeep::images::{Unused, bytes_to_free, removable, shown, size};
 use std::time::Duration;
 
@@ -78,7 +80,13 @@ impl UpkeepLoop {
         let images = self.runtime.images().await.ok()?;
         let listing = self.runtime.list(None).await.ok()?;
         let now = self.clock.now().monotonic;
-        Some(memory.uses.note(&images, &listing.containers, &self.config.upkeep.images, now))
+        // A runtime does not list the images that containers mount.
+        let mut policy = self.config.upkeep.images.clone();
+        for entry in self.shared.lock().pods.values().filter(|entry| !entry.ended) {
+            let names = used(&entry.pod).into_iter().filter_map(|it| it.image.as_ref()?.reference.as_deref());
+            policy.keep.extend(names.flat_map(Reference::parse).map(|name| name.repository));
+        }
+        Some(memory.uses.note(&images, &listing.containers, &policy, now))
     }
 
     async fn remove_image(&self, id: &str) -> bool {

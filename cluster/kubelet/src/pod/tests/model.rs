@@ -6,6 +6,7 @@ use api::core::v1::{
     Container as Spec, ContainerResizePolicy, ContainerStatus, EphemeralContainer, Lifecycle, LifecycleHandler, Pod,
     PodSpec, PodStatus, Probe, ResourceRequirements,
 };
+use api::pod::RESTART_ALL;
 use api::{ObjectMeta, QuantityText, Timestamp};
 use client::Now;
 use std::collections::BTreeMap;
@@ -56,6 +57,10 @@ fn pod(text: &str) -> Pod {
             lifecycle: probes
                 .contains('p')
                 .then(|| Lifecycle { pre_stop: Some(LifecycleHandler::default()), ..Lifecycle::default() }),
+            restart_policy_rules: probes.contains('!').then(|| {
+                let rule = serde_json::json!({"action": RESTART_ALL, "exitCodes": {"operator": "In", "values": [3]}});
+                vec![serde_json::from_value(rule).unwrap()]
+            }),
             restart_policy: (kind == 's').then(|| "Always".to_owned()),
             ..Spec::default()
         };

@@ -72,3 +72,17 @@ fn nothing_starts_with_an_address_that_another_pod_still_shows() {
     life.facts.address_is_claimed = false;
     assert_eq!(life.settle(), ["start x 0"]);
 }
+
+#[test]
+fn a_rule_restarts_all_containers_in_their_order() {
+    check(
+        "Never: i.x s.y a+! b+p",
+        "go exit.x=0 exit.a=3 exit.b=137 agent exit.y=137 exit.x=0 exit.a=1 exit.b=0",
+        expect![[""]],
+    );
+}
+
+#[test]
+fn a_sidecar_restarts_all_containers_unless_the_pod_is_complete() {
+    check("Never: s.y+! a", "go exit.y=3 exit.a=137 wait.1 exit.a=0 wait.1 exit.y=3", expect![[""]]);
+}

@@ -152,6 +152,7 @@ pub struct AgentFile {
     pub image_credential_provider_bin_dir: Option<Spanned<String>>,
     pub root_dir: Option<Spanned<String>>,
     pub pod_network: Option<Spanned<String>>,
+    pub service_proxy: Option<Spanned<String>>,
     pub unreachable_nodes: Option<Spanned<String>>,
     pub ingress_trusted_proxy: Option<Vec<Spanned<String>>>,
     pub ingress_proxy_protocol: Option<Vec<Spanned<String>>>,

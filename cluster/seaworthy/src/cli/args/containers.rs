@@ -21,6 +21,7 @@ pub struct Containers<'a> {
     pub provider_bin_dir: Option<Setting<'a>>,
     pub root_dir: Option<Setting<'a>>,
     pub pod_network: Option<Setting<'a>>,
+    pub service_proxy: Option<Setting<'a>>,
     pub unreachable_nodes: Option<Setting<'a>>,
     pub ingress_trusted_proxy: Vec<Setting<'a>>,
     pub ingress_proxy_protocol: Vec<Setting<'a>>,
@@ -43,6 +44,7 @@ impl Containers<'static> {
             provider_bin_dir: args.provider_bin_dir.map(Setting::flag),
             root_dir: args.root_dir.map(Setting::flag),
             pod_network: args.pod_network.map(Setting::flag),
+            service_proxy: args.service_proxy.map(Setting::flag),
             unreachable_nodes: args.unreachable_nodes.map(Setting::flag),
             ingress_trusted_proxy: all(args.ingress_trusted_proxy),
             ingress_proxy_protocol: all(args.ingress_proxy_protocol),
@@ -82,6 +84,7 @@ impl Containers<'_> {
             self.stub_zones.first(),
             self.root_dir.as_ref(),
             self.pod_network.as_ref(),
+            self.service_proxy.as_ref(),
             self.unreachable_nodes.as_ref(),
             self.ingress_trusted_proxy.first(),
             self.ingress_proxy_protocol.first(),
@@ -111,6 +114,7 @@ impl Containers<'_> {
             upkeep,
             root_dir,
             pod_network,
+            has_foreign_proxy: self.service_proxy.as_ref().map_or(Ok(false), |it| it.read(is_foreign_proxy))?,
             keeps_unreachable_nodes: self.unreachable_nodes.as_ref().map_or(Ok(false), |it| it.read(keeps_nodes))?,
             trusted_proxies: TrustedProxies {
                 headers: ranges(&self.ingress_trusted_proxy)?,
@@ -128,6 +132,14 @@ impl Containers<'_> {
             (None, None) => Ok(None),
             _ => Err("set both --image-credential-provider-config and --image-credential-provider-bin-dir".to_owned()),
         }
+    }
+}
+
+fn is_foreign_proxy(proxy: &str) -> Result<bool, String> {
+    match proxy {
+        "nftables" => Ok(false),
+        "none" => Ok(true),
+        _ => Err(format!("--service-proxy cannot be {proxy:?}; use nftables or none")),
     }
 }
 

@@ -209,6 +209,10 @@ pub struct RuntimeArgs {
     /// routes, or none with unix:///PATH]
     #[arg(long, value_name = "NETWORK")]
     pub pod_network: Option<String>,
+    /// Proxy for the addresses and ports of Services: the built-in one, `nftables`, or `none` to leave them to a
+    /// network of your own. [default: nftables]
+    #[arg(long, value_name = "PROXY")]
+    pub service_proxy: Option<String>,
     /// How Services and Ingresses treat pods on a node that this one cannot reach: `avoid` them within seconds, or
     /// `keep` them until the node is not ready, as Kubernetes does. [default: avoid]
     #[arg(long, value_name = "POLICY")]

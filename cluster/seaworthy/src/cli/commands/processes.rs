@@ -151,6 +151,7 @@ pub fn agent_config(
         provider_bin_dir: one(args.containers.provider_bin_dir, file.image_credential_provider_bin_dir),
         root_dir: one(args.containers.root_dir, file.root_dir),
         pod_network: one(args.containers.pod_network, file.pod_network),
+        service_proxy: one(args.containers.service_proxy, file.service_proxy),
         unreachable_nodes: one(args.containers.unreachable_nodes, file.unreachable_nodes),
         ingress_trusted_proxy: all(args.containers.ingress_trusted_proxy, file.ingress_trusted_proxy),
         ingress_proxy_protocol: all(args.containers.ingress_proxy_protocol, file.ingress_proxy_protocol),
@@ -351,7 +352,7 @@ mod tests {
         );
         assert_eq!(
             server("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nstore-format = \"9\"\n").unwrap_err(),
-            "c.toml, line 3: unknown store format 9; use 1 to 4"
+            "c.toml, line 3: unknown store format 9; use 1 to 5"
         );
         assert_eq!(
             server("name = \"s1\"\nserver = [\"s1=a:1,a:2\"]\nmax-requests-inflight = \"6\"\n").unwrap_err(),

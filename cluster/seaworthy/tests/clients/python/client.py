@@ -68,7 +68,7 @@ def config_map(name, **data):
 
 def versions(core, apps):
     version = client.VersionApi().get_code()
-    assert (version.major, version.minor) == ("1", "35"), version
+    assert (version.major, version.minor) == ("1", "37"), version
     groups = [group.name for group in client.ApisApi().get_api_versions().groups]
     assert "apps" in groups and "authorization.k8s.io" in groups, groups
     assert any(resource.name == "pods" for resource in core.get_api_resources().resources)

@@ -9,8 +9,8 @@ use crate::findings::Findings;
 use record::{AdmissionRule, Answer, ENFORCE_LABEL, GUARDED, Guarantee, Verdict};
 
 /// Checks the pods of [`record::Habit::AdmissionRules`], each of which breaks one rule. If a pod is created, its rule
-/// must not be in force at that revision. If it is rejected as forbidden, its rule must have been in force at some time
-/// during the request.
+/// must not be in force at that revision, or must have mutated it. If it is rejected as forbidden, its rule must have
+/// been in force at some time during the request.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C77);
     let timeline = &world.timeline;
@@ -18,7 +18,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let key = format!("{REGISTRY}core/pods/{GUARDED}/{}", rule.offender());
         for created in timeline.history(&key).iter().filter(|commit| commit.old.is_none()) {
             findings.tested(1);
-            if is_in_force(rule, timeline, created.revision) {
+            let labels = timeline.at_revision(&key, created.revision).and_then(|pod| pod.metadata().labels.as_ref());
+            let is_mutated = rule == AdmissionRule::Mutation && labels.is_some_and(|it| it.contains_key(GUARDED));
+            if is_in_force(rule, timeline, created.revision) && !is_mutated {
                 let text = format!("{key} was created at revision {} against the rule {rule:?}", created.revision);
                 findings.violated(created.at_ns, text);
             }
@@ -28,7 +30,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         for refused in writes.filter(|write| matches!(write.outcome, Answer::Refused { code: 403, .. })) {
             let (first, last) = world.revisions(refused.invoked_ns, refused.completed_ns);
             findings.tested(1);
-            if !(first..=last).any(|revision| is_in_force(rule, timeline, revision)) {
+            if rule == AdmissionRule::Mutation || !(first..=last).any(|revision| is_in_force(rule, timeline, revision))
+            {
                 let text = format!("{key} was refused although no rule forbade it from revision {first} to {last}");
                 findings.violated(refused.completed_ns, text);
             }
@@ -39,15 +42,17 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 
 fn is_in_force(rule: AdmissionRule, timeline: &Timeline<'_>, revision: i64) -> bool {
     let find = |prefix: &str| timeline.at_revision(&format!("{prefix}{GUARDED}"), revision);
+    let is_bound = |phase: &str| {
+        ["policies", "policybindings"].iter().all(|kind| find(&format!("{ADMISSION}{phase}admission{kind}/")).is_some())
+    };
     match rule {
         AdmissionRule::PodSecurity => {
             let labels = find(NAMESPACES).and_then(|namespace| namespace.metadata().labels.as_ref());
             labels.is_some_and(|labels| labels.contains_key(ENFORCE_LABEL))
         }
         AdmissionRule::LimitRange => find(&format!("{REGISTRY}core/limitranges/{GUARDED}/")).is_some(),
-        AdmissionRule::Policy => ["validatingadmissionpolicies", "validatingadmissionpolicybindings"]
-            .iter()
-            .all(|resource| find(&format!("{ADMISSION}{resource}/")).is_some()),
+        AdmissionRule::Policy => is_bound("validating"),
+        AdmissionRule::Mutation => is_bound("mutating"),
     }
 }
 
@@ -71,11 +76,15 @@ mod tests {
 
     #[test]
     fn a_rule_holds_for_the_pods_that_come_after_it() {
-        let [privileged, oversized, unsigned] =
+        let [privileged, oversized, unsigned, unlabelled] =
             AdmissionRule::ALL.map(|it| format!("core/pods/guarded/{}", it.offender()));
         stores(&["core/namespaces/guarded", &privileged]).flags(check, "against the rule PodSecurity");
         stores(&[RANGE, &oversized]).flags(check, "against the rule LimitRange");
         stores(&[POLICY, BINDING, &unsigned]).flags(check, "against the rule Policy");
+        let [policy, binding] = [POLICY, BINDING].map(|key| key.replace("validating", "mutating"));
+        stores(&[&policy, &binding, &unlabelled]).flags(check, "against the rule Mutation");
+        let mutated = json!({"metadata": {"labels": {GUARDED: "yes"}}}).to_string();
+        stores(&[&policy, &binding]).put(&unlabelled, &mutated).passes(check, Guarantee::C77, 1);
         stores(&[&oversized, RANGE, &oversized, POLICY, &unsigned, &privileged]).passes(check, Guarantee::C77, 3);
     }
 

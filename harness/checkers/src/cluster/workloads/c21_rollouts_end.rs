@@ -91,14 +91,17 @@ impl Rollout<'_> {
         }
         let wanted = deployment_size(self.spec);
         let all = |count: Option<i32>| i64::from(count.unwrap_or(0)) == wanted;
-        let progressing = status.conditions.iter().flatten().find(|condition| condition.type_ == "Progressing");
+        let progressing =
+            status.conditions.iter().flatten().find(|condition| condition.type_.as_deref() == Some("Progressing"));
         let is_updated = all(status.replicas) && all(status.updated_replicas);
         let reason = progressing.and_then(|progressing| progressing.reason.as_deref());
         if is_updated && all(status.available_replicas) {
             RolloutState::Complete
         } else if is_updated && self.was_empty && reason == Some("NewReplicaSetAvailable") {
             RolloutState::ScaledFromZero
-        } else if reason == Some("ProgressDeadlineExceeded") && progressing.is_some_and(|it| it.status == "False") {
+        } else if reason == Some("ProgressDeadlineExceeded")
+            && progressing.is_some_and(|it| it.status.as_deref() == Some("False"))
+        {
             RolloutState::Exceeded
         } else {
             RolloutState::Underway

@@ -60,7 +60,7 @@ fn disrupted(budget: &Budget) -> BTreeSet<&String> {
 }
 
 fn allowed(budget: &Budget) -> i64 {
-    budget.status.as_ref().map_or(0, |status| status.disruptions_allowed.into())
+    budget.status.as_ref().and_then(|status| status.disruptions_allowed).map_or(0, i64::from)
 }
 
 fn additions<'a>(

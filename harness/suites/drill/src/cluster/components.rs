@@ -77,7 +77,7 @@ impl Controller for WaitingStatefulSets {
 
     fn reconcile(&mut self, caches: &Caches, key: &Key, now: Now) -> Plan {
         let mut plan = self.0.reconcile(caches, key, now);
-        let spec = caches.get::<StatefulSet>(&key.namespace, &key.name).and_then(|set| set.spec.as_ref());
+        let spec = caches.get::<StatefulSet>(&key.namespace, &key.name).map(|set| &set.spec);
         if let Some(spec) = spec.filter(|it| it.pod_management_policy.as_deref() != Some("Parallel")) {
             let first = spec.ordinals.as_ref().and_then(|it| it.start).unwrap_or(0);
             let ordinals = first..first.saturating_add(spec.replicas.unwrap_or(1));

@@ -1,7 +1,7 @@
-//! Functions for CertificateSigningRequests.
+//! Functions for CertificateSigningRequests and ClusterTrustBundles.
 
 use super::super::walk::{Place, at, get, is_empty, items, plain};
-use crate::field::{Errors, Path, STATUS};
+use crate::field::{Errors, METADATA, Path, SPEC, STATUS};
 use crate::names;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -38,6 +38,25 @@ pub(super) fn signer(place: &Place<'_>, errors: &mut Errors) {
     for label in rest.split('.') {
         errors.each(&path, label, names::dns1123_subdomain(label));
     }
+}
+
+/// Checks that the name of a ClusterTrustBundle begins with that of its signer, and that it has certificates in PEM.
+pub(super) fn trust_bundle(place: &Place<'_>, errors: &mut Errors) {
+    let name = plain(at(place.value, "metadata.name"));
+    let signer = plain(at(place.value, "spec.signerName"));
+    let prefix = if signer.is_empty() { String::new() } else { format!("{}:", signer.replace('/', ":")) };
+    let reasons = match name.strip_prefix(&prefix) {
+        Some(rest) => names::dns1123_subdomain(rest),
+        None => vec![format!("ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}")],
+    };
+    errors.each(&METADATA.child("name"), &name, reasons);
+    let blocks = pem::parse_many(&*plain(at(place.value, "spec.trustBundle"))).unwrap_or_default();
+    let why = match blocks.iter().position(|block| block.tag() != "CERTIFICATE") {
+        Some(index) => format!("entry {index} has bad block type: {}", blocks[index].tag()),
+        None if !blocks.is_empty() => return,
+        None => "at least one trust anchor must be provided".to_owned(),
+    };
+    errors.invalid_text(&SPEC.child("trustBundle"), "<value omitted>", &why);
 }
 
 /// Preserves the spec of a certificate request. After creation, only its subresources change.

@@ -30,6 +30,24 @@ pub(super) fn metric_source(place: &Place<'_>, errors: &mut Errors) {
     }
 }
 
+/// Checks that an autoscaler that may scale to zero has a metric that exists without pods.
+pub(super) fn metrics_without_pods(place: &Place<'_>, errors: &mut Errors) {
+    if !items(place.value).iter().any(|metric| metric["type"] == "Object" || metric["type"] == "External") {
+        let why = "must specify at least one Object or External metric to support scaling to zero replicas";
+        errors.forbidden(&place.path(), why);
+    }
+}
+
+/// Checks that the rules of a mutating policy do not name DELETE, which has no object to change.
+pub(super) fn mutating_operations(place: &Place<'_>, errors: &mut Errors) {
+    const SUPPORTED: &[&str] = &["*", "CONNECT", "CREATE", "UPDATE"];
+    for operation in items(place.value).iter().flat_map(|rule| items(get(rule, "operations"))) {
+        if !SUPPORTED.contains(&&*plain(operation)) {
+            errors.not_supported(&place.path().child("operations"), &plain(operation), SUPPORTED);
+        }
+    }
+}
+
 /// Checks how a webhook is called: at a URL or through a Service.
 pub(super) fn client_config(place: &Place<'_>, errors: &mut Errors) {
     let (path, url, service) = (place.path(), get(place.value, "url"), get(place.value, "service"));

@@ -288,8 +288,13 @@ pub(super) fn compare_jobs(new: &Value, old: &Value, errors: &mut Errors) {
         }
     }
     let (template, mut before) = (at(new, "spec.template"), at(old, "spec.template").clone());
-    // As long as a Job has never run, a queue can still decide where its pods run.
-    if *at(old, "spec.suspend") == true && at(old, "status.startTime").is_null() {
+    if is_idle(old) {
+        for list in ["containers", "initContainers"] {
+            let containers = before["spec"].get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+            for (before, new) in containers.zip(items(get(get(template, "spec"), list))) {
+                before["resources"] = get(new, "resources").clone();
+            }
+        }
         for (part, field) in [
             ("metadata", "labels"),
             ("metadata", "annotations"),
@@ -307,6 +312,14 @@ pub(super) fn compare_jobs(new: &Value, old: &Value, errors: &mut Errors) {
     if !same(&without_nulls(template), &without_nulls(&before)) {
         errors.invalid(&SPEC.child("template"), template, super::super::IMMUTABLE);
     }
+}
+
+/// Returns whether a Job is suspended and has no pods, so that a queue can still decide where and how they run.
+fn is_idle(job: &Value) -> bool {
+    let is_suspension = |condition: &Value| condition["type"] == "Suspended" && condition["status"] == "True";
+    *at(job, "spec.suspend") == true
+        && (at(job, "status.startTime").is_null() || items(at(job, "status.conditions")).iter().any(is_suspension))
+        && at(job, "status.active").as_i64().unwrap_or_default() == 0
 }
 
 /// Removes fields that are null, and an affinity that has no others.

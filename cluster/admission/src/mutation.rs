@@ -1,17 +1,21 @@
-//! The order of mutating webhooks, with reinvocation.
+//! The order of mutating policies and webhooks, with reinvocation.
 //!
-//! Each webhook is called once, in order. If one of them changes the object, there is a second round: the built-in
-//! mutations run again, and then each webhook with `reinvocationPolicy: IfNeeded` whose output has since been changed.
+//! The policies run first, and then each webhook once, in order. If a policy has patched the object or a webhook has
+//! changed it, there is a second round: the built-in mutations run again, then the policies, and then each webhook with
+//! `reinvocationPolicy: IfNeeded` whose output has since been changed.
 
-use super::{MatchedWebhook, Webhook};
 use crate::request::{Objects, Request};
+use crate::webhook::{MatchedWebhook, Webhook};
 use api::Status;
 use serde_json::Value;
 
-/// The progress of a request through the mutating webhooks.
+/// The progress of a request through the mutating policies and webhooks.
 #[derive(Debug)]
 pub struct Mutation<'a> {
     webhooks: Vec<(&'a Webhook, Output)>,
+    has_policies: bool,
+    /// True until the policies have run in this round.
+    awaits_policies: bool,
     /// Index of the next webhook to consider.
     next: usize,
     round: Round,
@@ -24,9 +28,11 @@ pub struct Mutation<'a> {
 /// The next step of a request's mutation.
 #[derive(Clone, Copy, Debug)]
 pub enum Step<'a> {
+    /// Run a round of [`Patching`](crate::Patching). If a patch succeeds, report it with [`Mutation::patched`].
+    Policies,
     /// Call this webhook. If a call was sent, whatever its outcome, report it with [`Mutation::called`].
     Webhook(MatchedWebhook<'a>),
-    /// Run the built-in mutations again, so that they apply to the fields that webhooks have added.
+    /// Run the built-in mutations again, so that they apply to the fields that policies and webhooks have added.
     BuiltIn,
     /// The object is final.
     Done,
@@ -47,9 +53,17 @@ enum Output {
 }
 
 impl<'a> Mutation<'a> {
-    pub(crate) fn new(webhooks: Vec<&'a Webhook>) -> Self {
+    pub(crate) fn new(webhooks: Vec<&'a Webhook>, has_policies: bool) -> Self {
         let webhooks = webhooks.into_iter().map(|webhook| (webhook, Output::NotCalled)).collect();
-        Self { webhooks, next: 0, round: Round::First { changed: false }, seen: None, called: None }
+        Self {
+            webhooks,
+            has_policies,
+            awaits_policies: has_policies,
+            next: 0,
+            round: Round::First { changed: false },
+            seen: None,
+            called: None,
+        }
     }
 
     /// Returns the next step. `objects` are in the version of the request, with the changes of all earlier steps.
@@ -70,11 +84,16 @@ impl<'a> Mutation<'a> {
         self.called = self.next.checked_sub(1);
     }
 
+    /// Records that a policy has patched the object. As upstream, that counts even if the object is the same.
+    pub fn patched(&mut self) {
+        if self.round != Round::Second {
+            self.round = Round::First { changed: true };
+        }
+    }
+
     fn detect_changes(&mut self, object: Option<&Value>) {
         if self.seen.take_if(|seen| Some(&*seen) != object).is_some() {
-            if self.round != Round::Second {
-                self.round = Round::First { changed: true };
-            }
+            self.patched();
             for (_, output) in self.webhooks.iter_mut().filter(|(_, output)| *output == Output::Current) {
                 *output = Output::Changed;
             }
@@ -85,6 +104,9 @@ impl<'a> Mutation<'a> {
     }
 
     fn advance(&mut self, request: &Request<'a>, objects: Objects<'_>) -> Result<Step<'a>, Status> {
+        if std::mem::take(&mut self.awaits_policies) {
+            return Ok(Step::Policies);
+        }
         while let Some(&(webhook, output)) = self.webhooks.get(self.next) {
             self.next += 1;
             let is_due = self.round != Round::Second || (webhook.reinvocable && output == Output::Changed);
@@ -94,7 +116,7 @@ impl<'a> Mutation<'a> {
         }
         match self.round {
             Round::First { changed: true } => {
-                (self.round, self.next) = (Round::Second, 0);
+                (self.round, self.next, self.awaits_policies) = (Round::Second, 0, self.has_policies);
                 Ok(Step::BuiltIn)
             }
             Round::First { changed: false } | Round::Second => Ok(Step::Done),
