@@ -3,6 +3,7 @@
 #
 #   ./images.sh DIRECTORY    writes agnhost.tar, busybox.tar, git.tar, nautilus.tar, nginx.tar,
 #                            pause.tar and socat.tar, as `docker save` does
+#   ./images.sh DIRECTORY TAG=PROGRAM...    writes an image for each statically linked program instead
 #
 # The images contain the programs that the examples call, under the same names. Needs Debian, apt-get, dpkg-deb and
 # python3, but not root.
@@ -65,6 +66,14 @@ base() {
     [ -e "$1/bin/$name" ] || ln -s busybox "$1/bin/$name"
   done
 }
+
+for image in "${@:2}"; do
+  name=$(basename "${image#*=}")
+  base "$work/$name"
+  cp "${image#*=}" "$work/$name/bin"
+  save "$name" "${image%%=*}" "$work/$name" "[\"$name\"]" null
+done
+[ $# = 1 ] || exit 0
 
 base "$work/busybox"
 save busybox docker.io/library/busybox:1,registry.k8s.io/e2e-test-images/busybox:1.37.0-1 "$work/busybox" null '["sh"]'
