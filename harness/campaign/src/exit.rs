@@ -44,14 +44,18 @@ impl Exit {
     pub fn of_command(result: anyhow::Result<Self>) -> Self {
         result.unwrap_or_else(|error| {
             eprintln!("error: {}", reports::printable(&format!("{error:#}")));
-            if error.is::<UsageError>() {
-                Self::USAGE
-            } else if error.is::<Interrupted>() {
-                Self::INTERRUPTED
-            } else {
-                Self::FAILED
-            }
+            Self::of_error(&error)
         })
+    }
+
+    pub(crate) fn of_error(error: &anyhow::Error) -> Self {
+        if error.is::<UsageError>() {
+            Self::USAGE
+        } else if error.is::<Interrupted>() {
+            Self::INTERRUPTED
+        } else {
+            Self::FAILED
+        }
     }
 
     /// Returns the code for a run that may have been interrupted. A failure takes precedence over the interruption.

@@ -87,11 +87,33 @@ impl Report {
 
     /// Returns the report that stands in the directory while a campaign runs, and stays if it is killed.
     pub(crate) fn unfinished(suite: &str, campaign: &Campaign, failing: Vec<Value>) -> Self {
-        let headline = "The run has not finished".to_owned();
         let text = "It is still running, was killed, or ended with an error; see its output.".to_owned();
-        let verdict = junit::Verdict::Error("unfinished".to_owned(), headline.clone(), text.clone());
+        Self::without_verdict(suite, campaign, failing, Exit::FAILED, "The run has not finished", Block::Text, text)
+    }
+
+    /// Returns the report of a campaign that an error has ended.
+    pub(crate) fn aborted(suite: &str, campaign: &Campaign, failing: Vec<Value>, error: &anyhow::Error) -> Self {
+        let headline = "The run has ended with an error";
+        let text = format!("{error:#}");
+        let json = json!({"finished": false, "error": text}).to_string();
+        Self {
+            json,
+            ..Self::without_verdict(suite, campaign, failing, Exit::of_error(error), headline, Block::Code, text)
+        }
+    }
+
+    fn without_verdict(
+        suite: &str,
+        campaign: &Campaign,
+        failing: Vec<Value>,
+        exit: Exit,
+        headline: &str,
+        block: fn(String) -> Block,
+        text: String,
+    ) -> Self {
+        let verdict = junit::Verdict::Error("unfinished".to_owned(), headline.to_owned(), text.clone());
         let tests = vec![junit::Case { class: "campaign", name: "the run finishes".to_owned(), verdict }];
-        let report = Self::new(suite, campaign, Exit::FAILED, headline, &[Block::Text(text)], tests);
+        let report = Self::new(suite, campaign, exit, headline.to_owned(), &[block(text)], tests);
         Self { failing, json: json!({ "finished": false }).to_string(), ..report }
     }
 

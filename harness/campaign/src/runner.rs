@@ -189,6 +189,7 @@ impl Runner {
         let mut printed = BTreeSet::new();
         loop {
             while pool.has_room()
+                && running.len() < suite.max_jobs().max(1)
                 && let Some((position, case)) = queue.pop_front().or_else(|| listed.as_mut()?.next())
             {
                 match suite.job(&case) {
@@ -250,6 +251,14 @@ impl Runner {
         let settings = settings.with("--until-failure", self.until_failure).with("--retry", &self.retried);
         shard::save(&self.out, shard, settings, &self.campaign, results)?;
         Ok(exit)
+    }
+
+    /// Puts the error that ends a campaign into its report, and returns the error.
+    pub fn abort(&self, suite: &str, error: anyhow::Error) -> anyhow::Error {
+        let report = Report::aborted(suite, &self.campaign, self.retried.clone(), &error);
+        // The error itself matters more than a failure to record it.
+        let _ = report.write(&self.out, suite, &self.campaign);
+        error
     }
 
     /// Prints and writes the report, and returns the exit code.

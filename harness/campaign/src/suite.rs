@@ -51,6 +51,11 @@ pub trait Suite {
     fn limit(&self) -> Option<Limit> {
         None
     }
+
+    /// Returns the number of jobs that may run now, if the suite wants fewer than there are workers.
+    fn max_jobs(&self) -> usize {
+        usize::MAX
+    }
 }
 
 /// The result of a case, as the runner needs it.
