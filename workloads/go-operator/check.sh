@@ -23,7 +23,7 @@ declare -A FINDINGS=(
 
 trials() {
 	"$seatrial" operator -f "$here/config/crd" -f "$here/config/rbac" -f "$here/config/webhook" \
-		--service-account database-system/manager --steps "$here/steps.yaml" --rest 3 "$@"
+		--service-account database-system/manager --steps "$here/steps.yaml" --rest 3 --recovery 6 "$@"
 }
 
 # Only classic lists can be out of date. The other trials use streaming lists, which are client-go's default.

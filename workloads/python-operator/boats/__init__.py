@@ -1,1 +1,1 @@
-"""An example operator for `seatrial operator`. It gives each Boat a Deployment and a Service."""
+"""An example operator for `seatrial operator`. It gives each Boat a Secret, a Deployment and a Service."""

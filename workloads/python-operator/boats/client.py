@@ -3,6 +3,7 @@
 import base64
 import json
 import ssl
+from collections.abc import Iterator
 from http import HTTPStatus
 from http.client import HTTPResponse
 from pathlib import Path
@@ -11,7 +12,7 @@ from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 Object = dict[str, Any]
 
-# A watch ends after this time, so that the operator also repairs the objects that it does not watch.
+# A watch ends after this time, so that a connection that has died silently is noticed.
 WATCH_SECONDS = 60
 # Longer than a watch, which may be silent until it ends.
 TIMEOUT_SECONDS = WATCH_SECONDS + 10
@@ -41,11 +42,15 @@ class Client:
             response.read()
             return response.status == HTTPStatus.CREATED
 
-    def wait_for_change(self, path: str, version: str) -> None:
-        """Returns when a list has changed since a resource version, or the watch has ended."""
+    def watch(self, path: str, version: str) -> Iterator[Object]:
+        """Yields the events of a list after a resource version, until the server ends the watch."""
         query = f"watch=true&resourceVersion={version}&timeoutSeconds={WATCH_SECONDS}"
         with self._send("GET", f"{path}?{query}") as response:
-            response.readline()
+            unfinished = b""
+            # Unlike `readline`, this raises an error if the connection breaks.
+            while chunk := response.read1():
+                *lines, unfinished = (unfinished + chunk).split(b"\n")
+                yield from map(json.loads, lines)
 
     def _send(self, method: str, path: str, patch: Object | None = None) -> HTTPResponse:
         request = Request(self.server + path, method=method, headers={"Authorization": f"Bearer {self.token}"})

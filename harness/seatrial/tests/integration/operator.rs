@@ -13,7 +13,7 @@ const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads/pyth
 fn operator_command(folder: &Folder) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
     command.current_dir(&folder.0).env("PYTHONPATH", EXAMPLE).env("PYTHONDONTWRITEBYTECODE", "1");
-    command.args(["operator", "--rest", "1"]);
+    command.args(["operator", "--rest", "1", "--recovery", "2"]);
     command
 }
 
@@ -34,14 +34,15 @@ fn a_correct_operator_passes_and_its_application_can_be_drilled() {
     let folder = Folder::new("operator-correct");
     // Each kind of fault that the example can meet, without the minutes that all of its faults take.
     let faults =
-        ["*:1:patch:Deployment/*:1", "missed:5:*", "coalesced:2:*"].map(|pattern| format!("--fault={pattern}"));
+        ["*:1:patch:Deployment/*:1", "missed:5:*", "coalesced:2:*", "read:2:*", "conflict:2:*", "cut:2:*", "gone:2:*"];
+    let faults = faults.map(|pattern| format!("--fault={pattern}"));
     let flags: Vec<&str> = faults.iter().map(String::as_str).chain(["--save=boat.json", "--json"]).collect();
     let ended = run_trials(&folder, &flags, &[]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     let report: Value = serde_json::from_str(&ended.out).unwrap();
-    let once = [1, 0];
-    let hits = json!({"kill": once, "fail": once, "lost": once, "late": once, "missed": once, "coalesced": once});
-    assert_eq!(report["hits"], hits, "{report:#}");
+    let kinds = "kill fail lost late throttle missed coalesced read conflict cut gone".split(' ');
+    assert_eq!(report["hits"], kinds.map(|kind| (kind, json!([1, 0]))).collect::<Value>(), "{report:#}");
+    assert!(report["notes"].to_string().contains("Step 5: delete Boat dinghy"), "{report:#}");
 
     // The sample has a single replica, so draining its node interrupts the Service.
     let ended = folder.run(&["drill", "-f", "boat.json", "--only", "drain", "--seed", "1", "--no-remedies", "--json"]);
@@ -57,9 +58,9 @@ fn a_planted_bug_is_found_and_explained() {
     let folder = Folder::new("operator-bug");
     let ended = run_trials(&folder, &["--fault=kill:1:*:Deployment/*", "--fault=lost:1:*:Deployment/*"], &["--bug"]);
     assert_eq!(ended.code, Some(11), "{ended:?}");
-    assert_eq!(ended.out.matches("Finding ").count(), 1, "{}", ended.out);
     for text in [
-        "2 failed",
+        "2 findings: 2 trials (0 held, 2 failed)",
+        "The differences are like those of finding 1",
         "Finding 1: Service default/dinghy is missing",
         "the operator was killed after its patch of Deployment/default/dinghy",
         "INFO reconciling default/dinghy",
@@ -68,6 +69,36 @@ fn a_planted_bug_is_found_and_explained() {
     ] {
         assert!(ended.out.contains(text), "{text:?} is not in:\n{}", ended.out);
     }
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn the_faults_that_operators_meet_most_find_their_planted_bugs() {
+    needs::programs(&["python3"]);
+    let check = |fault: &str, finding: &str, evidence: &str| {
+        let folder = Folder::new("operator-common");
+        let steps = "- create: {apiVersion: sea.example/v1, kind: Boat, metadata: {name: a}, spec: {replicas: 0}}\n\
+                     - patch: {apiVersion: sea.example/v1, kind: Boat, metadata: {name: a}, spec: {replicas: 1}}";
+        fs::write(folder.0.join("steps.yaml"), steps).unwrap();
+        let mut command = operator_command(&folder);
+        command.arg("-f").arg(Path::new(EXAMPLE).join("config/crd")).args(["--steps=steps.yaml", "--fault", fault]);
+        command.args(["--", "python3", "-m", "boats", "--bug", fault.split(':').next().unwrap()]);
+        let ended = Ended::from(&command.output().unwrap());
+        let is_found = ended.out.contains(&format!("Finding 1: {finding}")) && ended.out.contains(evidence);
+        assert!(ended.code == Some(11) && is_found, "{ended:?}");
+    };
+    let not_scaled = "Deployment default/a: spec.replicas is 0, expected 1";
+    std::thread::scope(|scope| {
+        for (fault, finding, evidence) in [
+            ("read:2:*", "Secret default/a: data.key got a new value", "secrets/a: 500 (injected)"),
+            ("conflict:2:*", "Boat default/a: status.observedGeneration is", "boats/a/status: 409"),
+            ("throttle:2:*:Deployment/*", not_scaled, "HTTP Error 429"),
+            ("cut:2:*", not_scaled, "IncompleteRead"),
+            ("gone:2:*", not_scaled, "too old resource version"),
+        ] {
+            scope.spawn(move || check(fault, finding, evidence));
+        }
+    });
 }
 
 #[test]

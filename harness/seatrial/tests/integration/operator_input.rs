@@ -1,4 +1,4 @@
-//! Tests `seatrial operator` with invalid input, and with operators that cannot be tested.
+//! Tests `seatrial operator` with invalid input, and with small operators that are slow or cannot be tested.
 
 use crate::commands::{Ended, Folder};
 use rustix::process::{Pid, Signal, kill_process};
@@ -64,6 +64,7 @@ fn invalid_input_is_refused_before_the_operator_starts() {
         (&["--ignore", "status.port"], "expected Kind[/name][:field]"),
         (&["--save", "steps.yaml"], "exists and is not a snapshot"),
         (&["--timeout", "0"], "from 0.1 to 3600"),
+        (&["--minutes", "0"], "minutes above 0"),
         (&["--seeds", "3"], "cannot be used with"),
     ] {
         assert_unusable(&run(&folder, flags, &["touch", "started"]), &[expected]);
@@ -82,6 +83,10 @@ fn an_operator_that_does_not_start_or_exits_is_reported_with_its_log() {
     assert_unusable(&run(&["./missing"]), &["cannot start the operator ./missing"]);
     let exited = run(&["sh", "-c", r"printf 'no \033]0;config\n' >&2; exit 3"]);
     assert_unusable(&exited, &["the operator exited without a fault (exit status: 3)", "no \u{fffd}]0;config"]);
+    for name in ["summary.md", "junit.xml", "index.html", "report.json"] {
+        let report = fs::read_to_string(folder.0.join("target/operator").join(name)).unwrap();
+        assert!(report.contains("if it looks for the token of a pod"), "{report}");
+    }
 }
 
 #[test]
@@ -105,6 +110,80 @@ fn an_operator_that_never_comes_to_rest_is_a_finding() {
     let ended = run_python(&folder, &["--timeout", "15"], script);
     let expected = "Finding 1: the operator never comes to rest: data.now of ConfigMap default/a still changes";
     assert!(ended.code == Some(11) && ended.out.contains(expected), "{ended:?}");
+    assert!(ended.out.contains("exclude them with --ignore ConfigMap:data.now\n"), "{ended:?}");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_slow_retry_holds_and_faults_beyond_the_time_are_left_out() {
+    needs::programs(&["python3"]);
+    let folder = Folder::new("operator-slow");
+    let script = r#"
+while call("GET", "/a") != 200:
+    time.sleep(0.1)
+while call("POST", "", {"metadata": {"name": "b"}}) == 500:
+    time.sleep(8)
+time.sleep(600)
+"#;
+    let ended = run_python(&folder, &["--fault=fail", "--fault=throttle", "--jobs=1", "--minutes=0.01"], script);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    for text in [
+        "No findings: 1 trial (1 held, 0 failed); 1 more left out",
+        "fail:1:create:ConfigMap/default/b:1: recovered after ",
+        "throttle:1:create:ConfigMap/default/b:1",
+    ] {
+        assert!(ended.out.contains(text), "{ended:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_starved_run_is_repeated_with_fewer_jobs() {
+    needs::programs(&["python3"]);
+    let folder = Folder::new("operator-starved");
+    // The first calm run and the first trial get no time for their cluster, and their operator gives up.
+    let stall = r#"
+import signal
+with open("starts", "a") as starts:
+    print(os.getpid(), file=starts)
+if open("starts").read().split().index(str(os.getpid())) in (0, 4):
+    os.kill(os.getppid(), signal.SIGSTOP)
+    time.sleep(14)
+    os.kill(os.getppid(), signal.SIGCONT)
+    exit(1)
+"#;
+    let ended = run_python(&folder, &["--fault=lost", "--jobs=2"], &format!("{stall}{COPIER}"));
+    assert!(ended.code == Some(0) && ended.out.contains("1 trial (1 held, 0 failed)"), "{ended:?}");
+    assert!(ended.out.contains("2 runs had to be repeated, with as few as 1 job"), "{ended:?}");
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_missing_right_is_a_warning_only_if_it_changes_nothing() {
+    needs::programs(&["python3"]);
+    let folder = Folder::new("operator-rights");
+    let role = "
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: copier}
+rules: [{apiGroups: [''], resources: [configmaps], verbs: [get, create]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: copier}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: copier}
+subjects: [{kind: ServiceAccount, name: copier, namespace: system}]";
+    fs::write(folder.0.join("role.yaml"), role).unwrap();
+    let flags = ["-f", "role.yaml", "--service-account", "system/copier", "--list"];
+    let start = "assert config['contexts'][0]['context']['namespace'] == 'system'\nmay_list = call('GET') == 200";
+    let tolerated = run_python(&folder, &flags, &format!("{start}{COPIER}"));
+    assert!(
+        tolerated.code == Some(0) && tolerated.err.contains("Warning: the operator lacks a right"),
+        "{tolerated:?}"
+    );
+    let more = "\nif may_list: call('POST', '', {'metadata': {'name': 'c'}})";
+    let hindered = run_python(&folder, &flags, &format!("{start}{more}{COPIER}"));
+    assert_unusable(&hindered, &["these differ: ConfigMap default/c;", "cannot list resource"]);
 }
 
 #[test]

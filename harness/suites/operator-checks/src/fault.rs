@@ -2,6 +2,10 @@
 //!
 //! A name has a step, a verb, an object and an occurrence, because the total number of writes differs from run to run.
 
+mod order;
+
+pub use order::most_different_first;
+
 use crate::model::Model;
 use crate::pattern::matches;
 use crate::steps::Action;
@@ -11,11 +15,15 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Time for which `late` and `stale` hold back a watch: long enough for several reconciliations.
-pub const WATCH_DELAY: Duration = Duration::from_secs(3);
+/// Time for which `late` and `stale` hold back a watch, and `throttle` refuses requests: long enough for several
+/// reconciliations.
+pub const DURATION: Duration = Duration::from_secs(3);
 
 /// Maximum number of faults of one kind at equal writes of one step. Further writes mostly repeat a status update.
 const MAX_OCCURRENCES: usize = 4;
+
+/// Maximum number of faults at equal reads of one step: before and after a write. Further reads repeat those.
+pub const MAX_READS: usize = 2;
 
 /// Maximum age of an old list, in versions of an object. One that was created again was new, absent, terminating and
 /// alive before.
@@ -33,7 +41,7 @@ pub struct Fault {
     pub kind: Kind,
     pub verb: String,
     pub object: String,
-    /// Number of the write among equal ones of the step, from 1. For [`Kind::Stale`], the number of versions back.
+    /// Number of the request among equal ones of the step, from 1. For [`Kind::Stale`], the number of versions back.
     pub occurrence: usize,
 }
 
@@ -54,10 +62,33 @@ pub enum Kind {
     Missed,
     /// The same as `Missed`, for the step and the next one.
     Coalesced,
+    /// A get or list is not performed, and the operator gets status 500.
+    Read,
+    /// Another client changes the object just before a write that names its resource version.
+    Conflict,
+    /// From the write on, requests get status 429 for a while.
+    Throttle,
+    /// The operator gets no watch events during the step, and then the connections of its watches break.
+    Cut,
+    /// The same as `Cut`, but the watches end with status 410, and cannot be resumed.
+    Gone,
 }
 
 impl Kind {
-    const ALL: [Self; 7] = [Self::Kill, Self::Fail, Self::Lost, Self::Late, Self::Stale, Self::Missed, Self::Coalesced];
+    const ALL: [Self; 12] = [
+        Self::Kill,
+        Self::Fail,
+        Self::Lost,
+        Self::Late,
+        Self::Stale,
+        Self::Missed,
+        Self::Coalesced,
+        Self::Read,
+        Self::Conflict,
+        Self::Throttle,
+        Self::Cut,
+        Self::Gone,
+    ];
 
     /// Returns the first part of a fault's name.
     pub fn name(self) -> &'static str {
@@ -69,6 +100,11 @@ impl Kind {
             Self::Stale => "stale",
             Self::Missed => "missed",
             Self::Coalesced => "coalesced",
+            Self::Read => "read",
+            Self::Conflict => "conflict",
+            Self::Throttle => "throttle",
+            Self::Cut => "cut",
+            Self::Gone => "gone",
         }
     }
 }
@@ -77,19 +113,23 @@ impl Kind {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Targets {
     /// The operator's writes that changed something, and its commands.
-    pub writes: Vec<Write>,
+    pub writes: Vec<Call>,
+    /// Its gets and lists, up to [`MAX_READS`] equal ones.
+    pub reads: Vec<Call>,
     /// The steps that changed something and were followed by rest, by number.
     pub changes: BTreeMap<usize, Change>,
 }
 
-/// A write of the operator.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Write {
+/// A request of the operator.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Call {
     pub step: usize,
     pub verb: String,
     /// The stable title of the object.
     pub title: String,
     pub subresource: String,
+    /// True for a write that requires a resource version.
+    pub is_conditional: bool,
 }
 
 /// The change that a step made.
@@ -102,6 +142,8 @@ pub struct Change {
     /// Number of the object's versions that ended in this step or the previous one. It is 0 if the operator's lists of
     /// the kind do not allow old data.
     pub old_versions: usize,
+    /// True if the operator had a watch open.
+    pub is_watched: bool,
 }
 
 /// Returns a title as a fault names it.
@@ -109,7 +151,7 @@ pub fn object_name(title: &str) -> String {
     title.replacen(' ', "/", 1)
 }
 
-impl Write {
+impl Call {
     /// Returns the object and the subresource as a fault names them.
     pub fn object(&self, model: &Model) -> String {
         let slash = if self.subresource.is_empty() { "" } else { "/" };
@@ -120,29 +162,34 @@ impl Write {
 /// Returns the faults that are possible in most calm runs, in the order of their steps.
 pub fn list(runs: &[&Targets], model: &Model) -> Vec<Fault> {
     let mut votes: BTreeMap<Fault, usize> = BTreeMap::new();
-    for fault in runs.iter().flat_map(|targets| at_writes(targets, model).into_iter().chain(at_steps(targets))) {
+    for fault in runs.iter().flat_map(|targets| at_calls(targets, model).into_iter().chain(at_steps(targets))) {
         *votes.entry(fault).or_default() += 1;
     }
     votes.into_iter().filter(|(_, votes)| 2 * votes > runs.len()).map(|(fault, _)| fault).collect()
 }
 
-fn at_writes(targets: &Targets, model: &Model) -> Vec<Fault> {
+fn at_calls(targets: &Targets, model: &Model) -> Vec<Fault> {
     let mut counts = BTreeMap::new();
     let mut faults = Vec::new();
-    for write in &targets.writes {
-        let object = write.object(model);
-        let count = counts.entry((write.step, &write.verb, object.clone())).or_insert(0);
+    for call in targets.writes.iter().chain(&targets.reads) {
+        let object = call.object(model);
+        let count = counts.entry((call.step, &call.verb, object.clone())).or_insert(0);
         *count += 1;
-        let kinds: &[Kind] = match write.verb.as_str() {
-            _ if *count > MAX_OCCURRENCES => &[],
-            EXEC => &[Kind::Kill, Kind::Fail],
-            _ => &[Kind::Kill, Kind::Fail, Kind::Lost, Kind::Late],
+        if *count > MAX_OCCURRENCES {
+            continue;
+        }
+        let mut kinds = match call.verb.as_str() {
+            "get" | "list" => vec![Kind::Read],
+            EXEC => vec![Kind::Kill, Kind::Fail],
+            _ if *count == 1 => vec![Kind::Kill, Kind::Fail, Kind::Lost, Kind::Late, Kind::Throttle],
+            _ => vec![Kind::Kill, Kind::Fail, Kind::Lost, Kind::Late],
         };
-        for &kind in kinds {
+        kinds.extend(call.is_conditional.then_some(Kind::Conflict));
+        for kind in kinds {
             faults.push(Fault {
-                step: write.step,
+                step: call.step,
                 kind,
-                verb: write.verb.clone(),
+                verb: call.verb.clone(),
                 object: object.clone(),
                 occurrence: *count,
             });
@@ -164,6 +211,9 @@ fn at_steps(targets: &Targets) -> Vec<Fault> {
         };
         faults.extend((1..=change.old_versions.min(MAX_VERSIONS_BACK)).map(|back| fault(Kind::Stale, "list", back)));
         faults.push(fault(Kind::Missed, change.action.name(), 1));
+        if change.is_watched {
+            faults.extend([Kind::Cut, Kind::Gone].map(|kind| fault(kind, change.action.name(), 1)));
+        }
         // A finalizer keeps a deleted object until the operator has seen it.
         let can_be_hidden = !(change.action == Action::Delete && change.had_finalizers);
         let next = targets.changes.get(&(step + 1));
@@ -196,15 +246,20 @@ pub fn select(listed: Vec<Fault>, patterns: &[String]) -> Result<Vec<Fault>, Str
 }
 
 impl Fault {
+    /// Returns the kind of the object.
+    pub fn object_kind(&self) -> &str {
+        self.object.split('/').next().unwrap_or_default()
+    }
+
     /// Describes the fault in a sentence.
     pub fn describe(&self) -> String {
         let Self { step, kind, verb, object, occurrence } = self;
         let number = if *occurrence > 1 { format!(" number {occurrence}") } else { String::new() };
         let write = format!("{verb}{number} of {object}");
-        let delay = WATCH_DELAY.as_secs();
+        let delay = DURATION.as_secs();
         let what = match kind {
             Kind::Kill => format!("the operator was killed after its {write}"),
-            Kind::Fail => format!("the operator's {write} failed with status 500"),
+            Kind::Fail | Kind::Read => format!("the operator's {write} failed with status 500"),
             Kind::Lost => format!("the operator's {write} took effect, but it got status 504"),
             Kind::Late => format!("from the operator's {write} on, its watch of that kind was {delay} s late"),
             Kind::Stale => {
@@ -214,6 +269,10 @@ impl Fault {
             }
             Kind::Missed => format!("the operator got no event for the {write}, and restarted"),
             Kind::Coalesced => format!("the operator saw the {write} only together with step {}", step + 1),
+            Kind::Conflict => format!("another client changed the object just before the operator's {write}"),
+            Kind::Throttle => format!("from the operator's {write} on, its requests got status 429 for {delay} s"),
+            Kind::Cut => format!("the operator's watches broke before they showed the {write}"),
+            Kind::Gone => format!("the operator's watches ended with status 410 before they showed the {write}"),
         };
         format!("In step {step}, {what}.")
     }
@@ -264,8 +323,9 @@ mod tests {
     use super::*;
     use expect_test::expect;
 
-    fn write(verb: &str, title: &str, subresource: &str) -> Write {
-        Write { step: 1, verb: verb.to_owned(), title: title.to_owned(), subresource: subresource.to_owned() }
+    fn write(verb: &str, title: &str, subresource: &str) -> Call {
+        let [verb, title, subresource] = [verb, title, subresource].map(str::to_owned);
+        Call { step: 1, verb, title, subresource, is_conditional: false }
     }
 
     fn names(faults: &[Fault]) -> String {
@@ -284,14 +344,29 @@ mod tests {
             fail:1:update:Boat/sea/a/status:1
             lost:1:update:Boat/sea/a/status:1
             late:1:update:Boat/sea/a/status:1
+            throttle:1:update:Boat/sea/a/status:1
         "#]]
         .assert_eq(&names(&list(&[&usual, &rare, &usual], &Model::default())));
     }
 
     #[test]
+    fn reads_fail_and_only_conditional_writes_conflict() {
+        let blind = write("patch", "Boat a", "");
+        let writes = vec![blind.clone(), Call { is_conditional: true, ..blind }];
+        let targets = Targets { writes, reads: vec![write("get", "Boat a", "")], ..Targets::default() };
+        let faults = select(list(&[&targets], &Model::default()), &["read", "conflict"].map(str::to_owned));
+        assert_eq!(names(&faults.unwrap()), "read:1:get:Boat/a:1\nconflict:1:patch:Boat/a:2\n");
+    }
+
+    #[test]
     fn steps_can_be_missed_unless_a_finalizer_waits_for_the_operator() {
-        let change =
-            |action, old_versions| Change { action, title: "Boat a".to_owned(), had_finalizers: true, old_versions };
+        let change = |action, old_versions| Change {
+            action,
+            title: "Boat a".to_owned(),
+            had_finalizers: true,
+            old_versions,
+            is_watched: action == Action::Delete,
+        };
         let changes = [(Action::Create, 0), (Action::Patch, 2), (Action::Delete, 0), (Action::Create, 0)];
         let changes = (1..).zip(changes.map(|(action, old_versions)| change(action, old_versions))).collect();
         expect![[r#"
@@ -301,9 +376,11 @@ mod tests {
             stale:2:list:Boat/a:2
             missed:2:patch:Boat/a:1
             missed:3:delete:Boat/a:1
+            cut:3:delete:Boat/a:1
+            gone:3:delete:Boat/a:1
             missed:4:create:Boat/a:1
         "#]]
-        .assert_eq(&names(&list(&[&Targets { writes: Vec::new(), changes }], &Model::default())));
+        .assert_eq(&names(&list(&[&Targets { changes, ..Targets::default() }], &Model::default())));
     }
 
     #[test]

@@ -10,6 +10,8 @@
 //! 2022): intermediate states, stale states and unobserved states.
 
 pub mod fault;
+mod findings;
+mod jobs;
 mod model;
 pub mod names;
 mod orders;
@@ -20,6 +22,7 @@ pub mod state;
 pub mod steps;
 mod verdict;
 
+pub use jobs::Jobs;
 pub use model::{Aspect, Difference, Model};
 pub use orders::{Orders, StrikeKind};
 pub use pattern::Ignore;

@@ -74,6 +74,8 @@ pub struct Difference {
     pub aspect: Aspect,
     /// The path of a field, or one of `creations`, `replaced` and `exec`. Empty for the object as a whole.
     pub field: String,
+    /// True if there are more such objects than without faults.
+    pub is_surplus: bool,
     /// The whole difference in one line.
     pub text: String,
 }
@@ -96,12 +98,16 @@ pub enum Aspect {
 impl Difference {
     /// Returns a difference in the behavior of the operator itself. `field` names the class of the problem.
     pub fn behavior(field: &str, text: String) -> Self {
-        Self { object: "operator".to_owned(), aspect: Aspect::Behavior, field: field.to_owned(), text }
+        Self::new("operator", Aspect::Behavior, field, text)
+    }
+
+    fn new(object: &str, aspect: Aspect, field: &str, text: String) -> Self {
+        Self { object: object.to_owned(), aspect, field: field.to_owned(), is_surplus: false, text }
     }
 
     /// Returns the object and the part of it that differs, without the values.
     pub fn cause(&self) -> (&str, Aspect, &str) {
-        (&self.object, self.aspect, &self.field)
+        (&self.object, self.aspect, if self.is_surplus { "surplus" } else { &self.field })
     }
 }
 
@@ -178,8 +184,13 @@ impl Model {
         let mut differences = Vec::new();
         for title in expected.objects.keys().chain(state.objects.keys()).collect::<BTreeSet<_>>() {
             let found = state.objects.get(title).unwrap_or(&absent);
-            for (aspect, field, text) in compare(title, expected.objects.get(title).unwrap_or(&never_seen), found) {
-                differences.push(Difference { object: title.clone(), aspect, field, text: format!("{title}{text}") });
+            let wanted = expected.objects.get(title).unwrap_or(&never_seen);
+            let is_surplus = wanted.count.is_some_and(|count| found.uids.len() > count);
+            for (aspect, field, text) in compare(title, wanted, found) {
+                differences.push(Difference {
+                    is_surplus,
+                    ..Difference::new(title, aspect, &field, format!("{title}{text}"))
+                });
             }
         }
         differences.extend(expected.links.iter().filter_map(|link| links::check(link, &state)));
@@ -189,12 +200,7 @@ impl Model {
         for ((pod, command), problem) in missing.chain(unknown.map(|command| (command, "is not run without faults"))) {
             let command = shortened(command, MAX_VALUE_CHARS);
             let text = format!("{pod}: the command `{command}` {problem}");
-            differences.push(Difference {
-                object: pod.clone(),
-                aspect: Aspect::Command,
-                field: format!("exec[{command}]"),
-                text,
-            });
+            differences.push(Difference::new(pod, Aspect::Command, &format!("exec[{command}]"), text));
         }
         // Pods mostly follow from other objects.
         let is_consequence = |it: &Difference| it.aspect != Aspect::Command && it.object.starts_with("Pod ");

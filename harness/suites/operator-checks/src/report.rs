@@ -1,14 +1,15 @@
-//! The results of an operator's trials, and their report. Failures with the same first difference are one finding.
+//! The results of an operator's trials, and their report.
 //!
 //! **Invariant:** the operator's output and the names of objects stay text in every form of the report
 //! (`output_of_the_operator_stays_text`).
 
-use crate::model::Aspect;
-use crate::verdict::{Failure, Verdict};
+use crate::findings::{self, Finding};
+use crate::verdict::Verdict;
 use campaign::{Campaign, Exit, Report, Runner};
-use reports::{Block, junit};
+use reports::{Block, counted, junit};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -38,8 +39,15 @@ pub struct Trial {
     pub verdict: Verdict,
 }
 
-/// The failed trials with one cause.
-type Finding<'a> = Vec<(&'a Trial, &'a Failure)>;
+/// The trials that neither failed nor simply held, each by name with a remark.
+#[derive(Default)]
+struct Others<'a> {
+    recovered: Vec<(&'a str, u64)>,
+    unconfirmed: Vec<(&'a str, &'a str)>,
+    not_reached: Vec<(&'a str, &'a str)>,
+    starved: Vec<(&'a str, &'a str)>,
+    left_out: Vec<&'a Trial>,
+}
 
 impl campaign::Results for Results {
     const SUITE: &'static str = "operator";
@@ -71,33 +79,11 @@ impl campaign::Results for Results {
 
 impl Results {
     fn render(&self, campaign: &Campaign) -> Report {
-        let findings = self.findings();
-        let failed: Vec<&Trial> = self.trials.iter().filter(|trial| trial.verdict.failure().is_some()).collect();
-        let passed = self.trials.iter().filter(|trial| trial.verdict == Verdict::Passed).count();
-        let not_reached = self.not_reached();
-        let unconfirmed = self.unconfirmed();
-        let mut counts = vec![format!("{passed} held"), format!("{} failed", failed.len())];
-        counts.extend((!not_reached.is_empty()).then(|| format!("{} not reached", not_reached.len())));
-        counts.extend((!unconfirmed.is_empty()).then(|| format!("{} unconfirmed", unconfirmed.len())));
-        let trials = reports::counted(self.trials.len() as u64, "trial");
-        let mut headline = format!("{}: {trials} ({})", self.operator, counts.join(", "));
-        if campaign.interrupted {
-            headline += "; interrupted before the other trials";
-        }
-        let exit = if !failed.is_empty() {
-            Exit::LIVENESS
-        } else if passed == 0 && campaign.shard.is_none() && !campaign.interrupted {
-            headline += if unconfirmed.is_empty() {
-                "; no fault was injected, so nothing was tested"
-            } else {
-                "; no trial held, and no alarm repeated: run it again with a longer --rest"
-            };
-            Exit::USAGE
-        } else {
-            Exit::HELD
-        };
-
-        let mut blocks: Vec<Block> = self.notes.iter().cloned().map(Block::Text).collect();
+        let findings = findings::group(&self.trials);
+        let others = self.others();
+        let (exit, headline) = self.conclusion(findings.len(), &others, campaign);
+        let mut blocks = vec![Block::Text(format!("Operator: {}", self.operator))];
+        blocks.extend(self.notes.iter().cloned().map(Block::Text));
         let hits = self.hits();
         let header = ["fault", "injected", "in failed trials"].map(str::to_owned).to_vec();
         let rows =
@@ -106,48 +92,70 @@ impl Results {
         for (number, finding) in (1..).zip(&findings) {
             blocks.extend(finding_blocks(number, finding));
         }
-        for (heading, trials) in
-            [("Alarms that did not repeat", &unconfirmed), ("Faults that were not reached", &not_reached)]
-        {
-            if !trials.is_empty() {
-                blocks.push(Block::Heading(heading.to_owned()));
-                blocks.extend(listing(trials.iter().map(|(name, why)| format!("{name}: {why}")).collect()));
-            }
-        }
+        blocks.extend(others.blocks());
 
+        let failed = || self.trials.iter().filter(|trial| trial.verdict.failure().is_some());
         let tests = self.trials.iter().map(test_case).collect();
         let json = json!({
             "operator": self.operator,
             "notes": self.notes,
-            "trials": self.trials.len(),
+            "trials": self.trials.len() - others.left_out.len(),
             "hits": hits,
-            "findings": failed.iter().filter_map(|trial| failure_json(trial, &findings)).collect::<Vec<_>>(),
-            "not_reached": not_reached.into_iter().collect::<BTreeMap<_, _>>(),
-            "unconfirmed": unconfirmed.into_iter().collect::<BTreeMap<_, _>>(),
+            "findings": failed().filter_map(|trial| failure_json(trial, &findings)).collect::<Vec<_>>(),
+            "recovered_after_s": BTreeMap::from_iter(others.recovered),
+            "not_reached": BTreeMap::from_iter(others.not_reached),
+            "unconfirmed": BTreeMap::from_iter(others.unconfirmed),
+            "starved": BTreeMap::from_iter(others.starved),
+            "left_out": others.left_out.iter().map(|trial| &trial.name).collect::<Vec<_>>(),
         });
         Report {
             json: format!("{json:#}"),
-            failing: failed.iter().map(|trial| trial.case.clone()).filter(|case| !case.is_null()).collect(),
+            failing: failed().map(|trial| trial.case.clone()).filter(|case| !case.is_null()).collect(),
             ..Report::new(<Self as campaign::Results>::SUITE, campaign, exit, headline, &blocks, tests)
         }
     }
 
-    fn findings(&self) -> Vec<Finding<'_>> {
-        let mut findings: Vec<Finding<'_>> = Vec::new();
-        for trial in &self.trials {
-            let Some(failure) = trial.verdict.failure() else { continue };
-            match findings.iter_mut().find(|finding| cause(finding[0].1) == cause(failure)) {
-                Some(finding) => finding.push((trial, failure)),
-                None => findings.push(vec![(trial, failure)]),
-            }
+    /// Returns the exit code and the headline.
+    fn conclusion(&self, findings: usize, others: &Others<'_>, campaign: &Campaign) -> (Exit, String) {
+        let held = self.trials.iter().filter(|trial| trial.verdict.has_held()).count();
+        let failed = self.trials.iter().filter(|trial| trial.verdict.failure().is_some()).count();
+        let (exit, verdict) = if findings > 0 {
+            (Exit::LIVENESS, counted(findings as u64, "finding"))
+        } else if !others.starved.is_empty() {
+            (Exit::FAILED, "No verdict, because the machine is too busy".to_owned())
+        } else if held > 0 || campaign.shard.is_some() || campaign.interrupted {
+            (Exit::HELD, "No findings".to_owned())
+        } else if others.unconfirmed.is_empty() {
+            (Exit::USAGE, "Nothing was tested, because no fault was injected".to_owned())
+        } else {
+            (Exit::USAGE, "No trial held, and no alarm repeated; try a longer --rest".to_owned())
+        };
+        let mut counts = vec![format!("{held} held"), format!("{failed} failed")];
+        for (count, what) in [
+            (others.not_reached.len(), "not reached"),
+            (others.unconfirmed.len(), "unconfirmed"),
+            (others.starved.len(), "not judged"),
+        ] {
+            counts.extend((count > 0).then(|| format!("{count} {what}")));
         }
-        findings
+        let left_out = others.left_out.len();
+        let trials = counted((self.trials.len() - left_out) as u64, "trial");
+        let mut headline = format!("{verdict}: {trials} ({})", counts.join(", "));
+        if left_out > 0 {
+            headline += &format!("; {left_out} more left out for lack of time");
+        }
+        if campaign.interrupted {
+            headline += "; interrupted before the other trials";
+        }
+        (exit, headline)
     }
 
     /// Counts the injected faults of each kind, and those of them in failed trials.
     fn hits(&self) -> BTreeMap<&str, [usize; 2]> {
+        let is_judged =
+            |trial: &&Trial| !matches!(trial.verdict, Verdict::NotReached(_) | Verdict::LeftOut | Verdict::Starved(_));
         let mut hits: BTreeMap<&str, [usize; 2]> = BTreeMap::new();
-        for trial in self.trials.iter().filter(|trial| !matches!(trial.verdict, Verdict::NotReached(_))) {
+        for trial in self.trials.iter().filter(is_judged) {
             for kind in &trial.kinds {
                 let counts = hits.entry(kind).or_default();
                 counts[0] += 1;
@@ -157,47 +165,78 @@ impl Results {
         hits
     }
 
-    fn not_reached(&self) -> Vec<(&str, &str)> {
-        let reasons = self.trials.iter().filter_map(|trial| match &trial.verdict {
-            Verdict::NotReached(why) => Some((trial.name.as_str(), why.as_str())),
-            Verdict::Passed | Verdict::Unconfirmed(_) | Verdict::Failed(_) => None,
-        });
-        reasons.collect()
-    }
-
-    fn unconfirmed(&self) -> Vec<(&str, &str)> {
-        let alarms = self.trials.iter().filter_map(|trial| match &trial.verdict {
-            Verdict::Unconfirmed(failure) => Some((trial.name.as_str(), failure.summary())),
-            Verdict::Passed | Verdict::NotReached(_) | Verdict::Failed(_) => None,
-        });
-        alarms.collect()
+    fn others(&self) -> Others<'_> {
+        let mut others = Others::default();
+        for trial in &self.trials {
+            let name = trial.name.as_str();
+            match &trial.verdict {
+                Verdict::Passed | Verdict::Failed(_) => {}
+                Verdict::Recovered(seconds) => others.recovered.push((name, *seconds)),
+                Verdict::Unconfirmed(failure) => others.unconfirmed.push((name, failure.summary())),
+                Verdict::NotReached(why) => others.not_reached.push((name, why)),
+                Verdict::Starved(why) => others.starved.push((name, why)),
+                Verdict::LeftOut => others.left_out.push(trial),
+            }
+        }
+        others.recovered.sort_by_key(|(_, seconds)| Reverse(*seconds));
+        others
     }
 }
 
-/// Returns the first difference without its values, and without the numbers in names, which count pods or revisions.
-fn cause(failure: &Failure) -> Option<(String, Aspect, &str)> {
-    let (object, aspect, field) = failure.differences.first()?.cause();
-    Some((object.replace(|c: char| c.is_ascii_digit(), ""), aspect, field))
+impl Others<'_> {
+    fn blocks(&self) -> Vec<Block> {
+        let lines = |trials: &[(&str, &str)]| trials.iter().map(|(name, why)| format!("{name}: {why}")).collect();
+        let recovered = self.recovered.iter().map(|(name, seconds)| format!("{name}: recovered after {seconds} s"));
+        let mut blocks = Vec::new();
+        for (heading, lines) in [
+            ("Trials that the machine was too busy to judge", lines(&self.starved)),
+            ("Alarms that did not repeat", lines(&self.unconfirmed)),
+            ("Trials that held after a long wait", recovered.collect::<Vec<_>>()),
+            ("Faults that were not reached", lines(&self.not_reached)),
+        ] {
+            if !lines.is_empty() {
+                blocks.push(Block::Heading(heading.to_owned()));
+                blocks.extend(listing(lines));
+            }
+        }
+        if !self.left_out.is_empty() {
+            let mut counts: BTreeMap<&String, usize> = BTreeMap::new();
+            for kind in self.left_out.iter().flat_map(|trial| &trial.kinds) {
+                *counts.entry(kind).or_default() += 1;
+            }
+            let counts: Vec<String> = counts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+            blocks.push(Block::Heading("Faults that were left out".to_owned()));
+            blocks.push(Block::Text(format!("{}. Raise --minutes, or select them with --fault.", counts.join(", "))));
+            blocks.extend(listing(self.left_out.iter().map(|trial| trial.name.clone()).collect()));
+        }
+        blocks
+    }
 }
 
 fn finding_blocks(number: usize, finding: &Finding<'_>) -> Vec<Block> {
-    let (_, failure) = finding[0];
-    let mut blocks = vec![
-        Block::Heading(format!("Finding {number}: {}", failure.summary())),
-        Block::Text(failure.fault.clone()),
-        Block::Text(format!("Differences {}:", failure.moment)),
-    ];
-    blocks.extend(listing(failure.differences.iter().map(ToString::to_string).collect()));
+    let failure = finding.failure;
+    let mut evidence = vec![Block::Text(format!("Differences {}:", failure.moment))];
+    evidence.extend(listing(failure.differences.iter().map(ToString::to_string).collect()));
     for (label, lines) in [("Its requests:", &failure.requests), ("Its log:", &failure.log)] {
         if !lines.is_empty() {
-            blocks.extend([Block::Text(label.to_owned()), Block::Code(lines.join("\n"))]);
+            evidence.extend([Block::Text(label.to_owned()), Block::Code(lines.join("\n"))]);
         }
     }
+    evidence.extend(failure.advice.iter().cloned().map(Block::Text));
     if !failure.timeline.is_empty() {
-        blocks.push(Block::Folded("The whole run".to_owned(), vec![Block::Code(failure.timeline.join("\n"))]));
+        evidence.push(Block::Folded("The whole run".to_owned(), vec![Block::Code(failure.timeline.join("\n"))]));
+    }
+    let mut blocks =
+        vec![Block::Heading(format!("Finding {number}: {}", failure.summary())), Block::Text(failure.fault.clone())];
+    match finding.resembles {
+        Some(index) => {
+            let text = format!("The differences are like those of finding {}, so it may be the same bug.", index + 1);
+            blocks.extend([Block::Text(text), Block::Folded("Details".to_owned(), evidence)]);
+        }
+        None => blocks.extend(evidence),
     }
     blocks.push(Block::Text("Found by:".to_owned()));
-    blocks.extend(listing(finding.iter().map(|(trial, _)| trial.name.clone()).collect()));
+    blocks.extend(listing(finding.trials.iter().map(|name| (*name).to_owned()).collect()));
     blocks.extend([Block::Text("To repeat:".to_owned()), Block::Code(failure.repeat.clone())]);
     blocks
 }
@@ -212,13 +251,14 @@ fn listing(mut lines: Vec<String>) -> Vec<Block> {
 
 fn failure_json(trial: &Trial, findings: &[Finding<'_>]) -> Option<Value> {
     let failure = trial.verdict.failure()?;
-    let index = findings.iter().position(|finding| finding.iter().any(|(it, _)| it.name == trial.name))?;
+    let index = findings.iter().position(|finding| finding.trials.contains(&trial.name.as_str()))?;
     let mut json = json!({
         "trial": trial.name,
         "finding": index + 1,
         "fault": failure.fault,
         "moment": failure.moment,
         "wrong": failure.differences.iter().map(|it| &it.text).collect::<Vec<_>>(),
+        "advice": failure.advice,
         "requests": failure.requests,
         "log": failure.log,
         "repeat": failure.repeat,
@@ -229,11 +269,16 @@ fn failure_json(trial: &Trial, findings: &[Finding<'_>]) -> Option<Value> {
 
 fn test_case(trial: &Trial) -> junit::Case {
     let verdict = match &trial.verdict {
-        Verdict::Passed => junit::Verdict::Passed,
+        Verdict::Passed | Verdict::Recovered(_) => junit::Verdict::Passed,
+        Verdict::LeftOut => junit::Verdict::Skipped("left out for lack of time".to_owned()),
+        Verdict::Starved(why) => {
+            junit::Verdict::Error("starved".to_owned(), "the machine is too busy".to_owned(), why.clone())
+        }
         Verdict::NotReached(why) => junit::Verdict::Skipped(format!("not reached: {why}")),
         Verdict::Unconfirmed(failure) => junit::Verdict::Skipped(format!("did not repeat: {}", failure.summary())),
         Verdict::Failed(failure) => {
-            let differences: String = failure.differences.iter().map(|it| format!("{it}\n")).collect();
+            let lines = failure.differences.iter().map(|it| &it.text).chain(&failure.advice);
+            let differences: String = lines.map(|it| format!("{it}\n")).collect();
             let text = format!("{}\nDifferences {}:\n{differences}{}", failure.fault, failure.moment, failure.repeat);
             junit::Verdict::Failure("difference".to_owned(), failure.summary().to_owned(), text)
         }
@@ -244,7 +289,7 @@ fn test_case(trial: &Trial) -> junit::Case {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Difference;
+    use crate::{Difference, Failure};
 
     fn failed(cause: &str, line: &str) -> Verdict {
         let differences = vec![Difference::behavior(cause, format!("{cause} differs"))];
@@ -266,7 +311,10 @@ mod tests {
     #[test]
     fn failures_with_one_cause_are_one_finding() {
         let report = report(vec![failed("a", ""), Verdict::Passed, failed("b", ""), failed("a", "")]);
-        assert_eq!((report.exit, report.headline.as_str()), (Exit::LIVENESS, "boats: 4 trials (1 held, 3 failed)"));
+        assert_eq!(
+            (report.exit, report.headline.as_str()),
+            (Exit::LIVENESS, "2 findings: 4 trials (1 held, 3 failed)")
+        );
         assert_eq!(report.text.matches("Finding ").count(), 2);
         assert!(report.text.contains("Found by:\n    t1\n    t4\n"), "{}", report.text);
         assert_eq!(report.failing, [1, 3, 4]);
@@ -278,6 +326,22 @@ mod tests {
         assert_eq!(report(vec![skipped()]).exit, Exit::USAGE);
         assert_eq!(report(vec![skipped(), Verdict::Passed]).exit, Exit::HELD);
         assert_eq!(report(vec![skipped(), Verdict::Unconfirmed(Box::default())]).exit, Exit::USAGE);
+    }
+
+    #[test]
+    fn slow_recoveries_hold_and_what_did_not_run_is_named() {
+        let report = report(vec![Verdict::Recovered(60), Verdict::LeftOut, Verdict::LeftOut]);
+        let headline = "No findings: 1 trial (1 held, 0 failed); 2 more left out for lack of time";
+        assert_eq!((report.exit, report.headline.as_str()), (Exit::HELD, headline));
+        for text in ["t1: recovered after 60 s", "2 kill. Raise --minutes", "    t2\n    t3"] {
+            assert!(report.text.contains(text), "{}", report.text);
+        }
+    }
+
+    #[test]
+    fn a_starved_trial_neither_passes_nor_blames_the_operator() {
+        let report = report(vec![Verdict::Passed, Verdict::Starved("no request".to_owned())]);
+        assert_eq!((report.exit, report.failing.len()), (Exit::FAILED, 0));
     }
 
     #[test]

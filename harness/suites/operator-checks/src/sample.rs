@@ -22,7 +22,7 @@ enum Class {
     Unset,
 }
 
-/// A field below `spec`, and the values that it takes in turn before it is reverted.
+/// A field, and the values that it takes in turn before it is reverted.
 struct Change {
     class: Class,
     path: Vec<String>,
@@ -40,9 +40,19 @@ pub fn derive(mut objects: Vec<Value>, manifests: &[Value]) -> Result<Vec<Step>,
     };
     let position = objects.iter().rposition(|object| !is_built_in(object));
     let sample = objects.remove(position.ok_or("it has no custom object; use --steps for built-in kinds")?);
-    let schema = &schema_of(&sample, manifests)["properties"]["spec"];
-    let mut spec = if sample["spec"].is_object() { sample["spec"].clone() } else { json!({}) };
-    add_defaults(&mut spec, schema);
+    let schema = schema_of(&sample, manifests);
+    let in_spec = patches(&sample["spec"], &schema["properties"]["spec"]);
+    let mut changes: Vec<Value> = in_spec.into_iter().map(|patch| json!({"spec": patch})).collect();
+    // Some kinds have their fields at the top level, as a ConfigMap does.
+    if changes.is_empty() {
+        let mut fields = sample.as_object().cloned().unwrap_or_default();
+        fields.retain(|name, _| !["apiVersion", "kind", "metadata", "spec", "status"].contains(&name.as_str()));
+        let mut schema = schema.clone();
+        if let Some(properties) = schema.get_mut("properties").and_then(Value::as_object_mut) {
+            properties.remove("status");
+        }
+        changes = patches(&Value::Object(fields), &schema);
+    }
 
     let mut identity = json!({"apiVersion": sample["apiVersion"], "kind": sample["kind"]});
     for field in ["name", "namespace"].into_iter().filter(|field| sample["metadata"][field].is_string()) {
@@ -51,18 +61,30 @@ pub fn derive(mut objects: Vec<Value>, manifests: &[Value]) -> Result<Vec<Step>,
     let step = |action, object| Step { at: None, action, object, optional: action == Action::Patch };
     let mut steps: Vec<Step> = objects.into_iter().map(Step::create).collect();
     steps.push(Step::create(sample.clone()));
-    for Change { path, values, .. } in choose(&spec, schema) {
-        let changed = values.into_iter().map(|value| with_field(&spec, &path, value));
-        let mut previous = spec.clone();
-        for next in changed.chain([spec.clone()]) {
-            let mut patch = identity.clone();
-            patch["spec"] = api::patch::diff(&previous, &next);
-            steps.push(step(Action::Patch, patch));
-            previous = next;
+    for mut patch in changes {
+        for field in ["apiVersion", "kind", "metadata"] {
+            patch[field] = identity[field].clone();
         }
+        steps.push(step(Action::Patch, patch));
     }
     steps.extend([step(Action::Delete, identity), Step::create(sample)]);
     Ok(steps)
+}
+
+/// Returns the merge patches that change and revert some of these fields.
+fn patches(fields: &Value, schema: &Value) -> Vec<Value> {
+    let mut original = if fields.is_object() { fields.clone() } else { json!({}) };
+    add_defaults(&mut original, schema);
+    let mut patches = Vec::new();
+    for Change { path, values, .. } in choose(&original, schema) {
+        let changed = values.into_iter().map(|value| with_field(&original, &path, value));
+        let mut previous = original.clone();
+        for next in changed.chain([original.clone()]) {
+            patches.push(api::patch::diff(&previous, &next));
+            previous = next;
+        }
+    }
+    patches
 }
 
 fn schema_of<'a>(sample: &Value, manifests: &'a [Value]) -> &'a Value {
@@ -219,6 +241,14 @@ mod tests {
                 create Boat a
             "#]],
         );
+    }
+
+    #[test]
+    fn a_kind_without_a_spec_has_its_top_level_changed() {
+        let sample =
+            json!({"apiVersion": "a.example/v1", "kind": "Key", "metadata": {"name": "k"}, "data": {"a": "b"}});
+        let steps: Vec<String> = derive(vec![sample], &[]).unwrap().iter().map(Step::to_string).collect();
+        assert_eq!(steps[1..3], [r#"patch Key k {"data":{"a":"b2"}}"#, r#"patch Key k {"data":{"a":"b"}}"#]);
     }
 
     #[test]

@@ -15,6 +15,12 @@ const MAX_MISSES: usize = 2;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Verdict {
     Passed,
+    /// It held, but the operator took this number of seconds to recover, and was idle for long.
+    Recovered(u64),
+    /// The time of the campaign ended before the trial could start.
+    LeftOut,
+    /// The machine was too busy to judge the trial, even with fewer jobs. This is what the last run saw.
+    Starved(String),
     /// The fault was never injected, for this reason.
     NotReached(String),
     /// One run raised this alarm, and the others did not.
@@ -27,10 +33,17 @@ pub enum Verdict {
 pub struct Failure {
     /// The faults, as a sentence.
     pub fault: String,
+    /// The place in the operator that the fault has hit, as far as it is known. Failures at different sites are
+    /// different findings.
+    pub site: String,
+    /// The name of the user's object. The same failure for another name is the same finding.
+    pub subject: String,
     /// The moment of the comparison, such as `after step 2 (delete Boat a)`.
     pub moment: String,
     /// The most telling difference comes first.
     pub differences: Vec<Difference>,
+    /// Sentences on what to check or to try.
+    pub advice: Vec<String>,
     /// The operator's writes around the fault.
     pub requests: Vec<String>,
     /// The operator's output around the fault.
@@ -51,7 +64,7 @@ impl Verdict {
         let alarms: Vec<&Failure> = attempts.iter().filter_map(Self::failure).collect();
         let misses = attempts.iter().filter(|attempt| matches!(attempt, Self::NotReached(_))).count();
         let Some((last, earlier)) = alarms.split_last() else {
-            return attempts.last().filter(|last| **last == Self::Passed || misses >= MAX_MISSES).cloned();
+            return attempts.last().filter(|last| last.has_held() || misses >= MAX_MISSES).cloned();
         };
         for other in earlier.iter().filter(|other| other.moment == last.moment) {
             let mut confirmed = (*last).clone();
@@ -64,11 +77,21 @@ impl Verdict {
             .then(|| Self::Unconfirmed(Box::new((*last).clone())))
     }
 
+    /// Returns whether the operator has survived the fault.
+    pub fn has_held(&self) -> bool {
+        matches!(self, Self::Passed | Self::Recovered(_))
+    }
+
     /// Returns the evidence of a failed trial.
     pub fn failure(&self) -> Option<&Failure> {
         match self {
             Self::Failed(failure) => Some(failure),
-            Self::Passed | Self::NotReached(_) | Self::Unconfirmed(_) => None,
+            Self::Passed
+            | Self::Recovered(_)
+            | Self::LeftOut
+            | Self::Starved(_)
+            | Self::NotReached(_)
+            | Self::Unconfirmed(_) => None,
         }
     }
 }
@@ -88,6 +111,7 @@ mod tests {
     fn check(runs: &str) -> String {
         let attempt = |run: &str| match run {
             "pass" => Verdict::Passed,
+            "slow" => Verdict::Recovered(60),
             "skip" => Verdict::NotReached(String::new()),
             letters => {
                 let differences = letters.chars().map(|it| Difference::behavior(&it.to_string(), it.to_string()));
@@ -96,7 +120,8 @@ mod tests {
         };
         match Verdict::of_attempts(&runs.split(' ').map(attempt).collect::<Vec<_>>()) {
             None => "again".to_owned(),
-            Some(Verdict::Passed) => "passed".to_owned(),
+            Some(Verdict::Passed | Verdict::Recovered(_)) => "passed".to_owned(),
+            Some(Verdict::LeftOut | Verdict::Starved(_)) => unreachable!("no run has this verdict"),
             Some(Verdict::NotReached(_)) => "not reached".to_owned(),
             Some(Verdict::Unconfirmed(_)) => "unconfirmed".to_owned(),
             Some(Verdict::Failed(failure)) => failure.differences.iter().map(ToString::to_string).collect(),
@@ -113,5 +138,6 @@ mod tests {
     #[test]
     fn a_fault_that_is_not_reached_gets_a_second_run() {
         assert_eq!(["pass", "skip", "skip pass", "skip skip"].map(check), ["passed", "again", "passed", "not reached"]);
+        assert_eq!(check("skip slow"), "passed");
     }
 }

@@ -14,8 +14,10 @@
 //! (`the_operator_gets_only_the_cluster_of_its_trial`), and none of its processes outlives the command
 //! (`no_process_is_left_after_an_interrupt_or_a_kill`).
 
+mod calm;
 mod cluster;
 mod isolation;
+mod load;
 mod manifests;
 mod mirror;
 mod process;
@@ -23,11 +25,11 @@ mod proxy;
 mod run;
 mod setup;
 mod storage;
-mod suite;
 mod timeline;
+mod trials;
 
+pub use calm::{Calm, serve_jobs};
 pub use cluster::Authority;
 pub use manifests::Manifests;
 pub use process::{Directory, kubeconfig};
 pub use setup::{Account, Setup};
-pub use suite::{Calm, serve_jobs};

@@ -52,8 +52,17 @@ pub struct Mirror {
     pub refusals: BTreeMap<(String, String), u32>,
     /// The past versions of each object by title: the last revision of each, and the step that ended it.
     past_versions: BTreeMap<String, Vec<(i64, usize)>>,
-    /// A description of the last change, until [`Mirror::take_change`].
-    change: Option<String>,
+    /// The changes since [`Mirror::take_change`].
+    change: Option<Changes>,
+}
+
+/// Changes that the user does not ignore.
+#[derive(Default)]
+pub struct Changes {
+    /// A description of the last one.
+    pub last: String,
+    /// The values of `--ignore` that exclude them.
+    pub rules: BTreeSet<String>,
 }
 
 impl Mirror {
@@ -105,9 +114,15 @@ impl Mirror {
                 }
                 _ => (vec![String::new()], true),
             };
-            if let Some(field) = fields.iter().find(|field| !self.setup.ignores(&title, field)) {
+            for field in fields.iter().rev().filter(|field| !self.setup.ignores(&title, field)) {
                 self.refusals.clear();
-                self.change = Some(if field.is_empty() { title.clone() } else { format!("{field} of {title}") });
+                let change = self.change.get_or_insert_default();
+                change.last = if field.is_empty() { title.clone() } else { format!("{field} of {title}") };
+                change.rules.insert(match (field.as_str(), metadata(object, "generateName")) {
+                    ("", "") => format!("{kind}/{}", metadata(object, "name")),
+                    ("", prefix) => format!("{kind}/{prefix}*"),
+                    _ => format!("{kind}:{field}"),
+                });
             }
             if is_new_version {
                 self.past_versions.entry(title).or_default().push((self.revision - 1, step));
@@ -134,8 +149,8 @@ impl Mirror {
         self.step.unwrap_or(0)
     }
 
-    /// Describes the last change since the previous call, unless the user ignores all of them.
-    pub fn take_change(&mut self) -> Option<String> {
+    /// Returns the changes since the previous call, unless the user ignores all of them.
+    pub fn take_change(&mut self) -> Option<Changes> {
         self.update();
         self.change.take()
     }
@@ -145,7 +160,9 @@ impl Mirror {
         let command = self.names().mask(command);
         let is_ignored = self.setup.ignores(&pod, &format!("exec[{command}]"));
         if self.commands.len() < MAX_EVENTS && !is_ignored && self.commands.insert((pod.clone(), command)) {
-            self.change = Some(format!("the commands in {pod}"));
+            let change = self.change.get_or_insert_default();
+            change.last = format!("the commands in {pod}");
+            change.rules.insert("Pod:exec".to_owned());
         }
     }
 

@@ -148,6 +148,11 @@ impl Process {
         self.members.iter().any(|process| busy_threads(process) > 0)
     }
 
+    /// Returns the directories of its processes in /proc, as of the last scan.
+    pub fn members(&self) -> &[PathBuf] {
+        &self.members
+    }
+
     fn scan(&mut self) {
         let group = self.guard.id().to_string();
         let is_member = |process: &PathBuf| stat(process).is_some_and(|(state, its)| its == group && state != "Z");
@@ -212,7 +217,8 @@ fn busy_threads(process: &Path) -> usize {
         .count()
 }
 
-fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+/// Returns the paths in a directory, or none if it cannot be read.
+pub fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 

@@ -7,23 +7,26 @@ mod simulated;
 use campaign::{Exit, Flags};
 
 const ABOUT: &str = "\
-Test whether your operator survives crashes, failed writes and late watches.
+Test whether your operator survives crashes, failed requests, conflicts and broken watches.
 
 The command after -- is the operator, in any language. It first takes the steps without faults, and then once for each \
 fault, each time on a fresh cluster. After each step, the cluster must be in the same state as without faults. These \
 trials run in real time and have no seed, and the application in the pods does not run.
 
-Without a command, it builds an operator that is written with kube-rs, and runs it in the simulator.";
+Without a command, it builds an operator that is written with kube-rs, and runs it in the simulator. That has only \
+the faults of --strikes: no failed requests, conflicts or broken connections.";
 
 const EXAMPLES: &str = "\
 Examples:
   cargo trial operator -f config/crd --sample config/samples/boat.yaml -- python3 -m boats
   cargo trial operator -f config/crd -f config/rbac --service-account manager --steps steps.yaml -- ./bin/manager
   cargo trial operator -f config/crd --steps steps.yaml --fault 'kill:2:*' -- ./bin/manager
+  cargo trial operator -f config/crd --steps steps.yaml --minutes 10 -- ./bin/manager
   cargo trial operator --manifest-path ../mine/Cargo.toml --seeds 200     a kube-rs operator in the simulator
   cargo trial operator --bin planted-crash                                its example, with a planted bug
 
-The exit code is 0 if all trials held, 11 if some failed, and 2 if the input or the operator cannot be tested.";
+The exit code is 0 if all trials held, 11 if some failed, 2 if the input or the operator cannot be tested, and 1 if \
+the machine is too busy.";
 
 /// Arguments of `operator`.
 #[derive(Debug, clap::Args)]

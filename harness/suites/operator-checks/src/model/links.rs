@@ -29,7 +29,7 @@ pub(super) fn check(link: &[Place], state: &State) -> Option<Difference> {
     let ((object, field), first) = values.next()?;
     let ((other_object, other_field), _) = values.find(|(_, value)| *value != first)?;
     let text = format!("{object}: {field} differs from {other_field} of {other_object}, and equals it without faults");
-    Some(Difference { object: object.clone(), aspect: Aspect::Field, field: field.clone(), text })
+    Some(Difference::new(object, Aspect::Field, field, text))
 }
 
 fn value_at(state: &State, (title, path): &Place) -> Option<Fingerprint> {

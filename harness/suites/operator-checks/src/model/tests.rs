@@ -44,6 +44,15 @@ fn missing_extra_and_changed_objects_are_reported() {
 }
 
 #[test]
+fn a_missing_object_and_one_that_stays_have_different_causes() {
+    let with = run(&[&[map("a", json!({}))]]);
+    let without = run(&[&[]]);
+    let missing = Model::learn(&[&with]).differences(0, &without[&0]);
+    let staying = Model::learn(&[&without]).differences(0, &with[&0]);
+    assert_ne!(missing[0].cause(), staying[0].cause());
+}
+
+#[test]
 fn objects_with_generated_names_are_counted() {
     let pod = |suffix| object(&format!("Pod web-{suffix} {suffix}"), json!({"metadata": {"generateName": "web-"}}));
     let calm = [run(&[&[pod("aaaaa"), pod("bbbbb")]])];

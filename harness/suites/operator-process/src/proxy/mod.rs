@@ -3,9 +3,13 @@
 //! It has no credentials of its own for the operator's requests, and does not parse watches: holding back their bytes
 //! works for JSON, protobuf, bookmarks and initial events alike.
 
+mod calls;
 mod target;
 mod transport;
+mod watches;
 mod writes;
+
+pub use watches::Held;
 
 use crate::cluster::{self, Cluster};
 use crate::mirror::Mirror;
@@ -14,13 +18,12 @@ use crate::timeline::{Source, Timeline};
 use api::Status;
 use bytes::Bytes;
 use client::Client;
-use futures::stream;
 use http::request::Parts;
 use http::{Request, Response, StatusCode, header};
-use http_body_util::{BodyExt, Limited, StreamBody};
+use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use operator_checks::Model;
-use operator_checks::fault::{EXEC, Fault, WATCH_DELAY, Write};
+use operator_checks::fault::{Call, DURATION, EXEC, Fault};
 use operator_checks::steps;
 use rt::net::TcpListener;
 use rt::task::AbortOnDrop;
@@ -31,9 +34,15 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use target::{MAX_BODY_BYTES, Target, decode, with_parameters};
-use transport::{Body, Upstream, failure, full};
+use transport::{Body, Upstream, failure, full, streamed};
+
+/// Maximum number of missing rights that are remembered. A role that lacks more is the wrong one.
+const MAX_MISSING_RIGHTS: usize = 10;
+
+/// Kinds whose requests get no faults.
+const SPARED_KINDS: [&str; 2] = ["Event", "Lease"];
 
 /// The proxy of one run.
 pub struct Proxy {
@@ -46,6 +55,10 @@ pub struct Proxy {
     mirror: Mutex<Mirror>,
     traffic: Mutex<Traffic>,
     held: Live<Held>,
+    /// Set once the trial's fault has ended the watches.
+    end: Live<Option<watches::End>>,
+    /// Each open watch has a clone.
+    open_watches: Arc<()>,
 }
 
 /// The operator's requests so far, and the state of the injected fault.
@@ -56,25 +69,20 @@ pub struct Traffic {
     /// The verbs and resources of the running process's requests. A new one shows that it is still starting.
     pub seen: BTreeSet<String>,
     /// The writes that changed something, and the commands.
-    pub writes: Vec<Write>,
+    pub writes: Vec<Call>,
+    /// The first gets and lists of each object in each step.
+    pub reads: Vec<Call>,
     /// The kinds whose lists allow old data.
     pub cached_kinds: BTreeSet<String>,
-    /// The API server's message for the first request that the operator has no right to make.
-    pub missing_right: Option<String>,
-    pub is_injected: bool,
+    /// The API server's messages for the requests that the operator has no right to make.
+    pub missing_rights: BTreeSet<String>,
+    /// The moment of the fault.
+    pub injected: Option<Instant>,
     /// A kind, and the revision at which its lists are served.
     pub old_list: Option<(String, i64)>,
-    /// Time until held watches continue.
+    /// Time until held watches continue, or requests are served again.
     delay_left: Option<Duration>,
-}
-
-/// The watches whose events are held back.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Held {
-    #[default]
-    None,
-    Kind(String),
-    All,
+    is_throttled: bool,
 }
 
 impl Proxy {
@@ -94,6 +102,8 @@ impl Proxy {
             mirror: Mutex::new(cluster.mirror(setup)),
             traffic: Mutex::default(),
             held: Live::default(),
+            end: Live::default(),
+            open_watches: Arc::default(),
         });
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
@@ -118,31 +128,41 @@ impl Proxy {
 
     /// Marks the trial's fault as injected. Returns false if it already was.
     pub fn inject(&self) -> bool {
-        let is_first = !std::mem::replace(&mut self.traffic().is_injected, true);
+        let mut traffic = self.traffic();
+        let is_first = traffic.injected.is_none();
+        traffic.injected.get_or_insert_with(Instant::now);
         if let Some((fault, _)) = self.trial.as_ref().filter(|_| is_first) {
             self.timeline.add_fault(&format!("fault {fault}"));
         }
         is_first
     }
 
-    /// Holds back watches until the next call.
-    pub fn hold(&self, held: Held) {
-        self.held.set(held);
+    /// Returns whether the trial's fault has been injected.
+    pub fn is_injected(&self) -> bool {
+        self.traffic().injected.is_some()
     }
 
     fn delay_watches(&self, kind: &str) {
-        self.traffic().delay_left = Some(WATCH_DELAY);
+        self.traffic().delay_left = Some(DURATION);
         self.hold(Held::Kind(kind.to_owned()));
     }
 
-    /// Advances the delay of watches. Returns whether they were delayed.
+    fn throttle(&self) {
+        let mut traffic = self.traffic();
+        traffic.delay_left = Some(DURATION);
+        traffic.is_throttled = true;
+    }
+
+    /// Advances a fault that lasts for a while. Returns whether there was one.
     pub fn advance_delay(&self, elapsed: Duration) -> bool {
         let mut traffic = self.traffic();
         let Some(left) = traffic.delay_left else { return false };
         traffic.delay_left = left.checked_sub(elapsed);
         if traffic.delay_left.is_none() {
             traffic.old_list = None;
-            self.timeline.add(Source::Testbed, "the delayed watches catch up");
+            let was_throttled = std::mem::take(&mut traffic.is_throttled);
+            let text = if was_throttled { "requests are served again" } else { "the delayed watches catch up" };
+            self.timeline.add(Source::Testbed, text);
             self.hold(Held::None);
         }
         true
@@ -158,25 +178,40 @@ impl Proxy {
         let mut path = head.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
         let Some(target) = Target::parse(&head.method, &head.uri) else {
             self.traffic().seen.insert(head.uri.path().to_owned());
-            return Ok(upstream.send(&head, &path, body).await?.map(BodyExt::boxed_unsync));
+            return Ok(upstream.send(&head, &path, body).await?.map(streamed));
         };
         self.traffic().seen.insert(format!("{} {}.{}", target.verb, target.plural, target.group));
         let kind = self.mirror().kinds().find_plural(&target.group, &target.plural).map(|it| it.kind.to_string());
         let kind = kind.unwrap_or_default();
-        if let Some(write) = self.identify(&target, &kind, &body) {
-            return self.write(upstream, &head, &path, body, &target, write).await;
+        let is_spared = SPARED_KINDS.contains(&kind.as_str());
+        if !is_spared && self.traffic().is_throttled {
+            return Ok(self.refuse(&head, &too_many_requests()));
+        }
+        if target.is_write() {
+            if let Some(write) = self.pending(&target, &kind, &body) {
+                return self.write(upstream, &head, &path, body, &target, write).await;
+            }
+        } else if !is_spared && self.must_fail_read(&target, &kind) {
+            return Ok(self.refuse(&head, &internal_error()));
         }
         if let Some(revision) = self.old_revision(&target, &kind) {
             path = with_parameters(&head.uri, &[("resourceVersion", &revision), ("resourceVersionMatch", "Exact")]);
         }
         let response = upstream.send(&head, &path, body).await?;
-        if !["Event", "Lease"].contains(&kind.as_str()) {
+        if !is_spared {
             self.timeline.add(Source::Request, &format!("{} {path}: {}", head.method, response.status().as_u16()));
         }
         if response.status() == StatusCode::FORBIDDEN {
             return Ok(self.buffer(&head, &target, response).await?.map(full));
         }
-        Ok(response.map(|body| if target.verb == "watch" { self.holdable(body, kind) } else { body.boxed_unsync() }))
+        let is_watch = target.verb == "watch" && response.status() == StatusCode::OK;
+        Ok(if is_watch { self.watch(response, &target, kind) } else { response.map(streamed) })
+    }
+
+    /// Returns an injected error in place of a response.
+    fn refuse(&self, head: &Parts, status: &Status) -> Response<Body> {
+        self.timeline.add(Source::Write, &format!("{} {}: {} (injected)", head.method, head.uri.path(), status.code));
+        failure(status)
     }
 
     /// Returns the revision at which a list is to be served, if that is the trial's fault.
@@ -192,23 +227,6 @@ impl Proxy {
         Some(revision.to_string())
     }
 
-    /// Returns the body of a watch that pauses while its kind is held.
-    fn holdable(&self, body: Incoming, kind: String) -> Body {
-        let frames = stream::unfold((body, self.held.clone(), Held::Kind(kind)), async |(mut body, held, own)| {
-            let frame = body.frame().await?;
-            loop {
-                let changed = held.changed();
-                let now = held.get();
-                if now != Held::All && now != own {
-                    break;
-                }
-                changed.await;
-            }
-            Some((frame, (body, held, own)))
-        });
-        StreamBody::new(frames).boxed_unsync()
-    }
-
     /// Reads a whole response, and notes if it shows that the operator lacks a right.
     async fn buffer(
         &self,
@@ -220,7 +238,10 @@ impl Proxy {
         let body = body.collect().await?.to_bytes();
         if parts.status == StatusCode::FORBIDDEN && self.lacks_right(head, target).await {
             let message = decode(&body)["message"].as_str().unwrap_or_default().to_owned();
-            self.traffic().missing_right.get_or_insert(message);
+            let rights = &mut self.traffic().missing_rights;
+            if rights.len() < MAX_MISSING_RIGHTS {
+                rights.insert(message);
+            }
         }
         Ok(Response::from_parts(parts, body))
     }
@@ -251,4 +272,12 @@ impl Proxy {
         let request = steps::Request::post("/apis/authorization.k8s.io/v1/subjectaccessreviews".to_owned(), &review);
         cluster::send(&self.admin, &request).await.is_ok_and(|review| review["status"]["allowed"] != true)
     }
+}
+
+fn internal_error() -> Status {
+    Status::internal("injected by seatrial")
+}
+
+fn too_many_requests() -> Status {
+    Status::too_many_requests("injected by seatrial: too many requests, please try again later", 1)
 }

@@ -76,9 +76,28 @@ impl Target {
             && self.values("dryRun").next().is_none()
     }
 
+    /// Returns the resource version after which a watch continues, unless it begins with the present state.
+    pub fn resumed_version(&self) -> Option<i64> {
+        let version = self.values("resourceVersion").next()?.parse().ok()?;
+        (version > 0 && !self.values("sendInitialEvents").any(|it| it.eq_ignore_ascii_case("true"))).then_some(version)
+    }
+
     /// Returns whether the request is a list that any API server may serve from a cache that lags behind.
     pub fn allows_old_list(&self) -> bool {
         self.verb == "list" && self.values("resourceVersion").eq(["0"])
+    }
+}
+
+/// Returns whether a write is refused unless the object still has a certain resource version.
+pub fn is_conditional(verb: &str, body: &[u8]) -> bool {
+    let has_version = |parent: &str| decode(body)[parent]["resourceVersion"].as_str().is_some_and(|it| !it.is_empty());
+    match verb {
+        "update" | "patch" => match serde_json::from_slice::<Vec<Value>>(body) {
+            Ok(operations) => operations.iter().any(|it| it["path"] == "/metadata/resourceVersion"),
+            Err(_) => has_version("metadata"),
+        },
+        "delete" => has_version("preconditions"),
+        _ => false,
     }
 }
 
@@ -125,6 +144,14 @@ mod tests {
         ] {
             assert_eq!(check(request), expected);
         }
+    }
+
+    #[test]
+    fn a_write_that_names_a_resource_version_is_conditional() {
+        assert!(is_conditional("update", br#"{"metadata": {"resourceVersion": "7"}}"#));
+        assert!(is_conditional("patch", br#"[{"op": "test", "path": "/metadata/resourceVersion", "value": "7"}]"#));
+        assert!(is_conditional("delete", br#"{"preconditions": {"resourceVersion": "7"}}"#));
+        assert!(!is_conditional("patch", br#"{"metadata": {"name": "a"}}"#) && !is_conditional("delete", b""));
     }
 
     #[test]

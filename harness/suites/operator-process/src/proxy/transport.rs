@@ -15,6 +15,7 @@ use rt::http::{Answer, Connections, Io};
 use rt::net::{TcpListener, TcpStream};
 use rt::tls::{ClientTls, ServerTls};
 use std::future::pending;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -23,7 +24,7 @@ use tokio::sync::Mutex;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The body of a response to the operator.
-pub type Body = UnsyncBoxBody<Bytes, hyper::Error>;
+pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 /// Serves the operator's connections until dropped.
 pub async fn serve(proxy: Arc<Proxy>, listener: TcpListener, tls: ServerTls, upstream: (String, ClientTls)) {
@@ -100,10 +101,18 @@ pub fn full(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
+/// Returns a body that is passed on as it arrives.
+pub fn streamed(body: Incoming) -> Body {
+    body.map_err(io::Error::other).boxed_unsync()
+}
+
 /// Returns the response with which an API server reports an error.
 pub fn failure(status: &Status) -> Response<Body> {
     let mut response = Response::new(full(serde_json::json!(status.body()).to_string().into()));
     *response.status_mut() = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    if let Some(seconds) = status.details.retry_after_seconds {
+        response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
+    }
     response
 }

@@ -1,29 +1,27 @@
 //! Forwards the operator's writes, counts those that change something, and injects the faults at writes.
 
-use super::Proxy;
+use super::calls::{MAX_CALLS, identify};
 use super::target::{Target, decode, with_parameters};
-use super::transport::{Body, Upstream, failure, full};
+use super::transport::{Body, Upstream, failure, full, streamed};
+use super::{Proxy, internal_error, too_many_requests};
+use crate::cluster;
 use crate::timeline::Source;
-use crate::{cluster, mirror};
 use api::Status;
 use api::resource::Subresource;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::BodyExt;
-use operator_checks::fault::{EXEC, Kind, Write};
+use operator_checks::fault::{Call, Kind};
 use operator_checks::names::metadata;
-use operator_checks::state::{changed_fields, is_bookkeeping};
+use operator_checks::state::changed_fields;
 use operator_checks::steps::Request;
 use rustix::process::{Signal, kill_process_group};
 use serde_json::{Value, json};
 
-/// Maximum number of recorded writes. Only an operator that never comes to rest has more.
-const MAX_WRITES: usize = 20_000;
-
 /// A write that is about to be forwarded.
 pub struct Pending {
-    write: Write,
+    write: Call,
     kind: String,
     key: String,
     /// The stored object before the write, and the store's revision.
@@ -41,28 +39,11 @@ impl Pending {
 }
 
 impl Proxy {
-    /// Returns the write that a request attempts. Writes of Events, Leases and reviews do not count.
-    pub(super) fn identify(&self, target: &Target, kind: &str, body: &[u8]) -> Option<Pending> {
-        if !target.is_write() || kind.is_empty() {
-            return None;
-        }
+    /// Returns the write that a request attempts, if it is one that counts.
+    pub(super) fn pending(&self, target: &Target, kind: &str, body: &[u8]) -> Option<Pending> {
         let mut mirror = self.mirror();
-        let mut sent = if target.name.is_empty() { decode(body) } else { Value::Null };
-        let name = if target.name.is_empty() { metadata(&sent, "name") } else { &target.name }.to_owned();
-        let key = mirror::key(&target.group, &target.plural, &target.namespace, &name);
+        let (write, key) = identify(&mirror, target, kind, body)?;
         let before = mirror.get(&key).cloned();
-        let name = if target.verb == "deletecollection" { "*" } else { &name };
-        api::patch::merge(&mut sent, json!({"kind": kind, "metadata": {"namespace": target.namespace, "name": name}}));
-        let object = before.as_ref().unwrap_or(&sent);
-        if is_bookkeeping(object) {
-            return None;
-        }
-        let write = Write {
-            step: mirror.step(),
-            verb: target.verb.to_owned(),
-            title: mirror.names().title(object),
-            subresource: if target.verb == EXEC { String::new() } else { target.subresource.clone() },
-        };
         let resource = mirror.kinds().find_plural(&target.group, &target.plural)?;
         let can_write_status = target.subresource == "status" || !resource.subresources.contains(&Subresource::Status);
         Some(Pending { write, kind: kind.to_owned(), key, before, revision: mirror.update(), can_write_status })
@@ -81,22 +62,29 @@ impl Proxy {
         let request = format!("{} {} {command}", head.method, head.uri.path());
         let log = |source, outcome: &str| self.timeline.add(source, &format!("{}: {outcome}", request.trim_end()));
         let due = self.due(&pending.write);
-        if matches!(due, Some(Kind::Fail | Kind::Late))
+        if matches!(due, Some(Kind::Fail | Kind::Throttle | Kind::Late | Kind::Conflict))
             && self.would_change(upstream, head, &body, target, &pending).await?
+            && (due != Some(Kind::Conflict) || (pending.write.is_conditional && self.touch(head, target).await))
             && self.inject()
         {
             if due == Some(Kind::Fail) {
                 log(Source::Write, "500 (injected)");
-                return Ok(failure(&Status::internal("injected by seatrial")));
+                return Ok(failure(&internal_error()));
             }
-            self.delay_watches(&pending.kind);
+            if due == Some(Kind::Throttle) {
+                self.throttle();
+                return Ok(self.refuse(head, &too_many_requests()));
+            }
+            if due == Some(Kind::Late) {
+                self.delay_watches(&pending.kind);
+            }
         }
 
         let response = upstream.send(head, path, body).await?;
         let status = response.status();
         let (response, has_effect) = if status == StatusCode::SWITCHING_PROTOCOLS {
             self.mirror().add_command(pending.write.title.clone(), &command);
-            (response.map(BodyExt::boxed_unsync), true)
+            (response.map(streamed), true)
         } else {
             let response = self.buffer(head, target, response).await?;
             let has_effect = status.is_success() && self.has_changed(&pending, &decode(response.body()));
@@ -115,7 +103,7 @@ impl Proxy {
         log(Source::Write, status.as_str());
         // Another request may have taken this write's number meanwhile.
         let due = self.due(&pending.write);
-        if self.traffic().writes.len() < MAX_WRITES {
+        if self.traffic().writes.len() < MAX_CALLS {
             self.traffic().writes.push(pending.write);
         }
         if !matches!(due, Some(Kind::Kill | Kind::Lost)) || !self.inject() {
@@ -131,13 +119,25 @@ impl Proxy {
         Ok(failure(&Status::timeout("injected by seatrial: the request may have taken effect")))
     }
 
-    /// Returns the kind of the trial's fault if this write is its target, provided that it changes something.
-    fn due(&self, write: &Write) -> Option<Kind> {
-        let (fault, model) = self.trial.as_ref()?;
-        let is_equal = |it: &Write| it.step == fault.step && it.verb == fault.verb && it.object(model) == fault.object;
-        let traffic = self.traffic();
-        let is_next = || traffic.writes.iter().filter(|it| is_equal(it)).count() + 1 == fault.occurrence;
-        (!traffic.is_injected && is_equal(write) && is_next()).then_some(fault.kind)
+    /// Gives the object of a write a new resource version, as another client would. Returns whether that worked.
+    ///
+    /// The conflict is real, because an operator may rely on the event that comes with it. Only the managed fields
+    /// change, which no operator copies and no comparison sees.
+    async fn touch(&self, head: &Parts, target: &Target) -> bool {
+        let path = head.uri.path();
+        let path = path.strip_suffix(&format!("/{}", target.subresource)).unwrap_or(path);
+        let Ok(object) = cluster::send(&self.admin, &Request::new("GET", path.to_owned())).await else { return false };
+        let mut managers = object["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
+        managers.push(json!({
+            "manager": "seatrial",
+            "operation": "Update",
+            "apiVersion": object["apiVersion"],
+            "fieldsType": "FieldsV1",
+            "fieldsV1": {"f:metadata": {"f:annotations": {"f:seatrial": {}}}},
+        }));
+        let patch = Request::merge(path.to_owned(), &json!({"metadata": {"managedFields": managers}}));
+        let touched = cluster::send(&self.admin, &patch).await;
+        touched.is_ok_and(|it| metadata(&it, "resourceVersion") != metadata(&object, "resourceVersion"))
     }
 
     /// Predicts whether a write changes something. Operators repeat many updates that do not.

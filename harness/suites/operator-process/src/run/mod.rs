@@ -1,25 +1,24 @@
 //! One run: a fresh cluster, the operator, the steps, and at most one fault.
 
+mod outcome;
 mod rest;
 mod start;
 
+pub use outcome::{Outcome, Record, explain};
+
 use crate::cluster::{self, Cluster};
+use crate::load::Load;
 use crate::process::{Directory, Home, Process};
 use crate::proxy::{Held, Proxy};
 use crate::setup::Setup;
 use crate::timeline::{Source, Timeline};
-use operator_checks::fault::{Change, Fault, Kind, Targets, object_name};
+use operator_checks::fault::{Change, Fault, Kind, object_name};
 use operator_checks::steps::{Action, Step};
-use operator_checks::{Difference, Failure, Model, State, Verdict};
+use operator_checks::{Difference, Model, State};
 use rt::task::AbortOnDrop;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// Time in which the operator must make its first request, and a step must be accepted.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A run, as a job for a worker.
 #[derive(Clone, Serialize, Deserialize)]
@@ -27,33 +26,6 @@ pub struct Job {
     pub setup: Arc<Setup>,
     /// The fault, and the model with which the run is compared. A calm run has neither.
     pub trial: Option<(Fault, Arc<Model>)>,
-}
-
-/// The result of a run.
-#[derive(Serialize, Deserialize)]
-pub enum Outcome {
-    /// A calm run that came to its end.
-    Calm(Box<Record>),
-    /// The operator or the input cannot be tested, for this reason.
-    Unusable(String),
-    Judged(Verdict),
-}
-
-/// The observations of a calm run.
-#[derive(Default, Serialize, Deserialize)]
-pub struct Record {
-    /// The state after each step that is followed by rest.
-    pub states: BTreeMap<usize, State>,
-    pub targets: Targets,
-    /// The derived steps that the API server refused, with its reasons.
-    pub refusals: Vec<String>,
-    /// A change that came after the last rest.
-    pub late_change: Option<String>,
-    pub fixed_ports: BTreeSet<u16>,
-    /// The objects at the last rest with pods.
-    pub application: Vec<Value>,
-    /// The end of the operator's output.
-    pub log: Vec<String>,
 }
 
 /// The reason why a run ends early.
@@ -93,10 +65,11 @@ impl campaign::Job for Job {
     }
 
     fn timeout(&self) -> Duration {
-        let Setup { steps, timeout, rest, .. } = &*self.setup;
+        let Setup { steps, timeout, rest, recovery, .. } = &*self.setup;
         let scheduled = steps.iter().filter_map(|step| step.at).max().unwrap_or_default();
         // Each wait has a timeout of its own, so this one only ends a testbed that hangs.
-        scheduled + (*timeout + *rest * 20 + START_TIMEOUT) * (u32::try_from(steps.len()).unwrap_or(u32::MAX - 3) + 3)
+        let per_step = *timeout + *recovery * 2 + *rest * 20 + self.setup.start_timeout();
+        scheduled + per_step * (u32::try_from(steps.len()).unwrap_or(u32::MAX - 3) + 3)
     }
 }
 
@@ -111,9 +84,14 @@ struct Run {
     setup: Arc<Setup>,
     trial: Option<(Fault, Arc<Model>)>,
     timeline: Timeline,
+    load: Load,
     activity: rest::Activity,
     /// Number of the operator's exits that no fault has forced.
     exits: u32,
+    /// The longest time that a slow retry has taken to reach the state of the calm runs.
+    slow_recovery: Option<Duration>,
+    /// Sentences for the user about the reason why the run ends.
+    advice: Vec<String>,
     record: Record,
 }
 
@@ -135,7 +113,18 @@ impl Run {
                 self.proxy.hold(Held::All);
                 self.proxy.inject();
             }
+            let ending = [Kind::Cut, Kind::Gone].into_iter().find(|kind| self.has_fault(*kind, number));
+            if ending.is_some() {
+                self.proxy.hold(Held::All);
+            }
             let change = self.perform(number, step).await?;
+            if let Some(kind) = ending {
+                self.wait_for_cluster().await?;
+                if !self.proxy.is_watched() {
+                    return Err(Stop::NotReached("the operator had no watch open".to_owned()));
+                }
+                self.proxy.end_watches(kind);
+            }
             if self.has_fault(Kind::Coalesced, number) {
                 if number == setup.steps.len() {
                     return Err(Stop::NotReached("no step follows".to_owned()));
@@ -160,6 +149,7 @@ impl Run {
         }
         if self.trial.is_none() {
             self.record.targets.writes = self.proxy.traffic().writes.clone();
+            self.record.targets.reads = self.proxy.traffic().reads.clone();
             self.record.late_change = self.late_change().await?;
         }
         Ok(())
@@ -173,26 +163,42 @@ impl Run {
     async fn perform(&mut self, number: usize, step: &Step) -> Result<Option<Change>, Stop> {
         self.proxy.mirror().begin_step(number);
         self.timeline.add(Source::Testbed, &format!("step {number}: {step}"));
-        let begun = Instant::now();
+        let begun = self.load.stopwatch();
+        let mut first_seen = None;
         let problem = loop {
             let request = step.request(self.proxy.mirror().kinds(), &self.setup.namespace);
             let Some((request, title)) = request else {
-                if begun.elapsed() > self.setup.rest * 2 {
+                if self.load.has_passed(begun, self.setup.rest * 2) {
                     break format!("{} is not built in; pass its definition with -f", step.type_name());
                 }
                 self.tick().await?;
                 continue;
             };
-            let before = self.proxy.mirror().find(&title).cloned();
-            match cluster::send(&self.cluster.admin, &request).await {
-                Ok(_) if self.proxy.mirror().find(&title) == before.as_ref() => return Ok(None),
-                Ok(_) => {
+            let is_repeated = first_seen.is_some();
+            let before = first_seen.get_or_insert_with(|| self.proxy.mirror().find(&title).cloned()).as_ref();
+            let result = cluster::send(&self.cluster.admin, &request).await;
+            let has_changed = self.proxy.mirror().find(&title) != before;
+            // An earlier attempt may have taken effect in spite of its error.
+            let was_done = |error: &client::Error| {
+                is_repeated && has_changed && (error.is_already_exists() || error.is_not_found())
+            };
+            match result.err().filter(|error| !was_done(error)) {
+                None if !has_changed => return Ok(None),
+                None => {
                     self.activity.reset();
                     let had_finalizers = before.is_some_and(|it| it["metadata"]["finalizers"].get(0).is_some());
-                    return Ok(Some(Change { action: step.action, title, had_finalizers, old_versions: 0 }));
+                    return Ok(Some(Change {
+                        action: step.action,
+                        title,
+                        had_finalizers,
+                        old_versions: 0,
+                        is_watched: false,
+                    }));
                 }
-                Err(error) if error.is_refusal() || begun.elapsed() > START_TIMEOUT => break error.to_string(),
-                Err(_) => self.tick().await?,
+                Some(error) if error.is_refusal() || self.load.has_passed(begun, self.setup.start_timeout()) => {
+                    break error.to_string();
+                }
+                Some(_) => self.tick().await?,
             }
         };
         let refusal = format!("{} was refused: {problem}", self.setup.describe(number));
@@ -211,6 +217,7 @@ impl Run {
         if self.proxy.traffic().cached_kinds.contains(kind) {
             change.old_versions = self.proxy.mirror().recent_versions(&change.title).len();
         }
+        change.is_watched = self.proxy.is_watched();
         self.record.targets.changes.insert(number, change);
     }
 
@@ -235,7 +242,7 @@ impl Run {
     fn check_reached(&self, step: usize) -> Result<(), Stop> {
         let is_overdue = |fault: &Fault| fault.step <= step || step == self.setup.steps.len();
         match &self.trial {
-            Some((fault, _)) if is_overdue(fault) && !self.proxy.traffic().is_injected => {
+            Some((fault, _)) if is_overdue(fault) && !self.proxy.is_injected() => {
                 Err(Stop::NotReached("the operator made no such request".to_owned()))
             }
             Some(_) | None => Ok(()),
@@ -266,8 +273,7 @@ impl Run {
         // An object that was deleted and created again must exist at the end.
         let was_deleted = self.setup.steps[step - 2].action == Action::Delete;
         let alternatives = if was_deleted { vec![step - 2] } else { vec![step - 2, step - 1] };
-        let differences = self.differences(|model, state| model.coalesced_differences(step, &alternatives, state));
-        if differences.is_empty() { Ok(()) } else { Err(Stop::Differs(differences)) }
+        self.wait_for_match(step, |model, state| model.coalesced_differences(step, &alternatives, state)).await
     }
 
     /// Compares the present state with the model, and leaves out what the user ignores.
@@ -276,50 +282,5 @@ impl Run {
         let mut differences = compare(model, &self.proxy.mirror().state());
         differences.retain(|it| !self.setup.ignores(&it.object, &it.field));
         differences
-    }
-
-    fn conclude(mut self, result: Result<(), Stop>) -> anyhow::Result<Outcome> {
-        self.record.fixed_ports = self.process.as_mut().map(Process::fixed_ports).unwrap_or_default();
-        self.stop_operator();
-        self.record.log = self.timeline.output();
-        let differences = match result {
-            Ok(()) if self.trial.is_none() => return Ok(Outcome::Calm(Box::new(self.record))),
-            Ok(()) => return Ok(Outcome::Judged(Verdict::Passed)),
-            Err(Stop::Testbed(error)) => return Err(error),
-            Err(Stop::NotReached(why)) => return Ok(Outcome::Judged(Verdict::NotReached(why))),
-            Err(Stop::Broken(_, mut why)) if self.trial.is_none() => {
-                let mirror = self.proxy.mirror();
-                let unknown = self.setup.steps.iter().find(|step| step.request(mirror.kinds(), "").is_none());
-                if let Some(step) = unknown.filter(|_| self.exits > 0) {
-                    why += &format!("; it may need the definition of {}, which -f lacks", step.type_name());
-                }
-                return Ok(Outcome::Unusable(with_log(&why, &self.record.log)));
-            }
-            Err(Stop::Broken(class, why)) => vec![Difference::behavior(class, why)],
-            Err(Stop::Differs(differences)) => differences,
-        };
-        let failure = Failure {
-            fault: self.trial.as_ref().map_or("No fault was injected.".to_owned(), |(fault, _)| fault.describe()),
-            moment: format!("after {}", self.setup.describe(self.proxy.mirror().step())),
-            differences,
-            requests: self.timeline.writes(),
-            log: self.record.log,
-            timeline: self.timeline.all(),
-            ..Failure::default()
-        };
-        Ok(Outcome::Judged(if self.trial.is_some() && !self.proxy.traffic().is_injected {
-            Verdict::NotReached(format!("the run differed before the fault, {}: {}", failure.moment, failure.summary()))
-        } else {
-            Verdict::Failed(Box::new(failure))
-        }))
-    }
-}
-
-/// Appends the end of the operator's log to a message.
-pub fn with_log(message: &str, log: &[String]) -> String {
-    if log.is_empty() {
-        message.to_owned()
-    } else {
-        format!("{message}\nThe end of the operator's log:\n{}", log.join("\n"))
     }
 }

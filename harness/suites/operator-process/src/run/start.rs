@@ -1,7 +1,8 @@
 //! Starts the cluster, installs the manifests, and starts and stops the operator.
 
-use super::{Job, Record, Run, START_TIMEOUT, Stop};
+use super::{Job, Record, Run, Stop};
 use crate::cluster::{self, Cluster, NODES};
+use crate::load::Load;
 use crate::process::{self, Directory, Home, Process};
 use crate::proxy::{Held, Proxy};
 use crate::storage;
@@ -12,7 +13,7 @@ use operator_checks::steps::{Action, Step};
 use rt::time::sleep;
 use serde_json::Value;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Interval between checks whether the cluster is ready.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -24,11 +25,12 @@ impl Run {
     pub(super) async fn new(job: &Job, directory: &Directory) -> anyhow::Result<Self> {
         let setup = Arc::clone(&job.setup);
         let timeline = Timeline::new();
+        let load = Load::start();
         let cluster = Cluster::start(directory.path(), &setup).await?;
         let (proxy, address, serving) = Proxy::start(&cluster, &setup, job.trial.clone(), &timeline).await?;
         let (endpoint, forwarding) = cluster::forward_to(setup.webhook_port).await?;
         let authority = cluster.authority.certificate();
-        let kubeconfig = process::kubeconfig(address, authority, &cluster.token, &setup.namespace);
+        let kubeconfig = process::kubeconfig(address, authority, &cluster.token, &setup.operator_namespace);
         let webhooks = cluster.authority.server(None, setup.manifests.webhook_hosts())?;
         Ok(Self {
             process: None,
@@ -40,8 +42,11 @@ impl Run {
             setup,
             trial: job.trial.clone(),
             timeline,
-            activity: super::rest::Activity::default(),
+            activity: super::rest::Activity::new(load.stopwatch()),
+            load,
             exits: 0,
+            slow_recovery: None,
+            advice: Vec::new(),
             record: Record::default(),
         })
     }
@@ -52,13 +57,11 @@ impl Run {
         for step in std::mem::take(&mut self.installation) {
             self.create(step).await?;
         }
-        let begun = Instant::now();
+        let begun = self.load.stopwatch();
+        let limit = self.setup.start_timeout();
         while !self.is_cluster_ready() {
-            if begun.elapsed() > START_TIMEOUT {
-                return Err(Stop::Testbed(anyhow::anyhow!(
-                    "the cluster is not ready after {} s",
-                    START_TIMEOUT.as_secs()
-                )));
+            if self.load.has_passed(begun, limit) {
+                return Err(Stop::Testbed(anyhow::anyhow!("the cluster is not ready after {} s", limit.as_secs())));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -77,19 +80,20 @@ impl Run {
     /// Creates an object, or merges it into one that exists.
     async fn create(&self, mut step: Step) -> Result<(), Stop> {
         let description = step.to_string();
-        let begun = Instant::now();
+        let begun = self.load.stopwatch();
         let problem = loop {
             let request = step.request(self.proxy.mirror().kinds(), &self.setup.namespace);
             let result = match request {
                 Some((request, _)) => Some(cluster::send(&self.cluster.admin, &request).await),
                 None => None,
             };
+            let is_late = self.load.has_passed(begun, self.setup.start_timeout());
             match result {
                 Some(Ok(_)) => return Ok(()),
                 Some(Err(error)) if error.is_already_exists() => step.action = Action::Patch,
-                Some(Err(error)) => break error.to_string(),
-                None if begun.elapsed() > START_TIMEOUT => break "its definition is not established".to_owned(),
-                None => sleep(POLL_INTERVAL).await,
+                Some(Err(error)) if error.is_refusal() || is_late => break error.to_string(),
+                None if is_late => break "its definition is not established".to_owned(),
+                Some(Err(_)) | None => sleep(POLL_INTERVAL).await,
             }
         };
         Err(Stop::Broken("manifest", format!("cannot {description} of the manifests: {problem}")))
@@ -117,13 +121,16 @@ impl Run {
     /// Starts the operator, and waits for its first request.
     pub(super) async fn start_operator(&mut self) -> Result<(), Stop> {
         self.spawn()?;
-        let begun = Instant::now();
+        let begun = self.load.stopwatch();
         while self.proxy.traffic().seen.is_empty() {
             let is_busy = self.process.as_mut().is_some_and(Process::is_busy);
-            if begun.elapsed() > if is_busy { START_TIMEOUT } else { START_TIMEOUT.min(self.setup.timeout) } {
-                let seconds = begun.elapsed().as_secs();
-                let why =
-                    format!("the operator made no request within {seconds} s; it must use the file in $KUBECONFIG");
+            let limit = if is_busy { self.setup.start_timeout() } else { self.setup.timeout };
+            if self.load.has_passed(begun, limit) {
+                let why = format!(
+                    "the operator made no request within {} s; it must use the file in $KUBECONFIG, and a slow start \
+                     needs a longer --timeout",
+                    limit.as_secs_f64()
+                );
                 return Err(Stop::Broken("start", why));
             }
             self.tick().await?;
@@ -158,16 +165,13 @@ impl Run {
 
     /// Restarts an operator that has exited or that the proxy has killed, as a kubelet would.
     pub(super) async fn supervise(&mut self) -> Result<(), Stop> {
-        if let Some(message) = self.proxy.traffic().missing_right.clone() {
-            return Err(Stop::Broken("right", format!("the operator lacks a right: {message}")));
-        }
         let Some(status) = self.process.as_mut().and_then(Process::exit_status) else { return Ok(()) };
         let was_killed = self.proxy.traffic().group.is_none();
         self.stop_operator();
         if !was_killed {
             self.timeline.add(Source::Testbed, &format!("the operator has exited ({status})"));
             self.exits += 1;
-            if !self.proxy.traffic().is_injected {
+            if !self.proxy.is_injected() {
                 return Err(Stop::Broken("exit", format!("the operator exited without a fault ({status})")));
             }
             if self.exits >= MAX_EXITS {
