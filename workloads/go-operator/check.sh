@@ -23,7 +23,7 @@ declare -A FINDINGS=(
 
 trials() {
 	"$seatrial" operator -f "$here/config/crd" -f "$here/config/rbac" -f "$here/config/webhook" \
-		--service-account database-system/manager --steps "$here/steps.yaml" --rest 3 --recovery 6 "$@"
+		--service-account database-system/manager --steps "$here/steps.yaml" --rest 3 "$@"
 }
 
 # Only classic lists can be out of date. The other trials use streaming lists, which are client-go's default.
@@ -42,7 +42,7 @@ run=trials
 [ "$variant" != stale ] || run=stale_trials
 status=0
 mkdir -p "$out"
-$run --out "$out" --fault "$variant" "$@" -- "$manager" --bug "$variant" | tee "$out.txt" || status=$?
+$run --out "$out" --fault "$variant" --recovery 6 "$@" -- "$manager" --bug "$variant" | tee "$out.txt" || status=$?
 if [ $status != 11 ] || ! grep -q "Finding [0-9]*: .*$finding" "$out.txt"; then
 	echo "error: the bug $variant must give exit code 11 and the finding '$finding'; the exit code is $status" >&2
 	exit 1

@@ -136,29 +136,25 @@ impl Calm {
         while ended.len() < count {
             let jobs = vec![Job { setup: Arc::clone(setup), trial: None }; count - ended.len()];
             let workers = Workers { count: self.jobs.allowed().min(jobs.len()), ..runner.workers };
-            let mut problem = None;
+            limits.push(workers.count);
             for outcome in workers.map(jobs) {
-                match outcome? {
-                    Ok(Outcome::Calm(record)) => ended.push(Ok(*record)),
-                    Ok(Outcome::Judged(alarm)) => ended.push(Err(alarm)),
+                let run = match outcome? {
+                    Ok(Outcome::Calm(record)) => Ok(Ok(*record)),
+                    Ok(Outcome::Judged(alarm)) => Ok(Err(alarm)),
                     Ok(Outcome::Unusable(why)) => return Err(usage(why)),
-                    Ok(Outcome::Starved(why)) => {
-                        problem = Some(format!(
-                            "the machine is too busy to run the operator even with one job; try again when it has less \
-                             to do (the last starved run ended with: {why})"
-                        ));
-                        continue;
+                    Ok(Outcome::Starved(why)) => Err(format!(
+                        "the machine is too busy to run the operator even with one job; try again when it has less \
+                         to do (the last starved run ended with: {why})"
+                    )),
+                    Err(why) => Err(why),
+                };
+                match run {
+                    Ok(run) => {
+                        ended.push(run);
+                        progress.step();
                     }
-                    Err(why) => {
-                        problem = Some(why);
-                        continue;
-                    }
+                    Err(problem) => anyhow::ensure!(self.jobs.starve(&limits), problem),
                 }
-                progress.step();
-            }
-            if let Some(problem) = problem {
-                limits.push(workers.count);
-                anyhow::ensure!(self.jobs.starve(&limits), problem);
             }
         }
         Ok(ended)
