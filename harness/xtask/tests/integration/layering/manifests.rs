@@ -28,7 +28,7 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/cel", may_use: &["api"] },
     Layer { folder: "cluster/apply", may_use: &["api"] },
     Layer { folder: "cluster/crd", may_use: &["api", "cel"] },
-    Layer { folder: "cluster/admission", may_use: &["api", "cel", "rbac"] },
+    Layer { folder: "cluster/admission", may_use: &["api", "apply", "cel", "rbac"] },
     Layer {
         folder: "cluster/apiserver",
         may_use: &["mark", "rt", "telemetry", "streams", "rbac", "api", "store", "apply", "crd", "admission"],
