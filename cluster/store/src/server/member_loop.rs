@@ -500,14 +500,13 @@ impl MemberLoop {
             (own.reached..applied).contains(&self.started_at) || applied >= own.reached + REACHED_INTERVAL
         };
         let action = if self.shared.state().formats().read_by(id) != Some(format) {
-            self.announces_at = now + REQUEST_TIMEOUT;
             Action::Announce { format, members: roster.members.keys().copied().collect() }
         } else if roster.is_agreed() && roster.members.len() > 1 && roster.members.get(&id).is_some_and(is_stale) {
-            self.announces_at = now + POST_ELECTION_TIMEOUT;
             Action::Reached(applied)
         } else {
             return;
         };
+        self.announces_at = now + POST_ELECTION_TIMEOUT;
         self.propose_own(action);
     }
 
