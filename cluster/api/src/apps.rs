@@ -12,6 +12,7 @@ pub mod v1 {
     use serde::ser::SerializeStruct;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+    /// A set of equal pods that are replaced gradually when their template changes.
     #[derive(Clone, Debug, Default, PartialEq)]
     pub struct Deployment {
         pub metadata: ObjectMeta,

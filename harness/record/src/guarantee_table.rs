@@ -283,8 +283,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// namespace's default account and certificate are recreated.
     C76 "derived objects" Controllers Liveness(CONVERGE_NS) "Derived objects converge to their sources."
         => Cluster(controllers::c76_derived_objects::check);
-    /// No pod is created against the Pod Security level, a LimitRange or an admission policy in force at its revision.
-    /// A rule that was removed before the request rejects nothing.
+    /// No pod is created against the Pod Security level, a LimitRange or a validating policy in force at its revision,
+    /// or without the change of a mutating one. A rule that was removed before the request rejects nothing.
     C77 "admission rules" Api Safety "A pod is admitted or rejected by the rules in force."
         => Cluster(apiserver::c77_admission_rules::check);
     /// A node never grants resized pods more memory than it has, by their statuses. A deferred resize takes effect once

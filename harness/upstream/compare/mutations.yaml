@@ -1,7 +1,8 @@
 # Cases of MutatingAdmissionPolicy, for record_mutations.py.
 #
-# `policies` are the specs of policies, which run in this order. `apply` and `patch` stand for the two kinds of mutation,
-# and `binding` is added to the spec of the binding. The request creates a Deployment, or else an object of `kind`.
+# `policies` are the specs of policies, whose order Kubernetes leaves open. `apply` and `patch` stand for the two kinds
+# of mutation, and `binding` is added to the spec of the binding.
+# The request creates a Deployment, or else an object of `kind`.
 # With `update`, the object is stored before the policies exist, and the request is that merge patch.
 
 a label is added:
@@ -146,7 +147,7 @@ a policy that asks for it runs again after a change:
   - apply: 'Object{spec: Object.spec{replicas: object.spec.replicas + 10}}'
 other policies run once:
   policies:
-  - apply: 'Object{spec: Object.spec{minReadySeconds: object.spec.replicas}}'
+  - apply: 'Object{spec: Object.spec{replicas: object.spec.replicas + 100}}'
   - apply: 'Object{spec: Object.spec{replicas: object.spec.replicas + 10}}'
 a policy also runs again after its own change:
   policies:

@@ -34,7 +34,7 @@ fn no_field_is_silently_ignored() {
     for valid in KINDS.map(valid) {
         walk.visit(&valid, &schema::find(&resource(&valid).type_name).unwrap().field("spec").unwrap().kind, "spec");
     }
-    for kind in Kinds::built_in().served().filter(|kind| api::kinds::stored_only(kind).is_none()) {
+    for kind in Kinds::built_in().stored().filter(|kind| api::kinds::stored_only(kind).is_none()) {
         let empty = json!({"apiVersion": kind.api_version(), "kind": kind.kind});
         walk.visit_new(&empty, &schema::find(&kind.type_name).unwrap().kind, "", &mut BTreeSet::new());
     }

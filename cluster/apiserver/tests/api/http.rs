@@ -42,7 +42,7 @@ fn a_connection_serves_one_request_after_another_and_a_watch() {
         let server = start().await;
         let mut stream = connect(&server).await;
         let version = send_until(&mut stream, "GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "}").await;
-        assert!(version.starts_with("HTTP/1.1 200 OK") && version.contains("\"minor\":\"35\""), "{version}");
+        assert!(version.starts_with("HTTP/1.1 200 OK") && version.contains(&api::release::version()), "{version}");
         assert!(version.contains("\r\ndate: ") && version.contains(" GMT\r\n"), "{version}");
         let live = send_until(&mut stream, "GET /livez?verbose HTTP/1.1\r\nHost: x\r\n\r\n", "passed").await;
         assert!(live.contains("[+]ping ok\nlivez check passed"), "{live}");

@@ -87,9 +87,9 @@ fn show(budget: &PodDisruptionBudget) -> String {
     let disrupted: Vec<&str> = status.disrupted_pods.iter().flatten().map(|(name, _)| name.as_str()).collect();
     format!(
         "healthy {}/{} of {}, allowed {}, {} {:?}, disrupted {disrupted:?}",
-        status.current_healthy.unwrap(),
-        status.desired_healthy.unwrap(),
-        status.expected_pods.unwrap(),
+        status.current_healthy.unwrap_or(0),
+        status.desired_healthy.unwrap_or(0),
+        status.expected_pods.unwrap_or(0),
         status.disruptions_allowed.unwrap(),
         condition.reason,
         condition.message

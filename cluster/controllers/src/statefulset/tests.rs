@@ -150,7 +150,8 @@ fn unready_parallel_pods_are_replaced_in_turn() {
         [(None, "012", "-2 | +2"), (None, "0", "-2 | +2"), (Some(1), "0", "-0 | +0"), (Some(2), "012", "-2 -1 | +1 +2")]
     {
         for waiting in [None, Some("CrashLoopBackOff")] {
-            let strategy = json!({"rollingUpdate": {"maxUnavailable": limit}});
+            let rolling = limit.map(|limit| json!({"maxUnavailable": limit}));
+            let strategy = json!({"type": "RollingUpdate", "rollingUpdate": rolling});
             let (mut fake, _) =
                 started("v1", &json!({"replicas": 3, "podManagementPolicy": "Parallel", "updateStrategy": strategy}));
             unready.chars().for_each(|ordinal| set_ready(&mut fake, &format!("db-{ordinal}"), "False", waiting));

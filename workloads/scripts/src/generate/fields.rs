@@ -1,7 +1,7 @@
 //! Changes single fields of any object, guided by its schema and the value pools in `pools.yml`.
 
 use super::{Target, pick, table};
-use api::schema::{Field, Kind, Type};
+use api::schema::{Field, Kind, Since, Type};
 use rt::random::Random;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -52,7 +52,8 @@ fn pool(target: Target, ty: &Type, field: &Field) -> Option<&'static Vec<Value>>
 
 fn is_skipped(target: Target, ty: &Type, field: &Field) -> bool {
     let names = names(ty, field);
-    sections(target).iter().flat_map(|it| it.skip.values()).any(|fields| names.iter().any(|it| fields.contains(it)))
+    let mut listed = sections(target).iter().flat_map(|it| it.skip.values());
+    field.since == Since::Off || listed.any(|fields| names.iter().any(|it| fields.contains(it)))
 }
 
 /// Returns whether a field is always present, so that only its content changes.

@@ -12,7 +12,7 @@ both:
     Steps address objects by their names: [generateName]
     It affects only real containers or machines: [
       dnsConfig, dnsPolicy, hostIPC, hostPID, hostUsers, securityContext, setHostnameAsFQDN, shareProcessNamespace, stdin, stdinOnce, tty,
-      terminationMessagePolicy, terminationMessagePath, enableServiceLinks, stopSignal, scheme, mountPropagation, recursiveReadOnly,
+      terminationMessagePolicy, terminationMessagePath, enableServiceLinks, scheme, mountPropagation, recursiveReadOnly,
       Container.command, args, workingDir, hostAliases, hostnameOverride, httpHeaders, GRPCAction.service, mountOptions, providerID,
       fileKeyRef, Volume.image, nfs,
     ]
@@ -23,7 +23,7 @@ both:
     It would cut an object off from all others: [JobSpec.selector, csi, hostPath, local, scaleTargetRef, metrics, targetRef]
     It would send probes to another host: [HTTPGetAction.host, TCPSocketAction.host]
     It refers to a kind that scripts lack: [
-      runtimeClassName, resourceClaims, ResourceRequirements.claims, workloadRef, volumeAttributesClassName, dataSource, dataSourceRef,
+      runtimeClassName, resourceClaims, ResourceRequirements.claims, volumeAttributesClassName, dataSource, dataSourceRef,
       clusterTrustBundle, podCertificate,
     ]
     Seaworthy has no such volumes: [
