@@ -1,8 +1,11 @@
 //! An application and its nodes, as the drills need them. [`crate::input`] builds it from manifests.
 
-use crate::{Subject, Violation, Weakness};
+pub use crate::outcome::Unjudged;
+
+use crate::outcome::{Subject, Violation, Weakness};
 use api::Resource;
 use api::core::v1::Taint;
+use api::schema::{self, Type};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -60,14 +63,6 @@ impl Application {
     pub(crate) fn all(&self) -> impl Iterator<Item = &Manifest> {
         self.objects.iter().chain(&self.previous).chain(self.later.iter().flatten())
     }
-}
-
-/// A part of the application about which the drills say nothing.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Unjudged {
-    pub subject: Subject,
-    /// A clause without a full stop.
-    pub reason: String,
 }
 
 /// A defect in a part of the input that drills do not keep, such as a ConfigMap.
@@ -215,4 +210,13 @@ pub struct Placed {
     pub pod: String,
     /// One of [`Application::nodes`].
     pub node: String,
+}
+
+/// Returns the type of the objects in a field.
+pub(crate) fn type_of(kind: &schema::Kind) -> Option<&'static Type> {
+    match kind {
+        schema::Kind::Object(id) => Some(id.get()),
+        schema::Kind::List(element) => type_of(element),
+        _ => None,
+    }
 }

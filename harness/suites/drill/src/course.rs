@@ -1,8 +1,7 @@
 //! The record of one run.
 
-use crate::causes::Cause;
+use crate::outcome::{Case, Event, Violation, Weakness};
 use crate::trials::Trial;
-use crate::{Case, Event, Violation};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -33,6 +32,15 @@ pub(crate) struct Defect {
     pub subject: usize,
     pub violation: Violation,
     pub cause: Cause,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Cause {
+    /// The workload that has the weakness.
+    pub workload: usize,
+    pub weakness: Weakness,
+    /// A clause without a full stop.
+    pub text: String,
 }
 
 /// The ready replicas of a workload, or the working endpoints of a Service, over time.

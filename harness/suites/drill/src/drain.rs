@@ -1,18 +1,16 @@
 //! The drill `drain`: each node in turn is cordoned, drained and uncordoned, as in an upgrade of the nodes.
 
-use crate::causes::{self, Cause, Disruption};
+use crate::causes;
 use crate::cluster::{Admin, Cluster, RETRY_DELAY, TICK};
-use crate::course::Defect;
-use crate::drills::announce;
+use crate::course::{Cause, Defect};
+use crate::outcome::Violation;
+use crate::state::Disruption;
+use crate::trials::{DRAIN_PAUSE, RunError};
 use crate::workload::Kind;
-use crate::{RunError, Violation};
 use api::ObjectExt;
 use rt::time::{Instant, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Time for which a drained node stays cordoned. With even seeds there is no pause, so that it protects no workload.
-pub(crate) const PAUSE: Duration = Duration::from_secs(30);
 
 /// Drains all nodes, and returns the workloads that blocked this. Their pods are left alone from then on, so that one
 /// does not hide the next.
@@ -20,7 +18,7 @@ pub(crate) async fn drain_all(cluster: &Cluster, seed: u64) -> Result<Vec<Defect
     let mut blockers: BTreeMap<usize, Cause> = BTreeMap::new();
     let mut evictions = Evictions::new(cluster);
     for node in cluster.model.application.nodes.iter().map(|node| &node.name) {
-        announce(cluster, Disruption::Drain, format!("node {node} is drained"));
+        cluster.observer().announce(Disruption::Drain, format!("node {node} is drained"));
         if let Some(cause) = set_cordoned(cluster, node, true).await? {
             blockers.insert(cause.workload, cause);
             break;
@@ -35,7 +33,7 @@ pub(crate) async fn drain_all(cluster: &Cluster, seed: u64) -> Result<Vec<Defect
             blockers.insert(workload, cause);
         }
         if !seed.is_multiple_of(2) {
-            sleep(PAUSE).await;
+            sleep(DRAIN_PAUSE).await;
         }
         if let Some(cause) = set_cordoned(cluster, node, false).await? {
             blockers.insert(cause.workload, cause);

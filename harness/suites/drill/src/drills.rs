@@ -1,13 +1,17 @@
-//! The drills. Each loss has a simulation of its own, so it can be repeated alone.
+//! The drills. Each trial and each loss has a branch of the simulation to itself, so it can be repeated alone.
 
-use crate::causes::{self, Disruption};
-use crate::cluster::containers::Version;
-use crate::cluster::{Admin, Cluster, release};
+use crate::branches::{self, Branches, Explored};
+use crate::causes;
+use crate::cluster::{Cluster, release};
 use crate::course::{Defect, Run};
+use crate::drain;
 use crate::observer::Observer;
-use crate::trials::Trial;
+use crate::outcome::{Case, Drill, Violation};
+use crate::state::Disruption;
+use crate::targets;
+use crate::trials::{Batch, RunError, Trial};
 use crate::workload::Model;
-use crate::{Case, Drill, RunError, Violation, drain, targets};
+use crate::workload::containers::Version;
 use api::ObjectExt;
 use api::core::v1::Pod;
 use rt::lock;
@@ -29,22 +33,27 @@ const STORM_FAULTS: usize = 5;
 /// Durations of a storm's faults in seconds: unnoticed, noticed, and long enough for evictions.
 const STORM_SECONDS: [u64; 4] = [20, 40, 90, 380];
 
-/// Returns the runs of a trial. The same trial gives the same runs.
-pub(crate) fn simulate(model: &Arc<Model>, trial: &Trial) -> Result<Vec<Run>, RunError> {
-    let (mut runs, further_losses) = simulate_once(model, trial, None)?;
-    for loss in further_losses {
-        runs.extend(simulate_once(model, trial, Some(loss))?.0);
-    }
-    Ok(runs)
+/// The result of a run, or the error that ended its trial.
+type Played = Result<Run, (Trial, RunError)>;
+
+/// Returns the runs of a batch, sorted by trial. A trial gives the same runs in any batch, and with any number of
+/// `processes`, which is that of [`branches::explore`].
+pub(crate) fn simulate(model: &Arc<Model>, batch: &Batch, processes: usize) -> Result<Vec<Run>, RunError> {
+    let mut played = branches::explore(processes, |branches| simulate_once(model.clone(), batch.clone(), branches))?;
+    played.sort_by_cached_key(|it| match it {
+        Ok(Run { trial, case, .. }) => (trial.clone(), case.target.is_some().then(|| case.clone())),
+        Err((trial, _)) => (trial.clone(), None),
+    });
+    played.into_iter().map(|it| it.map_err(|(_, error)| error)).collect()
 }
 
-/// The runs of one simulation, and the losses that need another.
-type Played = (Vec<Run>, Vec<Case>);
-
-fn simulate_once(model: &Arc<Model>, trial: &Trial, loss: Option<Case>) -> Result<Played, RunError> {
-    let config = simulator::Config { seed: trial.seed, executor_seed: trial.seed, ..simulator::Config::default() };
-    let model = model.clone();
-    let trial = trial.clone();
+fn simulate_once(
+    model: Arc<Model>,
+    batch: Batch,
+    mut branches: Branches<Played>,
+) -> Result<Explored<Played>, RunError> {
+    let seed = batch.first.seed;
+    let config = simulator::Config { seed, executor_seed: seed, ..simulator::Config::default() };
     let result = simulator::run(config, move |world| async move {
         let observer = Arc::new(Mutex::new(Observer::new(model, world.clone())));
         let notified = observer.clone();
@@ -52,53 +61,71 @@ fn simulate_once(model: &Arc<Model>, trial: &Trial, loss: Option<Case>) -> Resul
             let uid = &stop.pod_uid;
             lock(&notified).change_containers(uid, |it| it.container_stopped(uid, Some(&stop.container)));
         });
-        let is_upgrade = trial.drill == Some(Drill::Upgrade);
-        let played =
-            async { play(&Cluster::start(world.clone(), observer, is_upgrade).await?, &trial, loss).await }.await;
-        world.panics().into_iter().next().map_or(Ok(played), Err)
+        let mut trial = batch.first.clone();
+        let played = async {
+            let cluster = Cluster::start(world.clone(), observer, trial.is_upgrade()).await?;
+            if let Some(run) = install(&cluster, &trial).await? {
+                branches.record(Ok(run));
+                return Ok(());
+            }
+            trial = branches.split(batch.trials().cloned().collect()).expect("a batch has a trial");
+            play(&cluster, &trial, &mut branches).await
+        }
+        .await;
+        let panic = world.panics().first().map(|panic| RunError::Simulation(format!("{trial}: {panic}")));
+        if let Some(error) = panic.or(played.err()) {
+            branches.record(Err((trial, error)));
+        }
+        branches.finish()
     });
-    result.flatten().map_err(|panic| RunError::Simulation(panic.to_string()))?
+    result.map_err(|panic| RunError::Simulation(panic.to_string()))
 }
 
-/// Plays a trial up to its first loss. With `loss`, it replays the same events, and records only that loss.
-async fn play(cluster: &Cluster, trial: &Trial, loss: Option<Case>) -> Result<Played, RunError> {
-    let is_upgrade = trial.drill == Some(Drill::Upgrade);
-    cluster.install(if is_upgrade { Version::Previous } else { Version::First }).await?;
-    let case = Case { drill: None, seed: trial.seed, target: None, after: None };
-    if !cluster.observer().incomplete().is_empty() {
-        let run = finish(cluster, trial, case, Vec::new()).await?;
-        return match run.defects.first().filter(|_| is_upgrade) {
-            Some(Defect { subject, cause, .. }) => Err(RunError::Input(format!(
-                "{} of --upgrade-from does not come up, so its upgrade cannot be drilled: {}",
-                cluster.model.subject(*subject),
-                cause.text
-            ))),
-            None => Ok((vec![run], Vec::new())),
-        };
+/// Installs the application. Returns the run if it does not come up.
+async fn install(cluster: &Cluster, trial: &Trial) -> Result<Option<Run>, RunError> {
+    cluster.install(if trial.is_upgrade() { Version::Previous } else { Version::First }).await?;
+    if cluster.observer().incomplete().is_empty() {
+        begin(cluster).await;
+        return Ok(None);
     }
-    begin(cluster).await;
-    let mut defects = if is_upgrade { Vec::new() } else { causes::broken_services(&cluster.observer()) };
-    let mut runs = Vec::new();
+    let case = Case { drill: None, seed: trial.seed, target: None, after: None };
+    let run = finish(cluster, trial, case, Vec::new()).await?;
+    match run.defects.first().filter(|_| trial.is_upgrade()) {
+        Some(Defect { subject, cause, .. }) => Err(RunError::Input(format!(
+            "{} of --upgrade-from does not come up, so its upgrade cannot be drilled: {}",
+            cluster.model.subject(*subject),
+            cause.text
+        ))),
+        None => Ok(Some(run)),
+    }
+}
+
+/// Plays a trial on the installed application, with a branch for each loss.
+async fn play(cluster: &Cluster, trial: &Trial, branches: &mut Branches<Played>) -> Result<(), RunError> {
+    let mut defects = if trial.is_upgrade() { Vec::new() } else { causes::broken_services(&cluster.observer()) };
     if let Some(drill) = trial.drill {
         defects.extend(perform(cluster, drill, trial.seed, "").await?);
-        let run = finish(cluster, trial, Case { drill: Some(drill), ..case }, std::mem::take(&mut defects)).await?;
-        runs.extend((trial.judges_drill && loss.is_none()).then_some(run));
+        let case = Case { drill: Some(drill), seed: trial.seed, target: None, after: None };
+        let run = finish(cluster, trial, case, std::mem::take(&mut defects)).await?;
+        if trial.judges_drill {
+            branches.record(Ok(run));
+        }
         if drill == Drill::Rollout && !trial.losses.is_empty() {
             restart_until_drifted(cluster, trial.seed).await;
         }
         if trial.losses.is_empty() || !cluster.observer().incomplete().is_empty() {
-            return Ok((runs, Vec::new()));
+            return Ok(());
         }
         begin(cluster).await;
     }
-    let mut losses = loss.map_or_else(|| targets::choose(&cluster.observer(), trial), |it| vec![it]).into_iter();
-    if let Some(case) = losses.next()
+    let losses = targets::choose(&cluster.observer(), trial);
+    if let Some(case) = branches.split(losses)
         && let (Some(drill), Some(target)) = (case.drill, &case.target)
     {
         defects.extend(perform(cluster, drill, trial.seed, target).await?);
-        runs.push(finish(cluster, trial, case, defects).await?);
+        branches.record(Ok(finish(cluster, trial, case, defects).await?));
     }
-    Ok((runs, losses.collect()))
+    Ok(())
 }
 
 /// Restarts small Deployments, as `kubectl rollout restart` does, until their pods are in too few places.
@@ -158,7 +185,7 @@ async fn perform(cluster: &Cluster, drill: Drill, seed: u64, target: &str) -> Re
             return Ok(defects);
         }
         Drill::Upgrade => {
-            announce(cluster, Disruption::Rollout, "the chart is upgraded".to_owned());
+            cluster.observer().announce(Disruption::Rollout, "the chart is upgraded".to_owned());
             cluster.observer().expect_rendering(Version::First);
             defects = cluster.upgrade(&release::render(model, Version::Previous), &first()).await;
         }
@@ -192,14 +219,8 @@ async fn finish(cluster: &Cluster, trial: &Trial, case: Case, mut defects: Vec<D
     Ok(Run { trial: trial.clone(), case, duration_ms: observer.now_ms(), courses, events, defects, obstacles })
 }
 
-pub(crate) fn announce(cluster: &Admin, disruption: Disruption, text: String) {
-    let mut observer = cluster.observer();
-    observer.disruption = Some(disruption);
-    observer.act(text);
-}
-
 fn announce_rollout(cluster: &Cluster, version: Version, text: &str) {
-    announce(cluster, Disruption::Rollout, text.to_owned());
+    cluster.observer().announce(Disruption::Rollout, text.to_owned());
     cluster.observer().expect_version(version);
 }
 
@@ -209,7 +230,7 @@ async fn lose(cluster: &Cluster, disruption: Disruption, place: String, nodes: B
     }
     // Times count from the loss.
     cluster.observer().begin();
-    announce(cluster, disruption, format!("{place} loses power"));
+    cluster.observer().announce(disruption, format!("{place} loses power"));
     nodes.iter().for_each(|node| cluster.world.power_off(cluster.nodes[node]));
     cluster.observer().set_down(nodes);
     cluster.observer().write_off_nodes();
@@ -237,7 +258,7 @@ async fn storm(cluster: &Cluster) {
         // No manifest can keep a Service that is local to a node working while its pod there is gone.
         cluster.observer().set_without_clients(Some(node));
         if random.chance(250) {
-            announce(cluster, Disruption::Deletion, format!("pod {} is deleted", pod.name()));
+            cluster.observer().announce(Disruption::Deletion, format!("pod {} is deleted", pod.name()));
             if let Err(error) = cluster.delete(&Pod::resource().path(pod.namespace(), pod.name())).await {
                 cluster.observer().note(None, format!("the deletion is refused: {error}"));
             }
@@ -255,7 +276,9 @@ async fn interrupt_node(cluster: &Cluster, node: &str, random: &mut Random) {
     let host = cluster.nodes[node];
     let reboots = random.chance(500);
     let links = [(host, cluster.server), (cluster.server, host)];
-    announce(cluster, Disruption::Node, format!("node {node} loses {}", if reboots { "power" } else { "its network" }));
+    cluster
+        .observer()
+        .announce(Disruption::Node, format!("node {node} loses {}", if reboots { "power" } else { "its network" }));
     cluster.observer().set_down([node.to_owned()].into());
     if reboots {
         world.power_off(host);

@@ -3,11 +3,12 @@
 //! A pod counts while the API shows it as ready and not terminating, and it can really serve: its node is up, and its
 //! start time has passed. So an outage begins when a node dies, not when the control plane notices.
 
-use crate::Event;
-use crate::causes::{self, Cause, Disruption};
-use crate::cluster::containers::{Version, parse_image, pre_stop_seconds};
-use crate::course::Course;
+use crate::causes;
+use crate::course::{Cause, Course};
+use crate::outcome::Event;
+use crate::state::{Disruption, MAX_WAIT, Replica, Stage, State, is_preempted, stage};
 use crate::traffic::{ANY_PORT, Traffic};
+use crate::workload::containers::{Version, parse_image, pre_stop_seconds};
 use crate::workload::{Kind, Model, Workload};
 use api::apps::v1::DaemonSet;
 use api::core::v1::{Node, Pod};
@@ -16,6 +17,7 @@ use client::Change;
 use controllers::pod;
 use simulator::World;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,24 +29,13 @@ const SLICE_DELAY: Duration = Duration::from_millis(100);
 const FORCED_DETACH: Duration = Duration::from_secs(360);
 /// Maximum backoff of a controller whose writes were refused.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
-/// Maximum wait for the next step of any pod. Anything slower counts as never.
-pub(crate) const MAX_WAIT: Duration = Duration::from_secs(2 * 3_600);
 /// Number of failed pods that ends all waiting. A controller replaces the pods that a node rejects without pause.
 const MAX_FAILED_PODS: usize = 100;
 
 pub(crate) struct Observer {
-    pub model: Arc<Model>,
-    pub traffic: Traffic,
-    /// By subject.
-    pub courses: Vec<Course>,
+    state: State,
     /// Each with the workload that it concerns, unless it concerns all.
     pub events: Vec<(Option<usize>, Event)>,
-    /// The latest action of the drill.
-    pub disruption: Option<Disruption>,
-    /// Workloads of which the scheduler has preempted a pod.
-    pub preempted: BTreeSet<usize>,
-    /// The Service and the name of the webhook that last blocked a request, until it works again.
-    pub failing_webhook: Option<(usize, String)>,
     /// True once a webhook has blocked a request, so that controllers may be in backoff.
     has_webhook_failed: bool,
     /// The version that workloads should have.
@@ -53,13 +44,9 @@ pub(crate) struct Observer {
     own_versions: BTreeMap<usize, Version>,
     /// Minimum time without progress after which nothing is expected to change any more.
     pub patience: Duration,
-    /// False in a drill.
-    pub is_scenario: bool,
     world: World,
     /// The longest time that one pod takes to stop and another to start.
     slowest: Duration,
-    /// By UID.
-    replicas: BTreeMap<String, Replica>,
     /// Number of pods that count, by subject.
     ready: Vec<u32>,
     /// The Services that have to be measured again.
@@ -71,26 +58,18 @@ pub(crate) struct Observer {
     progress_ns: u64,
 }
 
-/// A pod of the application.
-pub(crate) struct Replica {
-    pub pod: Arc<Pod>,
-    pub workload: usize,
-    pub version: Version,
-    pub counts: bool,
-    /// True if a restart of its workload has to replace it.
-    is_restarted: bool,
-    stage: Stage,
+impl Deref for Observer {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.state
+    }
 }
 
-/// The furthest point that a pod has reached. Only a later one is progress, so a crash loop is none.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Stage {
-    Created,
-    Unschedulable,
-    Bound,
-    Ready,
-    Failed,
-    Terminating,
+impl DerefMut for Observer {
+    fn deref_mut(&mut self) -> &mut State {
+        &mut self.state
+    }
 }
 
 impl Observer {
@@ -104,28 +83,30 @@ impl Observer {
             let workloads = Some(subject).filter(|it| *it < model.workloads.len()).into_iter().collect();
             Course { workloads, ready: vec![(0, 0)], ..Course::default() }
         };
-        Self {
+        let state = State {
+            model: model.clone(),
             traffic: Traffic::new(model.clone()),
             courses: (0..model.subjects().count()).map(course).collect(),
-            events: Vec::new(),
             disruption: None,
             preempted: BTreeSet::new(),
             failing_webhook: None,
+            replicas: BTreeMap::new(),
+        };
+        Self {
+            events: Vec::new(),
             has_webhook_failed: false,
             version: Version::First,
             own_versions: BTreeMap::new(),
             patience: Duration::ZERO,
-            is_scenario: false,
             world,
             slowest: all.map(turnover).max().unwrap_or_default() + lag(&model),
-            replicas: BTreeMap::new(),
             ready: model.subjects().map(|_| 0).collect(),
             outdated: BTreeSet::new(),
             losing: BTreeMap::new(),
             failed_pods: 0,
             began_ns: 0,
             progress_ns: 0,
-            model,
+            state,
         }
     }
 
@@ -133,7 +114,7 @@ impl Observer {
     pub(crate) fn expect_rendering(&mut self, version: Version) {
         let is_upgrade = self.version == Version::Previous;
         self.version = version;
-        for (workload, course) in self.model.workloads.iter().zip(&mut self.courses) {
+        for (workload, course) in self.state.model.workloads.iter().zip(&mut self.state.courses) {
             course.wanted = match version {
                 Version::Previous => workload.previous.as_ref().map_or(0, |it| it.replicas),
                 _ if workload.is_removed || workload.is_added || (is_upgrade && workload.kind == Kind::Job) => 0,
@@ -223,6 +204,12 @@ impl Observer {
         self.note_progress();
     }
 
+    /// Records an action of the drill that takes pods away.
+    pub(crate) fn announce(&mut self, disruption: Disruption, text: String) {
+        self.disruption = Some(disruption);
+        self.act(text);
+    }
+
     /// Records a reaction of the cluster.
     pub(crate) fn note(&mut self, workload: Option<usize>, text: String) {
         self.events.push((workload, Event { at_ms: self.now_ms(), is_fault: false, text }));
@@ -254,7 +241,7 @@ impl Observer {
             }
         }
         let due_ns = self.world.now_ns() + u64::from(self.model.settings.routing_lag_seconds) * 1_000_000_000;
-        let rerouted = self.traffic.apply(changes, due_ns);
+        let rerouted = self.state.traffic.apply(changes, due_ns);
         self.outdated.extend(&rerouted);
         self.sample();
         !rerouted.is_empty()
@@ -262,7 +249,7 @@ impl Observer {
 
     /// Makes requests take the routes whose lag has passed.
     pub(crate) fn propagate(&mut self) {
-        self.outdated.extend(self.traffic.propagate(self.world.now_ns()));
+        self.outdated.extend(self.state.traffic.propagate(self.world.now_ns()));
         self.sample();
     }
 
@@ -289,7 +276,7 @@ impl Observer {
             self.note(Some(workload), format!("{} {text}", pod.name()));
             self.note_progress();
         }
-        if disruption_reason(&pod) == Some("PreemptionByScheduler") {
+        if is_preempted(&pod) {
             self.preempted.insert(workload);
         }
         self.recount(pod.uid());
@@ -297,8 +284,9 @@ impl Observer {
 
     /// Counts the requests that are cut off if a pod that begins to terminate lacks the time to finish them.
     fn check_grace_period(&mut self, index: usize, version: Version) {
-        let workload = self.model.workloads[index].at(version);
-        for (service, course) in self.model.services.iter().zip(&mut self.courses[self.model.workloads.len()..]) {
+        let State { model, courses, .. } = &mut self.state;
+        let workload = model.workloads[index].at(version);
+        for (service, course) in model.services.iter().zip(&mut courses[model.workloads.len()..]) {
             if course.workloads.contains(&index)
                 && let Some((cause, lacking_ms)) = causes::of_short_grace_period(service, index, workload)
             {
@@ -351,7 +339,7 @@ impl Observer {
     /// Sets the node on which no client runs.
     pub(crate) fn set_without_clients(&mut self, node: Option<&str>) {
         self.traffic.without_clients = node.map(str::to_owned).into_iter().collect();
-        self.outdated.extend(0..self.model.services.len());
+        self.outdated.extend(0..self.state.model.services.len());
         self.sample();
     }
 
@@ -364,9 +352,9 @@ impl Observer {
 
     /// Stops expecting the pods of DaemonSets on the nodes that are down.
     pub(crate) fn write_off_nodes(&mut self) {
-        let lost = self.replicas.values().filter(|it| self.traffic.down.contains(pod::node(&it.pod)));
-        for replica in lost.filter(|it| self.model.workloads[it.workload].kind == Kind::DaemonSet) {
-            let wanted = &mut self.courses[replica.workload].wanted;
+        let lost = self.state.replicas.values().filter(|it| self.state.traffic.down.contains(pod::node(&it.pod)));
+        for replica in lost.filter(|it| self.state.model.workloads[it.workload].kind == Kind::DaemonSet) {
+            let wanted = &mut self.state.courses[replica.workload].wanted;
             *wanted = wanted.saturating_sub(1).max(1);
         }
     }
@@ -388,15 +376,15 @@ impl Observer {
     }
 
     fn recount(&mut self, uid: &str) {
-        let Some(replica) = self.replicas.get_mut(uid) else { return };
+        let Some(replica) = self.state.replicas.get_mut(uid) else { return };
         let counts = pod::is_ready(&replica.pod)
             && pod::is_active(&replica.pod)
-            && !self.traffic.down.contains(pod::node(&replica.pod))
-            && self.traffic.serves(uid);
+            && !self.state.traffic.down.contains(pod::node(&replica.pod))
+            && self.state.traffic.serves(uid);
         let ready = &mut self.ready[replica.workload];
         *ready = *ready + u32::from(counts) - u32::from(replica.counts);
         replica.counts = counts;
-        let services = self.traffic.routings.iter().enumerate();
+        let services = self.state.traffic.routings.iter().enumerate();
         self.outdated
             .extend(services.filter(|(_, it)| it.workloads.contains(&replica.workload)).map(|(index, _)| index));
     }
@@ -413,7 +401,8 @@ impl Observer {
             // During an outage all requests fail, which is reported as such.
             let cause = if ready > 0 { causes::of_lost_requests(self, service) } else { None };
             self.set_losing(service, cause);
-            self.courses[subject].set_degraded(now_ms, ready > 0 && self.traffic.has_failing_endpoint(service));
+            let is_degraded = ready > 0 && self.traffic.has_failing_endpoint(service);
+            self.courses[subject].set_degraded(now_ms, is_degraded);
         }
         for subject in 0..self.courses.len() {
             let course = &self.courses[subject];
@@ -421,9 +410,13 @@ impl Observer {
             if course.last() == ready {
                 continue;
             }
+            let has_healed = ready > course.last() && ready >= course.wanted;
             if ready < course.fewest() {
                 let causes = course.workloads.iter().filter_map(|workload| causes::of_loss(self, *workload, subject));
                 self.courses[subject].loss = causes.min_by_key(|cause: &Cause| cause.weakness);
+            }
+            if has_healed {
+                self.preempted.remove(&subject);
             }
             self.courses[subject].ready.push((now_ms, ready));
         }
@@ -444,30 +437,6 @@ impl Observer {
             self.note(Some(ended.workload), text);
         }
         self.losing.extend(cause.map(|cause| (service, (now_ms, cause))));
-    }
-
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Replica> {
-        self.replicas.values()
-    }
-
-    /// Returns whether a pod exists, and is neither terminating nor finished.
-    pub(crate) fn is_active(&self, uid: &str) -> bool {
-        self.replicas.get(uid).is_some_and(|it| pod::is_active(&it.pod))
-    }
-
-    /// Returns the node of each pod that counts for a subject.
-    pub(crate) fn nodes_of(&self, subject: usize) -> Vec<&str> {
-        match subject.checked_sub(self.model.workloads.len()) {
-            Some(service) => self.traffic.working_endpoints(service),
-            None => {
-                self.replicas().filter(|it| it.workload == subject && it.counts).map(|it| pod::node(&it.pod)).collect()
-            }
-        }
-    }
-
-    /// Returns the pods of a node with their workloads. The empty name gives those without a node.
-    pub(crate) fn pods_on(&self, node: &str) -> Vec<(usize, Arc<Pod>)> {
-        self.replicas().filter(|it| pod::node(&it.pod) == node).map(|it| (it.workload, it.pod.clone())).collect()
     }
 
     /// Returns the workloads that lack ready replicas, or have pods that a rollout should replace.
@@ -526,26 +495,4 @@ impl Observer {
 /// Returns the time from a change of an EndpointSlice until requests follow it.
 pub(crate) fn lag(model: &Model) -> Duration {
     Duration::from_secs(model.settings.routing_lag_seconds.into())
-}
-
-/// Returns a pod's stage, and its description for the timeline.
-fn stage(pod: &Pod) -> (Stage, String) {
-    if pod.is_terminating() {
-        let reason = disruption_reason(pod).map(|reason| format!(" ({reason})")).unwrap_or_default();
-        (Stage::Terminating, format!("is terminating{reason}"))
-    } else if api::pod::is_terminal(pod) {
-        (Stage::Failed, "has failed".to_owned())
-    } else if pod::is_ready(pod) {
-        (Stage::Ready, "is ready".to_owned())
-    } else if !pod::node(pod).is_empty() {
-        (Stage::Bound, format!("is scheduled on {}", pod::node(pod)))
-    } else if let Some(reason) = why::evidence::scheduler_reason(pod) {
-        (Stage::Unschedulable, format!("cannot be scheduled: {reason}"))
-    } else {
-        (Stage::Created, String::new())
-    }
-}
-
-fn disruption_reason(pod: &Pod) -> Option<&str> {
-    pod::condition(pod, "DisruptionTarget")?.reason.as_deref()
 }

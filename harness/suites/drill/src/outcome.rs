@@ -1,7 +1,5 @@
 //! The result of drills, as plain data. Times are simulated milliseconds.
 
-use crate::Weakness;
-use crate::application::Unjudged;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -26,6 +24,14 @@ pub struct Outcome {
     pub assumptions: Vec<String>,
     /// The workloads and Services that had no pods.
     pub unjudged: Vec<Unjudged>,
+}
+
+/// A part of the application about which the drills say nothing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Unjudged {
+    pub subject: Subject,
+    /// A clause without a full stop.
+    pub reason: String,
 }
 
 /// A kind of disruption.
@@ -158,6 +164,70 @@ pub enum Violation {
     LostRequests,
     /// The manifests have a likely mistake whose effect a drill cannot see. A warning.
     Suspect,
+}
+
+/// The kinds of cause. If several explain the same loss, the first is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Weakness {
+    /// An object, key or port that something refers to does not exist, or is deleted by an upgrade.
+    MissingObject,
+    InvalidImage,
+    /// An upgrade sets the replicas to 0.
+    ZeroReplicas,
+    /// A Service's selector matches no pod, and nearly matches a workload.
+    WrongSelector,
+    /// No container has a Service's target port.
+    WrongPort,
+    /// A probe names a port that its container does not declare.
+    ProbePort,
+    /// A Service or a budget also selects the pods of another workload, such as a Job.
+    SharedLabels,
+    /// An upgrade moves a Service to pods that are not ready yet.
+    SelectorChange,
+    /// An upgrade applies `spec.replicas` to a workload that an autoscaler has scaled up.
+    ReplicasReset,
+    /// An upgrade removes a Service or one of its ports.
+    RemovedAddress,
+    /// The API server refuses a change, usually that of an immutable field.
+    Immutable,
+    /// A webhook that is down blocks requests to the API server.
+    Webhook,
+    /// A Service sends requests only to pods on the client's node.
+    LocalTraffic,
+    SingleReplica,
+    /// Too many replicas are on one node or in one zone.
+    Colocation,
+    Strategy,
+    NoReadinessProbe,
+    /// A budget is missing, or allows too many evictions.
+    LooseBudget,
+    TightBudget,
+    /// Several budgets select the same pod.
+    OverlappingBudgets,
+    Capacity,
+    /// Other pods keep a pod from every node, by affinity or host ports.
+    Exclusion,
+    /// A spread constraint keeps a pod from every node.
+    Skew,
+    /// The API server refuses new pods, for example by a quota.
+    Admission,
+    /// A liveness or startup probe kills a container before it has started.
+    ImpatientProbe,
+    /// Pods stay bound to a lost node.
+    Toleration,
+    /// A new pod waits for a volume that the old pod still uses.
+    MultiAttach,
+    Volume,
+    /// A StatefulSet with `OrderedReady` does not replace a broken pod after a rollback.
+    OrderedRollback,
+    /// A Service for clients has `publishNotReadyAddresses`.
+    UnreadyEndpoints,
+    /// Pods stop before requests stop arriving.
+    NoPreStop,
+    /// The preStop hook and the shutdown do not fit into the grace period.
+    GracePeriod,
+    Other,
 }
 
 /// The course of one run for one subject. Times count from the start of the drill.

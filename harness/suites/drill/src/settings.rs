@@ -1,6 +1,6 @@
 //! The timing of an application's containers, and the user's expectations. [`crate::input`] reads them from a file.
 
-use crate::Subject;
+use crate::outcome::Subject;
 use serde::{Deserialize, Serialize};
 
 /// Proxies and ingress controllers usually take a second or two to act on a change of an EndpointSlice.

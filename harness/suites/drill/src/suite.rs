@@ -2,52 +2,25 @@
 //!
 //! **Invariant:** the report does not depend on the number of workers or shards (`two_shards_merge_into_one_drill`).
 
+pub use crate::jobs::Job;
+
 use crate::application::Application;
 use crate::course::Run;
-use crate::drills::simulate;
+use crate::jobs::{Finished, first_not_up, in_order, results_of, simulate_all};
+use crate::judge;
+use crate::outcome::{Outcome, Severity};
+use crate::remedy;
 use crate::report::Report;
 use crate::settings::Settings;
-use crate::trials::{self, Trial};
+use crate::trials::{self, Batch, Options, RunError, Trial};
 use crate::workload::Model;
-use crate::{Options, Outcome, RunError, Severity, judge, remedy};
 use anyhow::anyhow;
-use campaign::{Exit, Interrupted, Output, Progress, Runner, Verdict, Workers};
+use campaign::{Exit, Flags, Interrupted, Output, Runner, Shard, Verdict, Workers};
 use reports::quoted;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
-
-/// Limit on the wall-clock time of one trial. Those of the largest input take minutes in a development build.
-const TRIAL_TIMEOUT: Duration = Duration::from_secs(4 * 3_600);
-
-/// One trial, with all that a worker needs for it.
-#[derive(Serialize, Deserialize)]
-pub struct Job {
-    application: Application,
-    settings: Settings,
-    trial: Trial,
-}
-
-impl Job {
-    fn new(model: &Model, trial: &Trial) -> Self {
-        Self { application: model.application.clone(), settings: model.settings.clone(), trial: trial.clone() }
-    }
-}
-
-impl campaign::Job for Job {
-    type Output = Result<Vec<Run>, RunError>;
-
-    fn run(&self) -> anyhow::Result<Self::Output> {
-        Ok(simulate(&Arc::new(Model::new(self.application.clone(), self.settings.clone())), &self.trial))
-    }
-
-    fn timeout(&self) -> Duration {
-        TRIAL_TIMEOUT
-    }
-}
 
 /// The command that drills the same input again, without a choice of drills and seeds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -84,16 +57,19 @@ pub struct Results {
     settings: Settings,
     options: Options,
     invocation: Invocation,
-    finished: Vec<(Trial, Vec<Run>)>,
+    finished: Finished,
 }
 
 /// The trials of one application.
 pub struct Suite {
     pub results: Results,
     model: Model,
-    trials: Vec<Trial>,
-    /// The earliest trial in which the application did not come up. Later ones are skipped.
-    first_not_up: Option<Trial>,
+    /// The batches of all shards.
+    batches: Vec<Batch>,
+    /// The trials that have not started.
+    open: BTreeSet<Trial>,
+    workers: Workers,
+    shard: Shard,
 }
 
 impl Suite {
@@ -106,11 +82,21 @@ impl Suite {
         settings: Settings,
         options: Options,
         invocation: Invocation,
+        flags: &Flags,
     ) -> anyhow::Result<Self> {
         let model = Model::new(application.clone(), settings.clone());
         let trials = trials::list(&model, &options).map_err(|error| explain(&application, error))?;
         let results = Results { application, settings, options, invocation, finished: Vec::new() };
-        Ok(Self { results, model, trials, first_not_up: None })
+        let shard = flags.shard.unwrap_or_default();
+        let batches = Batch::group(&trials, shard.count);
+        Ok(Self {
+            results,
+            model,
+            batches,
+            open: trials.into_iter().collect(),
+            workers: Workers::new(flags.jobs),
+            shard,
+        })
     }
 
     /// Returns the settings on which all shards must agree.
@@ -132,29 +118,33 @@ impl Suite {
 }
 
 impl campaign::Suite for Suite {
-    type Case = Trial;
+    type Case = Batch;
     type Job = Job;
 
-    const CASES: &'static str = "trials";
+    const CASES: &'static str = "installations";
 
-    fn cases(&self) -> Box<dyn Iterator<Item = Trial>> {
-        Box::new(self.trials.clone().into_iter())
+    fn cases(&self) -> Box<dyn Iterator<Item = Batch>> {
+        Box::new(self.batches.clone().into_iter())
     }
 
-    fn job(&mut self, trial: &Trial) -> Option<Job> {
-        // A trial of `--retry` may be for other drills, seeds or nodes than those of this run.
-        let is_due = self.trials.contains(trial) && self.first_not_up.as_ref().is_none_or(|first| trial < first);
-        is_due.then(|| Job::new(&self.model, trial))
+    fn shard_key(batch: &Batch) -> u64 {
+        batch.first.shard_key()
     }
 
-    fn add(&mut self, trial: &Trial, outcome: campaign::Outcome<Job>) -> anyhow::Result<Verdict> {
-        let runs = runs_of(trial, outcome).map_err(|error| explain(&self.model.application, error))?;
-        if !runs.iter().all(Run::is_up) {
-            self.first_not_up = self.first_not_up.take().into_iter().chain([trial.clone()]).min();
-        }
-        let verdict =
-            if fails(&self.model, &runs) { Verdict::Failed(format!("{trial} failed")) } else { Verdict::Passed };
-        self.results.finished.push((trial.clone(), runs));
+    fn job(&mut self, batch: &Batch) -> Option<Job> {
+        let not_up = first_not_up(&self.results.finished);
+        // A trial of `--retry` runs before its batch, and may be for other drills, seeds or nodes than this run's.
+        let due = batch.trials().filter(|it| self.open.remove(it) && not_up.is_none_or(|first| *it < first));
+        let due = Batch::group(due, 1).pop()?;
+        let batches = self.batches.iter().filter(|it| self.shard.has(Self::shard_key(it))).count();
+        Some(Job::new(&self.model, due, self.workers, batches))
+    }
+
+    fn add(&mut self, batch: &Batch, outcome: campaign::Outcome<Job>) -> anyhow::Result<Verdict> {
+        let finished = results_of(batch, outcome).map_err(|error| explain(&self.model.application, error))?;
+        let failed = finished.iter().find(|(_, runs)| fails(&self.model, runs));
+        let verdict = failed.map_or(Verdict::Passed, |(trial, _)| Verdict::Failed(format!("{trial} failed")));
+        self.results.finished.extend(finished);
         Ok(verdict)
     }
 }
@@ -207,53 +197,13 @@ pub fn run(application: &Application, settings: &Settings, options: &Options) ->
     let workers = Workers { count: 1, in_process: true };
     let failed = |error: anyhow::Error| RunError::Simulation(format!("{error:#}"));
     let model = Model::new(application.clone(), settings.clone());
-    let (trials, runs) = simulate_all(workers, "trials", &model, &trials::list(&model, options)?).map_err(failed)??;
+    let (trials, runs) =
+        simulate_all(workers, "installations", &model, &trials::list(&model, options)?).map_err(failed)??;
     let mut outcome = judge::outcome(&model, options, &runs)?;
     if options.remedies {
         remedy::add(workers, &model, &trials, &runs, &mut outcome).map_err(failed)?;
     }
     Ok(outcome)
-}
-
-/// Trials in their order, and all their runs.
-type Finished = (Vec<Trial>, Vec<Run>);
-
-/// Simulates trials until the application does not come up in one. The outer error is that of the workers.
-pub(crate) fn simulate_all(
-    workers: Workers,
-    what: &'static str,
-    model: &Model,
-    trials: &[Trial],
-) -> anyhow::Result<Result<Finished, RunError>> {
-    let mut progress = Progress::of(trials.len() as u64, what);
-    let mut finished = Vec::new();
-    for (trial, outcome) in trials.iter().zip(workers.map(trials.iter().map(|trial| Job::new(model, trial)))) {
-        progress.step();
-        let runs = match runs_of(trial, outcome?) {
-            Ok(runs) => runs,
-            Err(error) => return Ok(Err(error)),
-        };
-        let is_up = runs.iter().all(Run::is_up);
-        finished.push((trial.clone(), runs));
-        if !is_up {
-            break;
-        }
-    }
-    Ok(Ok(in_order(finished)))
-}
-
-fn runs_of(trial: &Trial, outcome: campaign::Outcome<Job>) -> Result<Vec<Run>, RunError> {
-    outcome.unwrap_or_else(|why| Err(RunError::Simulation(format!("{trial}: {why}"))))
-}
-
-/// Sorts the trials. If the application did not come up in some, only the first of those counts.
-fn in_order(mut finished: Vec<(Trial, Vec<Run>)>) -> Finished {
-    finished.sort_by(|one, other| one.0.cmp(&other.0));
-    if let Some(index) = finished.iter().position(|(_, runs)| !runs.iter().all(Run::is_up)) {
-        finished = vec![finished.swap_remove(index)];
-    }
-    let (trials, runs): (Vec<_>, Vec<_>) = finished.into_iter().unzip();
-    (trials, runs.into_iter().flatten().collect())
 }
 
 fn fails(model: &Model, runs: &[Run]) -> bool {

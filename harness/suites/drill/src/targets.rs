@@ -1,10 +1,11 @@
 //! Chooses the nodes and zones to lose from the placement of the pods, so that nodes that are alike are not each lost.
 
 use crate::application::ZONE_LABEL;
-use crate::observer::Observer;
+use crate::judge;
+use crate::outcome::{Case, Drill};
+use crate::state::State;
 use crate::trials::{self, Trial};
 use crate::workload::Kind;
-use crate::{Case, Drill, judge};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +20,14 @@ const MAX_DRIFTING_SURPLUS: u32 = 2;
 type Goal<'a> = BTreeSet<&'a str>;
 
 /// Returns the losses of a trial, in the current state of its cluster.
-pub(crate) fn choose(observer: &Observer, trial: &Trial) -> Vec<Case> {
+pub(crate) fn choose(state: &State, trial: &Trial) -> Vec<Case> {
     let mut cases = Vec::new();
     for &drill in &trial.losses {
         let case = Case { drill: Some(drill), seed: trial.seed, target: None, after: trial.drill };
         let targets = match &trial.target {
             Some(target) => vec![target.as_str()],
-            None if trial.is_thorough && drill == Drill::ZoneLoss => trials::places(&observer.model, drill),
-            None => worth_losing(observer, &case, trial.is_thorough),
+            None if trial.is_thorough && drill == Drill::ZoneLoss => trials::places(&state.model, drill),
+            None => worth_losing(state, &case, trial.is_thorough),
         };
         cases.extend(targets.into_iter().map(|it| Case { target: Some(it.to_owned()), ..case.clone() }));
     }
@@ -34,13 +35,13 @@ pub(crate) fn choose(observer: &Observer, trial: &Trial) -> Vec<Case> {
 }
 
 /// Returns the Deployments that survive the loss of any zone, or else of any node, but may not after another rollout.
-pub(crate) fn may_drift(observer: &Observer, seed: u64) -> Vec<usize> {
-    let model = &observer.model;
+pub(crate) fn may_drift(state: &State, seed: u64) -> Vec<usize> {
+    let model = &state.model;
     let drill = if model.zones().len() > 1 { Drill::ZoneLoss } else { Drill::NodeLoss };
     let case = Case { drill: Some(drill), seed, target: None, after: Some(Drill::Rollout) };
     let may_drift = |index: &usize| {
         let workload = &model.workloads[*index];
-        let floor = floor(observer, &case, *index);
+        let floor = floor(state, &case, *index);
         // Such a constraint spreads each version by itself, whatever the old pods do.
         let mut constraints = workload.pod.topology_spread_constraints.iter().flatten();
         let is_spread = constraints.any(|it| {
@@ -52,16 +53,16 @@ pub(crate) fn may_drift(observer: &Observer, seed: u64) -> Vec<usize> {
             && workload.rolls()
             && workload.replicas <= floor.saturating_add(MAX_DRIFTING_SURPLUS)
             && !is_spread
-            && survivors(&pods_by_place(observer, &case, *index)) >= floor
+            && survivors(&pods_by_place(state, &case, *index)) >= floor
     };
     (0..model.workloads.len()).filter(may_drift).collect()
 }
 
 /// Returns the number of a subject's pods on each node or in each zone, depending on the drill.
-fn pods_by_place<'a>(observer: &'a Observer, case: &Case, subject: usize) -> BTreeMap<&'a str, u32> {
-    let zone_of = |name: &str| observer.model.application.nodes.iter().find(|it| it.name == name)?.zone();
+fn pods_by_place<'a>(state: &'a State, case: &Case, subject: usize) -> BTreeMap<&'a str, u32> {
+    let zone_of = |name: &str| state.model.application.nodes.iter().find(|it| it.name == name)?.zone();
     let mut counts = BTreeMap::new();
-    for node in observer.nodes_of(subject) {
+    for node in state.nodes_of(subject) {
         if let Some(place) = if case.drill == Some(Drill::ZoneLoss) { zone_of(node) } else { Some(node) } {
             *counts.entry(place).or_default() += 1;
         }
@@ -74,20 +75,20 @@ fn survivors(counts: &BTreeMap<&str, u32>) -> u32 {
     counts.values().sum::<u32>() - counts.values().max().unwrap_or(&0)
 }
 
-fn floor(observer: &Observer, case: &Case, subject: usize) -> u32 {
-    judge::floor(&observer.model, case, subject).unwrap_or(1).max(1)
+fn floor(state: &State, case: &Case, subject: usize) -> u32 {
+    judge::floor(&state.model, case, subject).unwrap_or(1).max(1)
 }
 
-fn worth_losing<'a>(observer: &'a Observer, case: &Case, is_thorough: bool) -> Vec<&'a str> {
-    let model = &observer.model;
+fn worth_losing<'a>(state: &'a State, case: &Case, is_thorough: bool) -> Vec<&'a str> {
+    let model = &state.model;
     let [mut critical, mut fullest, mut any]: [Vec<Goal<'a>>; 3] = Default::default();
-    for subject in (0..observer.courses.len()).filter(|it| model.is_judged(*it)) {
-        let counts = pods_by_place(observer, case, subject);
+    for subject in (0..state.courses.len()).filter(|it| model.is_judged(*it)) {
+        let counts = pods_by_place(state, case, subject);
         let Some(most) = counts.values().copied().max() else { continue };
         let worst: Goal<'a> = counts.iter().filter(|(_, count)| **count == most).map(|(place, _)| *place).collect();
         let limits = judge::limits(model, case, subject);
         // A single pod is lost in the same way wherever it runs, so once is enough.
-        if survivors(&counts) < floor(observer, case, subject)
+        if survivors(&counts) < floor(state, case, subject)
             && !limits.ignore
             && (is_thorough || counts.values().sum::<u32>() > 1)
         {

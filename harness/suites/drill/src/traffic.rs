@@ -10,7 +10,7 @@
 //! is sent. The lag counts only for lost requests: otherwise it would make an outage of every stop of a single replica.
 //! As in Kubernetes, and unlike Seaworthy's proxies, routes keep a dead node's endpoints until its pods are unready.
 
-use crate::cluster::containers::Version;
+use crate::workload::containers::Version;
 use crate::workload::{Kind, Model};
 use api::ObjectExt;
 use api::core::v1::Service;

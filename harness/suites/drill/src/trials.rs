@@ -1,13 +1,17 @@
-//! The choice of trials. A trial is the unit of work of a campaign, and produces the runs that share one installation.
+//! The choice of trials. Those that start from the same installation form a batch, the unit of work of a campaign.
 
+use crate::outcome::{Drill, Subject};
 use crate::workload::Model;
-use crate::{Drill, Subject};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
+use std::time::Duration;
 
 /// Number of seeds, and so of placements, unless the user asks for more.
 pub const DEFAULT_SEEDS: u64 = 3;
+/// Time for which a drained node stays cordoned. With even seeds there is no pause, so that it protects no workload.
+pub(crate) const DRAIN_PAUSE: Duration = Duration::from_secs(30);
 /// Maximum number of trials. The records of all their runs are kept in memory.
 const MAX_TRIALS: usize = 10_000;
 
@@ -63,10 +67,52 @@ pub struct Trial {
     pub(crate) is_thorough: bool,
 }
 
+impl Trial {
+    /// Returns whether it starts from the old rendering.
+    pub(crate) fn is_upgrade(&self) -> bool {
+        self.drill == Some(Drill::Upgrade)
+    }
+
+    /// Returns the number whose remainder selects its shard.
+    pub(crate) fn shard_key(&self) -> u64 {
+        // The low bits of this hash depend only on the low bits of the text.
+        rt::hash::fnv64(serde_json::json!(self).to_string()) >> 16
+    }
+}
+
 impl fmt::Display for Trial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.drill.iter().chain(&self.losses).map(|it| it.name()).collect();
         write!(f, "{} with seed {}", names.join(", "), self.seed)
+    }
+}
+
+/// Trials of one shard that start from the same installation, in their order. The JSON of a trial is a batch too.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Batch {
+    #[serde(flatten)]
+    pub(crate) first: Trial,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    others: Vec<Trial>,
+}
+
+impl Batch {
+    /// Groups the trials of a campaign with this many shards.
+    pub(crate) fn group<'a>(trials: impl IntoIterator<Item = &'a Trial>, shards: u64) -> Vec<Self> {
+        let mut sorted = Vec::from_iter(trials);
+        sorted.sort();
+        let mut batches = BTreeMap::new();
+        for trial in sorted {
+            batches
+                .entry((trial.is_upgrade(), trial.seed, trial.shard_key() % shards))
+                .and_modify(|batch: &mut Self| batch.others.push(trial.clone()))
+                .or_insert_with(|| Self { first: trial.clone(), others: Vec::new() });
+        }
+        batches.into_values().collect()
+    }
+
+    pub(crate) fn trials(&self) -> impl Iterator<Item = &Trial> {
+        [&self.first].into_iter().chain(&self.others)
     }
 }
 

@@ -128,7 +128,8 @@ fn prepare(arguments: &Arguments) -> anyhow::Result<Suite> {
     }
     let (application, settings) = snapshot.complete(&options)?;
     files::create_report_directory(&arguments.flags.out)?;
-    Suite::new(application, settings, choose_trials(arguments), repetition(arguments, &snapshot, &options)?)
+    let invocation = repetition(arguments, &snapshot, &options)?;
+    Suite::new(application, settings, choose_trials(arguments), invocation, &arguments.flags)
 }
 
 fn choose_trials(arguments: &Arguments) -> drill::Options {

@@ -1,10 +1,9 @@
 //! Explains the defects that show in the manifests alone.
 
-use super::{Cause, Weakness};
-use crate::Violation;
 use crate::application::Manifest;
-use crate::course::Defect;
-use crate::ports::service_ports;
+use crate::course::{Cause, Defect};
+use crate::outcome::{Violation, Weakness};
+use crate::workload::ports::service_ports;
 use crate::workload::{Model, Service, Workload};
 use serde_json::Value;
 

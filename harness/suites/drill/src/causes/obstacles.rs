@@ -1,8 +1,10 @@
 //! Explains why a workload is incomplete or blocks a drain, from the scheduler's reasons, statuses and Events.
 
-use super::{Cause, Weakness, manifests};
-use crate::cluster::containers::Version;
-use crate::observer::{MAX_WAIT, Observer, Replica};
+use super::manifests;
+use crate::course::Cause;
+use crate::outcome::Weakness;
+use crate::state::{MAX_WAIT, Replica, State};
+use crate::workload::containers::Version;
 use crate::workload::{Kind, Workload};
 use api::core::v1::{Event, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::{ObjectExt, volume};
@@ -16,12 +18,12 @@ const TOO_MANY_REQUESTS: u16 = 429;
 
 /// Explains why a workload's pod does not leave a drained node.
 pub(crate) fn of_refusal(
-    observer: &Observer,
+    state: &State,
     index: usize,
     refusal: Option<&client::Error>,
     obstacles: &BTreeMap<usize, Cause>,
 ) -> Cause {
-    let model = &observer.model;
+    let model = &state.model;
     let cause = |weakness, text| Cause { workload: index, weakness, text };
     let Some(error) = refusal else {
         return cause(Weakness::Other, "its evicted pod is never removed; check its finalizers".to_owned());
@@ -37,7 +39,7 @@ pub(crate) fn of_refusal(
         [budget] if error.code() == TOO_MANY_REQUESTS => budget,
         _ => {
             let other = || cause(Weakness::Other, format!("its eviction is refused ({message})"));
-            return of_webhook(observer, "its eviction is refused").unwrap_or_else(other);
+            return of_webhook(state, "its eviction is refused").unwrap_or_else(other);
         }
     };
     let selected = || (0..model.workloads.len()).filter(|it| model.workloads[*it].budgets.contains(budget));
@@ -61,10 +63,10 @@ pub(crate) fn of_refusal(
 }
 
 /// Blames `effect` on the webhook that last refused a request, if it is still down.
-pub(crate) fn of_webhook(observer: &Observer, effect: &str) -> Option<Cause> {
-    let (service, webhook) = observer.failing_webhook.as_ref()?;
-    let service = &observer.model.services[*service];
-    if let Some(cause) = manifests::missing_webhook_port(&observer.model, service) {
+pub(crate) fn of_webhook(state: &State, effect: &str) -> Option<Cause> {
+    let (service, webhook) = state.failing_webhook.as_ref()?;
+    let service = &state.model.services[*service];
+    if let Some(cause) = manifests::missing_webhook_port(&state.model, service) {
         return Some(Cause { text: format!("{effect}, because {}", cause.text), ..cause });
     }
     let text = format!(
@@ -76,25 +78,25 @@ pub(crate) fn of_webhook(observer: &Observer, effect: &str) -> Option<Cause> {
 
 /// The state of a cluster in which nothing changes any more.
 pub(crate) struct Evidence<'a> {
-    pub observer: &'a Observer,
+    pub state: &'a State,
     pub caches: &'a Caches,
     pub warnings: &'a [Event],
 }
 
 impl Evidence<'_> {
-    /// Returns the cause for each workload that is not complete.
-    pub(crate) fn obstacles(&self) -> BTreeMap<usize, Cause> {
-        self.observer.incomplete().into_iter().map(|workload| (workload, self.obstacle(workload))).collect()
+    /// Returns the cause for each of the `incomplete` workloads.
+    pub(crate) fn obstacles(&self, incomplete: Vec<usize>) -> BTreeMap<usize, Cause> {
+        incomplete.into_iter().map(|workload| (workload, self.obstacle(workload))).collect()
     }
 
     fn obstacle(&self, index: usize) -> Cause {
-        let workload = &self.observer.model.workloads[index];
-        let waiting = self.observer.replicas().filter(|it| it.workload == index && !it.counts);
+        let workload = &self.state.model.workloads[index];
+        let waiting = self.state.replicas().filter(|it| it.workload == index && !it.counts);
         let found = waiting.filter_map(|replica| self.of_pod(workload, replica)).min();
         let (weakness, text) = found.unwrap_or_else(|| self.of_missing_pods(workload));
         let effect = format!("pods of {} cannot be created or started", workload.subject.name);
-        let is_unexplained = weakness == Weakness::Other && self.observer.traffic.down.is_empty();
-        let webhook = of_webhook(self.observer, &effect).filter(|_| is_unexplained || weakness == Weakness::Admission);
+        let is_unexplained = weakness == Weakness::Other && self.state.traffic.down.is_empty();
+        let webhook = of_webhook(self.state, &effect).filter(|_| is_unexplained || weakness == Weakness::Admission);
         webhook.unwrap_or(Cause { workload: index, weakness, text })
     }
 
@@ -103,7 +105,7 @@ impl Evidence<'_> {
         let keeps_name = matches!(workload.kind, Kind::StatefulSet | Kind::Pod);
         // Generated names differ between runs, and would make one cause look like many.
         let name = if keeps_name { pod.name().to_owned() } else { format!("a pod of {}", workload.subject.name) };
-        let is_lost = self.observer.traffic.down.contains(pod::node(pod));
+        let is_lost = self.state.traffic.down.contains(pod::node(pod));
         if (pod.is_terminating() && workload.kind != Kind::StatefulSet) || (is_lost && workload.kind == Kind::DaemonSet)
         {
             return None;
@@ -145,7 +147,7 @@ impl Evidence<'_> {
         let own = self.warnings.iter().filter(|it| it.involved_object.uid.as_deref() == Some(pod.uid()));
         let messages: Vec<_> = own.filter_map(|it| it.message.as_deref()).collect();
         if messages.iter().any(|message| is_multi_attach(message)) {
-            let (weakness, holder) = if self.observer.traffic.down.is_empty() {
+            let (weakness, holder) = if self.state.traffic.down.is_empty() {
                 (Weakness::MultiAttach, "another node")
             } else {
                 (Weakness::Volume, "a lost Node, until that is deleted or tainted out-of-service")
@@ -161,12 +163,12 @@ impl Evidence<'_> {
 
     /// Returns the place of a pod's volume, if all nodes that reach it are down.
     fn lost_volume(&self, pod: &Pod) -> Option<String> {
-        let all = &self.observer.model.application.nodes;
+        let all = &self.state.model.application.nodes;
         volume::claims_of(pod).find_map(|(_, claim)| {
             let claim = self.caches.get::<PersistentVolumeClaim>(pod.namespace(), &claim)?;
             let reach = volume::nodes_of(self.caches.get::<PersistentVolume>("", volume::bound_volume(claim)?)?);
             let (near, far): (Vec<_>, Vec<_>) = all.iter().partition(|it| reach.matches(&it.name, &it.labels));
-            let first = near.first().filter(|_| near.iter().all(|it| self.observer.traffic.down.contains(&it.name)))?;
+            let first = near.first().filter(|_| near.iter().all(|it| self.state.traffic.down.contains(&it.name)))?;
             let elsewhere: BTreeSet<_> = far.iter().filter_map(|it| it.zone()).collect();
             let zone = first.zone().filter(|zone| !elsewhere.contains(zone));
             Some(zone.map_or_else(|| format!("node {}", first.name), |zone| format!("zone {zone}")))

@@ -1,32 +1,31 @@
 //! Explains why requests to a Service fail.
 
-use super::{Cause, Disruption, Weakness, missing_probe};
-use crate::Violation;
-use crate::cluster::containers::Version;
-use crate::course::Defect;
-use crate::observer::Observer;
-use crate::ports;
+use super::missing_probe;
+use crate::course::{Cause, Defect};
+use crate::outcome::{Violation, Weakness};
+use crate::state::{Disruption, State};
 use crate::traffic::{ANY_PORT, Backend, Reply, Route};
-use crate::workload::{Model, Service, Workload};
+use crate::workload::containers::Version;
+use crate::workload::{Model, Service, Workload, ports};
 use api::ObjectExt;
 
 /// Returns the defects of Services that show while all pods are ready.
-pub(crate) fn broken_services(observer: &Observer) -> Vec<Defect> {
-    let model = &observer.model;
+pub(crate) fn broken_services(state: &State) -> Vec<Defect> {
+    let model = &state.model;
     let mut defects = Vec::new();
     for (index, service) in model.services.iter().enumerate() {
-        let routes = &observer.traffic.routings[index].current;
-        let mut pods = observer.replicas().filter(|it| it.counts && model.is_judged(it.workload));
+        let routes = &state.traffic.routings[index].current;
+        let mut pods = state.replicas().filter(|it| it.counts && model.is_judged(it.workload));
         let selected = pods.find(|it| {
             it.pod.namespace() == service.subject.namespace
                 && api::selector::matches_map(&service.selector, it.pod.labels())
         });
         let found = match selected {
             Some(replica) => [
-                unreachable(observer, service, routes, replica.workload)
+                unreachable(state, service, routes, replica.workload)
                     .or_else(|| wrong_protocol(model, service, replica.workload))
                     .map(|it| (Violation::Unreachable, it)),
-                misrouted(observer, routes).map(|it| (Violation::Misrouted, it)),
+                misrouted(state, routes).map(|it| (Violation::Misrouted, it)),
             ],
             None => [wrong_selector(model, service).map(|it| (Violation::Unreachable, it)), None],
         };
@@ -36,9 +35,9 @@ pub(crate) fn broken_services(observer: &Observer) -> Vec<Defect> {
     defects
 }
 
-fn unreachable(observer: &Observer, service: &Service, routes: &[Route], index: usize) -> Option<Cause> {
-    let workload = &observer.model.workloads[index];
-    let is_broken = |route: &&Route| observer.traffic.serving(route).next().is_none();
+fn unreachable(state: &State, service: &Service, routes: &[Route], index: usize) -> Option<Cause> {
+    let workload = &state.model.workloads[index];
+    let is_broken = |route: &&Route| state.traffic.serving(route).next().is_none();
     let port = routes.iter().find(is_broken)?.port;
     let of_port = || routes.iter().filter(|it| it.port == port);
     let broken = of_port().filter(is_broken).count();
@@ -71,12 +70,12 @@ fn wrong_protocol(model: &Model, service: &Service, index: usize) -> Option<Caus
     Some(Cause { workload: index, weakness: Weakness::WrongPort, text })
 }
 
-fn misrouted(observer: &Observer, routes: &[Route]) -> Option<Cause> {
-    let traffic = &observer.traffic;
+fn misrouted(state: &State, routes: &[Route]) -> Option<Cause> {
+    let traffic = &state.traffic;
     let working = routes.iter().filter(|it| it.port != ANY_PORT && traffic.serving(it).next().is_some());
     let backend = working.flat_map(|it| &it.backends).find(|it| traffic.reply(it) == Reply::NotListening)?;
     let (workload, _) = traffic.origin(&backend.pod_uid)?;
-    let name = observer.model.subject(workload);
+    let name = state.model.subject(workload);
     let text = format!("it also selects the pods of {name}, which do not declare port {}", backend.port);
     Some(Cause { workload, weakness: Weakness::SharedLabels, text })
 }
@@ -103,17 +102,17 @@ fn wrong_selector(model: &Model, service: &Service) -> Option<Cause> {
 }
 
 /// Explains an outage of a Service whose workload still has ready pods.
-pub(super) fn of_routing(observer: &Observer, index: usize, subject: usize) -> Option<Cause> {
-    let service = subject.checked_sub(observer.model.workloads.len())?;
-    let workload = &observer.model.workloads[index];
+pub(super) fn of_routing(state: &State, index: usize, subject: usize) -> Option<Cause> {
+    let service = subject.checked_sub(state.model.workloads.len())?;
+    let workload = &state.model.workloads[index];
     let name = &workload.subject;
-    let has_pods = observer.replicas().any(|it| it.workload == index && it.counts);
-    let (weakness, text) = if observer.traffic.routings[service].is_switched && has_pods {
+    let has_pods = state.replicas().any(|it| it.workload == index && it.counts);
+    let (weakness, text) = if state.traffic.routings[service].is_switched && has_pods {
         let text = format!("its selector or target port changes at once, before {name} has ready pods that match");
         (Weakness::SelectorChange, text)
     } else if workload.is_removed {
         (Weakness::SelectorChange, format!("{name} is deleted before its successor has ready pods"))
-    } else if observer.traffic.has_local_outage(service) && !observer.traffic.working_endpoints(service).is_empty() {
+    } else if state.traffic.has_local_outage(service) && !state.traffic.working_endpoints(service).is_empty() {
         let text =
             format!("it has internalTrafficPolicy Local, so a node's clients fail while its pod of {name} is away");
         (Weakness::LocalTraffic, text)
@@ -125,23 +124,23 @@ pub(super) fn of_routing(observer: &Observer, index: usize, subject: usize) -> O
 
 /// Explains why some requests to a Service fail at this instant, if any do. Requests to a dead node do not count,
 /// because no manifest can prevent them.
-pub(crate) fn of_lost_requests(observer: &Observer, service: usize) -> Option<Cause> {
-    let it = Some(&observer.model.services[service]).filter(|it| expects_ready_pods(it))?;
-    let routes = observer.traffic.in_use(service, &observer.traffic.routings[service].lagged);
-    routes.flat_map(|it| &it.backends).find_map(|backend| of_backend(observer, it, backend))
+pub(crate) fn of_lost_requests(state: &State, service: usize) -> Option<Cause> {
+    let it = Some(&state.model.services[service]).filter(|it| expects_ready_pods(it))?;
+    let routes = state.traffic.in_use(service, &state.traffic.routings[service].lagged);
+    routes.flat_map(|it| &it.backends).find_map(|backend| of_backend(state, it, backend))
 }
 
-fn of_backend(observer: &Observer, service: &Service, backend: &Backend) -> Option<Cause> {
-    let (index, version) = observer.traffic.origin(&backend.pod_uid)?;
-    let workload = observer.model.workloads[index].at(version);
+fn of_backend(state: &State, service: &Service, backend: &Backend) -> Option<Cause> {
+    let (index, version) = state.traffic.origin(&backend.pod_uid)?;
+    let workload = state.model.workloads[index].at(version);
     let name = &workload.subject;
-    let (weakness, text) = match observer.traffic.reply(backend) {
+    let (weakness, text) = match state.traffic.reply(backend) {
         Reply::Starting | Reply::Stopped if service.spec()["publishNotReadyAddresses"] == true => (
             Weakness::UnreadyEndpoints,
             format!("it has publishNotReadyAddresses, so pods of {name} get requests while they do not serve"),
         ),
-        Reply::Stopped if !observer.is_active(&backend.pod_uid) => {
-            let lag = observer.model.settings.routing_lag_seconds;
+        Reply::Stopped if !state.is_active(&backend.pod_uid) => {
+            let lag = state.model.settings.routing_lag_seconds;
             let text = match workload.pre_stop_seconds() {
                 0 => format!("{name} has no preStop sleep, so its pods stop while requests arrive for another {lag} s"),
                 seconds if seconds <= lag => {
@@ -154,7 +153,7 @@ fn of_backend(observer: &Observer, service: &Service, backend: &Backend) -> Opti
             (Weakness::NoPreStop, text)
         }
         Reply::Starting if !workload.is_probed() => (Weakness::NoReadinessProbe, missing_probe(workload)),
-        Reply::NotListening if version == Version::Previous && observer.disruption == Some(Disruption::Rollout) => (
+        Reply::NotListening if version == Version::Previous && state.disruption == Some(Disruption::Rollout) => (
             Weakness::SelectorChange,
             format!("old pods of {name} do not listen on the new target port {}", backend.port),
         ),

@@ -2,7 +2,8 @@
 
 use super::{RETRY_DELAY, TICK};
 use crate::application::Machine;
-use crate::observer::{MAX_WAIT, Observer};
+use crate::observer::Observer;
+use crate::state::MAX_WAIT;
 use crate::workload::Model;
 use api::ObjectExt;
 use api::core::v1::{Node, Pod};

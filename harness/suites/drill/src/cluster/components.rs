@@ -1,9 +1,9 @@
 //! The controllers, kubelets and container programs of a drill's cluster.
 
-use super::containers::parse_image;
 use super::volumes;
 use crate::application::Machine;
 use crate::observer::Observer;
+use crate::workload::containers::parse_image;
 use crate::workload::{Kind, Model};
 use api::apps::v1::StatefulSet;
 use api::core::v1::Pod;

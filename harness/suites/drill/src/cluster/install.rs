@@ -1,13 +1,14 @@
 //! Installs and upgrades an application, as Helm does.
 
 use super::admin::post;
-use super::containers::Version;
 use super::{Admin, TICK, release, webhooks};
 use crate::application::{Manifest, Placed};
-use crate::causes::{self, Cause, Weakness};
-use crate::course::Defect;
+use crate::causes;
+use crate::course::{Cause, Defect};
+use crate::outcome::{Violation, Weakness};
+use crate::trials::RunError;
 use crate::workload::Kind;
-use crate::{RunError, Violation};
+use crate::workload::containers::Version;
 use api::core::v1::{PersistentVolumeClaim, Pod};
 use api::patch::PatchKind;
 use api::{ObjectExt, volume};

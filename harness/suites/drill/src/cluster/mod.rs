@@ -3,7 +3,6 @@
 
 mod admin;
 pub(crate) mod components;
-pub(crate) mod containers;
 mod install;
 pub(crate) mod release;
 pub(crate) mod volumes;
@@ -11,9 +10,11 @@ pub(crate) mod webhooks;
 
 pub(crate) use admin::Admin;
 
-use crate::RunError;
-use crate::causes::{Cause, Evidence};
+use crate::causes::Evidence;
+use crate::course::Cause;
 use crate::observer::{self, Observer};
+use crate::trials::RunError;
+use crate::workload::containers::Version;
 use api::apps::v1::DaemonSet;
 use api::coordination::v1::Lease;
 use api::core::v1::{Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service};
@@ -21,7 +22,6 @@ use api::discovery::v1::EndpointSlice;
 use api::storage::v1::{StorageClass, VolumeAttachment};
 use client::{Client, Following, Informers, ListOptions};
 use components::Images;
-use containers::Version;
 use hollow::StandardPrograms;
 use rt::lock;
 use rt::time::sleep;
@@ -127,7 +127,9 @@ impl Cluster {
         }
         let options = ListOptions { field_selector: "type=Warning".to_owned(), ..ListOptions::default() };
         let warnings = self.client.list::<Event>("", &options).await?.items;
-        Ok(Evidence { observer: &self.observer(), caches: &self.following.caches(), warnings: &warnings }.obstacles())
+        let observer = self.observer();
+        let caches = self.following.caches();
+        Ok(Evidence { state: &observer, caches: &caches, warnings: &warnings }.obstacles(observer.incomplete()))
     }
 
     /// Waits until a node has just renewed its Lease. Its loss then takes longest to notice.

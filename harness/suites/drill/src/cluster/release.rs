@@ -1,8 +1,8 @@
 //! The objects that a drill applies, and the patches with which Helm 3 turns one set of them into another. Pure.
 
-use super::containers::{Version, hollow_object};
 use super::webhooks;
-use crate::application::Manifest;
+use crate::application::{Manifest, type_of};
+use crate::workload::containers::{Version, hollow_object};
 use crate::workload::{Kind, Model};
 use api::schema::{self, Field, Type};
 use serde_json::{Map, Value, json};
@@ -157,14 +157,6 @@ fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
 /// Returns the element of a list that has the same merge key as `item`, or null.
 fn element<'a>(list: &'a Value, key: &str, item: &Value) -> &'a Value {
     list.as_array().into_iter().flatten().find(|it| it[key] == item[key]).unwrap_or(&Value::Null)
-}
-
-pub(crate) fn type_of(kind: &schema::Kind) -> Option<&'static Type> {
-    match kind {
-        schema::Kind::Object(id) => Some(id.get()),
-        schema::Kind::List(element) => type_of(element),
-        _ => None,
-    }
 }
 
 /// Returns whether `live` has everything that `wanted` sets. A server omits empty values, and fills in defaults.

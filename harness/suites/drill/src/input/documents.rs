@@ -1,7 +1,8 @@
 //! Splits files into objects, and finds the lines of their fields.
 
 use super::{InputError, MAX_BYTES, Options, SNAPSHOT_KIND, SNAPSHOT_VERSION, Snapshot, Source, text};
-use crate::application::{Manifest, Mistake, Origin, Placed, Unjudged};
+use crate::application::{Manifest, Mistake, Origin, Placed};
+use crate::outcome::Unjudged;
 use api::codec::Encode;
 use api::yaml::{self, DuplicateKey, YamlError};
 use saphyr_parser::{Event, Parser};

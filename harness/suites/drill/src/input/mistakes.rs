@@ -3,7 +3,7 @@
 use super::stand_ins::{missing_configuration, mounted_claims};
 use super::{Key, WORKLOADS, key, text};
 use crate::application::{Manifest, Mistake};
-use crate::{Subject, Violation, Weakness};
+use crate::outcome::{Subject, Violation, Weakness};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 

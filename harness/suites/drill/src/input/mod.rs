@@ -13,6 +13,7 @@
 //! (`a_snapshot_leaks_nothing`).
 
 mod cluster;
+mod conditions;
 mod custom;
 mod derive;
 mod documents;
@@ -28,9 +29,12 @@ mod validate;
 
 pub use scenario::{ReadFiles, read_scenario};
 
+pub(crate) use conditions::Condition;
 pub(crate) use custom::{DEPLOYMENT_HASH_LABEL, ROLLOUT_HASH_LABEL, rename_label_key};
+pub(crate) use scenario::{Input, Operation};
 
-use crate::application::{Application, Manifest, Mistake, Placed, Unjudged};
+use crate::application::{Application, Manifest, Mistake, Placed};
+use crate::outcome::Unjudged;
 use crate::settings::{Settings, Timing};
 use serde_json::{Value, json};
 use settings_file::SettingsFile;

@@ -6,16 +6,18 @@
 //! **Invariant:** the result has no value of a Secret, a ConfigMap or an environment variable
 //! (`a_record_has_no_secret_and_repeats_without_the_files`).
 
+use super::conditions::Condition;
 use super::settings_file::{SettingsFile, find};
 use super::{InputError, Key, Options, Snapshot, Source, WORKLOADS, key, text};
 use crate::application::{Application, BROKEN, Manifest, VERSION};
-use crate::scenario::{Input, Operation};
+use crate::settings::Settings;
 use crate::workload::{Labels, Model, POD_NAME};
 use api::core::v1::{Node, Pod};
 use api::patch::PatchKind;
 use api::{ObjectExt, schema};
-use faults::Target;
+use faults::{Ns, Target};
 use record::{ApplicationFile, ChangeStep, LoadedApplication, Place, Places, SCENARIO_KEYS};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +26,44 @@ pub type ReadFiles<'a> = &'a dyn Fn(&[String]) -> Result<Vec<Source>, InputError
 
 /// The kinds of workloads that have replicas.
 const SCALABLE: [&str; 4] = ["StatefulSet", "Deployment", "ReplicaSet", "ReplicationController"];
+
+/// The content of [`record::Application::input`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Input {
+    pub application: Application,
+    pub settings: Settings,
+    pub conditions: Vec<Condition>,
+    /// By the number of their step.
+    pub operations: BTreeMap<u32, Operation>,
+}
+
+/// The meaning of a step. Renderings are indexes into [`Application::later`], and paths are those of the API.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Operation {
+    Apply {
+        rendering: usize,
+    },
+    /// Sends only the difference from `before`, so that other fields keep their live values.
+    Amend {
+        rendering: usize,
+        before: Manifest,
+    },
+    Patch {
+        path: String,
+        patch: Value,
+    },
+    Delete {
+        path: String,
+    },
+    DeletePods {
+        target: Target,
+    },
+    /// Drains one node after another. With `for_ns`, each is uncordoned that long after its drain.
+    Drain {
+        target: Target,
+        for_ns: Option<Ns>,
+    },
+}
 
 /// Reads the application of a scenario.
 ///

@@ -7,8 +7,8 @@ use super::{
     InputError, Key, Options, Snapshot, WEBHOOKS, WORKLOADS, custom, items, key, listed, nodes, remove, stand_ins,
     text, validate,
 };
-use crate::Subject;
-use crate::application::{Manifest, Placed, Unjudged};
+use crate::application::{Manifest, Placed};
+use crate::outcome::{Subject, Unjudged};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

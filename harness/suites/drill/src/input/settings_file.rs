@@ -1,11 +1,11 @@
 //! The settings file, which docs/testbed/drills.md describes.
 
+use super::conditions::Condition;
 use super::operator_pods::OperatorPods;
 use super::{InputError, Source, WORKLOADS, documents};
 use crate::application::Manifest;
-use crate::scenario::Condition;
+use crate::outcome::{Drill, Subject};
 use crate::settings::{Expectation, Limits, Settings, Timing};
-use crate::{Drill, Subject};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;

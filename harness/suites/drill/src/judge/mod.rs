@@ -6,12 +6,12 @@ mod wording;
 pub(crate) use outcome::outcome;
 pub(crate) use wording::effect;
 
-use crate::causes::{self, Cause, Weakness};
-use crate::cluster::containers::Version;
-use crate::course::Run;
+use crate::causes;
+use crate::course::{Cause, Run};
+use crate::outcome::{Case, Drill, Severity, Violation, Weakness};
 use crate::settings::Limits;
 use crate::workload::Model;
-use crate::{Case, Drill, Severity, Violation};
+use crate::workload::containers::Version;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

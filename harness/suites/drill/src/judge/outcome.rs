@@ -2,10 +2,10 @@
 
 use super::wording::{effect, explain, occasion};
 use super::{Failure, failures, floor_in, group, severity};
-use crate::application::Unjudged;
 use crate::course::Run;
+use crate::outcome::{Answer, Drill, Finding, Outcome, Subject, Timeline, Unjudged, Violation, Weakness};
+use crate::trials::{DRAIN_PAUSE, Options, RunError};
 use crate::workload::{Kind, Model};
-use crate::{Answer, Drill, Finding, Options, Outcome, RunError, Subject, Timeline, Violation, Weakness, drain};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of causes in one row of measurements. Further ones differ only in names.
@@ -158,7 +158,7 @@ fn assumptions(model: &Model, options: &Options, drills: &[Drill]) -> Vec<String
         sentences.push("Of the nodes that hold pods of the same workloads, only some are lost.".to_owned());
     }
     if ran(&[Drill::Drain]) {
-        let pause = drain::PAUSE.as_secs();
+        let pause = DRAIN_PAUSE.as_secs();
         sentences.push(format!(
             "A drain adds no node. Each drained node returns after {pause} s, or at once with even seeds."
         ));

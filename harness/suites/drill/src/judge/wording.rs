@@ -1,9 +1,9 @@
 //! The sentences of findings.
 
 use super::{Failure, drained_within_ms, floor_in, limits};
-use crate::causes::{Cause, Weakness};
+use crate::course::Cause;
+use crate::outcome::{Case, Drill, Violation, Weakness};
 use crate::workload::Model;
-use crate::{Case, Drill, Violation};
 
 /// Returns the text of a cause. If it depends on the placement, adds with how many of the seeds it occurred.
 pub(super) fn explain(model: &Model, cause: &Cause, occurrences: usize, seeds: usize) -> String {

@@ -2,9 +2,9 @@
 
 use crate::course::Run;
 use crate::judge::{self, Failure};
+use crate::outcome::{Drill, Subject, Violation, Weakness};
 use crate::settings::{Expectation, Limits};
 use crate::workload::{Kind, Model, Workload};
-use crate::{Drill, Subject, Violation, Weakness};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Databases, caches and brokers by the name of their image and their usual port. They may keep all data in memory, so

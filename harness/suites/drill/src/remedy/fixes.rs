@@ -3,9 +3,9 @@
 use super::data::{is_unavoidable, owns_data, shares_disk};
 use super::patches::{self, Fix, as_declared, describe, domains, one_per_zone};
 use crate::judge::{self, Failure};
+use crate::outcome::{Change, Violation, Weakness};
 use crate::trials::Trial;
 use crate::workload::{Kind, Model};
-use crate::{Change, Violation, Weakness};
 use api::patch;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,11 +14,11 @@ mod fixes;
 mod patches;
 
 use crate::course::Run;
+use crate::jobs::simulate_all;
 use crate::judge::{self, Failure};
-use crate::suite::simulate_all;
-use crate::trials::Trial;
+use crate::outcome::{Change, Drill, Outcome, Remedy, Violation, Weakness};
+use crate::trials::{RunError, Trial};
 use crate::workload::Model;
-use crate::{Change, Drill, Outcome, Remedy, RunError, Violation, Weakness};
 use campaign::Workers;
 use fixes::Fixes;
 use std::collections::BTreeSet;
@@ -113,7 +113,7 @@ fn attempt(workers: Workers, model: &Model, fixes: &Fixes, trials: &[Trial]) -> 
     // Subjects must keep their numbers, but a Job counts as a workload only while a budget selects it.
     let is_comparable = |patched: &Model| patched.subjects().eq(model.subjects());
     let Some(model) = fixes.apply(model).filter(|it| !trials.is_empty() && is_comparable(it)) else { return Ok(None) };
-    match simulate_all(workers, "trials of remedies", &model, trials)? {
+    match simulate_all(workers, "installations with remedies", &model, trials)? {
         Ok((_, runs)) => Ok(Some(Attempt { fixes: fixes.clone(), model, runs })),
         Err(RunError::Refused { .. } | RunError::Input(_)) => Ok(None),
         Err(error @ RunError::Simulation(_)) => Err(error.into()),

@@ -1,10 +1,10 @@
 //! The fixes, in words and as changes of the application.
 
 use super::data::{owns_data, shares_disk};
-use crate::Change;
 use crate::application::{Application, HOST_LABEL, Machine, Manifest, ZONE_LABEL};
 use crate::input::{DEPLOYMENT_HASH_LABEL, ROLLOUT_HASH_LABEL, rename_label_key};
-use crate::ports::{service_ports, target_of};
+use crate::outcome::Change;
+use crate::workload::ports::{service_ports, target_of};
 use crate::workload::{Kind, Model, Workload};
 use api::core::v1::Container;
 use api::patch::{self, PatchKind};

@@ -1,6 +1,6 @@
 //! Groups the findings of all workloads by their cause.
 
-use crate::{Finding, Severity, Subject, Weakness};
+use crate::outcome::{Finding, Severity, Subject, Weakness};
 use serde::Serialize;
 
 /// The findings that have one cause. Text and page show it as one finding.

@@ -1,7 +1,7 @@
 //! The grid of workloads by drills. A Service has no row of its own, but counts in those of its workloads.
 
 use super::{Report, seconds};
-use crate::{Answer, Drill, Finding, Severity, Subject, Violation};
+use crate::outcome::{Answer, Drill, Finding, Severity, Subject, Violation};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use super::grid::{Cell, LEGEND, heading};
 use super::{DERIVED_NODES, Report, label_of, remedy_sentence};
-use crate::Severity;
+use crate::outcome::Severity;
 use reports::{Block, Document};
 
 impl Report<'_> {

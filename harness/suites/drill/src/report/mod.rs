@@ -8,8 +8,8 @@ mod markdown;
 mod page;
 mod text;
 
-use crate::application::{Application, Origin, Unjudged};
-use crate::{Answer, Change, Drill, Finding, Outcome, Remedy, Severity, Subject};
+use crate::application::{Application, Origin};
+use crate::outcome::{Answer, Change, Drill, Finding, Outcome, Remedy, Severity, Subject, Unjudged};
 use campaign::Campaign;
 use causes::Cause;
 use reports::html::Tone;

@@ -3,7 +3,7 @@
 use super::causes::Cause;
 use super::grid::{Cell, LEGEND, Row, heading};
 use super::{DERIVED_NODES, FIGURES, Report, figures, label_of, remedy_sentence, seconds, tone_of};
-use crate::{Finding, Timeline};
+use crate::outcome::{Finding, Timeline};
 use maud::{Markup, html};
 use reports::html::{Page, Tone, pill};
 

@@ -3,7 +3,7 @@
 use super::causes::Cause;
 use super::grid::{Cell, LEGEND, heading};
 use super::{DERIVED_NODES, FIGURES, Report, counted, figures, label_of, remedy_sentence, unjudged_sentence};
-use crate::{Finding, Subject};
+use crate::outcome::{Finding, Subject};
 use reports::{printable, shortened};
 use std::collections::BTreeMap;
 use tabled::builder::Builder;

@@ -5,34 +5,29 @@
 //!                      store, containers, faults ─▶ view ─▶ Observer, conditions ─▶ verdict ─▶ ApplicationHistory
 //! ```
 
-mod conditions;
 mod steps;
 mod verdict;
 mod view;
 
-pub(crate) use conditions::Condition;
-
-use crate::RunError;
-use crate::application::{Application, Manifest};
-use crate::causes::{self, Disruption};
+use crate::application::Manifest;
+use crate::causes;
 use crate::cluster::components::{Images, capacity};
-use crate::cluster::containers::Version;
 use crate::cluster::{Admin, TICK, release, volumes, webhooks};
 use crate::course::Defect;
+use crate::input::{Input, Operation};
 use crate::observer::Observer;
-use crate::settings::Settings;
+use crate::trials::RunError;
 use crate::workload::Model;
+use crate::workload::containers::Version;
 use api::core::v1::{Node, PersistentVolumeClaim};
 use api::storage::v1::{StorageClass, VolumeAttachment};
 use api::{ObjectExt, is_node_ready};
 use client::{Client, ClientConfig, Informers};
-use faults::{Ns, Target};
 use record::{ApplicationHistory, Broken, STUCK_NS, TimedChange};
 use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use simulator::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -43,44 +38,6 @@ use view::View;
 const MAX_BOOT: Duration = Duration::from_secs(120);
 /// Maximum time after both phases. It ends a trial whose pods are replaced forever.
 const MAX_OVERTIME: Duration = Duration::from_secs(3_600);
-
-/// The content of [`record::Application::input`].
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Input {
-    pub application: Application,
-    pub settings: Settings,
-    pub conditions: Vec<Condition>,
-    /// By the number of their step.
-    pub operations: BTreeMap<u32, Operation>,
-}
-
-/// The meaning of a step. Renderings are indexes into [`Application::later`], and paths are those of the API.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Operation {
-    Apply {
-        rendering: usize,
-    },
-    /// Sends only the difference from `before`, so that other fields keep their live values.
-    Amend {
-        rendering: usize,
-        before: Manifest,
-    },
-    Patch {
-        path: String,
-        patch: Value,
-    },
-    Delete {
-        path: String,
-    },
-    DeletePods {
-        target: Target,
-    },
-    /// Drains one node after another. With `for_ns`, each is uncordoned that long after its drain.
-    Drain {
-        target: Target,
-        for_ns: Option<Ns>,
-    },
-}
 
 /// Prepares the application of a trial.
 pub fn prepare(world: World, application: &record::Application, api: ClientConfig) -> Arc<dyn storms::Application> {
@@ -188,9 +145,6 @@ impl storms::Application for Session {
         let down: BTreeSet<String> =
             disruption.off.union(&disruption.isolated).map(|it| nodes[*it as usize].name.clone()).collect();
         let mut observer = self.admin.observer();
-        if !down.is_subset(&observer.traffic.down) {
-            observer.disruption = Some(Disruption::Node);
-        }
         let mut state = lock(&self.state);
         state.has_faults = disruption.has_faults;
         state.has_lost_nodes |= !down.is_empty();
@@ -223,7 +177,6 @@ impl storms::Application for Session {
             let mut view = lock(&self.view);
             let mut observer = self.admin.observer();
             observer.begin();
-            observer.is_scenario = true;
             observer.patience = Duration::from_nanos(STUCK_NS);
             view.begin(&observer);
             let mut state = lock(&self.state);

@@ -1,14 +1,14 @@
 //! Carries out the steps that change an application. While the servers are down, a step is repeated.
 
-use super::{Operation, Session, verdict};
-use crate::Violation;
+use super::{Session, verdict};
 use crate::application::Manifest;
-use crate::causes::{self, Disruption};
-use crate::cluster::containers::Version;
+use crate::causes;
 use crate::cluster::{TICK, release};
 use crate::course::Defect;
 use crate::drain::{Evictions, evict_all};
-use crate::drills::announce;
+use crate::input::Operation;
+use crate::outcome::Violation;
+use crate::workload::containers::Version;
 use api::ObjectExt;
 use api::core::v1::Pod;
 use api::patch::PatchKind;
@@ -38,12 +38,7 @@ impl Session {
 
     async fn perform(&self, operation: &Operation, change: &TimedChange) -> Result<(), String> {
         let admin = &self.admin;
-        let disruption = match operation {
-            Operation::Apply { .. } | Operation::Amend { .. } => Disruption::Rollout,
-            Operation::Drain { .. } => Disruption::Drain,
-            Operation::Patch { .. } | Operation::Delete { .. } | Operation::DeletePods { .. } => Disruption::Deletion,
-        };
-        announce(admin, disruption, format!("{} {}", change.verb, change.object));
+        admin.observer().act(format!("{} {}", change.verb, change.object));
         let result = match operation {
             Operation::Apply { rendering } => {
                 self.apply(*rendering, None).await;

@@ -1,16 +1,17 @@
 //! Judges a scenario's run by the rules of drills, and returns its measurements for the record.
 
-use super::{Session, steps};
-use crate::causes::{self, Cause, Evidence, Weakness};
-use crate::course::{Course, Defect, Run};
+use super::{Session, State, steps};
+use crate::causes::{self, Evidence};
+use crate::course::{Cause, Course, Defect, Run};
 use crate::judge::{self, Failure};
+use crate::outcome::{Case, Drill, Severity, Subject, Violation, Weakness};
 use crate::trials::Trial;
 use crate::workload::Model;
-use crate::{Case, Drill, Severity, Violation};
 use api::core::v1::{Event, Node};
+use faults::Ns;
 use record::{ApplicationHistory, Broken, Measure};
 use rt::lock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const MS_NS: u64 = 1_000_000;
 
@@ -18,7 +19,8 @@ const MS_NS: u64 = 1_000_000;
 pub(super) fn obstacles(session: &Session) -> BTreeMap<usize, Cause> {
     let view = lock(&session.view);
     let warnings: Vec<Event> = view.caches.all::<Event>().map(|it| (**it).clone()).collect();
-    Evidence { observer: &session.admin.observer(), caches: &view.caches, warnings: &warnings }.obstacles()
+    let observer = session.admin.observer();
+    Evidence { state: &observer, caches: &view.caches, warnings: &warnings }.obstacles(observer.incomplete())
 }
 
 pub(super) fn history(session: &Session) -> ApplicationHistory {
@@ -30,60 +32,68 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
     if !state.is_up && !history.broken.is_empty() {
         return history;
     }
-    for failure in judge::failures(model, std::slice::from_ref(&run)) {
-        if judge::severity(model, failure.violation) == Severity::Failure {
-            let Failure { subject, violation, .. } = failure;
-            let noted = state.defects.iter().find(|(_, it)| (it.subject, it.violation) == (subject, violation));
-            history.broken.push(Broken {
-                expectation: format!("{violation:?} of {}", model.subject(subject)),
-                at_ns: noted.map(|(at_ms, _)| *at_ms).or_else(|| moment_ms(model, &failure)).unwrap_or(run.duration_ms)
-                    * MS_NS,
-                text: describe(model, &failure),
-            });
-        }
-    }
+    history.broken.extend(failures(model, &run, &state));
     if !state.is_up {
         return history;
     }
-    history.broken.extend(view.broken(run.duration_ms));
+    let end_ns = run.duration_ms * MS_NS;
     let unfinished = session.changes.iter().filter(|it| !state.done.contains(&it.step));
-    history.broken.extend(unfinished.map(|it| steps::failed(it, run.duration_ms * MS_NS, "it never ends")));
-    history.judged += (view.condition_count() + session.changes.len()) as u64;
-    let last_change_ns = session.changes.iter().map(|it| it.at_ns).max().unwrap_or(0);
-    history.measures.extend(excused.into_iter().map(|subject| Measure {
-        name: format!("{}: stuck, excused by a fault", model.subject(subject)),
-        ns: (run.duration_ms * MS_NS).saturating_sub(last_change_ns),
-        is_open: true,
-    }));
-    for (subject, course) in run.courses.iter().enumerate() {
-        let name = model.subject(subject).to_string();
-        if course.replicas > 0 {
-            history.judged += 1;
-            history.measures.extend(measures(model, &run, subject));
-        } else if model
-            .settings
-            .expectations
-            .iter()
-            .any(|it| it.target.as_ref() == Some(model.subject(subject)) && !it.limits.ignore)
-        {
-            let why = if model.is_judged(subject) {
-                "it has no ready pod before the first step"
-            } else {
-                "it is the address of one pod"
-            };
-            let text = format!("{name} has an expectation, but nothing can be measured: {why}");
-            history.broken.push(Broken { expectation: format!("a measure of {name}"), at_ns: 0, text });
-        }
-        history.counts.push((name, course.ready.iter().map(|&(at_ms, ready)| (at_ms * MS_NS, ready)).collect()));
-    }
-    for target in model.settings.expectations.iter().filter(|it| !it.limits.ignore).filter_map(|it| it.target.as_ref())
-    {
-        if model.subjects().all(|subject| subject != target) {
-            let text = format!("{target} has an expectation, but nothing can be measured: it has no selector");
-            history.broken.push(Broken { expectation: format!("a measure of {target}"), at_ns: 0, text });
-        }
-    }
+    history.broken.extend(view.broken(run.duration_ms));
+    history.broken.extend(unfinished.map(|it| steps::failed(it, end_ns, "it never ends")));
+    history.broken.extend(unmeasured(model, &run));
+    let measured: Vec<_> = (0..run.courses.len()).filter(|it| run.courses[*it].replicas > 0).collect();
+    history.judged += (view.condition_count() + session.changes.len() + measured.len()) as u64;
+    history.measures.extend(excused.into_iter().map(|subject| excuse(session, subject, end_ns)));
+    history.measures.extend(measured.into_iter().flat_map(|subject| measures(model, &run, subject)));
+    history.counts.extend(model.subjects().zip(&run.courses).map(|(subject, course)| counts(subject, course)));
     history
+}
+
+/// Returns the failures by the rules of drills, each with the time at which it began.
+fn failures(model: &Model, run: &Run, state: &State) -> Vec<Broken> {
+    let broken = |failure: &Failure<'_>| {
+        let Failure { subject, violation, .. } = *failure;
+        let noted = state.defects.iter().find(|(_, it)| (it.subject, it.violation) == (subject, violation));
+        let at_ms = noted.map(|(at_ms, _)| *at_ms).or_else(|| moment_ms(model, failure));
+        Broken {
+            expectation: format!("{violation:?} of {}", model.subject(subject)),
+            at_ns: at_ms.unwrap_or(run.duration_ms) * MS_NS,
+            text: describe(model, failure),
+        }
+    };
+    let all = judge::failures(model, std::slice::from_ref(run));
+    all.iter().filter(|it| judge::severity(model, it.violation) == Severity::Failure).map(broken).collect()
+}
+
+/// Returns the expectations that would pass only because their subject has no measurements.
+fn unmeasured(model: &Model, run: &Run) -> Vec<Broken> {
+    let expectations = model.settings.expectations.iter().filter(|it| !it.limits.ignore);
+    let targets: BTreeSet<&Subject> = expectations.flat_map(|it| &it.target).collect();
+    let broken = |target: &Subject| {
+        let why = match model.subjects().position(|it| it == target) {
+            Some(subject) if run.courses[subject].replicas > 0 => return None,
+            Some(subject) if model.is_judged(subject) => "it has no ready pod before the first step",
+            Some(_) => "it is the address of one pod",
+            None => "it has no selector",
+        };
+        let text = format!("{target} has an expectation, but nothing can be measured: {why}");
+        Some(Broken { expectation: format!("a measure of {target}"), at_ns: 0, text })
+    };
+    targets.into_iter().filter_map(broken).collect()
+}
+
+/// Returns the time since the last step, for a workload whose change a fault may keep from completing.
+fn excuse(session: &Session, subject: usize, end_ns: Ns) -> Measure {
+    let last_change_ns = session.changes.iter().map(|it| it.at_ns).max().unwrap_or(0);
+    Measure {
+        name: format!("{}: stuck, excused by a fault", session.admin.model.subject(subject)),
+        ns: end_ns.saturating_sub(last_change_ns),
+        is_open: true,
+    }
+}
+
+fn counts(subject: &Subject, course: &Course) -> (String, Vec<(Ns, u32)>) {
+    (subject.to_string(), course.ready.iter().map(|&(at_ms, ready)| (at_ms * MS_NS, ready)).collect())
 }
 
 /// Also returns the workloads whose change is incomplete, perhaps because of a fault that stays.

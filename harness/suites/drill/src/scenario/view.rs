@@ -1,8 +1,8 @@
 //! The objects of the store, as the observer and the conditions need them.
 
-use super::Condition;
-use crate::cluster::containers::parse_image;
+use crate::input::Condition;
 use crate::observer::Observer;
+use crate::workload::containers::parse_image;
 use crate::workload::{Kind, Model};
 use api::Object;
 use api::apps::v1::DaemonSet;

@@ -61,6 +61,11 @@ fn the_kubelets_modules_import_one_way() {
 }
 
 #[test]
+fn the_drills_modules_import_one_way() {
+    check("harness/suites/drill", &[]);
+}
+
+#[test]
 fn the_programs_modules_import_one_way() {
     check("cluster/roles", &[]);
     check("cluster/seaworthy", &["main.rs", "allocator.rs", "logs.rs", "resolver.rs"]);

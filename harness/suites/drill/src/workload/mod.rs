@@ -1,14 +1,16 @@
 //! The workloads and Services of an application, parsed once for all runs.
 
-use crate::Subject;
+pub(crate) mod containers;
+pub(crate) mod ports;
+
 use crate::application::{Application, BROKEN, Machine, Manifest};
-use crate::cluster::containers::{Version, pre_stop_seconds};
-use crate::ports;
+use crate::outcome::Subject;
 use crate::settings::{Settings, Timing};
 use api::IntOrString;
 use api::codec::Decode;
 use api::core::v1::{Container, PodSpec, Probe};
 use api::matching::{NodeRequirement, Selector, tolerates};
+use containers::{Version, pre_stop_seconds};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! The expectations `always` and `eventually`: CEL expressions over a stored object.
 
-use crate::Subject;
-use crate::application::Manifest;
+use crate::application::{Manifest, type_of};
+use crate::outcome::Subject;
 use api::schema::{self, Kind, Type};
 use cel::{Bindings, CALL_COST_LIMIT, Environment, Output, Program};
 use serde::{Deserialize, Serialize};
@@ -125,6 +125,6 @@ fn collect_fields(ty: &'static Type, seen: &mut BTreeSet<&'static str>, names: &
     }
     for field in &ty.fields {
         names.insert(field.name);
-        crate::cluster::release::type_of(&field.kind).into_iter().for_each(|inner| collect_fields(inner, seen, names));
+        type_of(&field.kind).into_iter().for_each(|inner| collect_fields(inner, seen, names));
     }
 }

@@ -3,8 +3,8 @@
 //! Fields that decide placement and timing are kept, and those that only the application's code would read are dropped.
 //! The image encodes the workload and its version, which identifies each pod.
 
+use super::Model;
 use crate::application::{Manifest, VERSION};
-use crate::workload::Model;
 use api::codec::Encode;
 use api::core::v1::{Container, ExecAction, Lifecycle, LifecycleHandler, Pod, PodSpec, Probe, Volume};
 use serde_json::Value;

@@ -3,7 +3,7 @@
 //! A container listens on the ports that it declares or probes. Declarations are optional in Kubernetes, so a pod also
 //! listens on an undeclared target port of its Service, unless the manifests contradict that.
 
-use crate::workload::{Kind, Service, Workload};
+use super::{Kind, Service, Workload};
 use api::IntOrString;
 use api::core::v1::{Container, ContainerPort};
 use api::pod::long_running_containers;
