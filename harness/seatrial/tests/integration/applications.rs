@@ -90,6 +90,21 @@ fn an_unrelated_fault_does_not_excuse_pods_that_fit_nowhere() {
 }
 
 #[test]
+fn preemption_is_named_without_a_lost_node() {
+    let folder = folder("preemption");
+    let web = fs::read_to_string(folder.0.join("web.yaml")).unwrap();
+    let large = web.replace("image: web:1", "image: web:1\n        resources: {requests: {cpu: 3}}");
+    let urgent = large.replace("web", "urgent");
+    let urgent =
+        urgent.replace("      containers:", "      priorityClassName: system-cluster-critical\n      containers:");
+    fs::write(folder.0.join("web.yaml"), format!("{large}---\n{}", urgent.replace("replicas: 2", "replicas: 0")))
+        .unwrap();
+    let ended =
+        run(&folder, "nodes = [{ cpu = 4 }]\nsteps = [{ at = '1s', scale = 'deployment/urgent', replicas = 2 }]");
+    assert!(ended.code == Some(11) && ended.out.contains("pods of Deployment web were preempted"), "{ended:?}");
+}
+
+#[test]
 fn every_kind_of_change_takes_effect() {
     let folder = folder("changes");
     let text = r#"

@@ -154,6 +154,25 @@ fn two_shards_merge_into_one_drill() {
 }
 
 #[test]
+fn a_worker_that_forks_finds_what_replays_find() {
+    let folder = Folder::new("drill-forks");
+    let pair = SOUND.replace("replicas: 3", "replicas: 2").replace("lifecycle", "# lifecycle");
+    fs::write(folder.0.join("app"), &pair).unwrap();
+    let ended = shell(&folder, "seatrial drill -f app --nodes 3 --only zone-loss,drain --seed 1 --jobs 2 --json");
+    let forked: Value = serde_json::from_str(&ended.out).unwrap();
+
+    let source = drill::input::Source { name: "app".to_owned(), bytes: pair.into() };
+    let options = drill::input::Options { nodes: Some(3), ..<_>::default() };
+    let (application, settings) = drill::input::load(&[source], &options).unwrap();
+    let drills = vec![drill::Drill::ZoneLoss, drill::Drill::Drain];
+    let options = drill::Options { drills, seeds: 1..2, ..<_>::default() };
+    let replayed = drill::run(&application, &settings, &options).unwrap();
+    assert!(replayed.runs > 3 && !replayed.findings.is_empty(), "{replayed:?}");
+    let forked: drill::Outcome = serde_json::from_value(forked).unwrap();
+    assert_eq!((forked.runs, forked.answers, forked.findings), (replayed.runs, replayed.answers, replayed.findings));
+}
+
+#[test]
 fn the_guide_shows_the_real_output() {
     let folder = Folder::new("drill-guide");
     fs::create_dir_all(folder.0.join("workloads/examples")).unwrap();

@@ -66,8 +66,8 @@ pub(crate) struct Course {
     pub degraded: Vec<u64>,
     /// The size of an autoscaled workload before an upgrade reset its `spec.replicas`.
     pub reset_from: Option<u32>,
-    /// For a workload without a budget, the time from its first eviction until the last of its old pods stopped.
-    pub drained_within_ms: Option<u64>,
+    /// The period from the first eviction of a workload's pods until the last of its old pods stopped.
+    pub drained_ms: Option<Range<u64>>,
 }
 
 impl Run {

@@ -8,9 +8,8 @@ use crate::state::Disruption;
 use crate::trials::{DRAIN_PAUSE, RunError};
 use crate::workload::Kind;
 use api::ObjectExt;
-use rt::time::{Instant, sleep};
+use rt::time::sleep;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 /// Drains all nodes, and returns the workloads that blocked this. Their pods are left alone from then on, so that one
 /// does not hide the next.
@@ -87,32 +86,32 @@ pub(crate) async fn evict_all(
     }
 }
 
-/// Measures how quickly a drain takes all pods of each workload that has several and no budget.
+/// Measures how quickly a drain takes all pods of each workload.
 pub(crate) struct Evictions {
     /// By workload: the UIDs of the pods from before the drain that are not evicted yet.
     remaining: BTreeMap<usize, BTreeSet<String>>,
-    /// By workload: the time of its first eviction.
-    first: BTreeMap<usize, Instant>,
+    /// By workload: the time of its first eviction, in milliseconds.
+    first: BTreeMap<usize, u64>,
 }
 
 impl Evictions {
     pub(crate) fn new(cluster: &Admin) -> Self {
         let mut remaining: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         let observer = cluster.observer();
-        for replica in observer.replicas().filter(|it| cluster.model.workloads[it.workload].budgets.is_empty()) {
+        for replica in observer.replicas() {
             remaining.entry(replica.workload).or_default().insert(replica.pod.uid().to_owned());
         }
-        remaining.retain(|_, pods| pods.len() > 1);
         Self { remaining, first: BTreeMap::new() }
     }
 
     fn record(&mut self, cluster: &Admin, workload: usize, uid: &str) {
         let mut observer = cluster.observer();
         observer.note_progress();
-        let first = *self.first.entry(workload).or_insert_with(Instant::now);
+        let now_ms = observer.now_ms();
+        let first_ms = *self.first.entry(workload).or_insert(now_ms);
         if self.remaining.get_mut(&workload).is_some_and(|pods| pods.remove(uid) && pods.is_empty()) {
-            let pre_stop = Duration::from_secs(cluster.model.workloads[workload].pre_stop_seconds().into());
-            observer.courses[workload].drained_within_ms = (first.elapsed() + pre_stop).as_millis().try_into().ok();
+            let pre_stop_ms = u64::from(cluster.model.workloads[workload].pre_stop_seconds()) * 1_000;
+            observer.courses[workload].drained_ms = Some(first_ms..now_ms + pre_stop_ms);
         }
     }
 }

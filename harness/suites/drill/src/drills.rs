@@ -5,6 +5,7 @@ use crate::causes;
 use crate::cluster::{Cluster, release};
 use crate::course::{Defect, Run};
 use crate::drain;
+use crate::hooks::{ROLLBACK, UPGRADE};
 use crate::observer::Observer;
 use crate::outcome::{Case, Drill, Violation};
 use crate::state::Disruption;
@@ -166,15 +167,15 @@ async fn perform(cluster: &Cluster, drill: Drill, seed: u64, target: &str) -> Re
         Drill::Drain => defects = drain::drain_all(cluster, seed).await?,
         Drill::Rollout => {
             announce_rollout(cluster, Version::Next, "a new version is rolled out");
-            defects = cluster.upgrade(&first(), &release::render_next(model)).await;
+            defects = cluster.release(&first(), &release::render_next(model), UPGRADE).await;
         }
         Drill::BadRollout => {
             let broken = release::render(model, Version::Broken);
             announce_rollout(cluster, Version::Broken, "a version that never serves is rolled out");
-            defects = cluster.upgrade(&first(), &broken).await;
+            defects = cluster.release(&first(), &broken, UPGRADE).await;
             cluster.settle().await;
             announce_rollout(cluster, Version::First, "the rollout is undone");
-            defects.extend(cluster.upgrade(&broken, &first()).await);
+            defects.extend(cluster.release(&broken, &first(), ROLLBACK).await);
         }
         Drill::ControlPlaneLoss => {
             interrupt_control_plane(cluster, CONTROL_PLANE_OUTAGE).await;
@@ -187,7 +188,7 @@ async fn perform(cluster: &Cluster, drill: Drill, seed: u64, target: &str) -> Re
         Drill::Upgrade => {
             cluster.observer().announce(Disruption::Rollout, "the chart is upgraded".to_owned());
             cluster.observer().expect_rendering(Version::First);
-            defects = cluster.upgrade(&release::render(model, Version::Previous), &first()).await;
+            defects = cluster.release(&release::render(model, Version::Previous), &first(), UPGRADE).await;
         }
     }
     cluster.settle().await;
@@ -213,7 +214,7 @@ async fn finish(cluster: &Cluster, trial: &Trial, case: Case, mut defects: Vec<D
         defects = causes::broken_services(&observer);
     }
     if let Some(drill) = case.drill {
-        defects.extend(causes::of_manifests(&cluster.model, drill == Drill::Upgrade));
+        defects.extend(causes::of_manifests(&cluster.model, drill));
     }
     let events = std::mem::take(&mut observer.events);
     Ok(Run { trial: trial.clone(), case, duration_ms: observer.now_ms(), courses, events, defects, obstacles })

@@ -20,7 +20,7 @@
 //! | `judge` | runs against expectations |
 //! | `cluster` | the simulated cluster and its administrator |
 //! | `observer`, `causes`, `state`, `traffic`, `course` | measurements and their explanations |
-//! | `trials`, `input`, `workload` | what is run |
+//! | `trials`, `input`, `workload`, `hooks` | what is run |
 //! | `application`, `settings`, `outcome` | plain data |
 //!
 //! **Invariant:** there are no import cycles (`the_drills_modules_import_one_way`).
@@ -32,6 +32,7 @@ mod cluster;
 mod course;
 mod drain;
 mod drills;
+mod hooks;
 pub mod input;
 mod jobs;
 mod judge;

@@ -5,6 +5,7 @@
 
 use crate::causes;
 use crate::course::{Cause, Course};
+use crate::hooks::UPGRADE;
 use crate::outcome::Event;
 use crate::state::{Disruption, MAX_WAIT, Replica, Stage, State, is_preempted, stage};
 use crate::traffic::{ANY_PORT, Traffic};
@@ -36,6 +37,8 @@ pub(crate) struct Observer {
     state: State,
     /// Each with the workload that it concerns, unless it concerns all.
     pub events: Vec<(Option<usize>, Event)>,
+    /// The hook that Helm waits for in vain. Nothing else is expected then.
+    pub blocking_hook: Option<usize>,
     /// True once a webhook has blocked a request, so that controllers may be in backoff.
     has_webhook_failed: bool,
     /// The version that workloads should have.
@@ -94,6 +97,7 @@ impl Observer {
         };
         Self {
             events: Vec::new(),
+            blocking_hook: None,
             has_webhook_failed: false,
             version: Version::First,
             own_versions: BTreeMap::new(),
@@ -115,8 +119,13 @@ impl Observer {
         let is_upgrade = self.version == Version::Previous;
         self.version = version;
         for (workload, course) in self.state.model.workloads.iter().zip(&mut self.state.courses) {
+            let is_skipped =
+                workload.previous.is_none() && workload.hook.as_ref().is_some_and(|it| !it.runs_in(UPGRADE));
             course.wanted = match version {
-                Version::Previous => workload.previous.as_ref().map_or(0, |it| it.replicas),
+                Version::Previous => {
+                    workload.previous.as_ref().filter(|it| !it.is_passing()).map_or(0, |it| it.replicas)
+                }
+                _ if workload.is_passing() || (is_upgrade && is_skipped) => 0,
                 _ if workload.is_removed || workload.is_added || (is_upgrade && workload.kind == Kind::Job) => 0,
                 // The status of a DaemonSet gives its size.
                 _ if workload.kind == Kind::DaemonSet && course.wanted > 0 => course.wanted,
@@ -310,6 +319,7 @@ impl Observer {
         let is_it = |it: &Workload| {
             it.kind == Kind::DaemonSet
                 && !it.is_removed
+                && !it.at(self.version).is_passing()
                 && it.subject.name == set.name()
                 && it.subject.namespace == set.namespace()
         };
@@ -353,7 +363,8 @@ impl Observer {
     /// Stops expecting the pods of DaemonSets on the nodes that are down.
     pub(crate) fn write_off_nodes(&mut self) {
         let lost = self.state.replicas.values().filter(|it| self.state.traffic.down.contains(pod::node(&it.pod)));
-        for replica in lost.filter(|it| self.state.model.workloads[it.workload].kind == Kind::DaemonSet) {
+        let is_daemon = |it: &Workload| it.kind == Kind::DaemonSet && !it.is_passing();
+        for replica in lost.filter(|it| is_daemon(&self.state.model.workloads[it.workload])) {
             let wanted = &mut self.state.courses[replica.workload].wanted;
             *wanted = wanted.saturating_sub(1).max(1);
         }
@@ -441,6 +452,9 @@ impl Observer {
 
     /// Returns the workloads that lack ready replicas, or have pods that a rollout should replace.
     pub(crate) fn incomplete(&self) -> Vec<usize> {
+        if let Some(hook) = self.blocking_hook {
+            return vec![hook];
+        }
         let mut outdated = vec![0; self.model.workloads.len()];
         // Before an upgrade, the workloads that it does not change have their final version already.
         let is_outdated = |it: &Replica| {
@@ -460,7 +474,8 @@ impl Observer {
     /// Returns whether all workloads are complete, old pods are gone, and requests take the current routes.
     pub(crate) fn is_settled(&self) -> bool {
         let is_leaving = |it: &Replica| {
-            let is_removed = self.model.workloads[it.workload].is_removed && self.version != Version::Previous;
+            let workload = &self.model.workloads[it.workload];
+            let is_removed = workload.is_removed && workload.hook.is_none() && self.version != Version::Previous;
             (is_removed || it.pod.is_terminating()) && !self.traffic.down.contains(pod::node(&it.pod))
         };
         let is_quiet = Duration::from_nanos(self.world.now_ns() - self.progress_ns) >= SLICE_DELAY;

@@ -144,7 +144,7 @@ pub enum Violation {
     CannotStart,
     /// A port of a Service does not work even without faults.
     Unreachable,
-    /// A Service sends some requests to pods that do not listen on its port.
+    /// A Service sends some requests to pods that do not declare its port. A warning.
     Misrouted,
     /// The API server refuses a change of an upgrade.
     UpgradeRefused,
@@ -173,6 +173,8 @@ pub enum Weakness {
     /// An object, key or port that something refers to does not exist, or is deleted by an upgrade.
     MissingObject,
     InvalidImage,
+    /// Helm creates or deletes an object at the wrong time, because it or its user is a hook.
+    Hook,
     /// An upgrade sets the replicas to 0.
     ZeroReplicas,
     /// A Service's selector matches no pod, and nearly matches a workload.
@@ -227,6 +229,8 @@ pub enum Weakness {
     NoPreStop,
     /// The preStop hook and the shutdown do not fit into the grace period.
     GracePeriod,
+    /// A container stops before another that seems to need it.
+    EarlySidecar,
     Other,
 }
 

@@ -65,11 +65,14 @@ pub struct Timing {
     pub start_seconds: u32,
     /// From SIGTERM until it exits.
     pub shutdown_seconds: u32,
+    /// True unless the user has set `start_seconds`.
+    #[serde(default)]
+    pub is_start_assumed: bool,
 }
 
 impl Default for Timing {
     fn default() -> Self {
-        Self { start_seconds: 5, shutdown_seconds: 1 }
+        Self { start_seconds: 5, shutdown_seconds: 1, is_start_assumed: true }
     }
 }
 

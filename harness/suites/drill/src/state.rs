@@ -57,6 +57,7 @@ pub(crate) enum Stage {
     Unschedulable,
     Bound,
     Ready,
+    Completed,
     Failed,
     Terminating,
 }
@@ -92,6 +93,8 @@ pub(crate) fn stage(pod: &Pod) -> (Stage, String) {
     if pod.is_terminating() {
         let reason = disruption_reason(pod).map(|reason| format!(" ({reason})")).unwrap_or_default();
         (Stage::Terminating, format!("is terminating{reason}"))
+    } else if api::pod::phase(pod) == "Succeeded" {
+        (Stage::Completed, "has completed".to_owned())
     } else if api::pod::is_terminal(pod) {
         (Stage::Failed, "has failed".to_owned())
     } else if pod::is_ready(pod) {

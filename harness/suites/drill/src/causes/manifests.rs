@@ -1,8 +1,8 @@
 //! Explains the defects that show in the manifests alone.
 
-use crate::application::Manifest;
+use crate::application::{Manifest, Mistake};
 use crate::course::{Cause, Defect};
-use crate::outcome::{Violation, Weakness};
+use crate::outcome::{Drill, Violation, Weakness};
 use crate::workload::ports::service_ports;
 use crate::workload::{Model, Service, Workload};
 use serde_json::Value;
@@ -10,18 +10,30 @@ use serde_json::Value;
 /// The port that the API server calls unless a webhook names another.
 pub(crate) const WEBHOOK_PORT: u64 = 443;
 
-/// Returns the defects of the application, and with `is_upgrade` also those of the change from the old rendering.
-pub(crate) fn of_manifests(model: &Model, is_upgrade: bool) -> Vec<Defect> {
+/// Returns the defects of the application that matter in a drill.
+pub(crate) fn of_manifests(model: &Model, drill: Drill) -> Vec<Defect> {
+    let is_upgrade = drill == Drill::Upgrade;
     let mut defects = Vec::new();
     let mut add = |workload, violation, weakness, text| {
         defects.push(Defect { subject: workload, violation, cause: Cause { workload, weakness, text } });
     };
-    for mistake in model.application.mistakes.iter().filter(|it| is_upgrade || !it.is_of_upgrade) {
-        // A refused object stops the whole release, for which the first workload stands.
-        let workload = model.workloads.iter().position(|it| it.subject == mistake.subject).unwrap_or(0);
+    let matters = |it: &&Mistake| {
+        is_upgrade || (!it.is_of_upgrade && (it.violation != Violation::UpgradeRefused || drill == Drill::Rollout))
+    };
+    for mistake in model.application.mistakes.iter().filter(matters) {
+        let own = model.workloads.iter().position(|it| it.subject == mistake.subject);
+        let served = || model.services.iter().find(|it| it.subject == mistake.subject)?.workloads.first().copied();
+        let workload = own.or_else(served).unwrap_or_else(|| model.first_workload());
         add(workload, mistake.violation, mistake.weakness, mistake.text.clone());
     }
     for (index, workload) in model.workloads.iter().enumerate().filter(|(_, it)| !it.is_removed) {
+        let assumed = model.settings.timing_of(&workload.subject).start_seconds;
+        if let Some(seconds) =
+            workload.patience_seconds().filter(|_| workload.timing.start_seconds < assumed && model.is_judged(index))
+        {
+            let text = format!("a liveness or startup probe kills its container unless that starts within {seconds} s");
+            add(index, Violation::Suspect, Weakness::ImpatientProbe, text);
+        }
         if let Some(image) = invalid_image(workload) {
             add(
                 index,

@@ -9,7 +9,9 @@ pub(crate) use manifests::{WEBHOOK_PORT, of_manifests};
 pub(crate) use obstacles::{Evidence, of_refusal, of_webhook};
 pub(crate) use requests::{broken_services, of_lost_requests, of_short_grace_period};
 
+use crate::application::Manifest;
 use crate::course::Cause;
+use crate::hooks::Hook;
 use crate::outcome::Weakness;
 use crate::state::{Disruption, Replica, State};
 use crate::workload::{Kind, Workload};
@@ -28,6 +30,9 @@ pub(crate) fn of_loss(state: &State, index: usize, subject: usize) -> Option<Cau
         let text = format!("the upgrade sets the replicas of {name} to 0");
         return Some(Cause { workload: index, weakness: Weakness::ZeroReplicas, text });
     }
+    if let Some(cause) = of_hook(state, index, subject).filter(|_| disruption == Disruption::Rollout) {
+        return Some(cause);
+    }
     if let Some(cause) = requests::of_routing(state, index, subject).or_else(|| pods::of_preemption(state, index)) {
         return Some(cause);
     }
@@ -45,7 +50,10 @@ pub(crate) fn of_loss(state: &State, index: usize, subject: usize) -> Option<Cau
             Weakness::Strategy,
             format!("{name} has the strategy Recreate, which stops all pods before it starts new ones"),
         ),
-        Disruption::Rollout if is_unprobed => (Weakness::NoReadinessProbe, missing_probe(workload)),
+        // A probe delays the stop of further pods, so it cannot help if all stop at once.
+        Disruption::Rollout if is_unprobed && !workload.rolls_all_at_once(replicas) => {
+            (Weakness::NoReadinessProbe, missing_probe(workload))
+        }
         Disruption::Rollout if replicas > 1 || workload.kind == Kind::Deployment => {
             let set = &workload.strategy()["rollingUpdate"]["maxUnavailable"];
             let limit = if set.is_null() { "the default".to_owned() } else { set.to_string().replace('"', "") };
@@ -54,23 +62,44 @@ pub(crate) fn of_loss(state: &State, index: usize, subject: usize) -> Option<Cau
                 format!("maxUnavailable of {name} ({limit}) lets a rollout stop too many pods at once"),
             )
         }
-        _ if replicas == 1 => (Weakness::SingleReplica, format!("{name} has only one replica")),
+        _ if replicas == 1 => single_replica(workload),
         Disruption::Node => (Weakness::Colocation, colocation(state, index, "on one node")),
         Disruption::Zone => (Weakness::Colocation, colocation(state, index, "in one zone")),
-        Disruption::Drain => match workload.budgets.first() {
-            None => (Weakness::LooseBudget, missing_budget(workload)),
-            Some(_) if is_unprobed => (Weakness::NoReadinessProbe, missing_probe(workload)),
-            Some(budget) => {
-                (Weakness::LooseBudget, format!("budget {} allows too many evictions at once", budget.name))
-            }
-        },
+        Disruption::Drain if is_unprobed && state.model.is_protected(workload) => {
+            (Weakness::NoReadinessProbe, missing_probe(workload))
+        }
+        Disruption::Drain => of_evictions(workload, replicas),
         Disruption::Rollout | Disruption::Deletion => (Weakness::Other, format!("{name} has no replica to spare")),
     };
     Some(Cause { workload: index, weakness, text })
 }
 
-pub(crate) fn missing_budget(workload: &Workload) -> String {
-    format!("{} has no PodDisruptionBudget, so evictions do not wait for new pods", workload.subject)
+/// Blames a loss in an upgrade on Helm, if the workload or the Service is a hook that the upgrade deletes.
+fn of_hook(state: &State, index: usize, subject: usize) -> Option<Cause> {
+    let workload = &state.model.workloads[index];
+    let service = subject.checked_sub(state.model.workloads.len()).map(|it| &state.model.services[it].manifest);
+    let is_recreated = |it: &&Manifest| Hook::of(it).is_some_and(|hook| hook.is_recreated());
+    let has_become_hook = workload.hook.is_some() && workload.previous.as_ref().is_some_and(|it| it.hook.is_none());
+    let text = match [&workload.manifest].into_iter().chain(service).find(is_recreated) {
+        Some(hook) => format!("{} is a hook, so Helm deletes it and creates it again in each upgrade", hook.subject()),
+        None if has_become_hook => format!("{} has become a hook, so the upgrade deletes it", workload.subject),
+        None => return None,
+    };
+    Some(Cause { workload: index, weakness: Weakness::Hook, text })
+}
+
+/// Explains why a drain can take too many of a workload's pods at once.
+pub(crate) fn of_evictions(workload: &Workload, replicas: u32) -> (Weakness, String) {
+    let text = match workload.budgets.first() {
+        _ if replicas == 1 => return single_replica(workload),
+        Some(budget) => format!("budget {} allows too many evictions at once", budget.name),
+        None => format!("{} has no PodDisruptionBudget, so evictions do not wait for new pods", workload.subject),
+    };
+    (Weakness::LooseBudget, text)
+}
+
+fn single_replica(workload: &Workload) -> (Weakness, String) {
+    (Weakness::SingleReplica, format!("{} has only one replica", workload.subject))
 }
 
 fn missing_probe(workload: &Workload) -> String {

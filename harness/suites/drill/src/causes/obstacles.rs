@@ -1,8 +1,9 @@
 //! Explains why a workload is incomplete or blocks a drain, from the scheduler's reasons, statuses and Events.
 
 use super::manifests;
+use crate::application::Mistake;
 use crate::course::Cause;
-use crate::outcome::Weakness;
+use crate::outcome::{Violation, Weakness};
 use crate::state::{MAX_WAIT, Replica, State};
 use crate::workload::containers::Version;
 use crate::workload::{Kind, Workload};
@@ -43,7 +44,10 @@ pub(crate) fn of_refusal(
         }
     };
     let selected = || (0..model.workloads.len()).filter(|it| model.workloads[*it].budgets.contains(budget));
-    let has_no_scale = |it: &usize| matches!(model.workloads[*it].kind, Kind::Job | Kind::DaemonSet);
+    let has_no_scale = |index: &usize| {
+        matches!(model.workloads[*index].kind, Kind::Job | Kind::DaemonSet)
+            && state.replicas().any(|it| it.workload == *index)
+    };
     if let Some(workload) =
         selected().find(has_no_scale).filter(|_| !model.budget_spec(budget)["minAvailable"].is_u64())
     {
@@ -91,9 +95,18 @@ impl Evidence<'_> {
 
     fn obstacle(&self, index: usize) -> Cause {
         let workload = &self.state.model.workloads[index];
+        // The manifests tell why an object is absent, and the cluster only that it is.
+        let is_own = |it: &&Mistake| {
+            (it.weakness, it.violation, &it.subject) == (Weakness::Hook, Violation::CannotStart, &workload.subject)
+        };
+        let mistake = self.state.model.application.mistakes.iter().find(is_own);
         let waiting = self.state.replicas().filter(|it| it.workload == index && !it.counts);
         let found = waiting.filter_map(|replica| self.of_pod(workload, replica)).min();
         let (weakness, text) = found.unwrap_or_else(|| self.of_missing_pods(workload));
+        if let Some(mistake) = mistake.filter(|_| matches!(weakness, Weakness::Admission | Weakness::Volume)) {
+            let text = format!("pods of {} cannot start, since {}", workload.subject.name, mistake.text);
+            return Cause { workload: index, weakness: Weakness::Hook, text };
+        }
         let effect = format!("pods of {} cannot be created or started", workload.subject.name);
         let is_unexplained = weakness == Weakness::Other && self.state.traffic.down.is_empty();
         let webhook = of_webhook(self.state, &effect).filter(|_| is_unexplained || weakness == Weakness::Admission);
@@ -132,6 +145,8 @@ impl Evidence<'_> {
             (Weakness::OrderedRollback, text)
         } else if let Some(text) = undeclared_probe_port(&workload.at(replica.version).pod) {
             (Weakness::ProbePort, text)
+        } else if pod::restarts(pod) != (0, 0) && workload.is_passing() {
+            (Weakness::Hook, format!("{name} has the restartPolicy Always, so Helm waits for its end in vain"))
         } else if pod::restarts(pod) != (0, 0) {
             let seconds = workload.timing.start_seconds;
             (

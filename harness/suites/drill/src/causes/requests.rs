@@ -2,18 +2,20 @@
 
 use super::missing_probe;
 use crate::course::{Cause, Defect};
+use crate::hooks;
 use crate::outcome::{Violation, Weakness};
 use crate::state::{Disruption, State};
 use crate::traffic::{ANY_PORT, Backend, Reply, Route};
 use crate::workload::containers::Version;
 use crate::workload::{Model, Service, Workload, ports};
 use api::ObjectExt;
+use serde_json::Value;
 
 /// Returns the defects of Services that show while all pods are ready.
 pub(crate) fn broken_services(state: &State) -> Vec<Defect> {
     let model = &state.model;
     let mut defects = Vec::new();
-    for (index, service) in model.services.iter().enumerate() {
+    for (index, service) in model.services.iter().enumerate().filter(|(_, it)| hooks::is_lasting(&it.manifest)) {
         let routes = &state.traffic.routings[index].current;
         let mut pods = state.replicas().filter(|it| it.counts && model.is_judged(it.workload));
         let selected = pods.find(|it| {
@@ -22,12 +24,15 @@ pub(crate) fn broken_services(state: &State) -> Vec<Defect> {
         });
         let found = match selected {
             Some(replica) => [
-                unreachable(state, service, routes, replica.workload)
-                    .or_else(|| wrong_protocol(model, service, replica.workload))
-                    .map(|it| (Violation::Unreachable, it)),
+                unreachable(state, service, routes, replica.workload).or_else(|| {
+                    let index = replica.workload;
+                    let guess =
+                        wrong_protocol(model, service, index).or_else(|| doubted_port(model, service, routes, index));
+                    Some((Violation::Suspect, guess?))
+                }),
                 misrouted(state, routes).map(|it| (Violation::Misrouted, it)),
             ],
-            None => [wrong_selector(model, service).map(|it| (Violation::Unreachable, it)), None],
+            None => [wrong_selector(model, service), None],
         };
         let subject = model.workloads.len() + index;
         defects.extend(found.into_iter().flatten().map(|(violation, cause)| Defect { subject, violation, cause }));
@@ -35,7 +40,7 @@ pub(crate) fn broken_services(state: &State) -> Vec<Defect> {
     defects
 }
 
-fn unreachable(state: &State, service: &Service, routes: &[Route], index: usize) -> Option<Cause> {
+fn unreachable(state: &State, service: &Service, routes: &[Route], index: usize) -> Option<(Violation, Cause)> {
     let workload = &state.model.workloads[index];
     let is_broken = |route: &&Route| state.traffic.serving(route).next().is_none();
     let port = routes.iter().find(is_broken)?.port;
@@ -47,20 +52,34 @@ fn unreachable(state: &State, service: &Service, routes: &[Route], index: usize)
             "it has internalTrafficPolicy Local, and {} has no pod on {broken} of {all} nodes",
             workload.subject
         );
-        return Some(Cause { workload: index, weakness: Weakness::LocalTraffic, text });
+        return Some((Violation::Unreachable, Cause { workload: index, weakness: Weakness::LocalTraffic, text }));
     }
     let target = ports::target_of(ports::service_ports(service).find(|it| it["port"] == port)?);
-    let text = if target.is_string() {
-        format!("its port {port} has the targetPort {target}, which no container of {} declares", workload.subject)
-    } else {
-        let declared: Vec<_> = ports::declared(workload).map(|it| it.to_string()).collect();
-        format!(
-            "its port {port} leads to port {target}, but {} declares only {} (declare {target} if it listens there)",
-            workload.subject,
-            declared.join(", ")
-        )
-    };
-    Some(Cause { workload: index, weakness: Weakness::WrongPort, text })
+    if !target.is_string() {
+        return Some((Violation::Suspect, undeclared_port(workload, index, port, target)));
+    }
+    // Kubernetes itself resolves a name, so the port has no endpoints whatever the program does.
+    let text =
+        format!("its port {port} has the targetPort {target}, which no container of {} declares", workload.subject);
+    Some((Violation::Unreachable, Cause { workload: index, weakness: Weakness::WrongPort, text }))
+}
+
+fn doubted_port(model: &Model, service: &Service, routes: &[Route], index: usize) -> Option<Cause> {
+    let workload = &model.workloads[index];
+    let is_doubted = |route: &&Route| route.backends.iter().any(|it| workload.doubted_ports.contains(&it.port));
+    let port = routes.iter().find(is_doubted)?.port;
+    let target = ports::target_of(ports::service_ports(service).find(|it| it["port"] == port)?);
+    Some(undeclared_port(workload, index, port, target))
+}
+
+fn undeclared_port(workload: &Workload, index: usize, port: u16, target: &Value) -> Cause {
+    let declared: Vec<_> = ports::declared(workload).map(|it| it.to_string()).collect();
+    let text = format!(
+        "its port {port} leads to port {target}, but {} declares only {} (declare {target} if it listens there)",
+        workload.subject,
+        declared.join(", ")
+    );
+    Cause { workload: index, weakness: Weakness::WrongPort, text }
 }
 
 fn wrong_protocol(model: &Model, service: &Service, index: usize) -> Option<Cause> {
@@ -82,7 +101,7 @@ fn misrouted(state: &State, routes: &[Route]) -> Option<Cause> {
 
 /// Finds the workload that a Service without pods was meant for. A selector that only has additional keys is not taken
 /// for a mistake, because programs and operators add labels such as `role: primary` at run time.
-fn wrong_selector(model: &Model, service: &Service) -> Option<Cause> {
+fn wrong_selector(model: &Model, service: &Service) -> Option<(Violation, Cause)> {
     let is_meant = |(index, workload): &(usize, &Workload)| {
         let values: Vec<_> =
             service.selector.iter().map(|(key, value)| Some(workload.labels.get(key)? == value)).collect();
@@ -98,7 +117,12 @@ fn wrong_selector(model: &Model, service: &Service) -> Option<Cause> {
     let (index, workload) =
         model.workloads.iter().enumerate().find(is_meant).filter(|_| service.workloads.is_empty())?;
     let text = why::evidence::selector_mismatch(&service.selector, &workload.labels, &workload.subject.to_string())?;
-    Some(Cause { workload: index, weakness: Weakness::WrongSelector, text })
+    // In any other case the Service may be for pods that a program creates or labels.
+    let is_contradicted =
+        service.selector.iter().any(|(key, value)| workload.labels.get(key).is_some_and(|it| it != value));
+    let is_certain = is_contradicted && workload.subject.name == service.subject.name;
+    let violation = if is_certain { Violation::Unreachable } else { Violation::Suspect };
+    Some((violation, Cause { workload: index, weakness: Weakness::WrongSelector, text }))
 }
 
 /// Explains an outage of a Service whose workload still has ready pods.
@@ -135,6 +159,9 @@ fn of_backend(state: &State, service: &Service, backend: &Backend) -> Option<Cau
     let workload = state.model.workloads[index].at(version);
     let name = &workload.subject;
     let (weakness, text) = match state.traffic.reply(backend) {
+        Reply::Starting | Reply::Stopped | Reply::NotListening if workload.is_passing() => {
+            (Weakness::SharedLabels, format!("it also selects the pods of the hook {name} while they run"))
+        }
         Reply::Starting | Reply::Stopped if service.spec()["publishNotReadyAddresses"] == true => (
             Weakness::UnreadyEndpoints,
             format!("it has publishNotReadyAddresses, so pods of {name} get requests while they do not serve"),

@@ -2,6 +2,7 @@
 
 use super::volumes;
 use crate::application::Machine;
+use crate::hooks;
 use crate::observer::Observer;
 use crate::workload::containers::parse_image;
 use crate::workload::{Kind, Model};
@@ -46,7 +47,9 @@ pub(super) fn controllers(model: &Model, is_upgrade: bool) -> Vec<Box<dyn Contro
     let volumes = || model.workloads.iter().flat_map(|it| it.pod.volumes.iter().flatten());
     let matters = |name: &str| match name {
         "endpoint-slice-controller" => true,
-        "garbage-collector-controller" => is_upgrade || volumes().any(|it| it.ephemeral.is_some()),
+        "garbage-collector-controller" => {
+            is_upgrade || model.application.all().any(hooks::is_hook) || volumes().any(|it| it.ephemeral.is_some())
+        }
         "horizontal-pod-autoscaler" => has("HorizontalPodAutoscaler"),
         "job-controller" => model.workloads.iter().any(|it| it.kind == Kind::Job),
         "resourcequota-controller" => has("ResourceQuota"),
@@ -148,6 +151,10 @@ impl Programs for Images {
         let name = container.name.clone();
         let start =
             lock(&self.observer).change_containers(&uid, |it| it.container_started(&uid, &name, index, version));
+        let is_awaited = workload.hook.as_ref().is_some_and(|hook| hook.is_awaited);
+        if is_awaited && workload.pod.containers.iter().any(|it| it.name == name) {
+            return Program::job(hooks::RUN_TIME, 0);
+        }
         if !never_ready {
             let observer = self.observer.clone();
             // The task dies with its node.

@@ -1,10 +1,12 @@
 //! Installs and upgrades an application, as Helm does.
 
 use super::admin::post;
+use super::hooks::Halt;
 use super::{Admin, TICK, release, webhooks};
 use crate::application::{Manifest, Placed};
 use crate::causes;
 use crate::course::{Cause, Defect};
+use crate::hooks::{self, Events, INSTALL};
 use crate::outcome::{Violation, Weakness};
 use crate::trials::RunError;
 use crate::workload::Kind;
@@ -16,6 +18,7 @@ use client::{JSON, Method};
 use rt::time::sleep;
 use serde_json::{Value, json};
 use simcluster::Component;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Admin {
     /// Creates the objects of a rendering, and waits until nothing changes any more. With `placing`, it stops that
@@ -27,17 +30,38 @@ impl Admin {
     ) -> Result<(), RunError> {
         self.observer().expect_rendering(version);
         let objects = release::render(&self.model, version);
-        placing.into_iter().for_each(|processes| processes.stop(Component::Scheduler));
         let (configurations, others): (Vec<_>, Vec<_>) =
             objects.iter().partition(|it| webhooks::is_configuration(it.kind()));
-        self.create_all(&others, &objects).await?;
+        if others.iter().any(|it| hooks::is_hook(it)) {
+            let is_given = |it: &&Manifest| it.origin.is_none() || it.kind() == "Namespace";
+            self.create_all(&Vec::from_iter(others.iter().copied().filter(is_given)), &objects).await?;
+        }
+        if !self.run_install_hooks(&objects, INSTALL[0]).await? {
+            return Ok(());
+        }
+        placing.into_iter().for_each(|processes| processes.stop(Component::Scheduler));
+        self.create_all(&Vec::from_iter(others.into_iter().filter(|it| !hooks::is_hook(it))), &objects).await?;
         if let Some(processes) = placing {
             self.place().await?;
             processes.restart(Component::Scheduler);
         }
+        if !self.run_install_hooks(&objects, INSTALL[1]).await? {
+            return Ok(());
+        }
         self.settle().await;
         // In a real installation, the first pods race with the webhooks that they serve, and usually win.
-        self.create_all(&configurations, &objects).await
+        self.create_all(&Vec::from_iter(configurations.into_iter().filter(|it| hooks::is_lasting(it))), &objects).await
+    }
+
+    /// Returns false if a hook never completes.
+    async fn run_install_hooks(&self, objects: &[Manifest], event: &str) -> Result<bool, RunError> {
+        match self.run_hooks(objects, event).await {
+            Ok(()) => Ok(true),
+            Err(Halt::Unfinished) => Ok(false),
+            Err(Halt::Refused(hook, error)) => {
+                Err(RunError::Refused { subject: hook.subject(), message: error.to_string() })
+            }
+        }
     }
 
     async fn create_all(&self, manifests: &[&Manifest], rendering: &[Manifest]) -> Result<(), RunError> {
@@ -99,22 +123,44 @@ impl Admin {
         post(&self.client, &(Pod::resource().path(pod.namespace(), pod.name()) + "/binding"), &binding).await
     }
 
+    /// Upgrades or rolls back to `new`, with its hooks for these events. Returns the refusals.
+    pub(crate) async fn release(&self, old: &[Manifest], new: &[Manifest], [before, after]: Events) -> Vec<Defect> {
+        let refusals_of = |halt| match halt {
+            Halt::Refused(hook, error) => vec![self.refusal(hook, &error)],
+            Halt::Unfinished => Vec::new(),
+        };
+        if let Err(halt) = self.run_hooks(new, before).await {
+            return refusals_of(halt);
+        }
+        let (hooks, ordinary): (Vec<_>, Vec<_>) = new.iter().cloned().partition(hooks::is_hook);
+        // A hook may have deleted the ordinary object of the same name, which is then created again.
+        let twins = &paths(&hooks) & &paths(&ordinary);
+        let old: Vec<_> = old.iter().filter(|it| !twins.contains(&it.path())).cloned().collect();
+        let refusals = self.apply(&old, &ordinary).await;
+        if !refusals.is_empty() {
+            return refusals;
+        }
+        self.run_hooks(new, after).await.map_or_else(refusals_of, |()| Vec::new())
+    }
+
     /// Creates and patches the objects of `new`, and then deletes those that only `old` has. Returns the refusals,
     /// after which nothing is deleted.
-    pub(crate) async fn upgrade(&self, old: &[Manifest], new: &[Manifest]) -> Vec<Defect> {
+    pub(crate) async fn apply(&self, old: &[Manifest], new: &[Manifest]) -> Vec<Defect> {
         let mut refusals = Vec::new();
+        let by_path: BTreeMap<_, _> = old.iter().map(|it| (it.path(), it)).collect();
         for manifest in new.iter().filter(|it| it.kind() != "Job") {
-            let result = match old.iter().find(|it| it.path() == manifest.path()) {
+            let result = match by_path.get(&manifest.path()) {
                 Some(before) => self.update(before, manifest).await,
                 None => self.create(manifest).await,
             };
             refusals.extend(result.err().map(|error| self.refusal(manifest, &error)));
         }
         if refusals.is_empty() {
-            // Stand-ins are not part of the chart.
+            let remaining = paths(new);
+            // Stand-ins and hooks are not part of the release.
             let is_deleted = |it: &&Manifest| {
                 let is_kept = it.object["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep";
-                it.origin.is_some() && !is_kept && new.iter().all(|other| other.path() != it.path())
+                it.origin.is_some() && !hooks::is_hook(it) && !is_kept && !remaining.contains(&it.path())
             };
             for manifest in old.iter().filter(is_deleted) {
                 refusals.extend(self.delete(&manifest.path()).await.err().map(|error| self.refusal(manifest, &error)));
@@ -123,7 +169,7 @@ impl Admin {
         refusals
     }
 
-    async fn create(&self, manifest: &Manifest) -> Result<(), client::Error> {
+    pub(super) async fn create(&self, manifest: &Manifest) -> Result<(), client::Error> {
         let collection = manifest.resource().path(manifest.namespace(), "");
         match self.send(Method::POST, &collection, JSON, &manifest.object).await {
             Err(error) if error.is_already_exists() => Ok(()),
@@ -166,7 +212,8 @@ impl Admin {
     }
 
     pub(crate) fn refusal(&self, manifest: &Manifest, error: &client::Error) -> Defect {
-        let subject = self.model.subjects().position(|it| manifest.is(it)).unwrap_or(0);
+        let subject =
+            self.model.subjects().position(|it| manifest.is(it)).unwrap_or_else(|| self.model.first_workload());
         let effect = format!("the API server refuses the change of {}", manifest.subject());
         let cause = causes::of_webhook(&self.observer(), &effect).unwrap_or_else(|| {
             let selected = subject.checked_sub(self.model.workloads.len()).map(|it| &self.model.services[it].workloads);
@@ -180,4 +227,8 @@ impl Admin {
         });
         Defect { subject, violation: Violation::UpgradeRefused, cause }
     }
+}
+
+fn paths(objects: &[Manifest]) -> BTreeSet<String> {
+    objects.iter().map(Manifest::path).collect()
 }

@@ -3,6 +3,7 @@
 
 mod admin;
 pub(crate) mod components;
+mod hooks;
 mod install;
 pub(crate) mod release;
 pub(crate) mod volumes;

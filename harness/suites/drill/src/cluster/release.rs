@@ -2,6 +2,7 @@
 
 use super::webhooks;
 use crate::application::{Manifest, type_of};
+use crate::hooks::Hook;
 use crate::workload::containers::{Version, hollow_object};
 use crate::workload::{Kind, Model};
 use api::schema::{self, Field, Type};
@@ -36,6 +37,10 @@ pub(crate) fn render_later(model: &Model, objects: &[Manifest]) -> Vec<Manifest>
 
 fn render_object(model: &Model, manifest: &Manifest, version: Version) -> Option<Value> {
     let mut object = manifest.object.clone();
+    let is_awaited = Hook::of(manifest).is_some_and(|hook| hook.is_awaited);
+    if is_awaited && version == Version::Previous {
+        return None;
+    }
     match (model.workloads.iter().enumerate().find(|(_, it)| manifest.is(&it.subject)), manifest.kind()) {
         (Some((index, job)), "Job" | "CronJob") if version != Version::Previous => {
             let mut template = hollow_object(model, &job.manifest, index, Version::First)
@@ -48,9 +53,13 @@ fn render_object(model: &Model, manifest: &Manifest, version: Version) -> Option
                 });
             }
             // The names of a Job and a CronJob may be equal.
-            let metadata =
+            let mut metadata =
                 json!({"name": format!("{:.50}-{index}", manifest.name()), "namespace": manifest.namespace()});
-            let spec = json!({"backoffLimit": JOB_BACKOFF_LIMIT, "template": template});
+            let mut spec = json!({"backoffLimit": JOB_BACKOFF_LIMIT, "template": template});
+            if is_awaited {
+                metadata = object["metadata"].take();
+                spec["ttlSecondsAfterFinished"] = object["spec"]["ttlSecondsAfterFinished"].take();
+            }
             return Some(json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec}));
         }
         (_, "Job" | "CronJob") => return None,

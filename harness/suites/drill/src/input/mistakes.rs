@@ -3,6 +3,7 @@
 use super::stand_ins::{missing_configuration, mounted_claims};
 use super::{Key, WORKLOADS, key, text};
 use crate::application::{Manifest, Mistake};
+use crate::hooks::{self, Hook, UPGRADE};
 use crate::outcome::{Subject, Violation, Weakness};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,18 +20,25 @@ pub(super) struct Release {
     hashes: BTreeMap<Key, u64>,
     /// The objects whose hash must not change.
     immutable: BTreeSet<Key>,
+    /// All objects, including hooks.
+    all: BTreeSet<Key>,
+    /// The objects that hooks need before an upgrade has applied them.
+    needed_early: BTreeSet<(Subject, Key)>,
 }
 
 /// The objects of a rendering that are not from a cluster, before redaction.
 pub(super) type Objects<'a> = BTreeMap<Key, &'a Manifest>;
 
 impl Release {
-    pub(super) fn of(objects: &Objects<'_>) -> Self {
-        let mut release = Self::default();
+    pub(super) fn of(objects: &Objects<'_>, needed_early: BTreeSet<(Subject, Key)>) -> Self {
+        let mut release = Self { all: objects.keys().cloned().collect(), needed_early, ..Self::default() };
+        // An upgrade deletes an object that has become a hook, and only a later hook brings it back.
+        let is_lacking =
+            |key: &Key| objects.get(key).is_none_or(|it| Hook::of(it).is_some_and(|hook| !hook.runs_at(UPGRADE[1])));
         for (own, manifest) in objects {
             let object = &manifest.object;
             let annotations = &object["metadata"]["annotations"];
-            if !annotations["helm.sh/hook"].is_null() {
+            if hooks::is_hook(manifest) {
                 continue;
             }
             if annotations["helm.sh/resource-policy"] != "keep" {
@@ -44,7 +52,7 @@ impl Release {
                 // A Job that deletes itself is created again.
                 "Job" => (manifest.template().clone(), object["spec"]["ttlSecondsAfterFinished"].is_null()),
                 kind if WORKLOADS.contains(&kind) => {
-                    let lacking = needs(manifest).into_iter().filter(|it| !objects.contains_key(it));
+                    let lacking = needs(manifest).into_iter().filter(is_lacking);
                     release.lacking.extend(lacking.map(|it| (manifest.subject(), it)));
                     continue;
                 }
@@ -77,12 +85,20 @@ impl Release {
                 is_of_upgrade: true,
             }
         });
-        deleted.chain(refused).collect()
+        let added = self.needed_early.iter().filter(|(_, needed)| !old.all.contains(needed));
+        let added = added.map(|(subject, [kind, _, name])| Mistake {
+            subject: subject.clone(),
+            violation: Violation::CannotStart,
+            weakness: Weakness::Hook,
+            text: format!("they need {kind} {name}, which the upgrade creates only after this pre-upgrade hook"),
+            is_of_upgrade: true,
+        });
+        deleted.chain(refused).chain(added).collect()
     }
 }
 
 /// Returns the objects without which a workload's pods do not start.
-fn needs(workload: &Manifest) -> BTreeSet<Key> {
+pub(super) fn needs(workload: &Manifest) -> BTreeSet<Key> {
     let spec = workload.pod_spec();
     let namespace = workload.namespace();
     let mut needed = mounted_claims(workload);
@@ -95,15 +111,17 @@ fn needs(workload: &Manifest) -> BTreeSet<Key> {
     needed
 }
 
+/// Returns whether an object is a workload that drills judge.
+pub(super) fn is_drilled(manifest: &Manifest) -> bool {
+    WORKLOADS.contains(&manifest.kind()) && hooks::is_lasting(manifest)
+}
+
 /// Returns the mistakes within one rendering.
 pub(super) fn find(objects: &Objects<'_>) -> Vec<Mistake> {
     let mut mistakes = Vec::new();
     let autoscalers: Vec<Manifest> =
         objects.values().filter(|it| it.kind() == "HorizontalPodAutoscaler").map(|it| (*it).clone()).collect();
-    let is_drilled = |it: &&&Manifest| {
-        WORKLOADS.contains(&it.kind()) && it.object["metadata"]["annotations"]["helm.sh/hook"].is_null()
-    };
-    let workloads = || objects.values().filter(is_drilled);
+    let workloads = || objects.values().filter(|it| is_drilled(it));
     let mut add = |workload: &Manifest, violation, text| {
         let subject = workload.subject();
         mistakes.push(Mistake { subject, violation, weakness: Weakness::MissingObject, text, is_of_upgrade: false });

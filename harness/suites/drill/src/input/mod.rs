@@ -17,6 +17,8 @@ mod conditions;
 mod custom;
 mod derive;
 mod documents;
+mod guesses;
+mod lifetimes;
 mod mistakes;
 mod nodes;
 mod operator_pods;
@@ -34,6 +36,7 @@ pub(crate) use custom::{DEPLOYMENT_HASH_LABEL, ROLLOUT_HASH_LABEL, rename_label_
 pub(crate) use scenario::{Input, Operation};
 
 use crate::application::{Application, Manifest, Mistake, Placed};
+use crate::hooks;
 use crate::outcome::Unjudged;
 use crate::settings::{Settings, Timing};
 use serde_json::{Value, json};
@@ -205,6 +208,14 @@ impl Snapshot {
             self.mistakes.extend(self.release.upgrade_from(&previous.release));
         }
         previous.objects.retain(|it| it.kind() != "Node");
+        // `helm get manifest` prints no hooks.
+        if !previous.objects.iter().any(hooks::is_hook) {
+            let known: BTreeSet<Key> = previous.objects.iter().map(Manifest::key).collect();
+            let lacking = self.objects.iter().filter(|it| hooks::is_hook(it) && !known.contains(&it.key()));
+            let names = lacking.clone().map(Manifest::title).collect();
+            previous.objects.extend(lacking.cloned());
+            self.assumptions.extend(listed("The old rendering has no hooks, and is assumed to have had these", names));
+        }
         if previous.is_saved {
             for volume in previous.objects.iter_mut().filter(|it| it.kind().starts_with("PersistentVolume")) {
                 volume.object["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
@@ -293,7 +304,7 @@ fn creation_rank(kind: &str) -> Option<usize> {
 }
 
 fn general_assumptions(settings: &Settings) -> Vec<String> {
-    let Timing { start_seconds, shutdown_seconds } = settings.timing;
+    let Timing { start_seconds, shutdown_seconds, .. } = settings.timing;
     let exceptions = if settings.timings.is_empty() { "" } else { ", unless the settings name their workload" };
     vec![
         "The application's code does not run, and neither do operators.".to_owned(),

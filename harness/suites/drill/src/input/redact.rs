@@ -5,6 +5,7 @@
 
 use super::{TEMPLATE_CHANGED, WEBHOOKS, items, items_mut, remove, text};
 use crate::application::{DECLARED_KIND, Manifest, VOLUME_DRIVER};
+use crate::hooks;
 use serde_json::{Value, json};
 
 const ANNOTATIONS: [&str; 5] = [
@@ -35,7 +36,13 @@ pub(super) fn redact(manifest: &mut Manifest) {
     let kind = manifest.kind().to_owned();
     let is_live = manifest.is_live();
     let template = manifest.template_pointer();
+    let is_live_hook = is_live && hooks::is_hook(manifest);
     let object = &mut manifest.object;
+    // A cluster does not show which of its hooks the next release has, and no upgrade removes one that it lacks.
+    if is_live_hook {
+        remove(&mut object["metadata"]["annotations"], &hooks::ANNOTATIONS);
+        object["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
+    }
     metadata(object);
     match kind.as_str() {
         "Node" => {
@@ -75,7 +82,7 @@ fn keep(value: &mut Value, pointer: &str, fields: &str) {
 
 fn metadata(object: &mut Value) {
     keep(object, "/metadata", "annotations labels name namespace");
-    keep(object, "/metadata/annotations", &ANNOTATIONS.join(" "));
+    keep(object, "/metadata/annotations", &[&ANNOTATIONS[..], &hooks::ANNOTATIONS].concat().join(" "));
     if object["metadata"]["annotations"] == json!({}) {
         remove(&mut object["metadata"], &["annotations"]);
     }

@@ -4,17 +4,21 @@ use super::documents::Document;
 use super::mistakes::{self, Objects, Release};
 use super::redact::{redact, sleep_seconds};
 use super::{
-    InputError, Key, Options, Snapshot, WEBHOOKS, WORKLOADS, custom, items, key, listed, nodes, remove, stand_ins,
-    text, validate,
+    InputError, Key, Options, Snapshot, WEBHOOKS, WORKLOADS, custom, guesses, items, key, lifetimes, listed, nodes,
+    remove, stand_ins, text, validate,
 };
 use crate::application::{Manifest, Placed};
+use crate::hooks::{self, Hook, INSTALL, ROLLBACK, UPGRADE};
 use crate::outcome::{Subject, Unjudged};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NO_EFFECT: &str = "Kinds without an effect on drills are left out";
-const HOOKS: &str = "Helm's hooks and tests are left out";
+const HOOKS: &str = "Helm's tests and other hooks that no drill runs are left out";
 const OPERATOR: &str = "an operator creates its pods; describe them with [[pods]] in --settings";
+
+/// The simulated kinds without which a pod cannot start.
+const NEEDED: [&str; 4] = ["PersistentVolumeClaim", "PriorityClass", "RuntimeClass", "ServiceAccount"];
 
 /// The parts of the input that a drill leaves out or changes.
 #[derive(Default)]
@@ -57,12 +61,15 @@ impl Snapshot {
         options: &Options,
     ) -> Result<Self, InputError> {
         let mut notes = Notes::default();
-        let mut all = decode(custom::translate(documents, options)?, options, &mut notes)?;
+        let (mut all, twins) = decode(custom::translate(documents, options)?, options, &mut notes)?;
         drop_external_webhooks(&mut all, &mut notes);
         let written = all.iter().filter(|(_, it)| !it.manifest.is_live());
         let written: Objects<'_> = written.map(|(key, it)| (key.clone(), &it.manifest)).collect();
         self.mistakes.extend(mistakes::find(&written));
-        self.release = Release::of(&written);
+        self.mistakes.extend(guesses::find(&written));
+        let with_twins: Vec<_> = written.values().copied().chain(twins.iter().map(|it| &it.manifest)).collect();
+        self.mistakes.extend(lifetimes::find(&with_twins));
+        self.release = Release::of(&written, lifetimes::needed_before_upgrade(&with_twins));
         let mut created = Vec::new();
         for Document { manifest, .. } in all.values() {
             match role(manifest, &all) {
@@ -85,7 +92,13 @@ impl Snapshot {
                 }
             }
         }
-        for mut document in created.iter().filter_map(|key| all.remove(key)) {
+        // Pods may need the twins of these kinds. Any other would be a second subject of the same name.
+        let (twins, others): (Vec<_>, Vec<_>) =
+            twins.into_iter().partition(|it| NEEDED.contains(&it.manifest.kind()) && is_run(&it.manifest));
+        for other in others.iter().filter(|it| validate::matters(it.manifest.kind())) {
+            notes.add("Hooks that have the name of another object are left out", other.manifest.title());
+        }
+        for mut document in created.iter().filter_map(|key| all.remove(key)).chain(twins) {
             if WORKLOADS.contains(&document.manifest.kind()) {
                 let hash = rt::hash::fnv64(document.manifest.template().to_string());
                 self.template_hashes.insert(document.manifest.key(), hash);
@@ -108,9 +121,16 @@ impl Snapshot {
     }
 }
 
-/// Returns the objects of built-in kinds, each once, with name and namespace.
-fn decode(documents: Vec<Document>, options: &Options, notes: &mut Notes) -> Result<Documents, InputError> {
-    let (mut all, mut generated) = (Documents::new(), BTreeMap::new());
+/// Returns the objects of built-in kinds, each once, with name and namespace. Also returns the twins: the hooks that
+/// have the name of one of those objects.
+fn decode(
+    documents: Vec<Document>,
+    options: &Options,
+    notes: &mut Notes,
+) -> Result<(Documents, Vec<Document>), InputError> {
+    let mut all = Documents::new();
+    let mut twins = Vec::new();
+    let mut generated = BTreeMap::new();
     for mut document in documents {
         let (kind, is_live) = (document.manifest.kind().to_owned(), document.manifest.is_live());
         let Some(resource) = validate::resource(&document)? else {
@@ -148,13 +168,33 @@ fn decode(documents: Vec<Document>, options: &Options, notes: &mut Notes) -> Res
         if !is_live {
             validate::check(&document, resource)?;
         }
-        let manifest = &document.manifest;
-        if all.get(&manifest.key()).is_some_and(|earlier| earlier.manifest.object != manifest.object) {
-            notes.add("The last of several definitions counts, as with kubectl apply", manifest.title());
-        }
-        all.insert(manifest.key(), document);
+        twins.extend(insert(&mut all, document, notes));
     }
-    Ok(all)
+    Ok((all, twins))
+}
+
+/// Adds an object. Returns the hook that has to give way, if two have the same name.
+fn insert(all: &mut Documents, document: Document, notes: &mut Notes) -> Option<Document> {
+    let manifest = &document.manifest;
+    let rank = |it: &Manifest| Hook::of(it).map_or(3, |hook| u8::from(hook.runs_in(INSTALL)) + u8::from(is_run(it)));
+    match all.get(&manifest.key()).map(|it| &it.manifest) {
+        Some(earlier) if earlier.object == manifest.object => {}
+        Some(earlier) if hooks::is_hook(manifest) && rank(manifest) <= rank(earlier) => return Some(document),
+        Some(earlier) if hooks::is_hook(earlier) => return all.insert(manifest.key(), document),
+        Some(_) => notes.add("The last of several definitions counts, as with kubectl apply", manifest.title()),
+        None => {}
+    }
+    all.insert(manifest.key(), document);
+    None
+}
+
+/// Returns false for the hooks that no drill creates.
+fn is_run(manifest: &Manifest) -> bool {
+    Hook::of(manifest).is_none_or(|hook| match manifest.kind() {
+        _ if manifest.is_live() => !hook.is_awaited,
+        "CronJob" => hook.is_lasting(),
+        _ => [INSTALL, UPGRADE, ROLLBACK].into_iter().any(|events| hook.runs_in(events)),
+    })
 }
 
 /// Removes the webhooks that no Service of the input serves, since no drill can take them down.
@@ -185,7 +225,6 @@ fn drop_external_webhooks(all: &mut Documents, notes: &mut Notes) {
 fn role(manifest: &Manifest, all: &Documents) -> Role {
     let (kind, object) = (manifest.kind(), &manifest.object);
     let (spec, owner) = (&object["spec"], controller(manifest));
-    let hook = text(&object["metadata"]["annotations"]["helm.sh/hook"]);
     let claim = key("PersistentVolumeClaim", text(&spec["claimRef"]["namespace"]), text(&spec["claimRef"]["name"]));
     let is_unready = |condition: &Value| condition["type"] == "Ready" && condition["status"] != "True";
     match (kind, owner) {
@@ -193,10 +232,7 @@ fn role(manifest: &Manifest, all: &Documents) -> Role {
         ("ConfigMap" | "Secret" | "ControllerRevision" | "Endpoints" | "EndpointSlice" | "Event", _) => Role::Implied,
         ("Job", Some(_)) | ("Pod", Some(("Job", _))) | ("PersistentVolumeClaim", Some(("Pod", _))) => Role::Implied,
         _ if !validate::matters(kind) => Role::LeftOut(NO_EFFECT, kind.to_owned()),
-        // The objects of install hooks stay in the cluster, but their pods end.
-        _ if !hook.is_empty() && (matches!(kind, "Pod" | "Job") || !hook.contains("install")) => {
-            Role::LeftOut(HOOKS, manifest.title())
-        }
+        _ if !is_run(manifest) => Role::LeftOut(HOOKS, manifest.title()),
         _ if WEBHOOKS.contains(&kind) && items(&object["webhooks"]).is_empty() => Role::Implied,
         ("HorizontalPodAutoscaler", _) if !has_target(manifest, all) => {
             Role::LeftOut("Autoscalers of missing workloads are left out", manifest.name().to_owned())
@@ -264,6 +300,9 @@ fn note_changes(manifest: &Manifest, all: &Documents, notes: &mut Notes) {
     if manifest.object["spec"]["unschedulable"] == true {
         notes.add("Cordoned nodes stay closed to new pods, by a taint", manifest.name());
     }
+    if hooks::is_hook(manifest) && !manifest.is_live() {
+        notes.add("Hooks run as in Helm without --wait, and their Jobs succeed", manifest.title());
+    }
     if manifest.declared_kind() == "Rollout" {
         notes.add("Rollouts run as Deployments, without steps, analysis and traffic routing", manifest.name());
     }
@@ -296,7 +335,7 @@ fn note_changes(manifest: &Manifest, all: &Documents, notes: &mut Notes) {
     }
     if !manifest.is_live() {
         let find = |kind: &str, name: &str| all.get(&key(kind, manifest.namespace(), name)).map(|it| &it.manifest);
-        let is_reported = |it: &stand_ins::Missing| it.is_certain && WORKLOADS.contains(&manifest.kind());
+        let is_reported = |it: &stand_ins::Missing| it.is_certain && mistakes::is_drilled(manifest);
         for missing in stand_ins::missing_configuration(spec, &find).iter().filter(|it| !is_reported(it)) {
             notes.add("Missing configuration is assumed to exist", missing.to_string());
         }

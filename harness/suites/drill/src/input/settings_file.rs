@@ -169,6 +169,7 @@ impl SettingsFile {
         let timing = |start: Option<Seconds>, shutdown: Option<Seconds>, usual: Timing| Timing {
             start_seconds: start.map_or(usual.start_seconds, |it| it.0),
             shutdown_seconds: shutdown.map_or(usual.shutdown_seconds, |it| it.0),
+            is_start_assumed: start.is_none() && usual.is_start_assumed,
         };
         let usual = timing(self.content.start_seconds, self.content.shutdown_seconds, Timing::default());
         let mut settings = Settings { timing: usual, strict: self.content.strict, ..Settings::default() };

@@ -2,6 +2,7 @@
 
 use super::{Key, WORKLOADS, items, items_mut, key, listed, remove, text};
 use crate::application::{Machine, Manifest, VOLUME_DRIVER};
+use crate::hooks::{self, Hook, INSTALL};
 use api::codec::Decode;
 use api::core::v1::PersistentVolume;
 use serde_json::{Value, json};
@@ -18,13 +19,16 @@ pub(super) fn add(objects: &mut Vec<Manifest>, nodes: &[Machine], shared: &BTree
     let mut names = replace_volumes(objects, nodes);
     let mut shared_names = BTreeSet::new();
     let has_default = objects.iter().any(|it| it.object["metadata"]["annotations"][IS_DEFAULT_CLASS] == "true");
-    let mut known: BTreeSet<Key> = objects.iter().map(Manifest::key).collect();
+    let is_installed = |it: &Manifest| Hook::of(it).is_none_or(|hook| hook.runs_in(INSTALL));
+    let mut known: BTreeSet<Key> = objects.iter().filter(|it| is_installed(it)).map(Manifest::key).collect();
+    let later: BTreeSet<Key> = objects.iter().filter(|it| !is_installed(it)).map(Manifest::key).collect();
     // A stand-in can need another, so the list grows while it is read.
     let mut next = 0;
     while let Some(manifest) = objects.get_mut(next) {
         next += 1;
+        let is_later = !is_installed(manifest);
         for reference in references(manifest, has_default) {
-            if known.insert(reference.clone()) {
+            if !(is_later && later.contains(&reference)) && known.insert(reference.clone()) {
                 let mut manifest = Manifest { object: stand_in(&reference), origin: None };
                 if shared.contains(&reference) {
                     manifest.object["spec"]["accessModes"] = json!(["ReadWriteMany"]);
@@ -43,7 +47,7 @@ pub(super) fn add(objects: &mut Vec<Manifest>, nodes: &[Machine], shared: &BTree
 /// Returns the claims that more than one pod of a rendering's workloads can mount.
 pub(super) fn shared_claims(objects: &[Manifest]) -> BTreeSet<Key> {
     let mut pods = BTreeMap::<Key, u64>::new();
-    for workload in objects.iter().filter(|it| WORKLOADS.contains(&it.kind())) {
+    for workload in objects.iter().filter(|it| WORKLOADS.contains(&it.kind()) || hooks::is_hook(it)) {
         let autoscaled = workload.autoscaler_among(objects).and_then(|it| it.object["spec"]["maxReplicas"].as_u64());
         let count = match workload.kind() {
             "DaemonSet" => 2,

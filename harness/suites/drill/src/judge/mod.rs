@@ -67,7 +67,11 @@ pub(crate) fn severity(model: &Model, violation: Violation) -> Severity {
 fn is_warning(violation: Violation) -> bool {
     matches!(
         violation,
-        Violation::Unavailable | Violation::UnprotectedDrain | Violation::LostRequests | Violation::Suspect
+        Violation::Misrouted
+            | Violation::Unavailable
+            | Violation::UnprotectedDrain
+            | Violation::LostRequests
+            | Violation::Suspect
     )
 }
 
@@ -83,7 +87,7 @@ fn of_workload(model: &Model, run: &Run, subject: usize) -> Vec<(Violation, Caus
     let floor = floor_in(model, run, subject);
     let mut found = Vec::new();
     if floor.is_some_and(|floor| course.fewest() < floor) {
-        let cause = course.reset_from.map_or_else(|| cause_of_loss(run, subject), |_| reset(model, subject));
+        let cause = course.reset_from.map_or_else(|| cause_of_loss(run, subject, limits), |_| reset(model, subject));
         found.push((Violation::TooFewReady, cause));
     }
     if limits.max_heal_seconds.is_some_and(|limit| course.heal_ms().is_none_or(|ms| exceeds(ms, limit))) {
@@ -92,7 +96,7 @@ fn of_workload(model: &Model, run: &Run, subject: usize) -> Vec<(Violation, Caus
     let mut services = run.courses[model.workloads.len()..].iter();
     if floor.is_none() && !services.any(|it| it.workloads.contains(&subject)) && is_out(run, subject, limits) {
         let violation = if limits.max_outage_seconds.is_some() { Violation::Outage } else { Violation::Unavailable };
-        found.push((violation, cause_of_loss(run, subject)));
+        found.push((violation, cause_of_loss(run, subject, limits)));
     }
     found
 }
@@ -102,13 +106,14 @@ fn of_service(model: &Model, run: &Run, subject: usize) -> Vec<(Violation, Cause
     let limits = limits(model, &run.case, subject);
     let mut found = Vec::new();
     if is_out(run, subject, limits) {
-        found.push((Violation::Outage, cause_of_loss(run, subject)));
+        found.push((Violation::Outage, cause_of_loss(run, subject, limits)));
     } else if let Some(workload) = course.workloads.first().copied()
         && limits.max_outage_seconds.is_none()
         && drained_within_ms(run, subject).is_some()
+        && (course.replicas == 1 || course.workloads.iter().all(|it| !model.is_protected(&model.workloads[*it])))
     {
-        let text = causes::missing_budget(&model.workloads[workload]);
-        found.push((Violation::UnprotectedDrain, Cause { workload, weakness: Weakness::LooseBudget, text }));
+        let (weakness, text) = causes::of_evictions(&model.workloads[workload], course.replicas);
+        found.push((Violation::UnprotectedDrain, Cause { workload, weakness, text }));
     }
     if exceeds(course.lost_requests_ms(), limits.max_outage_seconds.unwrap_or(0)) {
         found.extend(course.lost_requests.iter().map(|(cause, _)| (Violation::LostRequests, cause.clone())));
@@ -125,16 +130,20 @@ fn is_out(run: &Run, subject: usize, limits: Limits) -> bool {
     course.last() == 0 || exceeds(course.outage_ms(run.duration_ms), limits.max_outage_seconds.unwrap_or(0))
 }
 
-/// Returns the time in which a drain stopped all pods of a Service, if no budget protects any of them.
+/// Returns the time in which a drain stopped all pods of a Service, if it did.
 fn drained_within_ms(run: &Run, subject: usize) -> Option<u64> {
-    let mut workloads = run.courses[subject].workloads.iter();
-    workloads.try_fold(0, |longest: u64, it| Some(longest.max(run.courses[*it].drained_within_ms?)))
+    let periods = run.courses[subject].workloads.iter().map(|it| run.courses[*it].drained_ms.as_ref());
+    let periods: Vec<_> = periods.collect::<Option<_>>()?;
+    Some(periods.iter().map(|it| it.end).max()? - periods.iter().map(|it| it.start).min()?)
 }
 
-fn cause_of_loss(run: &Run, subject: usize) -> Cause {
+fn cause_of_loss(run: &Run, subject: usize, limits: Limits) -> Cause {
     let course = &run.courses[subject];
-    // A webhook that blocks new pods makes any loss permanent, which matters more than the loss.
-    let deadlock = run.obstacle(subject).filter(|it| it.weakness == Weakness::Webhook);
+    // A webhook that blocks new pods makes any loss permanent, which matters more than the loss. So does any known
+    // obstacle if the user accepts an outage that ends.
+    let is_accepted = limits.max_outage_seconds.is_some() && course.last() == 0;
+    let matters = |it: &&Cause| it.weakness == Weakness::Webhook || (is_accepted && it.weakness != Weakness::Other);
+    let deadlock = run.obstacle(subject).filter(matters);
     deadlock.or(course.loss.as_ref()).cloned().unwrap_or_else(|| {
         let workload = course.workloads.first().copied().unwrap_or(subject);
         Cause { workload, weakness: Weakness::Other, text: "it has too few replicas to begin with".to_owned() }
@@ -187,17 +196,17 @@ fn harm(Failure { run, subject, violation, .. }: &Failure<'_>) -> (u8, u64) {
     let course = &run.courses[*subject];
     let missing = u64::from(course.replicas.saturating_sub(course.fewest()));
     match violation {
-        Violation::NotUp | Violation::CannotStart => (13, 0),
-        Violation::Unreachable => (12, 0),
-        Violation::Outage if course.last() == 0 => (11, 0),
-        Violation::TooFewReady if course.heal_ms().is_none() => (10, missing),
-        Violation::Misrouted => (9, 0),
+        Violation::NotUp | Violation::CannotStart => (12, 0),
+        Violation::Unreachable => (11, 0),
+        Violation::Outage if course.last() == 0 => (10, 0),
+        Violation::TooFewReady if course.heal_ms().is_none() => (9, missing),
         Violation::Outage => (8, course.outage_ms(run.duration_ms)),
         Violation::TooFewReady => (7, missing),
         Violation::UpgradeRefused => (6, 0),
         Violation::DrainStuck => (5, 1),
         Violation::RolloutStuck => (5, 0),
         Violation::SlowHealing => (4, course.heal_ms().unwrap_or(u64::MAX)),
+        Violation::Misrouted => (3, 2),
         Violation::Suspect => (3, 1),
         Violation::Unavailable if course.last() == 0 => (3, 0),
         Violation::Unavailable => (2, course.outage_ms(run.duration_ms)),

@@ -3,9 +3,10 @@
 use super::wording::{effect, explain, occasion};
 use super::{Failure, failures, floor_in, group, severity};
 use crate::course::Run;
+use crate::hooks;
 use crate::outcome::{Answer, Drill, Finding, Outcome, Subject, Timeline, Unjudged, Violation, Weakness};
 use crate::trials::{DRAIN_PAUSE, Options, RunError};
-use crate::workload::{Kind, Model};
+use crate::workload::{Kind, Model, Service};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of causes in one row of measurements. Further ones differ only in names.
@@ -174,13 +175,20 @@ fn assumptions(model: &Model, options: &Options, drills: &[Drill]) -> Vec<String
     if !fixed.is_empty() && ran(&[Drill::Rollout, Drill::BadRollout]) {
         sentences.push(format!("Not rolled out, since a new template replaces no pods: {fixed}."));
     }
-    let members = (model.workloads.len()..model.subjects().count()).filter(|it| !model.is_judged(*it));
-    let members = names(members.map(|it| model.subject(it).clone()).collect());
+    let services = |is_it: fn(&Model, &Service) -> bool| {
+        names(model.services.iter().filter(|it| is_it(model, it)).map(|it| it.subject.clone()).collect())
+    };
+    let without_ports = services(Model::is_without_ports);
+    if !without_ports.is_empty() {
+        sentences.push(format!("Get no requests, since neither they nor their pods have a port: {without_ports}."));
+    }
+    let members = services(Model::is_address_of_member);
     if !members.is_empty() {
         sentences.push(format!("May be down with the one pod of a StatefulSet that they select: {members}."));
     }
     let jobs =
-        model.application.objects.iter().filter(|it| matches!(it.kind(), "Job" | "CronJob")).map(|it| it.subject());
+        model.application.objects.iter().filter(|it| matches!(it.kind(), "Job" | "CronJob") && hooks::is_lasting(it));
+    let jobs = jobs.map(|it| it.subject());
     let (running, idle): (Vec<_>, Vec<_>) = jobs.partition(|job| model.subjects().any(|it| it == job));
     if !running.is_empty() {
         sentences.push(format!("Selected by a Service or a budget, and assumed to be running: {}.", names(running)));

@@ -24,7 +24,7 @@ pub(crate) fn effect(model: &Model, Failure { run, subject, violation, cause }: 
         Violation::CannotStart => "cannot start pods".to_owned(),
         Violation::Suspect => "may not work as intended".to_owned(),
         Violation::Unreachable => "does not work even without faults".to_owned(),
-        Violation::Misrouted => "fails some requests even without faults".to_owned(),
+        Violation::Misrouted => "may fail some requests even without faults".to_owned(),
         Violation::UpgradeRefused => "cannot be upgraded".to_owned(),
         Violation::DrainStuck => "blocks a drain".to_owned(),
         Violation::RolloutStuck if run.case.drill == Some(Drill::Upgrade) => "never completes the upgrade".to_owned(),

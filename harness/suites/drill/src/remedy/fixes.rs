@@ -2,6 +2,8 @@
 
 use super::data::{is_unavoidable, owns_data, shares_disk};
 use super::patches::{self, Fix, as_declared, describe, domains, one_per_zone};
+use super::{Key, key};
+use crate::course::Cause;
 use crate::judge::{self, Failure};
 use crate::outcome::{Change, Violation, Weakness};
 use crate::trials::Trial;
@@ -22,6 +24,8 @@ pub(super) struct Fixes {
     withdrawn: BTreeSet<usize>,
     /// Number of nodes that are added to each zone.
     spare_nodes: usize,
+    /// The causes that have led to fixes, in that order, by the failure that they explain.
+    causes: BTreeMap<Key, Vec<Cause>>,
 }
 
 impl Fixes {
@@ -36,6 +40,10 @@ impl Fixes {
         let mut trials = BTreeSet::new();
         let mut lacking_room = None;
         for (failure, fix) in proposals {
+            let causes = self.causes.entry(key(failure)).or_default();
+            if causes.iter().all(|it| it.weakness != failure.cause.weakness) {
+                causes.push(failure.cause.clone());
+            }
             let fixes = self.by_workload.entry(failure.cause.workload).or_default();
             let fix = match fix {
                 // Nodes that are needed anyway may also make room for a surge.
@@ -69,17 +77,28 @@ impl Fixes {
         self.by_workload.len() < before
     }
 
+    /// Returns the causes of a failure whose fixes are applied.
+    pub(crate) fn causes_of(&self, failure: &Failure<'_>) -> impl Iterator<Item = &Cause> {
+        self.causes.get(&key(failure)).into_iter().flatten().filter(|it| self.changes_workload(it.workload))
+    }
+
     pub(crate) fn changes_workload(&self, workload: usize) -> bool {
         self.by_workload.contains_key(&workload)
     }
 
-    /// Returns the application with all fixes, or `None` if there are none or a patch does not apply.
-    pub(crate) fn apply(&self, model: &Model) -> Option<Model> {
+    /// Returns the application with all fixes, or `None` if there are none or a patch does not apply. The
+    /// `bystanders` have no pods in it.
+    pub(crate) fn apply(&self, model: &Model, bystanders: &[usize]) -> Option<Model> {
         self.by_workload.first_key_value()?;
         let mut application = model.application.clone();
         let changes = self.by_workload.keys().flat_map(|workload| self.patches(model, *workload).1);
         for change in changes.chain([Change::AddNodes { like: self.new_nodes(model) }]) {
             patches::apply(&mut application, change)?;
+        }
+        for manifest in application.objects.iter_mut().chain(&mut application.previous) {
+            if bystanders.iter().any(|it| manifest.is(model.subject(*it))) {
+                manifest.object["spec"]["replicas"] = 0.into();
+            }
         }
         Some(Model::new(application, model.settings.clone()))
     }
@@ -176,11 +195,13 @@ fn propose(model: &Model, failure: &Failure<'_>) -> Vec<Fix> {
         Weakness::ImpatientProbe => vec![Fix::SlowerProbe],
         Weakness::Toleration => vec![Fix::Toleration],
         Weakness::ReplicasReset => vec![Fix::NoReplicas],
+        Weakness::Hook => vec![Fix::NoHook],
         Weakness::NoPreStop => vec![Fix::PreStop],
         Weakness::GracePeriod => vec![Fix::GracePeriod],
         // Only the user knows the right labels, ports and steps of a migration.
         Weakness::MissingObject
         | Weakness::InvalidImage
+        | Weakness::EarlySidecar
         | Weakness::ZeroReplicas
         | Weakness::RemovedAddress
         | Weakness::UnreadyEndpoints

@@ -5,10 +5,12 @@
 //!               ▲────────────┴── one weakness hid another ────────┘
 //! ```
 //!
-//! The fixes of all workloads are tried together, so the cost does not grow with the number of findings.
+//! The fixes of all workloads are tried together, so the cost does not grow with the number of findings. Workloads
+//! that have nothing to do with any finding do not run.
 //!
 //! **Invariant:** no remedy adds replicas to a workload that owns data (`pods_with_data_never_get_more_replicas`).
 
+mod bystanders;
 mod data;
 mod fixes;
 mod patches;
@@ -27,6 +29,9 @@ use std::collections::BTreeSet;
 const MAX_PROBES: usize = 4;
 /// Limit of attempts on all trials, each of which costs as much as the drills.
 const MAX_ATTEMPTS: usize = 3;
+
+/// The subject, the violation and the drill of a flaw.
+type Key = (usize, Violation, Option<Drill>);
 
 /// Fixes, the application with them, and its runs.
 struct Attempt {
@@ -67,6 +72,9 @@ pub(crate) fn add(
         if !steps.is_empty() && group.iter().all(|failure| !left.contains(&key(failure))) {
             let summary = format!("For {}, {}.", model.subject(workload), enumeration(steps));
             finding.remedy = Some(Remedy { summary, changes, runs: tried.len() });
+            let mended = found.iter().flat_map(|it| it.fixes.causes_of(&group[0]));
+            let further = mended.filter(|it| it.workload == workload && it.weakness != finding.weakness);
+            finding.details.extend(further.map(|it| format!("The remedy also removes a further cause: {}.", it.text)));
         }
     }
     let summaries = outcome.findings.iter().filter_map(|it| Some(&it.remedy.as_ref()?.summary));
@@ -86,13 +94,16 @@ fn search(workers: Workers, model: &Model, trials: &[Trial], runs: &[Run]) -> an
     let known: BTreeSet<_> = flaws(model, runs).iter().map(key).collect();
     let mut fixes = Fixes::default();
     let mut best = None;
-    let mut probes = fixes.extend(model, &judge::failures(model, runs));
+    let failures = judge::failures(model, runs);
+    let bystanders = bystanders::find(model, &failures);
+    let attempt = |fixes: &Fixes, trials: &[Trial]| attempt(workers, model, fixes, &bystanders, trials);
+    let mut probes = fixes.extend(model, &failures);
     for _ in 0..MAX_ATTEMPTS {
         for _ in 0..MAX_PROBES {
-            let Some(tried) = attempt(workers, model, &fixes, &probes)? else { break };
+            let Some(tried) = attempt(&fixes, &probes)? else { break };
             probes = fixes.extend(model, &judge::failures(&tried.model, &tried.runs));
         }
-        let Some(tried) = attempt(workers, model, &fixes, trials)? else { break };
+        let Some(tried) = attempt(&fixes, trials)? else { break };
         let mut worse = flaws(&tried.model, &tried.runs);
         worse.retain(|flaw| !known.contains(&key(flaw)) && may_follow_from(model, &fixes, flaw));
         let harmed: Vec<usize> = worse.iter().map(|flaw| flaw.cause.workload).collect();
@@ -109,10 +120,18 @@ fn search(workers: Workers, model: &Model, trials: &[Trial], runs: &[Run]) -> an
 }
 
 /// Runs trials with the fixes. Returns `None` if there is nothing to try, or if the API server refuses a fix.
-fn attempt(workers: Workers, model: &Model, fixes: &Fixes, trials: &[Trial]) -> anyhow::Result<Option<Attempt>> {
+fn attempt(
+    workers: Workers,
+    model: &Model,
+    fixes: &Fixes,
+    bystanders: &[usize],
+    trials: &[Trial],
+) -> anyhow::Result<Option<Attempt>> {
     // Subjects must keep their numbers, but a Job counts as a workload only while a budget selects it.
     let is_comparable = |patched: &Model| patched.subjects().eq(model.subjects());
-    let Some(model) = fixes.apply(model).filter(|it| !trials.is_empty() && is_comparable(it)) else { return Ok(None) };
+    let Some(model) = fixes.apply(model, bystanders).filter(|it| !trials.is_empty() && is_comparable(it)) else {
+        return Ok(None);
+    };
     match simulate_all(workers, "installations with remedies", &model, trials)? {
         Ok((_, runs)) => Ok(Some(Attempt { fixes: fixes.clone(), model, runs })),
         Err(RunError::Refused { .. } | RunError::Input(_)) => Ok(None),
@@ -132,7 +151,7 @@ fn flaws<'a>(model: &Model, runs: &'a [Run]) -> Vec<Failure<'a>> {
 }
 
 /// Returns the identity of a flaw. A storm hits other nodes once pods differ, so it counts as the loss of a node.
-fn key(flaw: &Failure<'_>) -> (usize, Violation, Option<Drill>) {
+fn key(flaw: &Failure<'_>) -> Key {
     let drill = flaw.run.case.drill.map(|drill| if drill == Drill::Storm { Drill::NodeLoss } else { drill });
     (flaw.subject, flaw.violation, drill)
 }

@@ -2,6 +2,7 @@
 
 use super::data::{owns_data, shares_disk};
 use crate::application::{Application, HOST_LABEL, Machine, Manifest, ZONE_LABEL};
+use crate::hooks::{self, Hook};
 use crate::input::{DEPLOYMENT_HASH_LABEL, ROLLOUT_HASH_LABEL, rename_label_key};
 use crate::outcome::Change;
 use crate::workload::ports::{service_ports, target_of};
@@ -24,6 +25,8 @@ pub(super) enum Fix {
     Budget,
     /// Only one of several budgets stays.
     OneBudget,
+    /// A workload is no longer a hook.
+    NoHook,
     /// The autoscaler alone sets the replicas.
     NoReplicas,
     Recreate,
@@ -62,6 +65,7 @@ pub(super) fn describe(model: &Model, index: usize, fix: Fix) -> Option<Descript
         _ if !is_editable => return None,
         Fix::Budget => return budget(model, workload),
         Fix::OneBudget => return one_budget(model, workload),
+        Fix::NoHook => return no_hook(workload),
         Fix::Replicas(count) => return replicas(model, workload, count),
         Fix::Spread if spreads => spread(model, workload),
         Fix::NoReplicas => ("leave spec.replicas to the autoscaler".to_owned(), json!({"replicas": null})),
@@ -81,7 +85,9 @@ pub(super) fn describe(model: &Model, index: usize, fix: Fix) -> Option<Descript
             ("add a readiness probe".to_owned(), in_pod(json!({"containers": [readiness(model, index)?]})))
         }
         Fix::SlowerProbe => {
-            let containers: Vec<_> = workload.pod.containers.iter().filter_map(|it| startup(workload, it)).collect();
+            let start_seconds = model.settings.timing_of(&workload.subject).start_seconds;
+            let containers: Vec<_> =
+                workload.pod.containers.iter().filter_map(|it| startup(it, start_seconds)).collect();
             ("let the probes wait for the start".to_owned(), in_pod(json!({"containers": containers})))
         }
         Fix::GracePeriod => {
@@ -187,6 +193,14 @@ fn one_budget(model: &Model, workload: &Workload) -> Option<Description> {
     Some((format!("keep only budget {}", kept.name), others.collect()))
 }
 
+fn no_hook(workload: &Workload) -> Option<Description> {
+    let annotations = BTreeMap::from(hooks::ANNOTATIONS.map(|name| (name, Value::Null)));
+    let change =
+        Change::Patch { subject: workload.subject.clone(), patch: json!({"metadata": {"annotations": annotations}}) };
+    let words = "remove its hook annotations (the next upgrade needs --take-ownership)";
+    workload.hook.as_ref().is_some_and(Hook::is_recreated).then(|| (words.to_owned(), vec![change]))
+}
+
 fn main_container(workload: &Workload) -> Option<&Container> {
     workload.pod.containers.iter().find(|it| it.name == workload.main)
 }
@@ -213,8 +227,8 @@ fn readiness(model: &Model, index: usize) -> Option<Value> {
 }
 
 /// Returns the patch of a container whose probes wait for twice its start time.
-fn startup(workload: &Workload, container: &Container) -> Option<Value> {
-    let seconds = workload.timing.start_seconds.saturating_mul(2);
+fn startup(container: &Container, start_seconds: u32) -> Option<Value> {
+    let seconds = start_seconds.saturating_mul(2);
     if container.startup_probe.is_some() {
         let probe = json!({"periodSeconds": 10, "failureThreshold": seconds.div_ceil(10) + 1});
         return Some(json!({"name": container.name, "startupProbe": probe}));

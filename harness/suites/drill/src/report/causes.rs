@@ -53,6 +53,8 @@ fn title(weakness: Weakness) -> &'static str {
     match weakness {
         Weakness::MissingObject => "A reference leads nowhere",
         Weakness::InvalidImage => "An image has an invalid name",
+        Weakness::Hook => "A Helm hook comes or goes at the wrong time",
+        Weakness::EarlySidecar => "A sidecar stops before the application",
         Weakness::ZeroReplicas => "An upgrade leaves no replica",
         Weakness::RemovedAddress => "An upgrade removes a Service or a port",
         Weakness::UnreadyEndpoints => "A Service sends requests to pods that are not ready",

@@ -79,7 +79,7 @@ impl Session {
                     let patch = release::patch(before, &new, &before.object).unwrap_or_default();
                     Vec::from_iter(self.send_patch(&new.path(), &patch).await.err().map(|it| admin.refusal(&new, &it)))
                 }
-                None => admin.upgrade(old.as_slice(), std::slice::from_ref(&new)).await,
+                None => admin.apply(old.as_slice(), std::slice::from_ref(&new)).await,
             };
             if let Some(workload) = model.workloads.iter().position(|it| new.is(&it.subject) && refusals.is_empty()) {
                 admin.observer().expect_own_version(workload, Version::of(&new));

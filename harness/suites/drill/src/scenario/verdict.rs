@@ -73,7 +73,7 @@ fn unmeasured(model: &Model, run: &Run) -> Vec<Broken> {
         let why = match model.subjects().position(|it| it == target) {
             Some(subject) if run.courses[subject].replicas > 0 => return None,
             Some(subject) if model.is_judged(subject) => "it has no ready pod before the first step",
-            Some(_) => "it is the address of one pod",
+            Some(_) => "it is the address of one pod, has no ports, or is a hook",
             None => "it has no selector",
         };
         let text = format!("{target} has an expectation, but nothing can be measured: {why}");
@@ -125,7 +125,7 @@ fn run(session: &Session) -> (Run, Vec<usize>) {
         let violation = if state.is_up { is_stuck.then_some(Violation::RolloutStuck) } else { Some(Violation::NotUp) };
         defects.extend(violation.map(|violation| Defect { subject, violation, cause: cause.clone() }));
     }
-    defects.extend(causes::of_manifests(model, false).into_iter().filter(|_| state.is_up));
+    defects.extend(causes::of_manifests(model, Drill::Storm).into_iter().filter(|_| state.is_up));
     // The drill only selects the explanation of a slow recovery.
     let drill = state.is_up.then_some(if state.has_lost_nodes { Drill::Storm } else { Drill::Rollout });
     let run = Run {

@@ -4,6 +4,7 @@ pub(crate) mod containers;
 pub(crate) mod ports;
 
 use crate::application::{Application, BROKEN, Machine, Manifest};
+use crate::hooks::{self, Hook};
 use crate::outcome::Subject;
 use crate::settings::{Settings, Timing};
 use api::IntOrString;
@@ -40,7 +41,8 @@ pub(crate) enum Kind {
     /// A ReplicaSet or ReplicationController.
     ReplicaSet,
     Pod,
-    /// A Job or CronJob that a Service or a budget selects. One pod of it runs throughout a drill.
+    /// A Job or CronJob that a Service or a budget selects. One pod of it runs throughout a drill. Also a Job or Pod
+    /// that is a hook, and runs when Helm creates it.
     Job,
 }
 
@@ -61,6 +63,9 @@ pub(crate) struct Workload {
     pub main: String,
     /// The name of the container that listens on each port.
     pub listeners: BTreeMap<u16, String>,
+    /// The target ports on which it is only assumed to listen, although no Service reaches a port that it declares.
+    pub doubted_ports: BTreeSet<u16>,
+    pub hook: Option<Hook>,
     /// The same workload in the old rendering.
     pub previous: Option<Box<Workload>>,
     /// True if only the old rendering has it.
@@ -128,14 +133,31 @@ impl Model {
         self.workloads.get(index).map_or_else(|| &self.services[index - self.workloads.len()].subject, |it| &it.subject)
     }
 
-    /// Returns whether a subject has expectations. Jobs and removed workloads only affect others. A Service for one
-    /// member of a StatefulSet is that member's address, and is expected to be down with it.
+    /// Returns whether a subject has expectations. Jobs, passing hooks and removed workloads only affect others.
     pub(crate) fn is_judged(&self, subject: usize) -> bool {
         let Some(service) = subject.checked_sub(self.workloads.len()).map(|it| &self.services[it]) else {
-            return self.workloads[subject].kind != Kind::Job && !self.workloads[subject].is_removed;
+            let workload = &self.workloads[subject];
+            return workload.kind != Kind::Job && !workload.is_removed && !workload.is_passing();
         };
+        hooks::is_lasting(&service.manifest) && !self.is_address_of_member(service) && !self.is_without_ports(service)
+    }
+
+    /// Returns whether a Service is for one member of a StatefulSet, and so is expected to be down with it.
+    pub(crate) fn is_address_of_member(&self, service: &Service) -> bool {
         let selects_one = service.selector.contains_key(POD_NAME) || service.selector.contains_key(POD_INDEX);
-        !selects_one || service.workloads.iter().all(|it| self.workloads[*it].replicas <= 1)
+        selects_one && service.workloads.iter().any(|it| self.workloads[*it].replicas > 1)
+    }
+
+    /// Returns whether neither a Service nor its pods have a port, so that it only gives them names.
+    pub(crate) fn is_without_ports(&self, service: &Service) -> bool {
+        ports::service_ports(service).next().is_none()
+            && !service.workloads.is_empty()
+            && service.workloads.iter().all(|it| self.workloads[*it].listeners.is_empty())
+    }
+
+    /// Returns the first workload that is judged. It stands for the whole release.
+    pub(crate) fn first_workload(&self) -> usize {
+        (0..self.workloads.len()).find(|it| self.is_judged(*it)).unwrap_or(0)
     }
 
     pub(crate) fn budget_spec(&self, budget: &Subject) -> &Value {
@@ -146,16 +168,26 @@ impl Model {
     pub(crate) fn budget_floor(&self, index: usize, replicas: u32) -> Option<u32> {
         let workload = self.workloads.get(index).filter(|it| it.kind == Kind::StatefulSet)?;
         let budget = workload.budgets.first()?;
-        let scaled = |field: &str| {
-            let value = parse::<Option<IntOrString>>(&self.budget_spec(budget)[field])?;
-            u32::try_from(controllers::percent::scaled(&value, replicas.try_into().ok()?, true).ok()?).ok()
-        };
+        let scaled = |field: &str| scaled(&self.budget_spec(budget)[field], replicas, true);
         // A minimum for several workloads says nothing about one of them.
-        let is_shared = self.workloads.iter().filter(|it| !it.is_removed && it.budgets.contains(budget)).count() > 1;
+        let is_shared = self.selected_by(budget).count() > 1;
         let minimum = || scaled("minAvailable").filter(|_| !is_shared);
         let floor = scaled("maxUnavailable").map(|it| replicas.saturating_sub(it)).or_else(minimum)?;
         // A budget that allows no disruption is reported by the drain, and not again by every other drill.
         Some(floor.min(replicas.saturating_sub(1))).filter(|floor| *floor > 0)
+    }
+
+    /// Returns whether a workload has a budget that does not let all its pods be evicted at once.
+    pub(crate) fn is_protected(&self, workload: &Workload) -> bool {
+        workload.budgets.iter().any(|budget| {
+            let pods = self.selected_by(budget).map(|it| it.replicas).sum();
+            let scaled = |field: &str| scaled(&self.budget_spec(budget)[field], pods, true);
+            scaled("maxUnavailable").is_some_and(|it| it < pods) || scaled("minAvailable").is_some_and(|it| it > 0)
+        })
+    }
+
+    fn selected_by(&self, budget: &Subject) -> impl Iterator<Item = &Workload> {
+        self.workloads.iter().filter(move |it| !it.is_removed && !it.is_passing() && it.budgets.contains(budget))
     }
 
     pub(crate) fn zones(&self) -> BTreeSet<&str> {
@@ -183,14 +215,22 @@ fn parse_rendering(objects: &[Manifest], settings: &Settings) -> (Vec<Workload>,
     // Other Jobs affect no workload.
     let has_server = |service: &&Service| workloads.iter().any(|it| it.kind != Kind::Job && service.selects(it));
     let served: Vec<_> = services.iter().filter(has_server).collect();
-    workloads.retain(|it| it.kind != Kind::Job || !it.budgets.is_empty() || served.iter().any(|one| one.selects(it)));
+    workloads.retain(|it| {
+        it.kind != Kind::Job || it.is_passing() || !it.budgets.is_empty() || served.iter().any(|one| one.selects(it))
+    });
     for service in &mut services {
         service.workloads = (0..workloads.len()).filter(|it| service.selects(&workloads[*it])).collect();
     }
     for index in 0..workloads.len() {
-        let (main, listeners) = ports::assign(index, &workloads, &services);
-        workloads[index].main = main;
-        workloads[index].listeners = listeners;
+        let ports::Assignment { main, listeners, doubted } = ports::assign(index, &workloads, &services);
+        let workload = &mut workloads[index];
+        workload.main = main;
+        workload.listeners = listeners;
+        workload.doubted_ports = doubted;
+        // The manifests are evidence that the program starts faster than it is assumed to.
+        if let Some(patience) = workload.patience_seconds().filter(|_| workload.timing.is_start_assumed) {
+            workload.timing.start_seconds = workload.timing.start_seconds.min(patience.saturating_sub(1));
+        }
     }
     (workloads, services)
 }
@@ -212,6 +252,7 @@ impl Service {
     }
 
     /// Returns whether the selector matches a workload's pods, including labels that a StatefulSet adds to each.
+    /// Passing hooks do not count, since a Service is not meant for them.
     pub(crate) fn selects(&self, workload: &Workload) -> bool {
         let matches = |(key, value): (&String, &String)| match key.as_str() {
             POD_NAME if workload.kind == Kind::StatefulSet => {
@@ -220,7 +261,9 @@ impl Service {
             POD_INDEX if workload.kind == Kind::StatefulSet => true,
             _ => workload.labels.get(key) == Some(value),
         };
-        self.subject.namespace == workload.subject.namespace && self.selector.iter().all(matches)
+        self.subject.namespace == workload.subject.namespace
+            && self.selector.iter().all(matches)
+            && !workload.is_passing()
     }
 }
 
@@ -231,11 +274,13 @@ impl Workload {
     }
 
     fn new(manifest: &Manifest, objects: &[Manifest], settings: &Settings) -> Option<Self> {
+        let hook = Hook::of(manifest);
         let kind = match manifest.kind() {
             "Deployment" => Kind::Deployment,
             "StatefulSet" => Kind::StatefulSet,
             "DaemonSet" => Kind::DaemonSet,
             "ReplicaSet" | "ReplicationController" => Kind::ReplicaSet,
+            "Pod" if hook.is_some() => Kind::Job,
             "Pod" => Kind::Pod,
             "Job" | "CronJob" if manifest.object["spec"]["suspend"] != true => Kind::Job,
             _ => return None,
@@ -258,6 +303,8 @@ impl Workload {
             budgets: objects.iter().filter(selects).map(Manifest::subject).collect(),
             main: String::new(),
             listeners: BTreeMap::new(),
+            doubted_ports: BTreeSet::new(),
+            hook,
             previous: None,
             is_removed: false,
             later: Vec::new(),
@@ -298,8 +345,36 @@ impl Workload {
     pub(crate) fn rolls(&self) -> bool {
         !matches!(self.kind, Kind::ReplicaSet | Kind::Pod | Kind::Job)
             && !self.is_removed
+            && self.hook.as_ref().is_none_or(Hook::is_recreated)
             && self.spec()["paused"] != true
             && self.strategy()["type"] != "OnDelete"
+    }
+
+    /// Returns whether it is a hook that does not run after the installation.
+    pub(crate) fn is_passing(&self) -> bool {
+        self.hook.as_ref().is_some_and(|hook| !hook.is_lasting())
+    }
+
+    /// Returns whether a rolling update may stop all of its `replicas` before a new pod is ready.
+    pub(crate) fn rolls_all_at_once(&self, replicas: u32) -> bool {
+        let limit = |field: &str, default: Value, round_up| {
+            scaled(self.strategy()["rollingUpdate"].get(field).unwrap_or(&default), replicas, round_up).unwrap_or(0)
+        };
+        let (surge, unavailable) = match self.kind {
+            Kind::Deployment => (limit("maxSurge", "25%".into(), true), limit("maxUnavailable", "25%".into(), false)),
+            _ => (limit("maxSurge", 0.into(), true), limit("maxUnavailable", 1.into(), true)),
+        };
+        unavailable.max((surge == 0).into()) >= replicas
+    }
+
+    /// Returns the time after which a startup or liveness probe kills an application that has not started.
+    pub(crate) fn patience_seconds(&self) -> Option<u32> {
+        let patience = |container: &Container| {
+            let probe = container.startup_probe.as_ref().or(container.liveness_probe.as_ref())?;
+            let retries = positive(probe.failure_threshold, 3) - 1;
+            (positive(probe.initial_delay_seconds, 0) + retries * positive(probe.period_seconds, 10)).try_into().ok()
+        };
+        api::pod::long_running_containers(&self.pod).filter(|it| self.follows_main(it)).filter_map(patience).min()
     }
 
     /// Returns the number of pods that a rollout leaves alone.
@@ -327,9 +402,8 @@ impl Workload {
     /// Returns an upper bound of the time from a pod's binding until it is available.
     pub(crate) fn start_time(&self) -> Duration {
         let wait = |probe: &Probe| {
-            let number = |set: Option<i32>, default| set.filter(|it| *it > 0).map_or(default, i64::from).unsigned_abs();
-            number(probe.initial_delay_seconds, 0)
-                + number(probe.period_seconds, 10) * number(probe.success_threshold, 1)
+            positive(probe.initial_delay_seconds, 0)
+                + positive(probe.period_seconds, 10) * positive(probe.success_threshold, 1)
         };
         let start = |it: &Container| {
             u64::from(self.timing.start_seconds)
@@ -339,6 +413,17 @@ impl Workload {
         let seconds = api::pod::sidecars(&self.pod).map(start).fold(slowest, u64::saturating_add);
         Duration::from_secs(seconds.saturating_add(parse(&self.spec()["minReadySeconds"])))
     }
+}
+
+/// Returns a number of a probe, for which 0 means the default.
+fn positive(set: Option<i32>, default: u64) -> u64 {
+    set.filter(|it| *it > 0).map_or(default, |it| it.unsigned_abs().into())
+}
+
+/// Returns a number, or a percentage of `total`.
+fn scaled(value: &Value, total: u32, round_up: bool) -> Option<u32> {
+    let value = parse::<Option<IntOrString>>(value)?;
+    u32::try_from(controllers::percent::scaled(&value, total.try_into().ok()?, round_up).ok()?).ok()
 }
 
 /// Reads an optional field of a valid object.

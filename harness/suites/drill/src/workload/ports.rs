@@ -1,18 +1,24 @@
 //! Decides which container of a pod listens on which port, since the application's code does not run.
 //!
 //! A container listens on the ports that it declares or probes. Declarations are optional in Kubernetes, so a pod also
-//! listens on an undeclared target port of its Service, unless the manifests contradict that.
+//! listens on an undeclared target port of its Service, unless another pod of that Service declares it.
 
 use super::{Kind, Service, Workload};
 use api::IntOrString;
 use api::core::v1::{Container, ContainerPort};
 use api::pod::long_running_containers;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use why::evidence::probe_port;
 
-/// Returns the name of a workload's main container, and the container that listens on each port.
-pub(crate) fn assign(index: usize, workloads: &[Workload], services: &[Service]) -> (String, BTreeMap<u16, String>) {
+/// The fields of a [`Workload`] that depend on its Services.
+pub(super) struct Assignment {
+    pub main: String,
+    pub listeners: BTreeMap<u16, String>,
+    pub doubted: BTreeSet<u16>,
+}
+
+pub(super) fn assign(index: usize, workloads: &[Workload], services: &[Service]) -> Assignment {
     let workload = &workloads[index];
     let containers = || workload.pod.containers.iter().chain(api::pod::sidecars(&workload.pod));
     let probed = workload.pod.containers.iter().find(|it| it.readiness_probe.is_some());
@@ -22,13 +28,16 @@ pub(crate) fn assign(index: usize, workloads: &[Workload], services: &[Service])
         .flat_map(|service| service_ports(service).map(move |port| (service, port)))
         .filter_map(|(service, port)| Some((service, port, resolve(target_of(port), workload)?)))
         .collect();
-    let mut listeners = known(workload);
-    // If no Service reaches any port that the pod declares, the target port is taken for a mistake.
+    // The Job of a hook often has a copy of the application's container, but runs another command.
+    let mut listeners =
+        if workload.is_passing() && workload.kind == Kind::Job { BTreeMap::new() } else { known(workload) };
+    let mut doubted = BTreeSet::new();
     let declared: Vec<_> = declared(workload).collect();
     let is_plausible = declared.is_empty() || targets.iter().any(|(.., target)| declared.contains(target));
-    for (service, _, target) in targets.iter().filter(|_| is_plausible && workload.kind != Kind::Job) {
+    for (service, _, target) in targets.iter().filter(|_| workload.kind != Kind::Job) {
         if service.workloads.iter().all(|it| !known(&workloads[*it]).contains_key(target)) {
             listeners.entry(*target).or_insert_with(|| fallback.clone());
+            doubted.extend((!is_plausible).then_some(*target));
         }
     }
     let serves = |container: &&Container| {
@@ -36,7 +45,7 @@ pub(crate) fn assign(index: usize, workloads: &[Workload], services: &[Service])
         served.any(|(service, port, _)| !is_for_metrics(service, port, container))
     };
     let main = containers().find(serves).map_or(fallback, |it| it.name.clone());
-    (main, listeners)
+    Assignment { main, listeners, doubted }
 }
 
 /// Returns the entries of a Service's `ports`.

@@ -80,6 +80,7 @@ fn a_chart_gets_stand_ins_and_loses_what_cannot_run() {
         PodDisruptionBudget web
         StatefulSet db
         Deployment web
+        Job migrate-00001
         HorizontalPodAutoscaler web
         node-1 in a: 4 CPUs
         node-2 in b: 4 CPUs
@@ -88,7 +89,8 @@ fn a_chart_gets_stand_ins_and_loses_what_cannot_run() {
         Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
         Missing objects have stand-ins: PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast.
         Custom resources and other unknown kinds are left out: Backup.
-        Helm's hooks and tests are left out: Job migrate-00001, Pod test-connection.
+        Helm's tests and other hooks that no drill runs are left out: Pod test-connection.
+        Hooks run as in Helm without --wait, and their Jobs succeed: Job migrate-00001.
         Kinds without an effect on drills are left out: APIService, CustomResourceDefinition.
         Missing configuration is assumed to exist: ConfigMap flags, Secret tls.
         There is no load, so autoscalers only keep workloads in their range: web.

@@ -1,6 +1,6 @@
 //! Remedies suit the workload, and work when the user applies them.
 
-use crate::runs::{SOUND, only, run};
+use crate::runs::{SOUND, only, run, source};
 use drill::{Change, Drill, Options, Remedy, Weakness};
 use serde_json::{Value, json};
 
@@ -123,4 +123,17 @@ fn the_patch_of_a_custom_resource_has_its_own_fields() {
     let remedy = remedy(&manifests, "", Drill::BadRollout, Weakness::Strategy);
     let strategy = json!({"blueGreen": null, "canary": {"maxSurge": 1, "maxUnavailable": 0}});
     assert_eq!(*only_patch(&remedy), json!({"spec": {"strategy": strategy}}));
+}
+
+#[test]
+fn a_cause_behind_the_first_is_named_and_other_workloads_change_no_remedy() {
+    let weak = SOUND.replace("# spec", "strategy: {type: Recreate}").replace("readinessProbe", "# readinessProbe");
+    let manifests = format!("{weak}\n{}", SOUND.replace("web", "shop"));
+    let source = [source(&manifests)];
+    let (application, settings) = drill::input::load(&source, &<_>::default()).unwrap();
+    let options = Options { remedies: true, ..only(&[Drill::BadRollout]) };
+    let finding = drill::run(&application, &settings, &options).unwrap().findings.remove(0);
+    let summary = "For Deployment web, start each new pod before an old one stops and add a readiness probe.";
+    assert_eq!((finding.weakness, finding.remedy.unwrap().summary.as_str()), (Weakness::Strategy, summary));
+    assert!(finding.details.concat().contains("a further cause: Deployment web has no readiness probe"));
 }

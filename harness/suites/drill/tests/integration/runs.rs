@@ -52,7 +52,7 @@ fn a_sound_application_passes_every_drill_and_heals_after_the_default_timeouts()
 
 #[test]
 fn a_finding_repeats_alone() {
-    // The pods of the second workload need a second simulation of the same trial.
+    // The pods of the second workload need a second branch of the same trial.
     let single = SOUND.replace("replicas: 3", "replicas: 1");
     let manifests = format!("{single}\n{}", single.replace("web", "shop"));
     let outcome = run(&manifests, "", &only(&[Drill::NodeLoss])).unwrap();
