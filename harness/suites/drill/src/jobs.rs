@@ -27,6 +27,9 @@ pub struct Job {
 /// Trials, each with its runs.
 pub(crate) type Finished = Vec<(Trial, Vec<Run>)>;
 
+/// Trials in their order, and all their runs.
+type Sorted = (Vec<Trial>, Vec<Run>);
+
 impl Job {
     /// Returns the job for one of this many `batches`, which share the workers.
     pub(crate) fn new(model: &Model, batch: Batch, workers: Workers, batches: usize) -> Self {
@@ -60,7 +63,7 @@ pub(crate) fn simulate_all(
     what: &'static str,
     model: &Model,
     trials: &[Trial],
-) -> anyhow::Result<Result<(Vec<Trial>, Vec<Run>), RunError>> {
+) -> anyhow::Result<Result<Sorted, RunError>> {
     let batches = Batch::group(trials, 1);
     let jobs = batches.iter().map(|batch| Job::new(model, batch.clone(), workers, batches.len()));
     let mut progress = Progress::of(batches.len() as u64, what);
@@ -88,7 +91,7 @@ pub(crate) fn first_not_up(finished: &Finished) -> Option<&Trial> {
 }
 
 /// Returns the sorted trials and their runs. If the application did not come up in some, only the first one counts.
-pub(crate) fn in_order(mut finished: Finished) -> (Vec<Trial>, Vec<Run>) {
+pub(crate) fn in_order(mut finished: Finished) -> Sorted {
     if let Some(first) = first_not_up(&finished).cloned() {
         finished.retain(|(trial, _)| *trial == first);
     }

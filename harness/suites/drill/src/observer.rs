@@ -285,8 +285,14 @@ impl Observer {
             self.note(Some(workload), format!("{} {text}", pod.name()));
             self.note_progress();
         }
-        if is_preempted(&pod) {
-            self.preempted.insert(workload);
+        // A scenario samples the store, so it may show the reason only after the container has stopped.
+        if is_preempted(&pod) && self.preempted.insert(workload) && self.traffic.has_stopped(pod.uid()) {
+            for subject in 0..self.courses.len() {
+                let course = &self.courses[subject];
+                if course.workloads.contains(&workload) && course.last() == course.fewest() {
+                    self.explain_loss(subject);
+                }
+            }
         }
         self.recount(pod.uid());
     }
@@ -423,14 +429,18 @@ impl Observer {
             }
             let has_healed = ready > course.last() && ready >= course.wanted;
             if ready < course.fewest() {
-                let causes = course.workloads.iter().filter_map(|workload| causes::of_loss(self, *workload, subject));
-                self.courses[subject].loss = causes.min_by_key(|cause: &Cause| cause.weakness);
+                self.explain_loss(subject);
             }
             if has_healed {
                 self.preempted.remove(&subject);
             }
             self.courses[subject].ready.push((now_ms, ready));
         }
+    }
+
+    fn explain_loss(&mut self, subject: usize) {
+        let causes = self.courses[subject].workloads.iter().filter_map(|it| causes::of_loss(self, *it, subject));
+        self.courses[subject].loss = causes.min_by_key(|cause| cause.weakness);
     }
 
     /// Sets the reason why a Service loses requests from now on, and records the period that ends.

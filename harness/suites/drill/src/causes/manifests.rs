@@ -2,6 +2,7 @@
 
 use crate::application::{Manifest, Mistake};
 use crate::course::{Cause, Defect};
+use crate::hooks;
 use crate::outcome::{Drill, Violation, Weakness};
 use crate::workload::ports::service_ports;
 use crate::workload::{Model, Service, Workload};
@@ -51,6 +52,11 @@ pub(crate) fn of_manifests(model: &Model, drill: Drill) -> Vec<Defect> {
     }
     for (index, service) in model.services.iter().enumerate() {
         let subject = model.workloads.len() + index;
+        if let Some(&workload) = service.workloads.first().filter(|_| !hooks::is_lasting(&service.manifest)) {
+            let text = "it is a hook that does not exist after the installation".to_owned();
+            let cause = Cause { workload, weakness: Weakness::Hook, text };
+            defects.push(Defect { subject, violation: Violation::Suspect, cause });
+        }
         let cause = missing_webhook_port(model, service);
         defects.extend(cause.map(|cause| Defect { subject, violation: Violation::Unreachable, cause }));
     }

@@ -1,7 +1,7 @@
 //! Finds the objects that Helm's hooks leave absent while pods need them, or destroy in each upgrade.
 
-use super::Key;
 use super::mistakes::{is_drilled, needs};
+use super::{Key, items};
 use crate::application::{Manifest, Mistake};
 use crate::hooks::{self, Hook, INSTALL, ROLLBACK, Step, UPGRADE};
 use crate::outcome::{Subject, Violation, Weakness};
@@ -105,6 +105,13 @@ fn of_repetition(manifest: &Manifest, objects: &[&Manifest]) -> Option<Mistake> 
         "PersistentVolumeClaim" => {
             let user = workloads().find(|it| needs(it).contains(&manifest.key()))?;
             Some(mistake(user.subject(), Violation::UpgradeRefused, recreated("with its data, once no pod uses it")))
+        }
+        // Only an account with a role is taken to call the API.
+        "ServiceAccount" => {
+            let mut bound = objects.iter().flat_map(|it| items(&it.object["subjects"]));
+            bound.find(|it| it["kind"] == "ServiceAccount" && it["name"] == manifest.name())?;
+            let user = workloads().find(|it| needs(it).contains(&manifest.key()))?;
+            Some(mistake(user.subject(), Violation::Suspect, recreated("and running pods lose access to the API")))
         }
         "Service" if spec["clusterIP"].is_null() && spec["type"] != "ExternalName" => {
             Some(mistake(manifest.subject(), Violation::Suspect, recreated("and its address changes")))

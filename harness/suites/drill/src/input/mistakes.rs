@@ -22,6 +22,8 @@ pub(super) struct Release {
     immutable: BTreeSet<Key>,
     /// All objects, including hooks.
     all: BTreeSet<Key>,
+    /// The hooks that stay after the installation.
+    hooks: BTreeSet<Key>,
     /// The objects that hooks need before an upgrade has applied them.
     needed_early: BTreeSet<(Subject, Key)>,
 }
@@ -39,6 +41,7 @@ impl Release {
             let object = &manifest.object;
             let annotations = &object["metadata"]["annotations"];
             if hooks::is_hook(manifest) {
+                release.hooks.extend(hooks::is_lasting(manifest).then(|| own.clone()));
                 continue;
             }
             if annotations["helm.sh/resource-policy"] != "keep" {
@@ -93,7 +96,14 @@ impl Release {
             text: format!("they need {kind} {name}, which the upgrade creates only after this pre-upgrade hook"),
             is_of_upgrade: true,
         });
-        deleted.chain(refused).chain(added).collect()
+        let adopted = old.hooks.intersection(&self.owned).map(|[kind, namespace, name]| Mistake {
+            subject: Subject { namespace: namespace.clone(), name: name.clone(), kind: kind.clone() },
+            violation: Violation::Suspect,
+            weakness: Weakness::Hook,
+            text: format!("{kind} {name} was a hook, so Helm refuses the upgrade without --take-ownership"),
+            is_of_upgrade: true,
+        });
+        deleted.chain(refused).chain(added).chain(adopted).collect()
     }
 }
 

@@ -211,7 +211,8 @@ impl Snapshot {
         // `helm get manifest` prints no hooks.
         if !previous.objects.iter().any(hooks::is_hook) {
             let known: BTreeSet<Key> = previous.objects.iter().map(Manifest::key).collect();
-            let lacking = self.objects.iter().filter(|it| hooks::is_hook(it) && !known.contains(&it.key()));
+            let lacking = self.objects.iter().filter(|it| hooks::is_hook(it) && hooks::is_lasting(it));
+            let lacking = lacking.filter(|it| !known.contains(&it.key()));
             let names = lacking.clone().map(Manifest::title).collect();
             previous.objects.extend(lacking.cloned());
             self.assumptions.extend(listed("The old rendering has no hooks, and is assumed to have had these", names));

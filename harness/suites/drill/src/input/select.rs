@@ -65,10 +65,11 @@ impl Snapshot {
         drop_external_webhooks(&mut all, &mut notes);
         let written = all.iter().filter(|(_, it)| !it.manifest.is_live());
         let written: Objects<'_> = written.map(|(key, it)| (key.clone(), &it.manifest)).collect();
-        self.mistakes.extend(mistakes::find(&written));
-        self.mistakes.extend(guesses::find(&written));
         let with_twins: Vec<_> = written.values().copied().chain(twins.iter().map(|it| &it.manifest)).collect();
-        self.mistakes.extend(lifetimes::find(&with_twins));
+        let mut found = [mistakes::find(&written), guesses::find(&written), lifetimes::find(&with_twins)].concat();
+        // A saved snapshot already has those that redaction does not hide.
+        found.retain(|it| !self.mistakes.contains(it));
+        self.mistakes.extend(found);
         self.release = Release::of(&written, lifetimes::needed_before_upgrade(&with_twins));
         let mut created = Vec::new();
         for Document { manifest, .. } in all.values() {
@@ -116,6 +117,7 @@ impl Snapshot {
             let sentence = listed(introduction, names).filter(|it| !self.assumptions.contains(it));
             self.assumptions.extend(sentence);
         }
+        notes.unjudged.retain(|it| !self.unjudged.contains(it));
         self.unjudged.extend(notes.unjudged);
         Ok(self)
     }
@@ -302,6 +304,11 @@ fn note_changes(manifest: &Manifest, all: &Documents, notes: &mut Notes) {
     }
     if hooks::is_hook(manifest) && !manifest.is_live() {
         notes.add("Hooks run as in Helm without --wait, and their Jobs succeed", manifest.title());
+    }
+    let comes_late = |hook: Hook| !hook.runs_in(INSTALL) && !hook.is_deleted_after && !hook.is_awaited;
+    if WORKLOADS.contains(&manifest.kind()) && !manifest.is_live() && Hook::of(manifest).is_some_and(comes_late) {
+        let reason = "it is a hook that the installation does not create".to_owned();
+        notes.unjudged.insert(Unjudged { subject: manifest.subject(), reason });
     }
     if manifest.declared_kind() == "Rollout" {
         notes.add("Rollouts run as Deployments, without steps, analysis and traffic routing", manifest.name());

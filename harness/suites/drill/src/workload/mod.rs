@@ -290,6 +290,7 @@ impl Workload {
         let labels: Labels = parse(&template["metadata"]["labels"]);
         let selects = |budget: &&Manifest| {
             (budget.kind(), budget.namespace()) == ("PodDisruptionBudget", manifest.namespace())
+                && hooks::is_lasting(budget)
                 && Selector::new(parse::<Option<_>>(&budget.object["spec"]["selector"]).as_ref()).matches(&labels)
         };
         // The API server reports a template that does not parse.
@@ -350,7 +351,7 @@ impl Workload {
             && self.strategy()["type"] != "OnDelete"
     }
 
-    /// Returns whether it is a hook that does not run after the installation.
+    /// Returns whether it is a hook that is absent or has completed after the installation.
     pub(crate) fn is_passing(&self) -> bool {
         self.hook.as_ref().is_some_and(|hook| !hook.is_lasting())
     }

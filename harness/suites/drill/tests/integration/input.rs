@@ -186,6 +186,18 @@ fn a_saved_snapshot_gives_the_same_application() {
 }
 
 #[test]
+fn hooks_of_the_same_name_and_their_mistakes_survive_a_snapshot() {
+    let account = |events: &str| {
+        let annotations = format!("{{helm.sh/hook: {events}, helm.sh/hook-delete-policy: hook-succeeded}}");
+        format!("---\n{{apiVersion: v1, kind: ServiceAccount, metadata: {{name: web, annotations: {annotations}}}}}\n")
+    };
+    let chart = format!("{WEB}      serviceAccountName: web\n{}{}", account("pre-upgrade"), account("pre-install"));
+    let direct = application(read(chart.as_str()));
+    assert_eq!((direct.objects.len(), direct.mistakes.len()), (3, 1));
+    assert_eq!(application(read(read(chart).unwrap().to_json())), direct);
+}
+
+#[test]
 fn the_form_of_the_input_changes_nothing() {
     let documents: Vec<&str> = KUSTOMIZE.split("\n---\n").collect();
     let values: Vec<Value> = documents.iter().map(|it| api::yaml::parse(it.as_bytes(), 1 << 20).unwrap().0).collect();

@@ -166,6 +166,16 @@ fn drills_that_would_test_nothing_are_refused() {
 }
 
 #[test]
+fn an_old_rendering_without_hooks_gets_those_that_stay() {
+    let hook = "Deployment\nmetadata: {annotations: {helm.sh/hook: post-install}, ";
+    let new = SOUND.replace("web", "api").replace("Deployment\nmetadata: {", hook);
+    let (_, old) = new.split_once("---").unwrap();
+    let (application, settings) = load(&format!("{SOUND}---\n{new}"), Some(&format!("{SOUND}---\n{old}")), "");
+    let outcome = drill::run(&application, &settings, &only(&[Drill::Upgrade])).unwrap();
+    assert_eq!((outcome.findings, outcome.unjudged, outcome.pods), (vec![], vec![], 6));
+}
+
+#[test]
 fn an_upgrade_judges_what_it_adds() {
     let added = SOUND.replace("web", "api");
     let (application, settings) = load(&format!("{SOUND}---\n{added}"), Some(SOUND), "");
