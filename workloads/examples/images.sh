@@ -3,7 +3,7 @@
 #
 #   ./images.sh DIRECTORY    writes agnhost.tar, busybox.tar, git.tar, nautilus.tar, nginx.tar,
 #                            pause.tar and socat.tar, as `docker save` does
-#   ./images.sh DIRECTORY TAG=PROGRAM...    writes an image for each statically linked program instead
+#   ./images.sh DIRECTORY TAG=PROGRAM...    writes an image for each program instead, with glibc
 #
 # The images contain the programs that the examples call, under the same names. Needs Debian, apt-get, dpkg-deb and
 # python3, but not root.
@@ -70,6 +70,7 @@ base() {
 for image in "${@:2}"; do
   name=$(basename "${image#*=}")
   base "$work/$name"
+  unpack "$work/$name" libc6
   cp "${image#*=}" "$work/$name/bin"
   save "$name" "${image%%=*}" "$work/$name" "[\"$name\"]" null
 done
