@@ -309,6 +309,7 @@ fn general_assumptions(settings: &Settings) -> Vec<String> {
     let exceptions = if settings.timings.is_empty() { "" } else { ", unless the settings name their workload" };
     vec![
         "The application's code does not run, and neither do operators.".to_owned(),
+        format!("The cluster runs Kubernetes {}, whose API the input is validated against.", api::release::name()),
         format!(
             "Containers start in {start_seconds} s and shut down in {shutdown_seconds} s{exceptions}. Routing lags by \
              {} s.",

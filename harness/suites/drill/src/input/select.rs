@@ -152,7 +152,10 @@ fn decode(
             // A cluster of a later release has fields that this one does not know.
             if !is_live && !options.ignore_unknown_fields {
                 let other = if options.is_scenario { "remove it" } else { "pass --ignore-unknown-fields" };
-                return Err(document.error(&field, &format!("unknown field; correct it, or {other}")));
+                let release = api::release::name();
+                let why =
+                    format!("unknown field in Kubernetes {release}; correct it, or if a newer release has it, {other}");
+                return Err(document.error(&field, &why));
             }
             notes.add("Unknown fields are left out", format!("{field} of {kind}"));
         }
@@ -233,6 +236,9 @@ fn role(manifest: &Manifest, all: &Documents) -> Role {
         _ if has_ended(manifest) => Role::Implied,
         ("ConfigMap" | "Secret" | "ControllerRevision" | "Endpoints" | "EndpointSlice" | "Event", _) => Role::Implied,
         ("Job", Some(_)) | ("Pod", Some(("Job", _))) | ("PersistentVolumeClaim", Some(("Pod", _))) => Role::Implied,
+        ("MutatingAdmissionPolicy", _) => {
+            Role::LeftOut("Mutating policies are left out, so objects lack their changes", manifest.name().to_owned())
+        }
         _ if !validate::matters(kind) => Role::LeftOut(NO_EFFECT, kind.to_owned()),
         _ if !is_run(manifest) => Role::LeftOut(HOOKS, manifest.title()),
         _ if WEBHOOKS.contains(&kind) && items(&object["webhooks"]).is_empty() => Role::Implied,

@@ -86,6 +86,7 @@ fn a_chart_gets_stand_ins_and_loses_what_cannot_run() {
         node-2 in b: 4 CPUs
         node-3 in c: 4 CPUs
         The application's code does not run, and neither do operators.
+        The cluster runs Kubernetes 1.37, whose API the input is validated against.
         Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
         Missing objects have stand-ins: PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast.
         Custom resources and other unknown kinds are left out: Backup.
@@ -121,6 +122,7 @@ fn a_snapshot_has_the_placement_and_the_load_of_other_namespaces() {
         Deployment web on worker-a.example.com
         Deployment web on worker-c.example.com
         The application's code does not run, and neither do operators.
+        The cluster runs Kubernetes 1.37, whose API the input is validated against.
         Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
         Missing objects have stand-ins: Namespace shop, ServiceAccount web.
         Other pods (1) take room on their nodes, but are neither moved nor preempted.
@@ -148,6 +150,7 @@ fn a_snapshot_needs_rights_only_in_its_namespace() {
         node-2 in b: 4 CPUs
         node-3 in c: 4 CPUs
         The application's code does not run, and neither do operators.
+        The cluster runs Kubernetes 1.37, whose API the input is validated against.
         Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
         The nodes are not those of the cluster, so its pods are scheduled again.
         Missing objects have stand-ins: Namespace shop, PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast, the volumes of PersistentVolumeClaim data-db-0.
@@ -282,7 +285,7 @@ fn errors_name_file_line_and_field() {
     .map(|text| read(text).and_then(|it| it.complete(&Options::default())).unwrap_err().0 + "\n");
     expect![[r#"
         app.yaml:6: Deployment web: spec.replicas: expected int32, found string
-        app.yaml:6: Deployment web: spec.replica: unknown field; correct it, or pass --ignore-unknown-fields
+        app.yaml:6: Deployment web: spec.replica: unknown field in Kubernetes 1.37; correct it, or if a newer release has it, pass --ignore-unknown-fields
         app.yaml:6: invalid YAML: invalid map key: {".Values.replicas":null}; if this is a template, render it first
         app.yaml:1: Deployment web: with it there are 2000000000 pods, and the limit is 5000; drill fewer replicas
         app.yaml:16: Deployment web: spec.template.spec.containers[1].resources.requests.cpu: expected a quantity such as 2, 500m or 16Gi
