@@ -4,9 +4,9 @@
 //! every pod, so that repeated Events are counted as one.
 
 use crate::amounts::Resource;
-use crate::cache::{Cache, NodeId};
+use crate::cache::Cache;
 use crate::filter::Rejection;
-use crate::node::NodeFacts;
+use crate::node::{NodeFacts, NodeId};
 use crate::plugin::Plugin;
 use crate::pod::PodInfo;
 use std::cmp::Reverse;

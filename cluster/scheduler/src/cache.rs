@@ -14,7 +14,7 @@
 //! **Invariant:** removing everything leaves the cache empty (`removing_everything_leaves_the_cache_empty`).
 
 use crate::domains::Domains;
-use crate::node::{NodeFacts, NodeInfo};
+use crate::node::{NodeFacts, NodeId, NodeInfo};
 use crate::pod::{PodInfo, PodTerms, Uid};
 use api::ObjectExt;
 use api::core::v1::Node;
@@ -27,9 +27,6 @@ use std::sync::Arc;
 
 /// Maximum number of topology keys whose domains are cached. Clusters use a few, but pods can name any.
 const MAX_TOPOLOGY_KEYS: usize = 64;
-
-/// Index of a node in the cache. It is stable while the node exists or has pods.
-pub type NodeId = usize;
 
 /// Number of pods per node.
 pub type PerNode = BTreeMap<NodeId, u32>;

@@ -5,8 +5,7 @@
 mod args;
 mod plugins;
 
-use crate::profile::{DEFAULT_SCHEDULER, Profile, Profiles};
-use crate::queue::Backoff;
+use crate::profile::{Backoff, DEFAULT_SCHEDULER, Profile, Profiles};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

@@ -2,8 +2,7 @@
 //!
 //! The numbers depend on the history of the cache. No decision may depend on their order.
 
-use crate::cache::NodeId;
-use crate::node::NodeInfo;
+use crate::node::{NodeId, NodeInfo};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -6,20 +6,20 @@
 //!                       └───────view─────────┘──▶ perform ──▶ API servers ────┘
 //! ```
 //!
+//! A module uses only those that follow it:
+//!
 //! | module | content |
 //! |---|---|
-//! | [`scheduler`] | state and decisions of the scheduler; no effects |
-//! | [`profile`], [`config`] | settings, and the KubeSchedulerConfiguration file from which they are read |
-//! | [`queue`] | waiting pods: active, backoff, unschedulable, gated, in flight |
-//! | [`events`] | events in the cluster, and the parked pods that each may help |
-//! | [`cache`] | nodes, the pods on them, assumed pods |
-//! | [`filter`], [`score`] | the nodes on which a pod may run, and the best of them |
-//! | [`preemption`] | the pods that have to be evicted for another |
-//! | [`schedule`] | one cycle, a pure function |
-//! | [`writes`] | the writes about a pod |
-//! | [`mod@run`] | leader election, informers, jobs |
+//! | `run`, `metrics`, `perform`, `claims` | leader election, informers, and the jobs that act on decisions |
+//! | `scheduler`, `writes` | state and decisions of the scheduler, and the writes about a pod; no effects |
+//! | `schedule`, `advice`, `preemption`, `message`, `view` | one cycle, a pure function |
+//! | `config` | the KubeSchedulerConfiguration file |
+//! | `queue`, `events` | waiting pods, and the events in the cluster that may help them |
+//! | `score`, `filter` | the nodes on which a pod may run, and the best of them |
+//! | `cache`, `nominated`, `domains`, `node`, `pod` | nodes, the pods on them, assumed pods |
+//! | `profile`, `plugin`, `amounts` | settings, the names of rules, and amounts of resources |
 //!
-//! Behaviour follows kube-scheduler 1.35 with its default plugins and weights. Deliberate differences:
+//! Behaviour follows kube-scheduler with its default plugins and weights. Deliberate differences:
 //! - A pod stays in flight until the decision about it is written, so that nothing is decided twice.
 //! - A binding of unknown outcome is repeated until the outcome is certain, instead of choosing another node.
 //! - For a claim that waits for its first pod, the scheduler chooses only the node. The controller chooses the volume.
@@ -50,6 +50,7 @@ pub mod scheduler;
 pub mod score;
 #[cfg(test)]
 mod testing;
+pub mod view;
 pub mod writes;
 
 pub use profile::Profiles;

@@ -1,7 +1,6 @@
 //! The scheduler's data about a node: its capacity, and the pods on it.
 
 use crate::amounts::{Amounts, Nonzero};
-use crate::cache::NodeId;
 use crate::pod::{HostPort, PodInfo, Uid};
 use api::ObjectExt;
 use api::core::v1::{Node, Taint};
@@ -9,6 +8,9 @@ use api::matching::Labels;
 use api::quantity::Quantity;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Index of a node in the cache. It is stable while the node exists or has pods.
+pub type NodeId = usize;
 
 /// Data derived from a Node object. Immutable: a changed node gets a new value.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,7 +1,8 @@
 //! Execution of jobs: the only part of the scheduler that changes the cluster.
 
 use crate::pod::PodInfo;
-use crate::schedule::{Failure, Nomination, Preemption};
+use crate::preemption::{Nomination, Preemption};
+use crate::schedule::Failure;
 use crate::scheduler::{Job, Outcome, Task};
 use crate::{claims, writes};
 use api::ObjectExt;

@@ -1,4 +1,4 @@
-//! Rules that can reject a node for a pod, under the names of upstream's plugins.
+//! Rules that reject or score nodes for a pod, under the names of upstream's plugins.
 
 use std::fmt;
 
@@ -46,6 +46,44 @@ pub const ALL: [Plugin; 12] = [
     Plugin::InterPodAffinity,
     Plugin::NoNodes,
 ];
+
+/// A rule that scores nodes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Score {
+    Taints,
+    NodeAffinity,
+    Fit,
+    Spread,
+    PodAffinity,
+    Balance,
+    Images,
+}
+
+impl Score {
+    pub(crate) const ALL: [Self; 7] =
+        [Self::Taints, Self::NodeAffinity, Self::Fit, Self::Spread, Self::PodAffinity, Self::Balance, Self::Images];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Taints => "TaintToleration",
+            Self::NodeAffinity => "NodeAffinity",
+            Self::Fit => "NodeResourcesFit",
+            Self::Spread => "PodTopologySpread",
+            Self::PodAffinity => "InterPodAffinity",
+            Self::Balance => "NodeResourcesBalancedAllocation",
+            Self::Images => "ImageLocality",
+        }
+    }
+
+    /// Returns upstream's default weight.
+    pub(crate) fn weight(self) -> i64 {
+        match self {
+            Self::Taints => 3,
+            Self::NodeAffinity | Self::Spread | Self::PodAffinity => 2,
+            Self::Fit | Self::Balance | Self::Images => 1,
+        }
+    }
+}
 
 /// A set of rules.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

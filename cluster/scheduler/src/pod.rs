@@ -2,7 +2,7 @@
 
 use crate::amounts::{self, Amounts, Nonzero};
 use crate::plugin::Plugin;
-use crate::profile::Profile;
+use crate::profile::{Constraint, Profile};
 use api::core::v1::{Container, Pod, PodAffinityTerm, PodSpec, Taint, Toleration, TopologySpreadConstraint};
 use api::core::v1::{Namespace, NodeAffinity, NodeSelectorTerm, WeightedPodAffinityTerm};
 use api::matching::{Labels, NodeRequirement, NodeTerm, Requirement, Selector, tolerates};
@@ -70,25 +70,6 @@ pub struct Term {
     selector: Selector,
     namespaces: BTreeSet<String>,
     namespace_selector: Selector,
-}
-
-/// A topology spread constraint.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Constraint {
-    /// Node label whose value is the name of a domain.
-    pub topology_key: String,
-    /// Largest difference allowed between a domain's count and the smallest one.
-    pub max_skew: i64,
-    /// If there are fewer domains than this, the smallest count is 0.
-    pub min_domains: usize,
-    /// `true` for `DoNotSchedule`, `false` for `ScheduleAnyway`.
-    pub hard: bool,
-    /// Selects the pods that are counted.
-    pub selector: Selector,
-    /// Ignore nodes that the pod's node affinity excludes.
-    pub honor_affinity: bool,
-    /// Ignore nodes with taints that the pod does not tolerate.
-    pub honor_taints: bool,
 }
 
 /// A host port that a pod uses.

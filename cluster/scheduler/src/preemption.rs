@@ -4,13 +4,12 @@
 //! them back one by one, as long as the pod still fits: first those whose disruption budget would be violated, then the
 //! others, each group by importance. Of the resulting candidates, the node with the smallest loss is chosen.
 
-use crate::cache::NodeId;
 use crate::filter::{Rejection, State};
 use crate::message;
-use crate::node::{NodeFacts, NodeInfo};
+use crate::node::{NodeFacts, NodeId, NodeInfo};
 use crate::plugin::Plugin;
 use crate::pod::PodInfo;
-use crate::schedule::{Nomination, Preemption, View, below, check};
+use crate::view::{View, below, check};
 use api::core::v1::Pod;
 use api::matching::Selector;
 use api::policy::v1::PodDisruptionBudget;
@@ -34,6 +33,27 @@ struct Candidate {
     /// The pods to evict, most important first.
     victims: Vec<Arc<PodInfo>>,
     violations: usize,
+}
+
+/// Change of the nomination of a pod.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Nomination {
+    Keep,
+    /// The pod is no longer nominated to any node.
+    Clear,
+    /// The pod is nominated to a node from which other pods have to be evicted.
+    Preempt(Preemption),
+}
+
+/// Pods to evict for another pod.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Preemption {
+    /// The node to free.
+    pub node: Arc<str>,
+    /// The pods to evict, most important first.
+    pub victims: Vec<Arc<PodInfo>>,
+    /// Pods of lower priority that lose their nomination to this node.
+    pub no_longer_nominated: Vec<Arc<PodInfo>>,
 }
 
 /// Tries to find a node where preemption makes `pod` fit, which `rejected` keeps off every node. Returns the reason if

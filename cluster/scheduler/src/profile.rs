@@ -1,13 +1,11 @@
 //! The settings of the scheduler. The defaults are those of kube-scheduler; [`crate::config`] reads others from a file.
 
 use crate::amounts::Resource;
-use crate::plugin::Plugins;
-use crate::pod::Constraint;
-use crate::queue::Backoff;
-use crate::score::{self, Strategy};
+use crate::plugin::{Plugins, Score};
 use api::core::v1::Pod;
-use api::matching::{NodeRequirement, NodeTerm};
+use api::matching::{NodeRequirement, NodeTerm, Selector};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Name of the profile for pods that do not name one.
 pub const DEFAULT_SCHEDULER: &str = "default-scheduler";
@@ -41,8 +39,8 @@ pub struct Profile {
     /// The `schedulerName` of its pods.
     pub(crate) name: String,
     pub(crate) disabled_filters: Plugins,
-    /// Weight of each of [`score::RULES`]; 0 if it is disabled.
-    pub(crate) weights: [i64; score::RULES.len()],
+    /// Weight of each of [`Score::ALL`]; 0 if it is disabled.
+    pub(crate) weights: [i64; Score::ALL.len()],
     /// Percentage of the nodes that have to be feasible before the search ends; 0 adapts it to the cluster's size.
     pub(crate) percentage_of_nodes: usize,
     pub(crate) strategy: Strategy,
@@ -73,7 +71,7 @@ impl Default for Profile {
         Self {
             name: DEFAULT_SCHEDULER.to_owned(),
             disabled_filters: Plugins::NONE,
-            weights: score::RULES.map(|rule| rule.weight),
+            weights: Score::ALL.map(Score::weight),
             percentage_of_nodes: 0,
             strategy: Strategy::LeastAllocated,
             scored: vec![(Resource::Cpu, 1), (Resource::Memory, 1)],
@@ -97,5 +95,50 @@ impl Profile {
     pub(crate) fn ignores(&self, resource: &str) -> bool {
         let Some((group, _)) = resource.split_once('/') else { return false };
         self.ignored_resources.iter().any(|it| it == resource) || self.ignored_groups.iter().any(|it| it == group)
+    }
+}
+
+/// The function that maps the utilization of a resource to a score.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Strategy {
+    /// The emptier the better: spreads pods.
+    LeastAllocated,
+    /// The fuller the better: packs pods.
+    MostAllocated,
+    /// The line through these points of used percentage and score, which are ordered by percentage.
+    RequestedToCapacityRatio(Vec<(i64, i64)>),
+}
+
+/// A topology spread constraint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Constraint {
+    /// Node label whose value is the name of a domain.
+    pub topology_key: String,
+    /// Largest difference allowed between a domain's count and the smallest one.
+    pub max_skew: i64,
+    /// If there are fewer domains than this, the smallest count is 0.
+    pub min_domains: usize,
+    /// `true` for `DoNotSchedule`, `false` for `ScheduleAnyway`.
+    pub hard: bool,
+    /// Selects the pods that are counted.
+    pub selector: Selector,
+    /// Ignore nodes that the pod's node affinity excludes.
+    pub honor_affinity: bool,
+    /// Ignore nodes with taints that the pod does not tolerate.
+    pub honor_taints: bool,
+}
+
+/// The time for which a pod waits after a failure. It doubles with each further one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backoff {
+    /// Upstream's `podInitialBackoffSeconds`.
+    pub initial: Duration,
+    /// Upstream's `podMaxBackoffSeconds`.
+    pub max: Duration,
+}
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Self { initial: Duration::from_secs(1), max: Duration::from_secs(10) }
     }
 }

@@ -20,6 +20,7 @@
 use crate::events::{self, ClusterEvent};
 use crate::plugin::Plugins;
 use crate::pod::{PodInfo, Uid};
+use crate::profile::Backoff;
 use client::Caches;
 use mark::sometimes;
 use std::cmp::Reverse;
@@ -32,21 +33,6 @@ pub const MAX_PARKED: Duration = Duration::from_mins(5);
 /// Maximum number of events recorded while pods are in flight. It is only reached if writes hang. Then all pods that
 /// were in flight are tried again, which most of them would be anyway after so many events.
 const MAX_RECORDED: usize = 4096;
-
-/// The time for which a pod waits after a failure. It doubles with each further one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Backoff {
-    /// Upstream's `podInitialBackoffSeconds`.
-    pub initial: Duration,
-    /// Upstream's `podMaxBackoffSeconds`.
-    pub max: Duration,
-}
-
-impl Default for Backoff {
-    fn default() -> Self {
-        Self { initial: Duration::from_secs(1), max: Duration::from_secs(10) }
-    }
-}
 
 /// Waiting pods, each in one place.
 #[derive(Clone, Debug, Default)]

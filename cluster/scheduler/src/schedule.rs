@@ -1,14 +1,12 @@
 //! One scheduling cycle as a pure function: chooses a node for a pod, or finds out why there is none.
 
-use crate::cache::{Cache, NodeId};
 use crate::filter::{Obstacle, Rejection, State};
-use crate::message;
-use crate::node::{NodeFacts, NodeInfo};
-use crate::nominated::Nominated;
+use crate::node::NodeId;
 use crate::plugin::{Plugin, Plugins};
 use crate::pod::PodInfo;
-use crate::{advice, preemption, score};
-use client::Caches;
+use crate::preemption::{self, Nomination};
+use crate::view::{View, below, check};
+use crate::{advice, message, score};
 use mark::sometimes;
 use std::sync::Arc;
 
@@ -18,17 +16,6 @@ const MIN_FEASIBLE: usize = 100;
 /// Lowest percentage of the nodes that has to be feasible before the search ends: upstream's
 /// `minFeasibleNodesPercentageToFind`.
 const MIN_PERCENT: usize = 5;
-
-/// The state on which a decision is based.
-#[derive(Clone, Copy)]
-pub struct View<'a> {
-    /// Nodes and the pods on them. [`Cache::settle`] must have been called.
-    pub cache: &'a Cache,
-    /// All other objects: disruption budgets, namespaces, Services.
-    pub caches: &'a Caches,
-    /// Pods for which a node is reserved.
-    pub nominated: &'a Nominated,
-}
 
 /// Inputs that differ from cycle to cycle.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,27 +48,6 @@ pub struct Failure {
     pub nomination: Nomination,
 }
 
-/// Change of the nomination of a pod.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Nomination {
-    Keep,
-    /// The pod is no longer nominated to any node.
-    Clear,
-    /// The pod is nominated to a node from which other pods have to be evicted.
-    Preempt(Preemption),
-}
-
-/// Pods to evict for another pod.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Preemption {
-    /// The node to free.
-    pub node: Arc<str>,
-    /// The pods to evict, most important first.
-    pub victims: Vec<Arc<PodInfo>>,
-    /// Pods of lower priority that lose their nomination to this node.
-    pub no_longer_nominated: Vec<Arc<PodInfo>>,
-}
-
 /// Decides about `pod`. Also returns the number of nodes examined; the next cycle continues after them.
 pub fn schedule_one(view: View<'_>, pod: &PodInfo, input: CycleInput) -> (Decision, usize) {
     if view.cache.order().is_empty() {
@@ -109,29 +75,6 @@ pub fn schedule_one(view: View<'_>, pod: &PodInfo, input: CycleInput) -> (Decisi
     }
     let best = choose(view, pod, &found.feasible, input.draw);
     (Decision::Bind(view.cache.info(best).name.clone()), found.examined)
-}
-
-/// Checks if `pod` may run on a node, with and without the pods of equal or higher priority that are nominated to it.
-///
-/// It has to fit in both cases: nominated pods may never arrive, and then affinity to them would not be satisfied.
-pub fn check(
-    view: View<'_>,
-    pod: &PodInfo,
-    info: &NodeInfo,
-    facts: &NodeFacts,
-    state: &State<'_>,
-) -> Result<(), Rejection> {
-    let counts = |other: &&Arc<PodInfo>| other.priority >= pod.priority && other.uid != pod.uid;
-    let held: Vec<&Arc<PodInfo>> = view.nominated.on(&info.name).filter(counts).collect();
-    if !held.is_empty() {
-        let (mut info, mut state) = (info.clone(), state.clone());
-        for other in held {
-            info.add(other.clone());
-            state.add(other, &info);
-        }
-        state.check(&info, facts)?;
-    }
-    state.check(info, facts)
 }
 
 struct Found {
@@ -187,12 +130,6 @@ fn choose(view: View<'_>, pod: &PodInfo, feasible: &[NodeId], draw: u64) -> Node
     let best = scores.iter().copied().max().unwrap_or(0);
     let equal: Vec<NodeId> = feasible.iter().zip(&scores).filter(|(_, it)| **it == best).map(|(id, _)| *id).collect();
     equal[below(draw, equal.len())]
-}
-
-/// Converts a random number to an index below `n`, which must not be 0.
-pub fn below(draw: u64, n: usize) -> usize {
-    let place = (u128::from(draw) * n as u128) >> 64;
-    usize::try_from(place).unwrap_or(0).min(n.saturating_sub(1))
 }
 
 fn obstructed(view: View<'_>, pod: &PodInfo, obstacle: &Obstacle) -> Failure {

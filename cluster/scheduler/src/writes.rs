@@ -2,8 +2,8 @@
 
 use crate::message::with_advice;
 use crate::pod::PodInfo;
-use crate::preemption::{DISRUPTION_TARGET, PREEMPTED};
-use crate::schedule::{Failure, Nomination};
+use crate::preemption::{DISRUPTION_TARGET, Nomination, PREEMPTED};
+use crate::schedule::Failure;
 use api::core::v1::{Binding, ObjectReference, Pod, PodCondition};
 use api::object::seconds;
 use api::resource::Subresource;
@@ -163,7 +163,7 @@ fn patch(pod: &Pod, status: Fields) -> Write {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schedule::Preemption;
+    use crate::preemption::Preemption;
     use crate::testing::{at, pod_object};
     use expect_test::{Expect, expect};
 

@@ -10,7 +10,7 @@ use client::Caches;
 use rt::random::Random;
 use rt::time::Instant;
 use scheduler::Profiles;
-use scheduler::schedule::Nomination;
+use scheduler::preemption::Nomination;
 use scheduler::scheduler::{Job, Outcome, Scheduler, Task};
 use std::sync::Arc;
 use std::time::Duration;

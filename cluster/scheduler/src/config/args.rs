@@ -3,8 +3,7 @@
 use super::{typed, within};
 use crate::amounts::{Resource, is_scalar};
 use crate::pod;
-use crate::profile::Profile;
-use crate::score::Strategy;
+use crate::profile::{Profile, Strategy};
 use api::core::v1::{NodeAffinity, NodeSelectorRequirement, NodeSelectorTerm, TopologySpreadConstraint};
 use api::matching::{Labels, NodeRequirement};
 use serde::de::DeserializeOwned;

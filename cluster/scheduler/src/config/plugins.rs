@@ -2,9 +2,8 @@
 //!
 //! An extension point's own lists take precedence over those of `multiPoint`, and these over the defaults.
 
-use crate::plugin::{self, Plugin};
+use crate::plugin::{self, Plugin, Score};
 use crate::profile::Profile;
-use crate::score::RULES;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -78,7 +77,7 @@ pub fn apply(points: &Points, profile: &mut Profile) -> Result<(), String> {
         }
     }
     profile.disabled_filters = filters().filter(|plugin| !is_on("filter", &format!("{plugin:?}"))).collect();
-    profile.weights = RULES.map(|rule| weight(points, "score", rule.name, rule.weight));
+    profile.weights = Score::ALL.map(|rule| weight(points, "score", rule.name(), rule.weight()));
     profile.preempts = is_on("postFilter", PREEMPTION);
     Ok(())
 }
@@ -116,7 +115,7 @@ fn extends(name: &str, point: &str) -> bool {
     match point {
         MULTI_POINT => true,
         "preFilter" | "filter" => name == NODE_NAME || filters().any(|plugin| format!("{plugin:?}") == name),
-        "preScore" | "score" => RULES.iter().any(|rule| rule.name == name),
+        "preScore" | "score" => Score::ALL.iter().any(|rule| rule.name() == name),
         "postFilter" => name == PREEMPTION,
         point => REQUIRED.contains(&(point, name)),
     }
@@ -128,7 +127,7 @@ fn filters() -> impl Iterator<Item = Plugin> {
 
 /// Returns the names of all plugins, sorted.
 fn names() -> Vec<String> {
-    let others = RULES.map(|rule| rule.name).into_iter().chain(REQUIRED.map(|(_, name)| name));
+    let others = Score::ALL.map(Score::name).into_iter().chain(REQUIRED.map(|(_, name)| name));
     let others = others.chain([PREEMPTION, NODE_NAME]).map(str::to_owned);
     let mut names: Vec<String> = filters().map(|plugin| format!("{plugin:?}")).chain(others).collect();
     names.sort();

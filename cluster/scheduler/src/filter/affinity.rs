@@ -1,8 +1,9 @@
 //! InterPodAffinity: the required terms.
 
 use super::Rejection;
-use crate::cache::{Cache, NodeId};
+use crate::cache::Cache;
 use crate::domains::{Counts, Topology};
+use crate::node::NodeId;
 use crate::plugin::Plugin;
 use crate::pod::{PodInfo, Term};
 use api::matching::Labels;

@@ -1,11 +1,12 @@
 //! PodTopologySpread: the required constraints (`DoNotSchedule`).
 
 use super::Rejection;
-use crate::cache::{Cache, NodeId};
+use crate::cache::Cache;
 use crate::domains::Domains;
-use crate::node::NodeInfo;
+use crate::node::{NodeId, NodeInfo};
 use crate::plugin::Plugin;
-use crate::pod::{Constraint, PodInfo};
+use crate::pod::PodInfo;
+use crate::profile::Constraint;
 use api::ObjectExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;

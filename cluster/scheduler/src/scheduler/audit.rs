@@ -2,7 +2,8 @@
 
 use super::Scheduler;
 use crate::queue::Place;
-use crate::schedule::{CycleInput, Decision, View, schedule_one};
+use crate::schedule::{CycleInput, Decision, schedule_one};
+use crate::view::View;
 use api::core::v1::{Node, Pod};
 use api::storage::v1::VolumeAttachment;
 use client::audit::Overlooked;

@@ -3,8 +3,9 @@
 //! **Invariant:** a pod gets the same decision as from a cycle of its own (`Cluster::decide` in the tests).
 
 use crate::pod::PodInfo;
-use crate::preemption::nominated_node;
-use crate::schedule::{CycleInput, Decision, Failure, Nomination, View, schedule_one};
+use crate::preemption::{Nomination, nominated_node};
+use crate::schedule::{CycleInput, Decision, Failure, schedule_one};
+use crate::view::View;
 use api::matching::Labels;
 use std::collections::BTreeMap;
 use std::sync::Arc;

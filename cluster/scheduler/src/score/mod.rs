@@ -8,12 +8,11 @@ mod basic;
 mod resources;
 mod spread;
 
-use crate::cache::{Cache, NodeId};
-use crate::node::{NodeFacts, NodeInfo};
+use crate::cache::Cache;
+use crate::node::{NodeFacts, NodeId, NodeInfo};
+use crate::plugin::Score;
 use crate::pod::PodInfo;
 use client::Caches;
-
-pub use resources::Strategy;
 
 /// Highest score that a rule can give: upstream's `MaxNodeScore`.
 pub const MAX: i64 = 100;
@@ -36,31 +35,13 @@ struct Context<'a> {
     candidates: Vec<Candidate<'a>>,
 }
 
-/// A scoring rule and its default weight.
-pub(crate) struct Rule {
-    pub(crate) name: &'static str,
-    pub(crate) weight: i64,
-    score: fn(&Context<'_>) -> Scores,
-}
-
-/// Upstream's rules and default weights.
-pub(crate) const RULES: [Rule; 7] = [
-    Rule { name: "TaintToleration", weight: 3, score: basic::taints },
-    Rule { name: "NodeAffinity", weight: 2, score: basic::node_affinity },
-    Rule { name: "NodeResourcesFit", weight: 1, score: resources::fit },
-    Rule { name: "PodTopologySpread", weight: 2, score: spread::scores },
-    Rule { name: "InterPodAffinity", weight: 2, score: affinity::scores },
-    Rule { name: "NodeResourcesBalancedAllocation", weight: 1, score: resources::balanced },
-    Rule { name: "ImageLocality", weight: 1, score: basic::images },
-];
-
 /// Returns the weighted sum of all scores for each of `nodes`, in their order.
 pub fn rank(pod: &PodInfo, nodes: &[NodeId], cache: &Cache, caches: &Caches) -> Vec<i64> {
     let context = Context::new(pod, nodes, cache, caches);
     let mut sums = vec![0; context.candidates.len()];
-    for (rule, weight) in RULES.iter().zip(pod.profile.weights).filter(|(_, weight)| *weight > 0) {
-        let Some(scores) = (rule.score)(&context) else { continue };
-        assert!(scores.iter().all(|score| (0..=MAX).contains(score)), "{} says {scores:?}", rule.name);
+    for (rule, weight) in Score::ALL.into_iter().zip(pod.profile.weights).filter(|(_, weight)| *weight > 0) {
+        let Some(scores) = context.scores(rule) else { continue };
+        assert!(scores.iter().all(|score| (0..=MAX).contains(score)), "{} says {scores:?}", rule.name());
         for (sum, score) in sums.iter_mut().zip(scores) {
             *sum += weight * score;
         }
@@ -69,6 +50,18 @@ pub fn rank(pod: &PodInfo, nodes: &[NodeId], cache: &Cache, caches: &Caches) -> 
 }
 
 impl<'a> Context<'a> {
+    fn scores(&self, rule: Score) -> Scores {
+        match rule {
+            Score::Taints => basic::taints(self),
+            Score::NodeAffinity => basic::node_affinity(self),
+            Score::Fit => resources::fit(self),
+            Score::Spread => spread::scores(self),
+            Score::PodAffinity => affinity::scores(self),
+            Score::Balance => resources::balanced(self),
+            Score::Images => basic::images(self),
+        }
+    }
+
     fn new(pod: &'a PodInfo, nodes: &[NodeId], cache: &'a Cache, caches: &'a Caches) -> Self {
         let candidate = |id: &NodeId| {
             let info = cache.info(*id);
@@ -108,10 +101,10 @@ mod tests {
         let context = Context::new(&candidate, &ids, &cache, caches);
         let names: Vec<&str> = context.candidates.iter().map(|it| it.facts.name()).collect();
         let mut text = format!("{}\n", names.join(" "));
-        for rule in &RULES {
-            if let Some(scores) = (rule.score)(&context) {
+        for rule in Score::ALL {
+            if let Some(scores) = context.scores(rule) {
                 let scores: Vec<String> = scores.iter().map(ToString::to_string).collect();
-                text += &format!("{} {}\n", scores.join(" "), rule.name);
+                text += &format!("{} {}\n", scores.join(" "), rule.name());
             }
         }
         let sums: Vec<String> = rank(&candidate, &ids, &cache, caches).iter().map(ToString::to_string).collect();

@@ -3,20 +3,10 @@
 use super::{Candidate, Context, MAX, Scores};
 use crate::amounts::Resource;
 use crate::pod::PodInfo;
+use crate::profile::Strategy;
 
 /// Factor by which used shares are scaled to integers.
 const MICRO: i128 = 1_000_000;
-
-/// The function that maps the utilization of a resource to a score.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Strategy {
-    /// The emptier the better: spreads pods.
-    LeastAllocated,
-    /// The fuller the better: packs pods.
-    MostAllocated,
-    /// The line through these points of used percentage and score, which are ordered by percentage.
-    RequestedToCapacityRatio(Vec<(i64, i64)>),
-}
 
 /// Scores NodeResourcesFit: the weighted mean of the scores that the profile's strategy gives to each resource.
 pub fn fit(context: &Context<'_>) -> Scores {

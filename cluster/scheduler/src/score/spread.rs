@@ -1,11 +1,11 @@
 //! PodTopologySpread: the `ScheduleAnyway` constraints, and the defaults for pods of Services and workloads.
 
 use super::{Context, MAX, Scores};
-use crate::cache::NodeId;
 use crate::domains::Counts;
 use crate::filter::spread::is_counted;
-use crate::node::{HOSTNAME, ZONE};
-use crate::pod::{Constraint, PodInfo};
+use crate::node::{HOSTNAME, NodeId, ZONE};
+use crate::pod::PodInfo;
+use crate::profile::Constraint;
 use api::ObjectExt;
 use api::apps::v1::{ReplicaSet, StatefulSet};
 use api::core::v1::{ReplicationController, Service};

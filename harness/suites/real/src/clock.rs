@@ -5,6 +5,10 @@ use std::time::Instant;
 
 pub(crate) const SECOND: Ns = 1_000_000_000;
 
+/// Minimum tolerance for delays of observations and actions. On a machine that compiles at the same time, a process may
+/// wait for tenths of a second.
+pub const SLACK_NS: Ns = SECOND;
+
 /// A clock that counts from the start of the trial.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {

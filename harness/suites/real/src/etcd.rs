@@ -1,9 +1,9 @@
 //! An etcd cluster with a member on each server, mutual TLS, and the default timings.
 
+use crate::daemon::{Daemon, LeaderQuery, Role};
 use crate::pki::{Authority, Credentials, Identity};
 use crate::process::{Error, name};
 use crate::supervisor::Supervisor;
-use crate::system::{Daemon, LeaderQuery, Role};
 use client::{Client, ClientConfig, JSON, Method};
 use faults::aim;
 use hosts::{Command, Host};

@@ -1,10 +1,10 @@
 //! Tracks which servers lead and vote, so that faults can target them.
 
+use crate::daemon::LeaderQuery;
 use crate::events::{EventKind, ProcessEvent};
 use crate::logs::LogEvent;
 use crate::process::name;
 use crate::sampler::Server;
-use crate::system::LeaderQuery;
 use api::coordination::v1::Lease;
 use client::{Client, ClientConfig};
 use faults::aim::Situation;

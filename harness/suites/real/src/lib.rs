@@ -8,6 +8,18 @@
 //! The store runs on loopback. An orchestrator runs on the hosts of crate `hosts`: loopback, namespaces, or machines
 //! reached by SSH. `seatrial` calls [`run`] and checks its record.
 //!
+//! A module uses only those that follow it:
+//!
+//! | module | content |
+//! |---|---|
+//! | `trial`, `plan`, `fresh`, `cluster` | a trial, a cluster for a single use, and a store on loopback |
+//! | `install`, `kubernetes`, `seaworthy`, `etcd` | the start of each system |
+//! | `probes`, `outside`, `leadership`, `sampler` | observations of the running system |
+//! | `supervisor`, `witness`, `storm`, `events` | daemons and containers on the hosts, and the injection of faults |
+//! | `order`, `system`, `daemon`, `schedule`, `actions`, `placement` | the description of a trial |
+//! | `images`, `runtime`, `containerd`, `pki`, `kubeconfig`, `grpc`, `logs` | programs and their formats |
+//! | `process`, `tether`, `ports`, `clock` | this machine |
+//!
 //! **Invariant:** no process outlives its [`Process`] (`dropping_a_process_ends_it`), nor the process that started it
 //! if [`Program::before`] ensures that.
 
@@ -15,11 +27,13 @@ mod actions;
 mod clock;
 mod cluster;
 mod containerd;
+mod daemon;
 mod etcd;
 mod events;
 mod fresh;
 mod grpc;
 mod images;
+mod install;
 mod kubeconfig;
 mod kubernetes;
 mod leadership;
@@ -43,6 +57,7 @@ mod tether;
 mod trial;
 mod witness;
 
+pub use clock::SLACK_NS;
 pub use cluster::Cluster;
 pub use fresh::{FreshCluster, Nodes};
 pub use kubeconfig::{KubeconfigError, client_config};
@@ -53,4 +68,4 @@ pub use runtime::Runtime;
 pub use schedule::{SLOT_NS, schedule};
 pub use system::System;
 pub use tether::tether;
-pub use trial::{NOT_JUDGED, SLACK_NS, probe, run};
+pub use trial::{NOT_JUDGED, probe, run};

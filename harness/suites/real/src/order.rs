@@ -13,8 +13,10 @@ use crate::system::System;
 use faults::matrix::Cell;
 use faults::{FaultAction, Kind, Ns, Real, Schedule, Swarm};
 use hosts::Inventory;
-use record::{Cluster, Config, Vantage};
+use record::{Cluster, Config, Habit, Vantage};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use workloads::habits::Habits;
 
 /// Time without faults at the end: the time limit for convergence, plus time to observe it.
 const CALM_NS: Ns = 110 * SECOND;
@@ -69,7 +71,7 @@ impl Order {
             steps: None,
             application: None,
         };
-        config.habits = Some(crate::outside::habits(&config, seed));
+        config.habits = Some(habits(&config, seed));
         let (directory, schedule) = (std::path::absolute(&directory).unwrap_or(directory), Schedule::default());
         Self {
             system,
@@ -150,6 +152,14 @@ impl Order {
     }
 }
 
+/// User behaviors that every trial has. They replace the store clients, which real trials lack.
+const API_HABITS: [Habit; 4] = [Habit::Watchers, Habit::ConditionalWrites, Habit::PagedLists, Habit::CompetingAppliers];
+
+/// Returns the user behaviors that the seed selects, plus those that test API consistency.
+fn habits(config: &Config, seed: u64) -> BTreeSet<Habit> {
+    Habit::ALL.iter().copied().filter(|habit| Habits::of(config, seed).has(*habit)).chain(API_HABITS).collect()
+}
+
 /// Returns the kinds of faults that can be injected into real hosts.
 pub fn kinds() -> Vec<Kind> {
     Kind::all().chain(Kind::only_real()).filter(|kind| kind.row().real != Real::Never).collect()
@@ -170,7 +180,6 @@ pub fn local_hosts(runtime: Runtime) -> Inventory {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use std::collections::BTreeSet;
 
     /// Returns a trial of ten minutes with three servers and two hollow nodes.
     pub(crate) fn order(inventory: fn(Vec<String>) -> Inventory, seed: u64) -> Order {

@@ -43,7 +43,7 @@ impl Plan {
                  nodes; change `roles` in the hosts file"
             )));
         }
-        let mut needs = order.system.needs()?;
+        let mut needs = crate::install::needs(&order.system)?;
         match order.inventory {
             Inventory::Loopback(_) | Inventory::Local(_) => order.runtime.check()?,
             Inventory::Remote(_) => needs.programs.extend(order.runtime.remote_programs()?),

@@ -1,11 +1,11 @@
 //! Starts Seaworthy's servers and agents on the hosts of a trial, with TLS and tokens as in production.
 
+use crate::daemon::{Daemon, Installation, LeaderQuery, NodeRuntime, Role, server_dir};
 use crate::etcd::{self, Etcd};
 use crate::order::Order;
 use crate::process::{Error, name};
 use crate::runtime::Runtime;
 use crate::supervisor::Supervisor;
-use crate::system::{Daemon, Installation, LeaderQuery, NodeRuntime, Role};
 use crate::{containerd, logs, ports};
 use client::ClientConfig;
 use faults::aim::Host::{Member, Node};
@@ -54,11 +54,6 @@ pub(crate) fn needs(program: &Path, etcd: Option<&Path>) -> Result<Needs, Error>
         needs.ports.extend(etcd::PORTS.into_iter().filter(|port| *port != PEER_PORT));
     }
     Ok(needs)
-}
-
-/// Returns the data directory of the server on a host.
-pub(crate) fn server_dir(host: &Host) -> PathBuf {
-    host.disk().join("server")
 }
 
 fn agent_dir(host: &Host) -> PathBuf {

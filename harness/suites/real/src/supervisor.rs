@@ -11,13 +11,12 @@
 
 use crate::actions::Action;
 use crate::clock::{Clock, SECOND};
+use crate::daemon::{Daemon, NodeRuntime, Role, server_dir};
 use crate::events::{EventKind, ProcessEvent};
 use crate::logs::{self, Event, LogEvent};
 use crate::placement::Placement;
 use crate::process::Error;
-use crate::seaworthy::server_dir;
 use crate::storm::Injection;
-use crate::system::{Daemon, NodeRuntime, Role};
 use crate::witness::Witness;
 use faults::Ns;
 use faults::aim::Host;

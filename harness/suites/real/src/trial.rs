@@ -15,7 +15,8 @@
 //! short bounds by the longest delay of the trial's own samples (`Record::slack_ns`).
 
 use crate::actions::Victims;
-use crate::clock::{Clock, SECOND};
+use crate::clock::{Clock, SECOND, SLACK_NS};
+use crate::daemon::Installation;
 use crate::events::{self, RecordParts};
 use crate::images;
 use crate::leadership::{self, Leadership};
@@ -28,7 +29,6 @@ use crate::runtime::Runtime;
 use crate::sampler::Sampler;
 use crate::storm::{State, Storm};
 use crate::supervisor::{Observed, Supervisor};
-use crate::system::Installation;
 use api::core::v1::Node;
 use client::{Client, ClientConfig, ListOptions};
 use faults::aim::Host;
@@ -37,10 +37,6 @@ use record::{ClusterHistory, FORMAT, Guarantee, Panic, Record, Strike, Vantage};
 use rt::task::AbortOnDrop;
 use std::time::{Duration, Instant};
 use workloads::{RecordedHistory, Recorder, cluster};
-
-/// Minimum tolerance for delays of observations and actions. On a machine that compiles at the same time, a process may
-/// wait for tenths of a second.
-pub const SLACK_NS: Ns = SECOND;
 
 /// The guarantees that cannot be checked here, with the reasons.
 pub const NOT_JUDGED: [(&[Guarantee], &str); 6] = [
@@ -170,7 +166,7 @@ async fn start(order: &Order, supervisor: &mut Supervisor) -> Result<Installatio
         let versions = u32::try_from(writes / WRITES_PER_VERSION).unwrap_or(u32::MAX);
         images::make(&order.images(), MIN_VERSIONS.saturating_add(versions))?;
     }
-    let installation = order.system.start(order, supervisor).await?;
+    let installation = crate::install::start(order, supervisor).await?;
     let api = Client::new(installation.admin.clone());
     let are_ready = async || {
         let nodes = api.list::<Node>("", &ListOptions::default()).await.ok()?;

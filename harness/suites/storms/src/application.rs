@@ -1,11 +1,7 @@
 //! A user's application on the stage. The crate `drill` implements it, and a program [links](crate::link) it in.
 
-use crate::effects::Host;
-use crate::stage::Stage;
-use faults::{Cut, FaultAction};
 use record::ApplicationHistory;
 use roles::AgentConfig;
-use rt::lock;
 use rt::task::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,33 +43,4 @@ pub struct Disruption {
     pub hung: BTreeSet<String>,
     /// True if a fault is active.
     pub has_faults: bool,
-}
-
-impl Stage {
-    /// Notifies the application, if there is one, of the active faults.
-    pub(crate) fn disrupt_application(&self) {
-        let Some(application) = &self.application else { return };
-        let is_off = |node: &u32| !self.world.is_powered(self.id(Host::Node(*node)));
-        let storm = lock(&self.storm);
-        let active = storm.faults.active();
-        let isolating = active.values().filter(|it| isolates(&it.fault.what));
-        let disruption = Disruption {
-            off: (0..self.nodes.count()).filter(is_off).collect(),
-            isolated: isolating.flat_map(|it| &it.hosts).filter_map(|host| host.node()).collect(),
-            hung: lock(&self.nodes.hung).values().flatten().cloned().collect(),
-            has_faults: !active.is_empty(),
-        };
-        drop(storm);
-        application.disrupted(&disruption);
-    }
-}
-
-fn isolates(what: &FaultAction) -> bool {
-    use FaultAction::{Hold, Loss, Partition};
-    matches!(
-        what,
-        Partition { cut: Cut::Symmetric | Cut::Inbound | Cut::Outbound, .. }
-            | Hold { .. }
-            | Loss { permille: 1000, .. }
-    )
 }

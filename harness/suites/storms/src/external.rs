@@ -1,8 +1,7 @@
 //! Trials on an external etcd. The members of the store stand in for etcd's, and the store's clients are its other
 //! users, which write and compact. Control planes reach it only over the network.
 
-use crate::nodes::api_server;
-use crate::stage::client_address;
+use crate::addresses::{api_server, client_address};
 use etcd::{Identity, Mirror, ServerConfig};
 use faults::Kind;
 use record::{Config, Habit};

@@ -15,14 +15,23 @@
 //!
 //! The configuration selects the simulator that runs the hosts. Only the schedule depends on it.
 //!
+//! A module uses only those that follow it:
+//!
+//! | module | content |
+//! |---|---|
+//! | `operations`, `stage` | the simulations: of the whole program, and of all other scenarios |
+//! | `settings`, `external`, `linked`, `suite` | the configuration of servers, and the parts that few scenarios run |
+//! | `listener`, `observer`, `sampler`, `archive`, `log`, `routes`, `encryption` | observations |
+//! | `application`, `storm`, `component`, `crowd`, `view`, `writes` | faults, and the application that they disrupt |
+//! | `credentials`, `disks`, `files`, `logind`, `kernels`, `metrics` | the surroundings of servers and agents |
+//! | `addresses`, `effects`, `trial` | shared values |
+//!
 //! **Invariant:** equal trials give equal logs (`the_same_trial_gives_the_same_log` in tests/integration/trial.rs, and
 //! `the_same_trial_gives_the_same_log_under_turmoil` in tests/integration/turmoil.rs).
 
-mod administrator;
+mod addresses;
 mod application;
 mod archive;
-mod audits;
-mod cloud;
 mod component;
 mod credentials;
 mod crowd;
@@ -37,92 +46,41 @@ mod listener;
 mod log;
 mod logind;
 mod metrics;
-mod mirror;
-mod nodes;
 mod observer;
 mod operations;
-mod processes;
 mod routes;
 mod sampler;
 mod settings;
 mod stage;
 mod storm;
 mod suite;
+mod trial;
 mod view;
-mod webhook;
 mod writes;
 
 use faults::matrix::{self, Cell};
 use faults::{Hosts, Kind, Ns, Schedule, Swarm};
 use record::{Backend, Cluster, Config, FaultRules, Record, Size};
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use stage::{administrator, cloud};
+use std::collections::BTreeSet;
 use workloads::themes::Theme;
 
 pub use application::{Application, Disruption};
 pub use linked::{Linked, link, linked, needs_linked};
 pub use simulator::{DiskLies, EPOCH_NS, TaskCost};
 pub use suite::Suite;
+pub use trial::{Cost, Outcome, SECOND, Swerve, Trial, empty_record};
 
 /// The parts of this crate with which other suites build a record for the same checkers.
 pub mod parts {
-    pub use crate::audits::recorded;
     pub use crate::credentials::{Credentials, SIDECARS, control_plane, node_agent};
     pub use crate::disks::{Disks, NodeSide};
     pub use crate::files::{Files, PODS};
     pub use crate::listener::Listener;
     pub use crate::observer::{Observed, Observer};
-    pub use crate::stage::panic_record;
+    pub use crate::stage::audits::recorded;
     pub use crate::suite::AUTHORITY;
-}
-
-/// The description of a trial.
-#[derive(Clone, Debug)]
-pub struct Trial {
-    pub config: Config,
-    /// Seed of the workload, the network, the disks and all other random choices except the schedule.
-    pub seed: u64,
-    /// Seed of the order in which ready tasks run.
-    pub executor_seed: u64,
-    pub schedule: Schedule,
-    /// True to keep the event log as text. It is always hashed.
-    pub keep_log: bool,
-    /// True to measure the cost of each kind of task. Does not change the trial.
-    pub profile: bool,
-    /// Deliberate misbehavior of the disks, for a trial that must fail. Disabled in all other trials, and not recorded.
-    pub disk_lies: DiskLies,
-    /// A change of the trial's course from some instant on; `None` to follow the seeds.
-    pub swerve: Option<Swerve>,
-}
-
-/// A variation of a trial: the same until an instant, and from then on with another order of ready tasks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Swerve {
-    /// Time of the change, rounded up to the next sample ([`record::SAMPLE_NS`]).
-    pub at_ns: Ns,
-    /// Number of the variation, from 1. 0 changes nothing.
-    pub way: u32,
-}
-
-/// The result of a trial.
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    /// The record for the checkers. The caller adds the verdicts and the build.
-    pub record: Record,
-    /// The event log, if it was kept: one line per event, each beginning with its time in nanoseconds.
-    pub log: Option<String>,
-    pub cost: Cost,
-}
-
-/// The cost of a trial. Not part of the record, because it differs from run to run.
-#[derive(Clone, Debug, Default)]
-pub struct Cost {
-    /// CPU time of the simulation, in nanoseconds, from its start until the record was complete.
-    pub cpu_ns: u64,
-    /// Number of events of the simulated network: arrived packets and bursts, handshakes, retransmissions and the like.
-    pub network_events: u64,
-    /// Cost of each kind of task, by name, if it was measured.
-    pub profile: BTreeMap<&'static str, TaskCost>,
+    pub use crate::trial::panic_record;
 }
 
 /// Runs a trial to its end on a new thread.
@@ -147,7 +105,7 @@ pub fn run(trial: Trial) -> Outcome {
         None => run_on_stage(config, trial),
     };
     run.unwrap_or_else(|panicked| {
-        let panics = vec![stage::panic_record(&panicked)];
+        let panics = vec![trial::panic_record(&panicked)];
         let ended_ns = panicked.at_ns;
         Outcome { record: Record { panics, ended_ns, ..failed }, log: None, cost: Cost::default() }
     })
@@ -157,12 +115,12 @@ fn run_on_stage(config: simulator::Config, trial: Trial) -> Result<Outcome, simu
     let foreign = administrator::foreign_directories(&trial)?;
     simulator::run(config, move |world| stage::run(world, trial, foreign)).map(
         |(Outcome { record, log, mut cost }, archives)| {
-            let begun_ns = stage::thread_cpu_ns();
+            let begun_ns = trial::thread_cpu_ns();
             // Cloning compacts the record, whose allocations are scattered between blocks that the simulation has
             // freed.
             let mut record = record.clone();
             archives.back_to(&mut record);
-            cost.cpu_ns += stage::thread_cpu_ns() - begun_ns;
+            cost.cpu_ns += trial::thread_cpu_ns() - begun_ns;
             Outcome { record, log, cost }
         },
     )
@@ -457,40 +415,8 @@ fn deployments(store: Config) -> Config {
 /// for a source change include some, and low enough that most trials still check the recovery of all members.
 const FREEZE_PERMILLE: u32 = 150;
 
-/// Nanoseconds in a second.
-pub const SECOND: Ns = 1_000_000_000;
-
 /// Separates the choice of the topology from the other random choices that follow from a trial's seed.
 const TOPOLOGY: u64 = 0x746f_706f_6c6f_6779;
-
-/// Returns the record of a trial before it runs.
-pub fn empty_record(trial: &Trial) -> Record {
-    Record {
-        format: record::FORMAT,
-        build: String::new(),
-        config: trial.config.clone(),
-        seed: trial.seed,
-        executor_seed: trial.executor_seed,
-        schedule: trial.schedule.clone(),
-        strikes: vec![],
-        operations: vec![],
-        watches: vec![],
-        observations: vec![],
-        cluster: <_>::default(),
-        knobs: Vec::new(),
-        marks: BTreeMap::new(),
-        healed_ns: trial.config.faults_ns,
-        ended_ns: 0,
-        slack_ns: 0,
-        log_hash: 0,
-        checkpoints: vec![],
-        panics: vec![],
-        verdicts: vec![],
-        outages: vec![],
-        membership: <_>::default(),
-        happenings: Vec::new(),
-    }
-}
 
 #[cfg(test)]
 mod tests {

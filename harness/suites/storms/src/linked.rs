@@ -1,6 +1,6 @@
 //! The large parts that only a few scenarios run. A program links them in, so that other trials need not compile them.
 
-use crate::Application;
+use crate::application::Application;
 use crate::suite::Suite;
 use client::ClientConfig;
 use record::{ApplicationFile, Config, LoadedApplication};

@@ -3,7 +3,7 @@
 //! It receives the events of crate `mark` and warnings. Everything else is disabled at its call site and costs one
 //! load.
 
-use crate::Application;
+use crate::application::Application;
 use crate::effects::Host;
 use crate::observer::{Lead, Observer};
 use faults::storm::{Effect, Sign};

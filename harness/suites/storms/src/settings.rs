@@ -40,7 +40,7 @@ const MAX_PODS_WITH_KNOBS: u32 = 100;
 
 /// Returns whether a trial sets some [tunables](rt::knob) to their extremes. Conformance tests, applications and
 /// scenarios with fixed faults expect the default values.
-pub(crate) fn draws_knobs(trial: &crate::Trial) -> bool {
+pub(crate) fn draws_knobs(trial: &crate::trial::Trial) -> bool {
     let config = &trial.config;
     let is_storm =
         config.faults && !config.is_matrix() && config.rules.as_ref().is_none_or(|rules| rules.strikes.is_empty());
@@ -48,7 +48,10 @@ pub(crate) fn draws_knobs(trial: &crate::Trial) -> bool {
         .cluster
         .as_ref()
         .is_none_or(|cluster| cluster.pods <= MAX_PODS_WITH_KNOBS && cluster.size == Size::USUAL);
-    is_storm && is_small && !crate::needs_linked(config) && rt::random::Random::from_seed(trial.seed).chance(500)
+    is_storm
+        && is_small
+        && !crate::linked::needs_linked(config)
+        && rt::random::Random::from_seed(trial.seed).chance(500)
 }
 
 /// Identifies a member configuration. Each base-3 digit scales one value by 1, 1/2 or 2, so 0 is the default.

@@ -1,12 +1,8 @@
 //! Conformance tests as the workload of a trial.
 
-use crate::stage::Stage;
-use api::core::v1::Node;
-use api::is_node_ready;
 use faults::{Kind, Ns};
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::Duration;
-use workloads::{Recorder, cluster};
+use workloads::Recorder;
 
 /// The tests of a trial.
 #[derive(Clone)]
@@ -19,7 +15,7 @@ pub struct Suite {
     pub seed: u64,
     /// Duration of the faults, if there are any.
     pub storm_ns: Option<Ns>,
-    nodes: u32,
+    pub(crate) nodes: u32,
 }
 
 /// Stands for the certificate of the cluster's authority, which no simulated connection needs.
@@ -39,37 +35,4 @@ pub(crate) fn advertised(ip: IpAddr) -> Option<Ipv4Addr> {
 pub(crate) fn allows(kind: Kind) -> bool {
     let ends_containers = matches!(kind, Kind::NodePowerLoss | Kind::NodeLost | Kind::ZoneLost | Kind::NodeDisk);
     !ends_containers && !matches!(kind, Kind::ApiWrites | Kind::Restore) && kind.row().scope != faults::Scope::Container
-}
-
-impl Stage {
-    /// Returns the tests of this trial, if it runs any.
-    pub(crate) fn suite(&self, seed: u64) -> Option<Suite> {
-        let count = self.config.tests?;
-        let storm_ns = self.config.faults.then_some(self.config.faults_ns);
-        Some(Suite {
-            recorder: self.recorder.clone(),
-            api: client::ClientConfig::new(self.api_servers(), cluster::ADMINISTRATOR),
-            count,
-            seed,
-            storm_ns,
-            nodes: self.nodes.count(),
-        })
-    }
-}
-
-/// Runs the tests.
-pub(crate) async fn run(suite: Suite) {
-    wait_for_nodes(&client::Client::new(suite.api.clone()), suite.nodes).await;
-    (crate::linked::get().conformance)(suite).await;
-}
-
-/// Waits until the cluster can be tested.
-async fn wait_for_nodes(api: &client::Client, nodes: u32) {
-    loop {
-        let found = api.list::<Node>("", &client::ListOptions::default()).await;
-        if found.is_ok_and(|found| found.items.iter().filter(|node| is_node_ready(node)).count() == nodes as usize) {
-            return;
-        }
-        rt::time::sleep(Duration::from_millis(100)).await;
-    }
 }

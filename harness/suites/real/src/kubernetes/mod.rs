@@ -13,12 +13,12 @@
 mod node;
 mod server;
 
+use crate::daemon::{Daemon, Installation, Role};
 use crate::etcd::{self, Etcd};
 use crate::order::Order;
 use crate::pki::{Authority, Credentials, Identity, write};
 use crate::process::{Error, name};
 use crate::supervisor::Supervisor;
-use crate::system::{Daemon, Installation, Role};
 use client::{Client, ClientConfig, JSON, Method};
 use faults::aim;
 use hosts::{Command, Host, Needs};

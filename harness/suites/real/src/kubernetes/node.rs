@@ -1,11 +1,11 @@
 //! A node: containerd, routes to the pods of other nodes, a load balancer for the API, the kubelet and kube-proxy.
 
 use super::{API_PORT, Setup, daemon, haproxy};
+use crate::daemon::{NodeRuntime, Role};
 use crate::pki::{Identity, write};
 use crate::process::{Error, name};
 use crate::runtime::PLUGINS;
 use crate::supervisor::Supervisor;
-use crate::system::{NodeRuntime, Role};
 use faults::aim;
 use hosts::{Command, Host, Victim};
 use serde_json::json;

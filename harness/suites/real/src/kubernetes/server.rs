@@ -1,11 +1,11 @@
 //! The control plane: an API server, a controller manager and a scheduler on each server.
 
 use super::{Setup, daemon, until_served};
+use crate::daemon::Role;
 use crate::etcd::Etcd;
 use crate::pki::{Credentials, Identity};
 use crate::process::Error;
 use crate::supervisor::Supervisor;
-use crate::system::Role;
 use client::ClientConfig;
 use faults::aim;
 use hosts::{Command, Host};

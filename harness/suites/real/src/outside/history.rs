@@ -2,8 +2,8 @@
 //!
 //! Both systems use the revision of their one store as `resourceVersion`, so it orders the changes of all resources.
 
+use crate::clock::SLACK_NS;
 use crate::sampler::MAX_SLACK_NS;
-use crate::trial::SLACK_NS;
 use faults::Ns;
 use record::{KeyValue, Observation, WatchEvent};
 use std::collections::BTreeMap;

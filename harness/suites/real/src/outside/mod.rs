@@ -20,12 +20,11 @@ use client::{Client, ClientConfig};
 use faults::Ns;
 use follower::{Follower, RETRY_INTERVAL};
 use history::History;
-use record::{Answer, ApiWatch, ClusterEvent, Config, Exchange, Exchanged, Habit, Observation, Record};
+use record::{Answer, ApiWatch, ClusterEvent, Exchange, Exchanged, Observation, Record};
 use rt::task::AbortOnDrop;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use workloads::habits::Habits;
 
 /// Timeout of a list, and for watches to catch up at the end. Generous, because the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -44,14 +43,6 @@ const GROUPS: [&str; 11] = [
     "scheduling.k8s.io",
     "storage.k8s.io",
 ];
-
-/// User behaviors that every trial has. They replace the store clients, which real trials lack.
-const API_HABITS: [Habit; 4] = [Habit::Watchers, Habit::ConditionalWrites, Habit::PagedLists, Habit::CompetingAppliers];
-
-/// Returns the user behaviors that the seed selects, plus those that test API consistency.
-pub(crate) fn habits(config: &Config, seed: u64) -> BTreeSet<Habit> {
-    Habit::ALL.iter().copied().filter(|habit| Habits::of(config, seed).has(*habit)).chain(API_HABITS).collect()
-}
 
 /// Watches the resources of [`GROUPS`], except Events, at all servers until it is dropped.
 pub(crate) struct Observer {

@@ -27,11 +27,9 @@ mod users;
 
 pub(crate) use plan::draw;
 
-use crate::SECOND;
 use crate::listener::{self, CommonEvent};
 use crate::log::Log;
-use crate::stage::{panic_record, thread_cpu_ns};
-use crate::{Cost, Outcome, Trial, empty_record};
+use crate::trial::{Cost, Outcome, SECOND, Trial, empty_record, panic_record, thread_cpu_ns};
 use administrator::Administrator;
 use record::{Config, Record, Step};
 use rt::lock;

@@ -45,7 +45,7 @@ fn the_administrator_has_a_place_for_every_remedy() {
 
 #[test]
 fn moved_servers_survive_a_failure_as_soon_as_status_succeeds() {
-    crate::link(crate::Linked {
+    crate::linked::link(crate::linked::Linked {
         program: seaworthy::cli::run_embedded,
         conformance: |_| unreachable!(),
         read_application: |_| unreachable!(),

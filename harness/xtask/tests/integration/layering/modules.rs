@@ -11,10 +11,15 @@ fn check(directory: &str, binary: &[&str]) {
         sources::read_workspace(&root())
     };
     let files = all.iter().filter_map(|(path, text)| Some((path.strip_prefix(&folder)?, text.as_str())));
-    let files = files.filter(|(path, _)| !binary.contains(path));
+    let files = files.filter(|(path, _)| !binary.contains(path) && !is_for_tests(path));
     let (lib, modules): (Vec<_>, Vec<_>) = files.partition(|(path, _)| *path == "lib.rs");
     let violations = violations(&documented_order(lib[0].1), &modules);
     assert!(violations.is_empty(), "in {folder}\n{}", violations.join("\n"));
+}
+
+/// Returns whether a file is compiled only for tests, which may use any module.
+fn is_for_tests(path: &str) -> bool {
+    path.ends_with("tests.rs") || path == "testing.rs"
 }
 
 /// Returns the modules in the first column of the table in `lib.rs`.
@@ -34,7 +39,8 @@ fn violations(order: &[&str], files: &[(&str, &str)]) -> Vec<String> {
         };
         let code = text.split("\nmod tests {").next().unwrap_or_default();
         // A name without a rank is a re-export of `lib.rs`, which is above all modules.
-        let upward = sources::crate_paths(code).into_iter().filter(|(_, used)| rank(used) < Some(own));
+        let upward =
+            sources::crate_paths(code).into_iter().filter(|(_, used)| used != "testing" && rank(used) < Some(own));
         found.extend(upward.map(|(line, used)| format!("{file}:{line}: crate::{used} is above this module")));
         for (upper, text) in files.iter().filter(|(other, _)| rank(other) < Some(own)) {
             let called = core_methods(text).filter(|method| code.contains(&format!("core.{method}(")));
@@ -56,6 +62,11 @@ fn a_request_flows_one_way() {
 }
 
 #[test]
+fn the_schedulers_modules_import_one_way() {
+    check("cluster/scheduler", &[]);
+}
+
+#[test]
 fn the_kubelets_modules_import_one_way() {
     check("cluster/kubelet", &[]);
 }
@@ -74,6 +85,8 @@ fn the_programs_modules_import_one_way() {
 #[test]
 fn the_testbeds_modules_import_one_way() {
     check("harness/trials", &["main.rs"]);
+    check("harness/suites/storms", &[]);
+    check("harness/suites/real", &["bin/conformance.rs"]);
     let workspace = sources::read_workspace(&root());
     let own = workspace.iter().filter_map(|(path, text)| Some((path.strip_prefix("harness/seatrial/src/")?, text)));
     // Each command counts as a top-level module.

@@ -1,22 +1,34 @@
-//! Sets up the simulation of a trial, runs it, and collects the results.
+//! Sets up the simulation of a trial, runs it, and collects the results. Each submodule is a part of [`Stage`].
 
-use crate::administrator::{Administrator, Files};
+pub(crate) mod administrator;
+pub(crate) mod audits;
+pub(crate) mod cloud;
+mod conformance;
+mod disruption;
+mod mirror;
+mod nodes;
+mod processes;
+mod webhook;
+
+use crate::addresses::{api_server, client_address, ip};
+use crate::application::Application;
 use crate::archive::Archives;
 use crate::component;
 use crate::crowd::{Callers, Crowd, create_objects};
 use crate::effects::{Action, DiskTrouble, Host, LinkTrouble, Topology};
 use crate::encryption::StoredSecrets;
 use crate::listener::Listener;
-use crate::mirror::Mirror;
-use crate::nodes::{Nodes, api_server, run_client_host};
 use crate::observer::Observer;
-use crate::processes::first_program;
 use crate::sampler::Sampler;
 use crate::settings::Settings;
+use crate::stage::administrator::{Administrator, Files};
+use crate::stage::mirror::Mirror;
+use crate::stage::nodes::{Nodes, run_client_host};
+use crate::stage::processes::first_program;
 use crate::storm::{HostStates, Storm};
 use crate::suite;
+use crate::trial::{Cost, Outcome, SECOND, Swerve, Trial, empty_record, panic_record, thread_cpu_ns};
 use crate::view::ViewFault;
-use crate::{Application, Cost, Outcome, SECOND, Swerve, Trial, empty_record};
 use faults::storm::{Sign, Turn};
 use faults::{FaultAction, Ns, Schedule, Target};
 use hollow::Fault;
@@ -39,8 +51,6 @@ use tokio::sync::Notify;
 use workloads::cluster::ADMINISTRATOR;
 use workloads::store::{Setting, member_number};
 use workloads::{RecordedHistory, Recorder, RecorderEvent};
-
-const CLIENT_PORT: u16 = 2379;
 
 /// Runs a trial in `world`. Returns the archived observations separately from the record.
 pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Outcome, Archives) {
@@ -238,7 +248,7 @@ impl Stage {
                 // Tests run instead of the store clients, which would compact revisions that the tests' watches still
                 // need.
                 if let Some(suite) = suite.clone() {
-                    return Box::pin(suite::run(suite));
+                    return Box::pin(crate::stage::conformance::run(suite));
                 }
                 let store = workloads::store::run_host(setting.clone(), host);
                 match users.clone() {
@@ -611,28 +621,6 @@ fn name_host(membership: &Membership, outcome: &mut record::Outcome) {
     }
 }
 
-/// Converts a panic for the record.
-pub fn panic_record(panicked: &Panicked) -> record::Panic {
-    let message = format!("{} ({}, task {})", panicked.message, panicked.location, panicked.task);
-    record::Panic { at_ns: panicked.at_ns, host: panicked.host.clone(), message }
-}
-
-/// Returns a host's address.
-pub(crate) fn ip(host: Host) -> IpAddr {
-    // A trial has a handful of members and clients, and the last byte of an address holds up to 254.
-    let last = |number: u32| u8::try_from(number + 1).expect("a trial has fewer than 255 hosts of a kind");
-    match host {
-        Host::Member(number) => IpAddr::V4(Ipv4Addr::new(10, 0, 0, last(number))),
-        Host::Client(number) => record::client_address(number),
-        Host::Node(number) => node_address(number),
-    }
-}
-
-/// Returns the address at which a member serves the store's own clients.
-pub(crate) fn client_address(member: u32) -> String {
-    format!("s{}:{CLIENT_PORT}", member + 1)
-}
-
 fn troubled(link: LinkConfig, trouble: LinkTrouble) -> LinkConfig {
     LinkConfig {
         delay: link.delay + Duration::from_nanos(trouble.delay_ns),
@@ -653,11 +641,4 @@ fn disk_faults(trouble: DiskTrouble) -> DiskFaults {
         slow: trouble.slow,
         full: trouble.full,
     }
-}
-
-/// Returns the CPU time of this thread. Uses rustix, which calls the kernel directly, because the simulation replaces
-/// the functions of libc.
-pub(crate) fn thread_cpu_ns() -> u64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    time.tv_sec.unsigned_abs() * SECOND + time.tv_nsec.unsigned_abs()
 }

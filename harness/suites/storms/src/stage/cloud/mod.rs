@@ -9,9 +9,9 @@
 mod devices;
 mod history;
 
-use crate::SECOND;
 use crate::effects::{Action, Host};
 use crate::stage::Stage;
+use crate::trial::SECOND;
 use cloud::{Group, Instance, InstanceState, InstanceType, tags};
 use cloudcontrol::{Problems, Timing};
 use devices::Devices;

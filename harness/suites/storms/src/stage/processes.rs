@@ -4,8 +4,9 @@
 //! restarted with the newest.
 
 use crate::effects::Host;
-use crate::stage::{Process, Stage, panic_record};
-use crate::{Trial, external};
+use crate::external;
+use crate::stage::{Process, Stage};
+use crate::trial::{Trial, panic_record};
 use faults::{FaultAction, Ns};
 use roles::{Server, ServerConfig, ServerError};
 use rt::lock;

@@ -6,15 +6,17 @@
 //! c1..cC  proxy for the host's callers, users, callers    (workloads::cluster)
 //! ```
 
-use crate::cloud::Cloud;
+use crate::addresses::{api_server, ip};
 use crate::credentials::{Credentials, control_plane, node_agent, tenant};
 use crate::disks::Disks;
 use crate::effects::{ContainerTrouble, Host};
 use crate::files::Files;
 use crate::kernels;
 use crate::routes::{self, RouteSamples};
-use crate::stage::{Process, Stage, ip};
-use crate::{Trial, suite};
+use crate::stage::cloud::Cloud;
+use crate::stage::{Process, Stage};
+use crate::suite;
+use crate::trial::Trial;
 use faults::{ContainerFault, Kind, Ns};
 use hollow::{Fault, HollowFaults, RuntimeTrouble, StandardPrograms};
 use mark::sometimes;
@@ -188,11 +190,6 @@ fn causes(scheduled: ContainerFault, felt: Fault) -> bool {
 
 fn node_name(node: u32) -> String {
     format!("n{}", node + 1)
-}
-
-/// Returns the address of a member's API server.
-pub(crate) fn api_server(member: u32) -> String {
-    format!("s{}:{API_PORT}", member + 1)
 }
 
 impl Stage {

@@ -1,7 +1,7 @@
 //! The fault of a webhook that hangs: its configuration exists for as long as the fault is active.
 
-use crate::nodes::CROWD_ADDRESS;
 use crate::stage::Stage;
+use crate::stage::nodes::CROWD_ADDRESS;
 use client::{Client, ClientConfig, JSON, Method};
 use faults::FaultAction;
 use rt::lock;

@@ -2,12 +2,12 @@
 
 use super::directories::rot;
 use super::{Administrator, Backup, Place, Preparation, Sample, Source};
-use crate::SECOND;
+use crate::addresses::{api_server, client_address};
 use crate::effects::Host;
 use crate::encryption::decrypted;
-use crate::nodes::api_server;
 use crate::sampler::Sampler;
-use crate::stage::{Stage, client_address};
+use crate::stage::Stage;
+use crate::trial::SECOND;
 use faults::storm::Turn;
 use faults::{Fault, FaultAction, Kind, Ns};
 use mark::sometimes;

@@ -1,11 +1,11 @@
 //! The contents of damaged and foreign data directories.
 
 use super::{Administrator, Place};
-use crate::SECOND;
-use crate::Trial;
+use crate::addresses::ip;
 use crate::effects::Host;
 use crate::settings::Settings;
-use crate::stage::{Process, ip};
+use crate::stage::Process;
+use crate::trial::{SECOND, Trial};
 use faults::{FaultAction, MembershipFault};
 use simulator::Panicked;
 use std::collections::BTreeMap;

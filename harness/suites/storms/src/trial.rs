@@ -1,0 +1,101 @@
+//! What goes into the simulation of a trial, and what comes out.
+
+use faults::{Ns, Schedule};
+use record::{Config, Record};
+use serde::{Deserialize, Serialize};
+use simulator::{DiskLies, Panicked, TaskCost};
+use std::collections::BTreeMap;
+
+/// Nanoseconds in a second.
+pub const SECOND: Ns = 1_000_000_000;
+
+/// The description of a trial.
+#[derive(Clone, Debug)]
+pub struct Trial {
+    pub config: Config,
+    /// Seed of the workload, the network, the disks and all other random choices except the schedule.
+    pub seed: u64,
+    /// Seed of the order in which ready tasks run.
+    pub executor_seed: u64,
+    pub schedule: Schedule,
+    /// True to keep the event log as text. It is always hashed.
+    pub keep_log: bool,
+    /// True to measure the cost of each kind of task. Does not change the trial.
+    pub profile: bool,
+    /// Deliberate misbehavior of the disks, for a trial that must fail. Disabled in all other trials, and not recorded.
+    pub disk_lies: DiskLies,
+    /// A change of the trial's course from some instant on; `None` to follow the seeds.
+    pub swerve: Option<Swerve>,
+}
+
+/// A variation of a trial: the same until an instant, and from then on with another order of ready tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Swerve {
+    /// Time of the change, rounded up to the next sample ([`record::SAMPLE_NS`]).
+    pub at_ns: Ns,
+    /// Number of the variation, from 1. 0 changes nothing.
+    pub way: u32,
+}
+
+/// The result of a trial.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    /// The record for the checkers. The caller adds the verdicts and the build.
+    pub record: Record,
+    /// The event log, if it was kept: one line per event, each beginning with its time in nanoseconds.
+    pub log: Option<String>,
+    pub cost: Cost,
+}
+
+/// The cost of a trial. Not part of the record, because it differs from run to run.
+#[derive(Clone, Debug, Default)]
+pub struct Cost {
+    /// CPU time of the simulation, in nanoseconds, from its start until the record was complete.
+    pub cpu_ns: u64,
+    /// Number of events of the simulated network: arrived packets and bursts, handshakes, retransmissions and the like.
+    pub network_events: u64,
+    /// Cost of each kind of task, by name, if it was measured.
+    pub profile: BTreeMap<&'static str, TaskCost>,
+}
+
+/// Returns the record of a trial before it runs.
+pub fn empty_record(trial: &Trial) -> Record {
+    Record {
+        format: record::FORMAT,
+        build: String::new(),
+        config: trial.config.clone(),
+        seed: trial.seed,
+        executor_seed: trial.executor_seed,
+        schedule: trial.schedule.clone(),
+        strikes: vec![],
+        operations: vec![],
+        watches: vec![],
+        observations: vec![],
+        cluster: <_>::default(),
+        knobs: Vec::new(),
+        marks: BTreeMap::new(),
+        healed_ns: trial.config.faults_ns,
+        ended_ns: 0,
+        slack_ns: 0,
+        log_hash: 0,
+        checkpoints: vec![],
+        panics: vec![],
+        verdicts: vec![],
+        outages: vec![],
+        membership: <_>::default(),
+        happenings: Vec::new(),
+    }
+}
+
+/// Converts a panic for the record.
+pub fn panic_record(panicked: &Panicked) -> record::Panic {
+    let message = format!("{} ({}, task {})", panicked.message, panicked.location, panicked.task);
+    record::Panic { at_ns: panicked.at_ns, host: panicked.host.clone(), message }
+}
+
+/// Returns the CPU time of this thread. Uses rustix, which calls the kernel directly, because the simulation replaces
+/// the functions of libc.
+pub(crate) fn thread_cpu_ns() -> u64 {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    time.tv_sec.unsigned_abs() * SECOND + time.tv_nsec.unsigned_abs()
+}
