@@ -22,7 +22,7 @@ mod pki;
 pub mod server;
 mod up;
 
-pub use apiserver::{AdmissionPluginError, AdmissionPlugins, Build, OidcConfig, ServiceCidr, ServiceCidrError};
+pub use apiserver::{AdmissionPluginError, AdmissionPlugins, OidcConfig, ServiceCidr, ServiceCidrError};
 pub use cri::containerd::Registries;
 pub use kubelet::Registration;
 pub use podnet::PodNetwork;

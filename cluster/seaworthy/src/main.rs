@@ -1,6 +1,5 @@
 //! The `seaworthy` binary. It adds the allocator, logging and build information to [`cli::run`].
 
-use seaworthy::Build;
 use seaworthy::cli::{self, Program};
 use std::process::ExitCode;
 
@@ -15,12 +14,8 @@ fn main() -> ExitCode {
     resolver::configure();
     rt::raise_open_files();
     let path = std::env::current_exe().ok().map(|path| path.to_string_lossy().into_owned());
-    let program = Program { build: build(), path, start_logs: logs::start };
+    // The library does not know the commit, because trials must not depend on it.
+    let build = cli::version::build(commit::describe!());
+    let program = Program { build, path, start_logs: logs::start };
     ExitCode::from(rt::task::block_on(cli::run(std::env::args_os().collect(), program)))
-}
-
-/// Returns the commit and its date. The library does not know them, because trials must not depend on them.
-fn build() -> Build {
-    let (commit, date) = commit::describe!().and_then(|build| build.split_once(' ')).unwrap_or_default();
-    Build { commit: commit.to_owned(), date: date.to_owned() }
 }

@@ -84,22 +84,32 @@ pub const MUTANT_SEEDS: u64 = 400;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  cargo trial mutants                        all of harness/mutants/patches, except rounds
-  cargo trial mutants vote-not-persisted     a single mutant
-  cargo trial mutants --round 7              a set of fresh bugs, by the default search only
-  cargo trial mutants --save                 keep each result in the repository
-  cargo trial mutants --resume               continue an interrupted run
-  cargo trial mutants --budget 300 --shrink  five CPU minutes for each, then reduce the failures
-  cargo trial mutants --check                only check that every patch applies
-  cargo trial mutants --policy uniform       search as `run --policy uniform` does, with separate results
-  cargo trial mutants --compare              the ten hardest mutants so far under each policy, with equal budgets
+  # All of harness/mutants/patches, except rounds
+  cargo trial mutants
+  # A single mutant
+  cargo trial mutants vote-not-persisted
+  # A set of fresh bugs, by the default search only
+  cargo trial mutants --round 7
+  # Keep each result in the repository
+  cargo trial mutants --save
+  # Continue an interrupted run
+  cargo trial mutants --resume
+  # Five CPU minutes for each, then reduce the failures
+  cargo trial mutants --budget 300 --shrink
+  # Only check that every patch applies
+  cargo trial mutants --check
+  # Search as `run --policy uniform` does, with separate results
+  cargo trial mutants --policy uniform
+  # The ten hardest mutants so far under each policy, with equal budgets
+  cargo trial mutants --compare
   cargo trial mutants --compare vote-not-persisted --seeds 200 --resume
-  cargo trial mutants --backend both         compare both simulators on the mutants of the store
+  # Compare both simulators on the mutants of the store
+  cargo trial mutants --backend both
 
-A mutant is a bug that a patch plants in a copy of the product, and a control is a harmless patch. All bugs first share
-the runs of the default search. Each one that it misses is then tried alone in the scenario of its patch.
+A mutant is a bug that a patch plants in a copy of the product, and a control is a harmless patch. All bugs first \
+share the runs of the default search. Each one that it misses is then tried alone in the scenario of its patch.
 
-The results are kept in target/mutants. The exit code is 0 if at least 90% of the bugs were found, no control was
+The results are kept in target/mutants. The exit code is 0 if at least 90% of the bugs were found, no control was \
 flagged and every mutant was built. With --compare or --backend both, it is 0 if every mutant could be run.")]
 pub struct Mutants {
     /// Names of patches, without `.patch` [default: all]

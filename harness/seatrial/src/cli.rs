@@ -5,6 +5,7 @@ use crate::commands::{
 };
 use clap::{CommandFactory, Parser, Subcommand};
 use mutants::cli::Mutants;
+use seaworthy::cli::{help, version};
 use std::ffi::OsString;
 use trials::run;
 
@@ -24,22 +25,10 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ("Develop the testbed", &["mutants", "determinism", "bench", "marks", "build-hash"]),
 ];
 
-/// Returns the command-line parser. Its help groups the commands by [`GROUPS`], which clap cannot do by itself.
+/// Returns the command-line parser.
 pub fn parser() -> clap::Command {
-    let parser = Cli::command();
-    let (header, literal) = (parser.get_styles().get_header(), parser.get_styles().get_literal());
-    let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or(0);
-    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
-    for (heading, names) in GROUPS {
-        template += &format!("\n{header}{heading}:{header:#}\n");
-        for name in names {
-            let about = parser.find_subcommand(name).and_then(clap::Command::get_about);
-            let about = about.expect("a group names commands, and each has a description");
-            template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
-        }
-    }
-    template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
-    parser.help_template(template)
+    let version = version::text(&version::build(commit::describe!()));
+    help::grouped(Cli::command(), &GROUPS).version(&*version.leak())
 }
 
 const EXIT_CODES: &str = "\
@@ -48,10 +37,12 @@ Exit codes:
    1  the command itself failed, for example because a build failed
    2  invalid usage or input, such as a record from another build
   10  a safety guarantee was violated: something happened that must never happen
-  11  a liveness guarantee was violated: something did not happen in time; or your application or operator failed
+  11  a liveness guarantee was violated: something did not happen in time; or
+      your application or operator failed
   12  product code panicked, or a worker died
   13  two runs of the same seed differed
-  14  a written fault never fired, an outage was left unjudged, or (from 100 seeds on) a guarantee was never tested
+  14  a written fault never fired, an outage was left unjudged, or (from 100
+      seeds on) a guarantee was never tested
  130  interrupted before any trial failed
 
 To get started:
@@ -143,14 +134,8 @@ mod tests {
     }
 
     #[test]
-    fn every_visible_command_is_in_one_group() {
-        let cli = Cli::command();
-        let mut visible: Vec<&str> =
-            cli.get_subcommands().filter(|command| !command.is_hide_set()).map(clap::Command::get_name).collect();
-        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
-        visible.sort_unstable();
-        grouped.sort_unstable();
-        assert_eq!(visible, grouped);
+    fn the_help_is_complete_and_fits() {
+        assert_eq!(help::flaws(&mut parser()), [""; 0]);
     }
 
     #[test]

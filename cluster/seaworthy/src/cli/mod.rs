@@ -6,7 +6,8 @@
 mod args;
 mod commands;
 mod console;
-mod version;
+pub mod help;
+pub mod version;
 
 pub use args::LogFormat;
 
@@ -55,7 +56,7 @@ pub fn run_embedded(arguments: Vec<String>) -> BoxFuture<'static, u8> {
 
 /// Returns the description of all commands and flags. Its version names no commit.
 pub fn command() -> clap::Command {
-    Cli::command()
+    help::grouped(Cli::command(), &args::GROUPS)
 }
 
 fn command_of(build: &Build) -> clap::Command {

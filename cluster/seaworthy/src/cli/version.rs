@@ -2,6 +2,12 @@
 
 use apiserver::Build;
 
+/// Parses the result of `commit::describe!()`, which only binaries may call.
+pub fn build(description: Option<&str>) -> Build {
+    let (commit, date) = description.and_then(|text| text.split_once(' ')).unwrap_or_default();
+    Build { commit: commit.to_owned(), date: date.to_owned() }
+}
+
 /// Returns the version of this release, with the commit and its date if they are known.
 pub fn text(Build { commit, date }: &Build) -> String {
     let version = env!("CARGO_PKG_VERSION");

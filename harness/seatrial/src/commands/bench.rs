@@ -32,10 +32,13 @@ const SHOWN_SHARE: f64 = 0.005;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  cargo trial bench --seeds 1                the standard trial, without its final period free of faults
-  cargo trial bench --scenario store         the store alone
+  # The standard trial, without its final period free of faults
+  cargo trial bench --seeds 1
+  # The store alone
+  cargo trial bench --scenario store
   cargo trial bench --scenario store --rate 30 --seeds 9
-  cargo trial bench --hosts 3+10,5+50,5+200 --seeds 1   a table of several cluster sizes
+  # A table of several cluster sizes
+  cargo trial bench --hosts 3+10,5+50,5+200 --seeds 1
   cargo trial bench --seconds 300 --json")]
 pub struct Bench {
     /// Length of each trial, in simulated seconds [default: set by the scenario]

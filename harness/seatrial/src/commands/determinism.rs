@@ -18,7 +18,8 @@ use trials::{machine, trial};
 #[command(after_help = "\
 Examples:
   cargo trial determinism --seeds 30
-  cargo trial determinism --scenario scripts   generated scripts instead of a scenario
+  # Generated scripts instead of a scenario
+  cargo trial determinism --scenario scripts
   cargo trial determinism --seed 17 --seeds 1")]
 pub struct Determinism {
     /// Number of seeds

@@ -21,8 +21,10 @@ use trials::trial;
 #[command(after_help = "\
 Examples:
   cargo trial diff 17.log 17-on-the-other-machine.log
-  cargo trial diff target/trials/17.json target/trials/17.toml   a failing trial and its reduced version
-  cargo trial diff 17 17.log                                     a new run of seed 17 and the log of an earlier one
+  # A failing trial and its reduced version
+  cargo trial diff target/trials/17.json target/trials/17.toml
+  # A new run of seed 17 and the log of an earlier one
+  cargo trial diff 17 17.log
 
 The exit code is 0 if the runs are identical, and 13 if they differ.")]
 pub struct Diff {

@@ -33,8 +33,8 @@ Examples:
   cargo trial why target/trials/17.toml --points 20 --ways 16
   cargo trial why target/trials/17.json --guarantee C20
 
-Repeats the failing trial up to a series of instants, and runs ready tasks in a different order from there on, with the
-same faults. The more of these runs fail, the more the outcome was already decided at that instant.")]
+Repeats the failing trial up to a series of instants, and runs ready tasks in a different order from there on, with \
+the same faults. The more of these runs fail, the more the outcome was already decided at that instant.")]
 pub struct Why {
     /// Failing trial: a record written by `run`, or a `.toml` file written by `shrink`
     #[arg(value_name = "RECORD")]

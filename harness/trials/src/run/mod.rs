@@ -29,17 +29,26 @@ pub const DEFAULT_SEEDS: u64 = 4;
 #[command(mut_arg("out", |it| it.default_value("target/trials")))]
 #[command(after_help = "\
 Examples:
-  cargo trial run                            four standard trials of a whole orchestrator, seeds 1 to 4
-  cargo trial run --scenario self-healing    one fault of each type, and the loss of a node
-  cargo trial run --scenario lasting-faults  every fault that can last, on every role, never ended
-  cargo trial run --scenario store --seeds 50   the store alone, which takes seconds
-  cargo trial run --seeds 200 --jobs 8       seeds 1 to 200, eight at a time
-  cargo trial run --seed 17                  only seed 17
-  cargo trial run --seed 1000 --seeds 50     seeds 1000 to 1049
+  # Four standard trials of a whole orchestrator, seeds 1 to 4
+  cargo trial run
+  # One fault of each type, and the loss of a node
+  cargo trial run --scenario self-healing
+  # Every fault that can last, on every role, never ended
+  cargo trial run --scenario lasting-faults
+  # The store alone, which takes seconds
+  cargo trial run --scenario store --seeds 50
+  # Seeds 1 to 200, eight at a time
+  cargo trial run --seeds 200 --jobs 8
+  # Only seed 17
+  cargo trial run --seed 17
+  # Seeds 1000 to 1049
+  cargo trial run --seed 1000 --seeds 50
   cargo trial run --scenario workloads/scenarios/blackout.toml
-  cargo trial run --scenario store --backend both --seeds 50   compare two simulators
+  # Compare two simulators
+  cargo trial run --scenario store --backend both --seeds 50
   cargo trial run --json > trials.json
-  cargo trial run --out nightly              write the report to nightly/index.html
+  # Write the report to nightly/index.html
+  cargo trial run --out nightly
 
 Press Ctrl-C to stop early with a report of the trials completed so far. Press it again to quit immediately.")]
 pub struct Run {

@@ -37,18 +37,28 @@ pub struct Cli {
     pub log: Option<String>,
 }
 
+/// The commands, grouped by purpose for the help text.
+pub const GROUPS: [(&str, &[&str]); 5] = [
+    ("Run a cluster", &["up", "server", "agent", "reset"]),
+    ("Find problems", &["status", "why"]),
+    ("Administer it", &["kubeconfig", "member", "node", "rotate", "snapshot", "recover"]),
+    ("Set up machines", &["user-data", "boot", "completion"]),
+    ("Use the store alone", &["store", "kv"]),
+];
+
 const EXAMPLES: &str = "\
 Examples:
   Run a whole cluster in one process, and use it with kubectl:
     seaworthy up
     kubectl --kubeconfig ~/.local/share/seaworthy/kubeconfig get nodes
 
-  Run a store with one member, and set a key:
-    seaworthy store --name s1 --data-dir ./s1 --member s1=127.0.0.1:2380,127.0.0.1:2379
-    seaworthy kv put hello world
-    seaworthy kv get hello
+  Run a server, and add a hollow node from another terminal:
+    seaworthy server --name s1 --data-dir ./s1 \\
+      --server s1=127.0.0.1:2380,127.0.0.1:6443
+    seaworthy agent --node n1 --data-dir ./n1 --server 127.0.0.1:6443 \\
+      --token-file ./s1/agent-token
 
-  For a store with three members, see `seaworthy store --help`.";
+  For three servers, see `seaworthy server --help`.";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -107,17 +117,19 @@ pub enum Command {
 
 const COMPLETION_EXAMPLES: &str = "\
 Examples:
-  seaworthy completion bash > ~/.local/share/bash-completion/completions/seaworthy
+  seaworthy completion bash \\
+    > ~/.local/share/bash-completion/completions/seaworthy
   seaworthy completion fish > ~/.config/fish/completions/seaworthy.fish";
 
 const UP_EXAMPLES: &str = "\
-Hollow nodes simulate machines. Their containers are programs in memory that listen on IP addresses of their own, answer
-HTTP requests and probes, and exit as configured. The image name selects the behavior (hollow/job, hollow/crash, ...); any
-other image runs a web server. On Linux, you can reach pods at their IP addresses from this machine without further setup.
+Hollow nodes simulate machines. Their containers are programs in memory that listen on IP addresses of their own, \
+answer HTTP requests and probes, and exit as configured. The image name selects the behavior (hollow/job, \
+hollow/crash, ...); any other image runs a web server. On Linux, you can reach pods at their IP addresses from this \
+machine without further setup.
 
-With --runtime containerd, this machine is the node and can run any image. This requires root, and the Debian packages
-containerd, runc, containernetworking-plugins, iptables, nftables and iproute2 or their equivalents. Containers keep
-running after this process exits; to stop them, run `seaworthy reset`.
+With --runtime containerd, this machine is the node and can run any image. This requires root, and the Debian \
+packages containerd, runc, containernetworking-plugins, iptables, nftables and iproute2 or their equivalents. \
+Containers keep running after this process exits; to stop them, run `seaworthy reset`.
 
 All data is kept in the data directory. To resume the cluster after a stop or a crash, run the same command again.
 
@@ -131,9 +143,11 @@ Examples:
     sudo seaworthy up --runtime containerd
 
   Start a second cluster on the same machine, with ten nodes:
-    seaworthy up --hollow-nodes 10 --data-dir ./big --listen 127.0.0.1:7443 --pod-cidr 127.32.0.0/11
+    seaworthy up --hollow-nodes 10 --data-dir ./big --listen 127.0.0.1:7443 \\
+      --pod-cidr 127.32.0.0/11
 
-  Accept clients from other machines (anyone who has the kubeconfig has full access):
+  Accept clients from other machines (anyone who has the kubeconfig has full
+  access):
     seaworthy up --listen 0.0.0.0:6443 --name cluster.example
 
 Exits with status 0 after SIGTERM or Ctrl-C, 1 after a fatal error, and 2 if the arguments are invalid.";
@@ -236,11 +250,13 @@ pub struct RuntimeArgs {
 }
 
 const SERVER_EXAMPLES: &str = "\
-To found a cluster, give every server the same list of all servers, in the same order. The first server creates the cluster's
-certificate authority and the tokens with which others join, and keeps them in its data directory. Later servers need only
---join and the token. A server with an empty directory replaces the member of its name, unless that still answers.
+To found a cluster, give every server the same list of all servers, in the same order. The first server creates the \
+cluster's certificate authority and the tokens with which others join, and keeps them in its data directory. Later \
+servers need only --join and the token. A server with an empty directory replaces the member of its name, unless \
+that still answers.
 
-The data directory remembers the server's name, addresses and CIDR ranges. A configuration file has the same names as the flags.
+The data directory remembers the server's name, addresses and CIDR ranges. A configuration file has the same names \
+as the flags.
 
 Examples:
   Run three servers on one machine, each in its own terminal:
@@ -252,15 +268,17 @@ Examples:
     seaworthy server --name s3 --data-dir ./s3 $S --token-file ./s1/server-token
     kubectl --kubeconfig ./s1/kubeconfig get nodes
 
-  Run a single server for nodes with real containers, and add another from a second machine:
+  Run a single server for nodes with real containers, and add another from a
+  second machine:
     seaworthy server --address 10.0.0.11 --pod-cidr 10.244.0.0/16
     seaworthy server --join https://10.0.0.11:6443 --token-file server-token
 
   Read the configuration from a file, and the token from the environment:
-    SEAWORTHY_TOKEN=sw1.server.... seaworthy server --config /etc/seaworthy/server.toml
+    SEAWORTHY_TOKEN=sw1.server.... seaworthy server \\
+      --config /etc/seaworthy/server.toml
 
-Exits with status 0 after SIGTERM or Ctrl-C, 1 after a fatal error, 2 if the arguments are invalid, and 3 if the server was
-removed or its data directory is refused.";
+Exits with status 0 after SIGTERM or Ctrl-C, 1 after a fatal error, 2 if the arguments are invalid, and 3 if the \
+server was removed or its data directory is refused.";
 
 #[derive(Debug, Default, Args)]
 pub struct ServerArgs {
@@ -314,15 +332,18 @@ pub struct ServerArgs {
 }
 
 const AGENT_EXAMPLES: &str = "\
-An agent joins through any server that answers, learns the addresses of all servers, and fails over to another when one
-fails. A configuration file has the same names as the flags.
+An agent joins through any server that answers, learns the addresses of all servers, and fails over to another when \
+one fails. A configuration file has the same names as the flags.
 
 Examples:
   Add a node to the servers from `seaworthy server --help`:
-    seaworthy agent --node n1 --data-dir ./n1 --server 127.0.0.1:6443 --token-file ./s1/agent-token
+    seaworthy agent --node n1 --data-dir ./n1 --server 127.0.0.1:6443 \\
+      --token-file ./s1/agent-token
 
-  Add a node with real containers, to servers that were started with --pod-cidr 10.244.0.0/16:
-    sudo seaworthy agent --node n1 --server 10.0.0.1:6443 --token-file agent-token --runtime containerd
+  Add a node with real containers, to servers that were started with --pod-cidr
+  10.244.0.0/16:
+    sudo seaworthy agent --node n1 --server 10.0.0.1:6443 \\
+      --token-file agent-token --runtime containerd
 
   Find out first whether the machine can be such a node:
     sudo seaworthy agent --check
@@ -373,17 +394,21 @@ pub struct AgentArgs {
 }
 
 const USER_DATA_EXAMPLES: &str = "\
-All machines get the same file. A machine that has the address of a server becomes this server, and a node as well; every other
-machine becomes a node, named after its host name. The file holds the secrets of a new cluster: whoever can read it has full
-access. Each run of this command makes another cluster.
+All machines get the same file. A machine that has the address of a server becomes this server, and a node as well; \
+every other machine becomes a node, named after its host name. The file holds the secrets of a new cluster: whoever \
+can read it has full access. Each run of this command makes another cluster.
 
 Examples:
   Three servers and any number of nodes, and a kubeconfig for you:
-    seaworthy user-data --server s1=10.0.0.11 --server s2=10.0.0.12 --server s3=10.0.0.13 \\
-      --archive https://example.com/seaworthy-0.1.0-x86_64.tar.gz --sha256 SUM --kubeconfig ./kubeconfig > user-data
+    seaworthy user-data --server s1=10.0.0.11 --server s2=10.0.0.12 \\
+      --server s3=10.0.0.13 \\
+      --archive https://example.com/seaworthy-0.1.0-x86_64.tar.gz --sha256 SUM \\
+      --kubeconfig ./kubeconfig > user-data
 
-  More nodes for servers that exist, with a file that only lets machines join as nodes:
-    seaworthy user-data --server s1=10.0.0.11 --token-file agent-token --archive /opt/seaworthy.tar.gz > user-data";
+  More nodes for servers that exist, with a file that only lets machines join as
+  nodes:
+    seaworthy user-data --server s1=10.0.0.11 --token-file agent-token \\
+      --archive /opt/seaworthy.tar.gz > user-data";
 
 const USER_DATA_RUNTIME: &str = "\
 Container runtime: `containerd` to start a containerd for this node, or unix:///PATH to use the existing runtime that listens on
@@ -433,22 +458,23 @@ pub struct UserDataArgs {
 }
 
 const RESET_EXAMPLES: &str = "\
-Real containers and their containerd keep running after the process that started them exits. This command stops both, and
-keeps images and all other data: when you start the cluster again, it recreates the containers of its pods. To remove the
-cluster for good, delete the data directory afterwards.
+Real containers and their containerd keep running after the process that started them exits. This command stops \
+both, and keeps images and all other data: when you start the cluster again, it recreates the containers of its \
+pods. To remove the cluster for good, delete the data directory afterwards.
 
 Examples:
   sudo seaworthy reset
   sudo seaworthy reset --data-dir ./n1";
 
 const KUBECONFIG_EXAMPLES: &str = "\
-The certificate is valid for one year and cannot be revoked. What the user may do is up to the roles that are bound to the
-name or to the group; the command says which these are. Members of the group system:masters may do anything. The
-administrator's kubeconfig is already in the data directory.
+The certificate is valid for one year and cannot be revoked. What the user may do is up to the roles that are bound \
+to the name or to the group; the command says which these are. Members of the group system:masters may do anything. \
+The administrator's kubeconfig is already in the data directory.
 
 Examples:
   seaworthy kubeconfig --user ann --group developers > ann.kubeconfig
-  seaworthy kubeconfig --data-dir ./s1 --server cluster.example:6443 --user ann --group system:masters";
+  seaworthy kubeconfig --data-dir ./s1 --server cluster.example:6443 \\
+    --user ann --group system:masters";
 
 #[derive(Debug, Args)]
 pub struct KubeconfigArgs {
@@ -467,7 +493,8 @@ pub struct KubeconfigArgs {
 }
 
 const STORE_EXAMPLES: &str = "\
-Give every member the same list of all members, in the same order. A member listens on the addresses in its own entry.
+Give every member the same list of all members, in the same order. A member listens on the addresses in its own \
+entry.
 
 Examples:
   Run three members on one machine, each in its own terminal:
@@ -478,11 +505,13 @@ Examples:
     seaworthy store --name s2 --data-dir ./s2 $M
     seaworthy store --name s3 --data-dir ./s3 $M
 
-  Listen on other addresses than those that clients and members connect to, and log in JSON:
-    seaworthy store --name s1 --data-dir /var/lib/seaworthy --listen-peer 0.0.0.0:2380 \\
-      --listen-client 0.0.0.0:2379 --member 1:s1=a.example:2380,a.example:2379 \\
-      --member 2:s2=b.example:2380,b.example:2379 --member 3:s3=c.example:2380,c.example:2379 \\
-      --log-format json
+  Listen on other addresses than those that clients and members connect to, and
+  log in JSON:
+    seaworthy store --name s1 --data-dir /var/lib/seaworthy \\
+      --listen-peer 0.0.0.0:2380 --listen-client 0.0.0.0:2379 \\
+      --member 1:s1=a.example:2380,a.example:2379 \\
+      --member 2:s2=b.example:2380,b.example:2379 \\
+      --member 3:s3=c.example:2380,c.example:2379 --log-format json
 
 Exits with status 0 after SIGTERM or Ctrl-C, 1 after a fatal error, and 2 if the arguments are invalid.";
 
@@ -521,7 +550,8 @@ pub struct StoreArgs {
 
 const KV_EXAMPLES: &str = "\
 Examples:
-  seaworthy kv --endpoints 127.0.0.1:2379,127.0.0.1:2479,127.0.0.1:2579 put color blue
+  seaworthy kv \\
+    --endpoints 127.0.0.1:2379,127.0.0.1:2479,127.0.0.1:2579 put color blue
   seaworthy kv get color
   seaworthy kv get --prefix /registry/
   seaworthy kv watch --prefix /registry/ --revision 42

@@ -13,8 +13,10 @@ const EXAMPLES: &str = "\
 The machines of the OpenTofu module run both steps at every boot. Each waits until it can finish, and logs why.
 
 Examples:
-  seaworthy boot mount --config /etc/seaworthy/server.toml /var/lib/seaworthy-volume
-  seaworthy boot prepare --config /etc/seaworthy/server.toml /var/lib/seaworthy-volume";
+  seaworthy boot mount --config /etc/seaworthy/server.toml \\
+    /var/lib/seaworthy-volume
+  seaworthy boot prepare --config /etc/seaworthy/server.toml \\
+    /var/lib/seaworthy-volume";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

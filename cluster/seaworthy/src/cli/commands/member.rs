@@ -7,8 +7,8 @@ use crate::server::membership::{MemberInfo, MemberList, Removal, RemoveRequest};
 use clap::{Args, Subcommand};
 
 const EXAMPLES: &str = "\
-To add a server, start it with `seaworthy server --join URL`. To replace one, start it under the same name with an empty
-directory and the token.
+To add a server, start it with `seaworthy server --join URL`. To replace one, start it under the same name with an \
+empty directory and the token.
 
 Examples:
   seaworthy member list --data-dir ./s1

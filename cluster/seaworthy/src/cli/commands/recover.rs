@@ -7,8 +7,8 @@ use crate::server::backup::{OtherServer, Recovery};
 use clap::Args;
 
 const EXAMPLES: &str = "\
-Use this only if most servers are lost for good. Stop the surviving server first. Without --yes, the command says what may be
-lost, changes nothing, and exits with status 1. It refuses while the other servers may have a majority.
+Use this only if most servers are lost for good. Stop the surviving server first. Without --yes, the command says \
+what may be lost, changes nothing, and exits with status 1. It refuses while the other servers may have a majority.
 
 Examples:
   sudo seaworthy recover

@@ -11,14 +11,15 @@ use crate::server::backup::{self, Restored, Successor, Target, Verified};
 use clap::{Args, Subcommand};
 
 const EXAMPLES: &str = "\
-A snapshot holds all objects and keys of a cluster, encrypted with the server token of its time. Keep a copy of that token:
-the two are all that a restore needs. A restore refuses while the snapshot's cluster runs: a single lost server joins again
-with an empty directory.
+A snapshot holds all objects and keys of a cluster, encrypted with the server token of its time. Keep a copy of that \
+token: the two are all that a restore needs. A restore refuses while the snapshot's cluster runs: a single lost \
+server joins again with an empty directory.
 
 Examples:
   sudo seaworthy snapshot save monday.snapshot
   seaworthy snapshot status monday.snapshot --token-file server-token
-  seaworthy snapshot restore monday.snapshot --token-file server-token --data-dir ./new";
+  seaworthy snapshot restore monday.snapshot --token-file server-token \\
+    --data-dir ./new";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

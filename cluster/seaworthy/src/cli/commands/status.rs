@@ -8,8 +8,8 @@ use remedy::Remedy;
 use std::collections::{BTreeMap, BTreeSet};
 
 const EXAMPLES: &str = "\
-One running server is enough. Exits with status 0 if all is well, 1 if something needs attention or no server answers, and 2
-if the arguments are invalid.
+One running server is enough. Exits with status 0 if all is well, 1 if something needs attention or no server \
+answers, and 2 if the arguments are invalid.
 
 Examples:
   sudo seaworthy status

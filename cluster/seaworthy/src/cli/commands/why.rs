@@ -14,8 +14,8 @@ const UNEXPLAINED: u8 = 4;
 const HELP: &str = "\
 It only reads, with the rights of your kubeconfig, and says what it could not see.
 
-Exit codes: 0 if the object is healthy, 3 if a cause was found, 4 if none was found, 1 if the object does not exist or
-cannot be read, and 2 for invalid arguments.
+Exit codes: 0 if the object is healthy, 3 if a cause was found, 4 if none was found, 1 if the object does not exist \
+or cannot be read, and 2 for invalid arguments.
 
 Examples:
   seaworthy why deployment/web

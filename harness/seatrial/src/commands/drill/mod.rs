@@ -22,7 +22,8 @@ Examples:
   cargo trial drill -f manifests/
   helm template shop ./chart | cargo trial drill -f - --nodes 6 --zones 3
   cargo trial drill -f new.yaml --upgrade-from old.yaml --only upgrade
-  cargo trial drill --kubeconfig ~/.kube/config --namespace shop --save shop.json
+  cargo trial drill --kubeconfig ~/.kube/config --namespace shop \\
+    --save shop.json
   cargo trial drill -f shop.json --settings drill.toml --only zone-loss,drain
 
 Exit codes:

@@ -50,18 +50,20 @@ const MIN_MUTANT_TIME: Duration = Duration::from_secs(240);
 #[command(after_help = "\
 Examples:
   cargo trial nightly --minutes 60
-  cargo trial nightly --minutes 60 --seed 20260131           repeat the trials of an earlier run
+  # Repeat the trials of an earlier run
+  cargo trial nightly --minutes 60 --seed 20260131
   cargo trial nightly --seed 20260131 --shard 0/4 --retry yesterday/failing.toml
   cargo trial nightly --minutes 240 --baseline last-green/seatrial --out night
-  cargo trial nightly --minutes 10 --scenario store,workloads/scenarios/blackout.toml
+  cargo trial nightly --minutes 10 \\
+    --scenario store,workloads/scenarios/blackout.toml
 
-A run begins with a canary: a trial on disks that lose synced data, which must fail. If it passes, the testbed is
-broken: nothing else runs, and the exit code is 1. Next come the seeds in harness/seatrial/regressions.toml, then new
-ones. The scenario `squall` is a short trial of a small cluster. In `lasting-faults`, each seed is a cell of the
+A run begins with a canary: a trial on disks that lose synced data, which must fail. If it passes, the testbed is \
+broken: nothing else runs, and the exit code is 1. Next come the seeds in harness/seatrial/regressions.toml, then \
+new ones. The scenario `squall` is a short trial of a small cluster. In `lasting-faults`, each seed is a cell of the \
 matrix of faults that never end.
 
-The results are in DIR/index.html and DIR/summary.md. Failures set the exit code, as for `run`. Leads, which are alarms
-that may be harmless, and changes from the baseline do not. See docs/testbed/nightly.md.")]
+The results are in DIR/index.html and DIR/summary.md. Failures set the exit code, as for `run`. Leads, which are \
+alarms that may be harmless, and changes from the baseline do not. See docs/testbed/nightly.md.")]
 pub struct Nightly {
     /// Wall-clock time in minutes, after which no new trials start; shrinking may add a tenth, or at least 3 minutes
     #[arg(long, value_name = "M", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=10_000))]

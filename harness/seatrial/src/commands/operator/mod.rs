@@ -18,12 +18,18 @@ the faults of --strikes: no failed requests, conflicts or broken connections.";
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo trial operator -f config/crd --sample config/samples/boat.yaml -- python3 -m boats
-  cargo trial operator -f config/crd -f config/rbac --service-account manager --steps steps.yaml -- ./bin/manager
-  cargo trial operator -f config/crd --steps steps.yaml --fault 'kill:2:*' -- ./bin/manager
-  cargo trial operator -f config/crd --steps steps.yaml --minutes 10 -- ./bin/manager
-  cargo trial operator --manifest-path ../mine/Cargo.toml --seeds 200     a kube-rs operator in the simulator
-  cargo trial operator --bin planted-crash                                its example, with a planted bug
+  cargo trial operator -f config/crd --sample config/samples/boat.yaml \\
+    -- python3 -m boats
+  cargo trial operator -f config/crd -f config/rbac --service-account manager \\
+    --steps steps.yaml -- ./bin/manager
+  cargo trial operator -f config/crd --steps steps.yaml --fault 'kill:2:*' \\
+    -- ./bin/manager
+  cargo trial operator -f config/crd --steps steps.yaml --minutes 10 \\
+    -- ./bin/manager
+  # A kube-rs operator in the simulator
+  cargo trial operator --manifest-path ../mine/Cargo.toml --seeds 200
+  # Its example, with a planted bug
+  cargo trial operator --bin planted-crash
 
 The exit code is 0 if all trials held, 11 if some failed, 2 if the input or the operator cannot be tested, and 1 if \
 the machine is too busy.";

@@ -14,18 +14,21 @@ use std::path::PathBuf;
 #[command(mut_arg("jobs", |it| it.help("Number of trials at a time [default: 1, and always 1 with --hosts]")))]
 #[command(after_help = "\
 Examples:
-  cargo trial real                           a store, 50 kills, about two minutes
-  cargo trial real --kills 5                 what CI does
+  # A store, 50 kills, about two minutes
+  cargo trial real
+  # What CI does
+  cargo trial real --kills 5
   cargo trial real --kills 200 --rate 500 --seconds 600
-  cargo trial real --minutes 10              an orchestrator: three servers, five nodes and users
+  # An orchestrator: three servers, five nodes and users
+  cargo trial real --minutes 10
+  # The same with three nodes and real containers, as root
   cargo trial real --minutes 5 --runtime containerd
-                                             the same with three nodes and real containers, as root
+  # Check machines over SSH, and print the planned faults
   cargo trial real --minutes 10 --hosts hosts.toml --dry-run
-                                             check machines over SSH, and print the planned faults
 
-With --minutes, a cluster runs under faults and then for two minutes without. Faults that the hosts do not support are
-listed as left out: partitions, loss, delay and full disks need root, and clock steps and reboots need --hosts. Each
-host ends its faults and processes by itself, even if this program is killed. See docs/testbed/real-trials.md.")]
+With --minutes, a cluster runs under faults and then for two minutes without. Faults that the hosts do not support \
+are listed as left out: partitions, loss, delay and full disks need root, and clock steps and reboots need --hosts. \
+Each host ends its faults and processes by itself, even if this program is killed. See docs/testbed/real-trials.md.")]
 #[command(group = clap::ArgGroup::new("uses_hosts").args(["minutes", "clean"]))]
 #[command(group = clap::ArgGroup::new("store").args(["kills", "rate", "seconds"]).multiple(true)
     .conflicts_with_all(["system", "hosts", "faults", "cell", "mutants", "dry_run", "clean", "keep"]))]

@@ -28,7 +28,8 @@ Examples:
   cargo trial replay target/trials/17.json
   cargo trial replay target/trials/17.toml   the trial as reduced by `shrink`
   cargo trial replay target/trials/17.json -- kubectl get pods --all-namespaces
-  cargo trial replay target/trials/17.json --at 74s -- kubectl describe pod web-1
+  cargo trial replay target/trials/17.json --at 74s \\
+    -- kubectl describe pod web-1
   cargo trial replay target/trials/17.json --at 74s          a shell
   cargo trial replay target/trials/17.json --history deployment/web")]
 pub struct Replay {

@@ -30,17 +30,21 @@ const MAX_COUNT: u64 = 10_000_000;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo trial scripts                          seeds 1 to 20, checked in all ways
-  cargo trial scripts --seed 1000 --count 50   seeds 1000 to 1049
+  # Seeds 1 to 20, checked in all ways
+  cargo trial scripts
+  # Seeds 1000 to 1049
+  cargo trial scripts --seed 1000 --count 50
   cargo trial scripts --seconds 600 --oracle rest,disturbance
-  cargo trial scripts --oracle kubernetes      replay all recordings of Kubernetes
-  cargo trial scripts --case rest/17           repeat and shrink one failure
+  # Replay all recordings of Kubernetes
+  cargo trial scripts --oracle kubernetes
+  # Repeat and shrink one failure
+  cargo trial scripts --case rest/17
   cargo trial scripts --seed 17 --print yaml > mine.yaml
   cargo trial scripts --file mine.yaml
   cargo trial scripts --oracle baseline --baseline old/seatrial --seconds 300
 
-A script is a few steps of a user on a small cluster, and an oracle is a way to check it; see docs/testbed/scripts.md.
-The exit code is 10 if a script fails, and 12 after a panic.";
+A script is a few steps of a user on a small cluster, and an oracle is a way to check it; see \
+docs/testbed/scripts.md. The exit code is 10 if a script fails, and 12 after a panic.";
 
 /// Arguments of `scripts`.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -247,6 +247,7 @@ pub const LAYERS: &[Layer] = &[
     Layer {
         folder: "harness/seatrial",
         may_use: &[
+            "commit",
             "trials",
             "conformance",
             "mark",
