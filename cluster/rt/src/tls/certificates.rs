@@ -2,12 +2,10 @@
 
 use super::by_name::ByName;
 use super::key::{Key, encode};
-use super::listed::Listed;
-use super::no_verification::NoVerification;
 use super::optional_client_cert::OptionalClientCert;
-use super::pinned::Pinned;
 use super::provider::{HostClock, provider};
 use super::session::ServerSettings;
+use super::verifier::{Listed, Trust, Verifier};
 use super::{
     Certificate, CertificateRequest, ClientTls, Pair, ServerCertificate, ServerTls, TlsError, Usage, Validity, x509,
 };
@@ -17,7 +15,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyUsagePurpose,
 };
-use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{WantsClientCert, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -192,20 +189,21 @@ pub(super) fn client(authority: &str, pair: Option<&Pair>) -> Result<ClientTls, 
 }
 
 pub(super) fn pinned(hash: &str) -> Result<ClientTls, TlsError> {
-    let provider = provider();
-    let verifier = Pinned::new(hash, provider.clone());
-    let config = ClientConfig::builder_with_details(provider, Arc::new(HostClock)).with_protocol_versions(&[&TLS13]);
-    with_client_cert(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)), None)
+    trusting(Trust::Pinned(hash.to_owned()), &[&TLS13], None)
 }
 
 /// Returns the settings for servers outside the cluster. Without `authorities`, any server is trusted.
 pub(super) fn outside(authorities: Option<&str>, pair: Option<&Pair>) -> Result<ClientTls, TlsError> {
-    let verifier: Arc<dyn ServerCertVerifier> = match authorities {
-        Some(authorities) => Arc::new(listed(authorities)?),
-        None => Arc::new(NoVerification(provider())),
-    };
-    let config =
-        ClientConfig::builder_with_details(provider(), Arc::new(HostClock)).with_protocol_versions(&[&TLS13, &TLS12]);
+    trusting(authorities.map(listed).transpose()?.map_or(Trust::All, Trust::Listed), &[&TLS13, &TLS12], pair)
+}
+
+fn trusting(
+    trust: Trust,
+    versions: &[&'static rustls::SupportedProtocolVersion],
+    pair: Option<&Pair>,
+) -> Result<ClientTls, TlsError> {
+    let verifier = Arc::new(Verifier { trust, provider: provider() });
+    let config = ClientConfig::builder_with_details(provider(), Arc::new(HostClock)).with_protocol_versions(versions);
     with_client_cert(config.map_err(failed)?.dangerous().with_custom_certificate_verifier(verifier), pair)
 }
 

@@ -39,15 +39,13 @@ mod by_name;
 mod certificates;
 mod foreign_key;
 mod key;
-mod listed;
-mod no_verification;
 mod optional_client_cert;
-mod pinned;
 pub(crate) mod provider;
 mod refused;
 mod request;
 mod session;
 mod token_key;
+mod verifier;
 mod x509;
 
 pub use foreign_key::ForeignKey;
