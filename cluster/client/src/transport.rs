@@ -12,7 +12,7 @@ use http::header::RETRY_AFTER;
 use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::client::conn::http1::SendRequest;
 use rt::net::TcpStream;
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, timeout};
@@ -100,14 +100,9 @@ impl Dialer {
         {
             return Ok(Connection::Shared(sender, session));
         }
-        let stream = rt::http::Io::new(connect(&self.address, &self.tls).await?);
-        let (sender, connection) =
-            http1::handshake(stream).await.map_err(|error| format!("{}: {error}", self.address))?;
-        let drive = async move {
-            // The request in progress reports the error. An error on an idle connection does not matter.
-            let _ = connection.await;
-        };
-        Ok(Connection::Own { sender, _task: rt::task::spawn("client-connection", drive).abort_on_drop() })
+        let opened = rt::http::handshake("client-connection", connect(&self.address, &self.tls).await?).await;
+        let (sender, task) = opened.map_err(|error| format!("{}: {error}", self.address))?;
+        Ok(Connection::Own { sender, _task: task })
     }
 }
 

@@ -14,7 +14,6 @@ use crate::request::body::Upload;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty};
-use hyper::client::conn::http1;
 use hyper::upgrade::Upgraded;
 use rt::http::Io;
 use rt::net::TcpStream;
@@ -224,14 +223,7 @@ async fn secure_to_agent(tls: &ClientTls, address: &str, stream: TcpStream) -> R
 
 /// Performs the HTTP handshake on a connection.
 async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<HttpConnection, String> {
-    let spoken = http1::handshake(Io::new(stream)).await;
-    let (sender, connection) = spoken.map_err(|error| error.to_string())?;
-    let connection = async move {
-        if let Err(error) = connection.with_upgrades().await {
-            tracing::debug!(%error, "a connection to a backend ended");
-        }
-    };
-    Ok((sender, rt::task::spawn("api-backend", connection).abort_on_drop()))
+    rt::http::handshake("api-backend", stream).await.map_err(|error| error.to_string())
 }
 
 /// Describes an error in Go's words, which users search for.

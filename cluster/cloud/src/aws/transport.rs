@@ -117,8 +117,7 @@ impl Request {
         let address = format!("{host}:{}", port.unwrap_or(default_port(*secure)));
         let stream =
             if *secure { TcpStream::connect_secured(&address, tls).await } else { TcpStream::connect(&address).await }?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(rt::http::Io::new(stream)).await?;
-        let _connection = rt::task::spawn("aws-connection", connection).abort_on_drop();
+        let (mut sender, _connection) = rt::http::handshake("aws-connection", stream).await?;
         let (head, body) = sender.send_request(request).await?.into_parts();
         Ok(Response::from_parts(head, Limited::new(body, MAX_BYTES).collect().await?.to_bytes()))
     }

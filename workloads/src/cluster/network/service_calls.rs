@@ -8,7 +8,6 @@ use api::core::v1::Service;
 use bytes::Bytes;
 use client::Client;
 use http_body_util::{BodyExt, Empty};
-use hyper::client::conn::http1;
 use record::{Call, Callee};
 use rt::net::TcpStream;
 use std::time::Duration;
@@ -89,8 +88,7 @@ pub(crate) async fn call(address: &str, limit: Duration) -> Result<String, Strin
 async fn send_request(address: &str) -> Result<String, String> {
     let failed = |error: &dyn std::fmt::Display| error.to_string();
     let stream = TcpStream::connect(address).await.map_err(|error| failed(&error))?;
-    let (mut sender, connection) = http1::handshake(rt::http::Io::new(stream)).await.map_err(|error| failed(&error))?;
-    let _connection = rt::task::spawn("call", async move { drop(connection.await) }).abort_on_drop();
+    let (mut sender, _connection) = rt::http::handshake("call", stream).await.map_err(|error| failed(&error))?;
     let request = hyper::Request::get("/").header("host", address).body(Empty::<Bytes>::new());
     let response =
         sender.send_request(request.map_err(|error| failed(&error))?).await.map_err(|error| failed(&error))?;
