@@ -31,6 +31,7 @@ pub mod quota;
 pub mod release;
 pub mod resource;
 pub mod revision;
+pub mod scanner;
 pub mod schema;
 pub mod selector;
 pub mod service;

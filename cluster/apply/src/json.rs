@@ -3,6 +3,7 @@
 //! The input is the output of serde_json: no white space, and one encoding for each string. Anything else gives
 //! meaningless results, but never a panic or an endless loop.
 
+use api::scanner::Scanner;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -64,12 +65,10 @@ impl<'a> Iterator for Members<'a> {
         if self.is_empty() {
             return None;
         }
-        let text = std::mem::take(&mut self.0);
-        let colon = string_end(text, 1);
-        let (name, rest) = (text.get(1..colon - 1)?, text.get(colon + 1..)?);
-        let (value, rest) = rest.split_at(value_len(rest));
-        self.0 = rest.get(1..)?;
-        Some((name, value))
+        let (name, rest) = split(std::mem::take(&mut self.0))?;
+        let (value, rest) = split(rest)?;
+        self.0 = rest;
+        Some((name.get(1..name.len() - 1)?, value))
     }
 }
 
@@ -77,40 +76,17 @@ impl<'a> Iterator for Members<'a> {
 pub fn items(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = text.strip_prefix(b"[").unwrap_or_default();
     std::iter::from_fn(move || {
-        let (item, after) = rest.split_at(value_len(rest));
-        rest = after.get(1..)?;
-        (!item.is_empty()).then_some(item)
+        let (item, after) = split(rest)?;
+        rest = after;
+        Some(item)
     })
 }
 
-/// Returns the length of the value that `text` begins with.
-fn value_len(text: &[u8]) -> usize {
-    let (mut at, mut open) = (0, 0_usize);
-    while let Some(&byte) = text.get(at) {
-        match byte {
-            b'"' => {
-                at = string_end(text, at + 1);
-                continue;
-            }
-            b',' | b'}' | b']' if open == 0 => return at,
-            b'{' | b'[' => open += 1,
-            b'}' | b']' => open -= 1,
-            _ => {}
-        }
-        at += 1;
-    }
-    text.len()
-}
-
-/// Returns the position after the closing quote of the string whose content begins at `at`.
-fn string_end(text: &[u8], mut at: usize) -> usize {
-    while let Some(found) = text.get(at..).and_then(|rest| memchr::memchr2(b'"', b'\\', rest)) {
-        if text[at + found] == b'"' {
-            return at + found + 1;
-        }
-        at += found + 2;
-    }
-    text.len()
+/// Returns the key or value that `text` begins with, and the text after its delimiter.
+fn split(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut scanner = Scanner(text);
+    let value = scanner.value().ok()?;
+    Some((value, scanner.0.get(1..)?))
 }
 
 /// Calls `visit` with the name and both values of each member whose text differs between two objects.

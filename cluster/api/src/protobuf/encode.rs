@@ -5,10 +5,10 @@
 //!
 //! **Invariant:** the bytes equal upstream's (`protobuf_equals_that_of_kubernetes`).
 
-use super::scanner::{Malformed, Scanner};
 use super::wire::{self, begin_field, end_field, put_bytes, put_number, put_tag};
 use super::{ProtobufError, schema_props};
 use crate::Timestamp;
+use crate::scanner::{Malformed, Scanner};
 use crate::schema::{Emit, Field, Kind, SchemaOr, Type, TypeId};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,9 +1,9 @@
 //! The bytes around a message: the envelope of a body, the metadata of a list, and the frame of a watch event.
 
-use super::scanner::Scanner;
 use super::wire::{begin_field, end_field, put_bytes, put_length};
 use super::{MAGIC, encode, transcode};
 use crate::resource::Kinds;
+use crate::scanner::Scanner;
 use crate::schema::{self, Type};
 use serde_json::Value;
 

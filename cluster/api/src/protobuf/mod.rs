@@ -11,7 +11,6 @@
 
 mod encode;
 mod framing;
-mod scanner;
 mod wire;
 
 pub use encode::{encode, transcode};
@@ -73,6 +72,12 @@ pub enum ProtobufError {
     /// A value is invalid for the type of its field.
     #[error("{0}")]
     Value(String),
+}
+
+impl From<crate::scanner::Malformed> for ProtobufError {
+    fn from(_: crate::scanner::Malformed) -> Self {
+        Self::Value("malformed JSON".to_owned())
+    }
 }
 
 impl From<ProtobufError> for Status {

@@ -1,25 +1,18 @@
 //! A cursor over compact JSON that this program has written. Unlike `serde_json` it returns the text of any value, and
 //! validates only as much as it needs to find the value's end.
 
-use super::ProtobufError;
 use memchr::memchr2;
 use std::borrow::Cow;
 
 /// The JSON is truncated or damaged.
 #[derive(Debug)]
-pub(super) struct Malformed;
-
-impl From<Malformed> for ProtobufError {
-    fn from(_: Malformed) -> Self {
-        Self::Value("malformed JSON".to_owned())
-    }
-}
+pub struct Malformed;
 
 /// The text that is not read yet.
-pub(super) struct Scanner<'a>(pub(super) &'a [u8]);
+pub struct Scanner<'a>(pub &'a [u8]);
 
 impl<'a> Scanner<'a> {
-    pub(super) fn is_at(&self, byte: u8) -> bool {
+    pub(crate) fn is_at(&self, byte: u8) -> bool {
         self.0.first() == Some(&byte)
     }
 
@@ -28,17 +21,17 @@ impl<'a> Scanner<'a> {
     }
 
     /// Enters an object or array that begins with `bracket`. Skips any other value, and returns false.
-    pub(super) fn enter(&mut self, bracket: u8) -> Result<bool, Malformed> {
+    pub(crate) fn enter(&mut self, bracket: u8) -> Result<bool, Malformed> {
         if self.take(bracket) { Ok(true) } else { self.value().map(|_| false) }
     }
 
     /// Moves to the next element of an array, or leaves the array.
-    pub(super) fn next_element(&mut self) -> bool {
+    pub(crate) fn next_element(&mut self) -> bool {
         self.take(b',') || !self.take(b']')
     }
 
     /// Moves to the next value of an object and returns its key, or leaves the object.
-    pub(super) fn next_key(&mut self) -> Result<Option<Cow<'a, [u8]>>, Malformed> {
+    pub(crate) fn next_key(&mut self) -> Result<Option<Cow<'a, [u8]>>, Malformed> {
         if !self.take(b',') && self.take(b'}') {
             return Ok(None);
         }
@@ -46,7 +39,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads a string without its quotes and escapes. Skips any other value.
-    pub(super) fn string(&mut self) -> Result<Option<Cow<'a, [u8]>>, Malformed> {
+    pub(crate) fn string(&mut self) -> Result<Option<Cow<'a, [u8]>>, Malformed> {
         let Some((b'"', text)) = self.0.split_first() else { return self.value().map(|_| None) };
         let end = memchr2(b'"', b'\\', text).ok_or(Malformed)?;
         if text[end] == b'"' {
@@ -57,8 +50,11 @@ impl<'a> Scanner<'a> {
         Ok(Some(Cow::Owned(text.into_bytes())))
     }
 
-    /// Reads the text of any value.
-    pub(super) fn value(&mut self) -> Result<&'a [u8], Malformed> {
+    /// Reads the text of any value, or of a key.
+    ///
+    /// # Errors
+    /// No complete value begins here.
+    pub fn value(&mut self) -> Result<&'a [u8], Malformed> {
         let (mut end, mut depth) = (0, 0_usize);
         while let Some(byte) = self.0.get(end) {
             match byte {
