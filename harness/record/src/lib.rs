@@ -126,6 +126,35 @@ pub struct Record {
 }
 
 impl Record {
+    /// Returns the record of a trial in which nothing has happened.
+    pub fn new(config: Config, seed: u64) -> Self {
+        Self {
+            format: FORMAT,
+            build: String::new(),
+            config,
+            seed,
+            executor_seed: 0,
+            schedule: Schedule::default(),
+            strikes: Vec::new(),
+            operations: Vec::new(),
+            watches: Vec::new(),
+            observations: Vec::new(),
+            membership: Membership::default(),
+            happenings: Vec::new(),
+            cluster: ClusterHistory::default(),
+            marks: BTreeMap::new(),
+            knobs: Vec::new(),
+            healed_ns: 0,
+            ended_ns: 0,
+            slack_ns: 0,
+            log_hash: 0,
+            checkpoints: Vec::new(),
+            panics: Vec::new(),
+            verdicts: Vec::new(),
+            outages: Vec::new(),
+        }
+    }
+
     /// Returns the cell of the matrix that this trial is, if it is one.
     pub fn cell(&self) -> Option<Cell> {
         self.config.is_matrix().then(|| Cell::of(self.seed))

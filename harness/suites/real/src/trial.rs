@@ -33,7 +33,7 @@ use api::core::v1::Node;
 use client::{Client, ClientConfig, ListOptions};
 use faults::aim::Host;
 use faults::{Kind, Ns, Schedule};
-use record::{ClusterHistory, FORMAT, Guarantee, Panic, Record, Strike, Vantage};
+use record::{ClusterHistory, Guarantee, Panic, Record, Strike, Vantage};
 use rt::task::AbortOnDrop;
 use std::time::{Duration, Instant};
 use workloads::{RecordedHistory, Recorder, cluster};
@@ -261,11 +261,6 @@ fn record(
     observed.events.retain(|event| event.at_ns <= ended_ns);
     let RecordParts { observations, sights, marks } = events::convert(observed.events);
     Record {
-        format: FORMAT,
-        build: String::new(),
-        config: order.config.clone(),
-        seed: order.seed,
-        executor_seed: 0,
         schedule,
         healed_ns: strikes.iter().map(|strike| strike.until_ns).fold(order.config.faults_ns, Ns::max),
         strikes,
@@ -281,16 +276,10 @@ fn record(
             vantage: order.vantage,
             ..ClusterHistory::default()
         },
-        knobs: Vec::new(),
         marks,
         ended_ns,
         slack_ns: SLACK_NS,
-        log_hash: 0,
-        checkpoints: Vec::new(),
         panics: observed.panics,
-        verdicts: Vec::new(),
-        outages: Vec::new(),
-        membership: <_>::default(),
-        happenings: Vec::new(),
+        ..Record::new(order.config.clone(), order.seed)
     }
 }

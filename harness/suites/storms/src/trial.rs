@@ -61,29 +61,10 @@ pub struct Cost {
 /// Returns the record of a trial before it runs.
 pub fn empty_record(trial: &Trial) -> Record {
     Record {
-        format: record::FORMAT,
-        build: String::new(),
-        config: trial.config.clone(),
-        seed: trial.seed,
         executor_seed: trial.executor_seed,
         schedule: trial.schedule.clone(),
-        strikes: vec![],
-        operations: vec![],
-        watches: vec![],
-        observations: vec![],
-        cluster: <_>::default(),
-        knobs: Vec::new(),
-        marks: BTreeMap::new(),
         healed_ns: trial.config.faults_ns,
-        ended_ns: 0,
-        slack_ns: 0,
-        log_hash: 0,
-        checkpoints: vec![],
-        panics: vec![],
-        verdicts: vec![],
-        outages: vec![],
-        membership: <_>::default(),
-        happenings: Vec::new(),
+        ..Record::new(trial.config.clone(), trial.seed)
     }
 }
 

@@ -12,9 +12,8 @@ use anyhow::{Context, bail};
 use campaign::Exit;
 use faults::{Fault, FaultAction, Kind, Ns, Schedule, Target, Trigger};
 use real::{Cluster, Program, SLOT_NS};
-use record::{ClusterHistory, Config, FORMAT, Record, Strike};
+use record::{ClusterHistory, Config, Record, Strike};
 use reports::Summary;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use store::client::{Client, ClientConfig};
@@ -109,29 +108,16 @@ async fn trial(arguments: &Real, program: Program, directory: &Path) -> anyhow::
     let stopped = stop(&mut cluster, config.members);
     let workloads::RecordedHistory { operations, watches, .. } = recorder.finish();
     let mut record = Record {
-        format: FORMAT,
         build: BUILD.to_owned(),
-        seed: arguments.seed,
-        executor_seed: 0,
         schedule,
         strikes,
         operations,
         watches,
         observations,
         cluster: ClusterHistory { sights: compactions, ..ClusterHistory::default() },
-        knobs: Vec::new(),
-        marks: BTreeMap::new(),
         healed_ns: config.faults_ns,
         ended_ns,
-        slack_ns: 0,
-        log_hash: 0,
-        checkpoints: Vec::new(),
-        panics: Vec::new(),
-        verdicts: Vec::new(),
-        outages: Vec::new(),
-        membership: <_>::default(),
-        happenings: Vec::new(),
-        config,
+        ..Record::new(config, arguments.seed)
     };
     checkers::assess(&mut record);
     Ok((record, stopped))
