@@ -11,7 +11,7 @@
 //! ```
 //!
 //! The caller has to do the following, in this order:
-//! - at start, call [`Restored::drop_superseded_log`], then [`Raft::new`];
+//! - at start, drop the log if the snapshot [supersedes](SnapshotMeta::supersedes) it, then call [`Raft::new`];
 //! - call [`Raft::tick`] once per unit of time, and any other methods; then call [`Raft::ready`] until it returns
 //!   `None`;
 //! - write the contents of each [`Ready`] in order of its number, and call [`Raft::persisted`] once they are durable

@@ -50,6 +50,17 @@ pub struct SnapshotMeta {
     pub voters: Vec<NodeId>,
 }
 
+impl SnapshotMeta {
+    /// Returns whether a contiguous log ends before this snapshot or contradicts it, which happens if a crash came
+    /// between installing the snapshot and recording it in the log. Such a log has to be dropped, also on disk, before
+    /// anything is appended.
+    pub fn supersedes(&self, log: &[Entry]) -> bool {
+        // A log that begins after the snapshot lacks the only entry that could contradict it.
+        let offset = log.first().and_then(|first| self.index.checked_sub(first.index));
+        offset.is_some_and(|offset| log.get(offset as usize).is_none_or(|entry| entry.term != self.term))
+    }
+}
+
 /// A message between two members. Messages may be lost, duplicated, delayed and reordered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
@@ -216,29 +227,12 @@ pub struct Restored {
     /// Newest durable snapshot.
     pub snapshot: SnapshotMeta,
     /// The durable log, contiguous, beginning at any index up to `snapshot.index + 1`; see
-    /// [`Restored::drop_superseded_log`]. It should include entries up to the snapshot's index, because they spare slow
+    /// [`SnapshotMeta::supersedes`]. It should include entries up to the snapshot's index, because they spare slow
     /// followers a snapshot. When replaying the log, the record of an *installed* snapshot ([`Ready::snapshot`])
     /// discards all entries recorded before it.
     pub entries: Vec<Entry>,
     /// Index of the last entry applied to the restored state; at least `snapshot.index`.
     pub applied: Index,
-}
-
-impl Restored {
-    /// Drops the entries if they end before the snapshot or contradict it, which happens if a crash came between
-    /// installing a snapshot and recording it in the log. Returns whether it dropped them; the log on disk then has to
-    /// be restarted at the snapshot before anything is written to it.
-    pub fn drop_superseded_log(&mut self) -> bool {
-        let at = self.snapshot.index;
-        let superseded = self.entries.first().is_some_and(|first| {
-            let agrees = |offset| self.entries.get(offset as usize).is_some_and(|e| e.term == self.snapshot.term);
-            at.checked_sub(first.index).is_some_and(|offset| !agrees(offset))
-        });
-        if superseded {
-            self.entries.clear();
-        }
-        superseded
-    }
 }
 
 /// Work for the caller. [`crate::Raft::ready`] considers it accepted as soon as it returns it. The caller has to carry

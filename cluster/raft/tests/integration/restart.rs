@@ -20,8 +20,8 @@ fn config() -> Config {
 fn restart_resumes_the_log_and_does_not_redeliver_applied_entries() {
     let hard_state = HardState { term: 4, vote: 2, commit: 6 };
     let log = entries(&[(3, 1), (4, 1), (5, 2), (6, 4), (7, 4)]);
-    let mut restored = Restored { hard_state, snapshot: snapshot(4, 1), entries: log, applied: 5 };
-    assert!(!restored.drop_superseded_log());
+    let restored = Restored { hard_state, snapshot: snapshot(4, 1), entries: log, applied: 5 };
+    assert!(!restored.snapshot.supersedes(&restored.entries));
     let mut raft = Raft::new(config(), restored);
     let status = raft.status();
     assert_eq!((status.term, status.vote, status.commit), (4, 2, 6));
@@ -45,12 +45,14 @@ fn tail_length_is_computed_from_its_size() {
 #[test]
 fn a_log_that_ends_before_the_snapshot_or_contradicts_it_is_superseded() {
     for log in [&[(1, 1), (2, 1)][..], &[(1, 1), (2, 1), (3, 1), (4, 1)][..], &[(2, 2), (3, 4)][..]] {
-        let hard_state = HardState { term: 4, vote: NONE, commit: 1 };
-        let mut restored = Restored { hard_state, snapshot: snapshot(3, 2), entries: entries(log), applied: 3 };
-        assert!(restored.drop_superseded_log(), "{log:?}");
-        let raft = Raft::new(config(), restored);
-        assert_eq!((raft.commit(), raft.last_index(), raft.entry_term(3)), (3, 3, Some(2)));
+        assert!(snapshot(3, 2).supersedes(&entries(log)), "{log:?}");
     }
+    for log in [&[][..], &[(2, 1), (3, 2)][..], &[(4, 3)][..]] {
+        assert!(!snapshot(3, 2).supersedes(&entries(log)), "{log:?}");
+    }
+    let hard_state = HardState { term: 4, vote: NONE, commit: 1 };
+    let raft = Raft::new(config(), Restored { hard_state, snapshot: snapshot(3, 2), entries: Vec::new(), applied: 3 });
+    assert_eq!((raft.commit(), raft.last_index(), raft.entry_term(3)), (3, 3, Some(2)));
 }
 
 #[test]

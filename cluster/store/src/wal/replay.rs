@@ -217,7 +217,7 @@ impl Log {
         if self.snapshot.as_ref().is_some_and(|noted| noted.index >= snapshot.index) {
             return;
         }
-        if !self.leads_up_to(&snapshot) {
+        if snapshot.supersedes(&self.entries) {
             self.entries.clear();
         }
         self.snapshot = Some(snapshot);
@@ -233,19 +233,6 @@ impl Log {
         }
         self.entries.push(entry);
         Ok(())
-    }
-
-    fn leads_up_to(&self, snapshot: &SnapshotMeta) -> bool {
-        let (Some(first), Some(last)) = (self.entries.first(), self.entries.last()) else {
-            return true;
-        };
-        match snapshot.index.checked_sub(first.index) {
-            // The entries start after the snapshot. Only the entry at its index could contradict it, and the log no
-            // longer has that.
-            None => true,
-            Some(_) if last.index < snapshot.index => false,
-            Some(at) => self.entries[at as usize].term == snapshot.term,
-        }
     }
 
     /// Checks that the log continues `newest`, the newest readable snapshot (index 0 if there is none), and records it.

@@ -403,14 +403,13 @@ impl World {
             voters_in,
             ..Config::new(id, voters)
         };
+        if node.disk.snapshot.supersedes(&node.disk.entries) {
+            node.disk.entries.clear();
+        }
         let Disk { hard_state, snapshot, entries } = node.disk.clone();
         node.applied = snapshot.index;
         node.incarnation += 1;
-        let mut restored = Restored { hard_state, applied: snapshot.index, snapshot, entries };
-        if restored.drop_superseded_log() {
-            node.disk.entries.clear();
-        }
-        let raft = Raft::new(config, restored);
+        let raft = Raft::new(config, Restored { hard_state, applied: snapshot.index, snapshot, entries });
         assert!(raft.commit() >= hard_state.commit, "a durable commit index is kept over a restart");
         node.raft = Some(raft);
         let World { nodes, witness, .. } = self;
