@@ -1,7 +1,8 @@
 //! A minimal API server over [`Caches`], for tests. It performs plans as the real one would, so that a test can apply
 //! them until they are empty.
 
-use api::core::v1::Pod;
+use api::core::v1::{Pod, PodCondition, PodStatus};
+use api::patch::merge;
 use api::resource::{Resource, Subresource};
 use api::{Object, ObjectExt, Time, Timestamp};
 use api::{kinds, schema};
@@ -15,6 +16,8 @@ pub(crate) struct Fake {
     pub caches: Caches,
     pub revision: i64,
     pub now: Timestamp,
+    /// Reason and message of the events of all plans that were performed.
+    pub events: Vec<String>,
 }
 
 macro_rules! perform_any {
@@ -34,7 +37,7 @@ const MAX_STEPS: usize = 100;
 
 impl Fake {
     pub(crate) fn new() -> Self {
-        let mut fake = Self { caches: Caches::new(), revision: 1, now: Timestamp::from_second(1_000_000).unwrap() };
+        let mut fake = Self { caches: Caches::new(), revision: 1, now: at(0), events: Vec::new() };
         fake.advance();
         fake
     }
@@ -52,6 +55,13 @@ impl Fake {
         object
     }
 
+    /// Stores a new object with its creation time and first generation, but without defaults or validation.
+    pub(crate) fn add<T: Object>(&mut self, mut object: T) {
+        object.metadata_mut().creation_timestamp = Some(Time(self.now));
+        object.metadata_mut().generation = Some(1);
+        self.put(object);
+    }
+
     /// Creates an object as a user would, with defaults and validation, in the namespace `d` if it has one.
     pub(crate) fn create<T: Object>(&mut self, name: &str, mut fields: Value) {
         let metadata = json!({
@@ -60,7 +70,7 @@ impl Fake {
             "uid": name,
             "creationTimestamp": Time(self.now),
         });
-        merge(&mut fields, &json!({"metadata": metadata}));
+        merge(&mut fields, json!({"metadata": metadata}));
         let decoded = schema::decode(schema::find_or_custom(&T::resource().type_name), fields).unwrap().value;
         self.put(decode::<T>(&kinds::prepare_create(T::resource(), decoded).unwrap().to_string()).unwrap());
     }
@@ -73,13 +83,18 @@ impl Fake {
     /// Merges a patch into such an object.
     pub(crate) fn patch<T: Object>(&mut self, name: &str, patch: &Value) {
         let mut object = self.read::<T>(name);
-        merge(&mut object, patch);
+        merge(&mut object, patch.clone());
         self.put(decode::<T>(&object.to_string()).unwrap());
     }
 
     /// Returns the names of all objects of a kind.
     pub(crate) fn names<T: Object>(&self) -> Vec<String> {
         self.caches.all::<T>().map(|object| object.name().to_owned()).collect()
+    }
+
+    /// Returns the time, as controllers get it.
+    pub(crate) fn clocks(&self) -> Now {
+        both_clocks(self.now)
     }
 
     /// Advances the clock.
@@ -89,7 +104,7 @@ impl Fake {
 
     /// Returns the plan of a controller for an object.
     pub(crate) fn plan<T: Object>(&self, controller: &mut dyn Controller, name: &str) -> Plan {
-        controller.reconcile(&self.caches, &key::<T>(name), both_clocks(self.now))
+        controller.reconcile(&self.caches, &key::<T>(name), self.clocks())
     }
 
     /// Applies a controller's plans for an object until one is empty. Returns the pod creates and deletes, as `+a -b`.
@@ -116,10 +131,39 @@ impl Fake {
         }
     }
 
+    /// Takes a pod in the namespace `default` one step further: binds and starts it, makes it ready, or removes it.
+    pub(crate) fn advance_pod(&mut self, name: &str) {
+        let mut pod = Pod::clone(self.caches.get::<Pod>("default", name).unwrap());
+        if pod.is_terminating() {
+            self.remove::<Pod>("default", name);
+        } else if crate::pod::node(&pod).is_empty() {
+            pod.spec.get_or_insert_default().node_name = Some(format!("node-{}", self.revision % 3));
+            pod.status = Some(PodStatus { phase: Some("Running".to_owned()), ..PodStatus::default() });
+            self.put(pod);
+        } else if !crate::pod::is_ready(&pod) {
+            pod.status.get_or_insert_default().conditions = Some(vec![PodCondition {
+                type_: "Ready".to_owned(),
+                status: "True".to_owned(),
+                last_transition_time: Some(Time(self.now)),
+                ..PodCondition::default()
+            }]);
+            self.put(pod);
+        }
+    }
+
     /// Changes an existing object.
     pub(crate) fn change<T: Object>(&mut self, namespace: &str, name: &str, change: impl FnOnce(&mut T)) {
         let mut object = T::clone(self.caches.get::<T>(namespace, name).expect("there is such an object"));
         change(&mut object);
+        self.put(object);
+    }
+
+    /// Changes an object in the namespace `default` as a user would: a change of its spec increases its generation.
+    pub(crate) fn edit<T: Object>(&mut self, name: &str, edit: impl FnOnce(&mut T)) {
+        let stored = self.caches.get::<T>("default", name).expect("there is such an object");
+        let mut object = T::clone(stored);
+        edit(&mut object);
+        let object = with_generation(&**stored, object);
         self.put(object);
     }
 
@@ -142,7 +186,9 @@ impl Fake {
 
     /// Performs the writes in order. On failure, returns the write at which it stopped.
     pub(crate) fn perform(&mut self, plan: &Plan) -> Result<(), String> {
-        plan.writes.iter().try_for_each(|write| self.write(write).map_err(|error| format!("{write}: {error}")))
+        plan.writes.iter().try_for_each(|write| self.write(write).map_err(|error| format!("{write}: {error}")))?;
+        self.events.extend(plan.seen.iter().chain(&plan.notes).map(|note| format!("{} {}", note.reason, note.message)));
+        Ok(())
     }
 
     /// Applies plans until one is empty. Returns the writes, a line each, with `--` between plans.
@@ -178,9 +224,7 @@ impl Fake {
                 if stored.is_some() {
                     return Err("AlreadyExists".to_owned());
                 }
-                let mut object: T = decode(body)?;
-                object.metadata_mut().creation_timestamp = Some(Time(self.now));
-                self.put(object);
+                self.add(decode::<T>(body)?);
             }
             Verb::Update { body, subresource } => {
                 let stored = stored.ok_or("NotFound")?;
@@ -191,14 +235,14 @@ impl Fake {
                     object = serde_json::to_value(&*stored).expect("it was decoded from JSON");
                     object["status"] = sent["status"].clone();
                 }
-                self.keep(decode::<T>(&object.to_string())?);
+                self.keep(with_generation(&*stored, decode::<T>(&object.to_string())?));
             }
             Verb::Patch { body, .. } => {
                 let stored = stored.ok_or("NotFound")?;
                 let patch: Value = serde_json::from_str(body).map_err(|error| error.to_string())?;
                 precondition(&*stored, &patch)?;
                 let mut object = serde_json::to_value(&*stored).expect("it was decoded from JSON");
-                merge(&mut object, &patch);
+                merge(&mut object, patch);
                 self.keep(decode::<T>(&object.to_string())?);
             }
             Verb::Delete { uid, resource_version, grace_s, propagation } => {
@@ -256,6 +300,11 @@ fn key<T: Object>(name: &str) -> Key {
     Key::new(if T::resource().namespaced { "d" } else { "" }, name)
 }
 
+/// Returns the time of a second, counted from the start of every test.
+pub(crate) fn at(second: i64) -> Timestamp {
+    Timestamp::from_second(1_000_000 + second).unwrap()
+}
+
 pub(crate) fn both_clocks(wall: Timestamp) -> Now {
     Now { wall, monotonic: wall.as_duration().unsigned_abs() }
 }
@@ -265,13 +314,21 @@ pub(crate) fn workload(image: &str, fields: &Value) -> Value {
     let template =
         json!({"metadata": {"labels": {"app": "a"}}, "spec": {"containers": [{"name": "c", "image": image}]}});
     let mut spec = json!({"selector": {"matchLabels": {"app": "a"}}, "template": template});
-    merge(&mut spec, fields);
+    merge(&mut spec, fields.clone());
     json!({"spec": spec})
 }
 
 /// Returns a patch that changes the image of a [`workload`].
 pub(crate) fn with_image(image: &str) -> Value {
     workload(image, &json!({}))
+}
+
+/// Returns the changed object, with the next generation if its spec has changed.
+fn with_generation<T: Object>(stored: &T, mut changed: T) -> T {
+    if json!(changed)["spec"] != json!(stored)["spec"] {
+        changed.metadata_mut().generation = Some(stored.generation() + 1);
+    }
+    changed
 }
 
 fn decode<T: Object>(body: &str) -> Result<T, String> {
@@ -288,20 +345,13 @@ fn precondition<T: Object>(stored: &T, sent: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// Applies a JSON merge patch (RFC 7386).
-pub(crate) fn merge(target: &mut Value, patch: &Value) {
-    let Value::Object(patch) = patch else {
-        *target = patch.clone();
-        return;
-    };
-    if !target.is_object() {
-        *target = Value::Object(serde_json::Map::new());
-    }
-    for (key, value) in patch {
-        if value.is_null() {
-            target.as_object_mut().expect("it was made one").remove(key);
-        } else {
-            merge(&mut target[key], value);
-        }
+/// Pseudorandom numbers that are the same in every run.
+pub(crate) struct Draws(pub u64);
+
+impl Draws {
+    /// Returns a number below `bound`.
+    pub(crate) fn below(&mut self, bound: usize) -> usize {
+        self.0 += 1;
+        (crate::name::hash(&[&self.0.to_string()]) % bound as u64) as usize
     }
 }

@@ -29,8 +29,6 @@ mod history;
 pub mod issuer;
 pub mod job;
 mod lag;
-#[cfg(test)]
-mod model;
 pub mod name;
 pub mod namespace;
 pub mod nodeaddresses;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::fake::{Fake, merge};
+use crate::fake::Fake;
 use api::Time;
 use client::Verb;
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ impl Scaled {
             "maxReplicas": 10,
             "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
         });
-        merge(&mut spec, fields);
+        api::patch::merge(&mut spec, fields.clone());
         let mut fake = Fake::new();
         fake.create::<Autoscaler>("h", json!({"spec": spec}));
         let container = json!({"name": "c", "image": "v1", "resources": {"requests": {"cpu": "100m"}}});

@@ -1,12 +1,12 @@
 use super::*;
-use crate::fake::{Fake, merge, workload};
+use crate::fake::{Fake, workload};
 use serde_json::{Value, json};
 
 /// Creates a CronJob at the epoch, so that the names of its Jobs count minutes.
 fn created(fields: &Value) -> Fake {
     let job = workload("v1", &json!({"selector": null, "template": {"spec": {"restartPolicy": "Never"}}}));
     let mut spec = json!({"schedule": "* * * * *", "jobTemplate": job});
-    merge(&mut spec, fields);
+    api::patch::merge(&mut spec, fields.clone());
     let mut fake = Fake { now: Timestamp::UNIX_EPOCH, ..Fake::new() };
     fake.create::<CronJob>("c", json!({"spec": spec}));
     fake

@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::{Draws, Model, at};
+use crate::fake::{Draws, Fake, at};
 use crate::replicaset::{self, Replicated};
 use api::apps::v1::{DeploymentSpec, DeploymentStrategy, ReplicaSetStatus, RollingUpdateDeployment};
 use api::core::v1::{Container, PodSpec, PodTemplateSpec};
@@ -55,7 +55,7 @@ fn recreate(replicas: i32) -> Deployment {
 
 /// A simulated cluster: a Deployment, its ReplicaSets and their pods.
 struct World {
-    model: Model,
+    fake: Fake,
     deployments: Deployments,
     /// Image whose pods never get ready.
     broken: &'static str,
@@ -63,31 +63,31 @@ struct World {
 
 impl World {
     fn new(deployment: Deployment) -> Self {
-        let mut model = Model::new();
-        model.put(deployment);
-        Self { model, deployments: Deployments { refusals: BTreeMap::new() }, broken: "broken" }
+        let mut fake = Fake::new();
+        fake.add(deployment);
+        Self { fake, deployments: Deployments { refusals: BTreeMap::new() }, broken: "broken" }
     }
 
     fn deployment(&self) -> Arc<Deployment> {
-        self.model.caches.get::<Deployment>("default", "web").unwrap().clone()
+        self.fake.caches.get::<Deployment>("default", "web").unwrap().clone()
     }
 
     fn edit(&mut self, edit: impl FnOnce(&mut DeploymentSpec)) {
-        self.model.edit::<Deployment>("web", |deployment| edit(deployment.spec.as_mut().unwrap()));
+        self.fake.edit::<Deployment>("web", |deployment| edit(deployment.spec.as_mut().unwrap()));
     }
 
     fn plan(&mut self) -> Plan {
-        self.deployments.reconcile(&self.model.caches, &Key::new("default", "web"), self.model.now())
+        self.deployments.reconcile(&self.fake.caches, &Key::new("default", "web"), self.fake.clocks())
     }
 
     fn step(&mut self) -> bool {
         let plan = self.plan();
-        self.model.apply(&plan).unwrap();
+        self.fake.perform(&plan).unwrap();
         !plan.is_empty()
     }
 
     fn step_sets(&mut self) -> bool {
-        let names: Vec<String> = self.model.caches.all::<ReplicaSet>().map(|set| set.name().to_owned()).collect();
+        let names: Vec<String> = self.fake.caches.all::<ReplicaSet>().map(|set| set.name().to_owned()).collect();
         let mut any = false;
         for name in names {
             any |= self.step_set(&name);
@@ -97,28 +97,28 @@ impl World {
 
     fn step_set(&mut self, name: &str) -> bool {
         let key = Key::new("default", name);
-        let plan = replicaset::replicasets().reconcile(&self.model.caches, &key, self.model.now());
-        self.model.apply(&plan).unwrap();
+        let plan = replicaset::replicasets().reconcile(&self.fake.caches, &key, self.fake.clocks());
+        self.fake.perform(&plan).unwrap();
         !plan.is_empty()
     }
 
     fn step_pod(&mut self, name: &str) {
-        let pod = self.model.caches.get::<Pod>("default", name).unwrap();
+        let pod = self.fake.caches.get::<Pod>("default", name).unwrap();
         let image = pod.spec.as_ref().unwrap().containers[0].image.as_deref().unwrap_or_default();
         if image != self.broken || pod.is_terminating() || pod::node(pod).is_empty() {
-            self.model.advance_pod(name);
+            self.fake.advance_pod(name);
         }
     }
 
     fn pods(&self) -> Vec<String> {
-        self.model.caches.all::<Pod>().map(|pod| pod.name().to_owned()).collect()
+        self.fake.caches.all::<Pod>().map(|pod| pod.name().to_owned()).collect()
     }
 
     /// Runs all controllers and kubelets in turn until nothing changes.
     fn settle(&mut self) {
         for _ in 0..200 {
-            self.model.now_s += 1;
-            let before = self.model.caches.clone();
+            self.fake.wait(1);
+            let before = self.fake.caches.clone();
             let mut any = self.step();
             any |= self.step_sets();
             for name in self.pods() {
@@ -127,7 +127,7 @@ impl World {
             any |= ["pods", "replicasets"].iter().any(|plural| {
                 let resource =
                     api::resource::Kinds::built_in().stored().find(|resource| resource.plural == *plural).unwrap();
-                before.revision(resource) != self.model.caches.revision(resource)
+                before.revision(resource) != self.fake.caches.revision(resource)
             });
             if !any {
                 return;
@@ -138,7 +138,7 @@ impl World {
 
     /// Shows the ReplicaSets by revision: `2:5/3` has five pods, three of them available.
     fn show(&self) -> String {
-        let mut sets: Vec<&Arc<ReplicaSet>> = self.model.caches.all::<ReplicaSet>().collect();
+        let mut sets: Vec<&Arc<ReplicaSet>> = self.fake.caches.all::<ReplicaSet>().collect();
         sets.sort_by_key(|set| sets::revision(set));
         let sets =
             sets.iter().map(|set| format!("{}:{}/{}", sets::revision(set), set.replicas(), set.counts().available));
@@ -161,11 +161,10 @@ impl World {
     fn assert_invariants(&self, about: &str) {
         let wanted = Wanted::of(&self.deployment());
         let min_ready = wanted.min_ready_seconds.unwrap_or(0);
-        let is_available =
-            |pod: &&Arc<Pod>| pod::is_active(pod) && pod::is_available(pod, min_ready, at(self.model.now_s));
-        let available = self.model.caches.all::<Pod>().filter(is_available).count() as i32;
+        let is_available = |pod: &&Arc<Pod>| pod::is_active(pod) && pod::is_available(pod, min_ready, self.fake.now);
+        let available = self.fake.caches.all::<Pod>().filter(is_available).count() as i32;
         assert!(available >= wanted.min_available(), "{about}: {available} of {} available", wanted.min_available());
-        let total: i32 = self.model.caches.all::<ReplicaSet>().map(|set| set.replicas()).sum();
+        let total: i32 = self.fake.caches.all::<ReplicaSet>().map(|set| set.replicas()).sum();
         assert!(total <= wanted.replicas + wanted.max_surge(), "{about}: {total} pods asked for");
     }
 }
@@ -175,12 +174,12 @@ fn a_new_deployment_gets_its_set_and_comes_up() {
     let mut world = World::new(deployment(3, "25%", "25%"));
     world.step();
     world.check(expect!["rev 1 [1:3/0] Available=MinimumReplicasUnavailable Progressing=NewReplicaSetCreated"]);
-    let set = world.model.caches.all::<ReplicaSet>().next().unwrap();
+    let set = world.fake.caches.all::<ReplicaSet>().next().unwrap();
     let hash = &set.labels()[sets::HASH_LABEL];
     assert_eq!(set.name(), format!("web-{hash}"));
     assert_eq!(set.spec.selector.match_labels.as_ref().unwrap()[sets::HASH_LABEL], *hash);
     expect!["ScalingReplicaSet Scaled up replica set web-k7fv5t5f7r from 0 to 3"]
-        .assert_eq(&world.model.events.join("\n"));
+        .assert_eq(&world.fake.events.join("\n"));
     world.settle();
     world.check(expect!["rev 1 [1:3/3] Available=MinimumReplicasAvailable Progressing=NewReplicaSetAvailable"]);
     let status = world.deployment().status.clone().unwrap();
@@ -198,7 +197,7 @@ fn a_rollout_ends_with_the_new_set_alone_and_a_rollback_takes_the_next_revision(
     world.edit(|spec| spec.template = template("v1"));
     world.settle();
     world.check(expect!["rev 3 [2:0/0 3:4/4] Available=MinimumReplicasAvailable Progressing=NewReplicaSetAvailable"]);
-    let back = world.model.caches.all::<ReplicaSet>().find(|set| sets::revision(set) == 3).unwrap();
+    let back = world.fake.caches.all::<ReplicaSet>().find(|set| sets::revision(set) == 3).unwrap();
     assert_eq!(back.annotations()["deployment.kubernetes.io/revision-history"], "1");
 }
 
@@ -215,7 +214,7 @@ fn step(replicas: i32, surge: &str, unavailable: &str, sizes: &str) -> String {
         spec.template = template(&image);
         let wanted = Wanted::of(&deployment);
         let hash = sets::hash(&wanted.template, None);
-        let old: Vec<Set> = world.model.caches.all::<ReplicaSet>().cloned().map(Set::new).collect();
+        let old: Vec<Set> = world.fake.caches.all::<ReplicaSet>().cloned().map(Set::new).collect();
         let mut set = sets::make(&deployment, &wanted, &hash, &old);
         set.metadata.owner_references.as_mut().unwrap()[0].uid = uid.clone();
         set.spec.replicas = Some(size.parse().unwrap());
@@ -229,11 +228,11 @@ fn step(replicas: i32, surge: &str, unavailable: &str, sizes: &str) -> String {
             ..ReplicaSetStatus::default()
         };
         set.status = Some(status);
-        world.model.now_s += 1;
-        world.model.put(set);
+        world.fake.wait(1);
+        world.fake.add(set);
     }
     world.step();
-    let mut sets: Vec<_> = world.model.caches.all::<ReplicaSet>().collect();
+    let mut sets: Vec<_> = world.fake.caches.all::<ReplicaSet>().collect();
     sets.sort_by_key(|set| std::cmp::Reverse(sets::revision(set)));
     sets.iter().map(|set| set.replicas().to_string()).collect::<Vec<_>>().join(" ")
 }
@@ -295,7 +294,7 @@ impl World {
     fn settle_minutes(&mut self) {
         for _ in 0..5 {
             self.settle();
-            self.model.now_s += 60;
+            self.fake.wait(60);
         }
     }
 
@@ -314,9 +313,9 @@ impl World {
 fn roll(world: &mut World, draws: &mut Draws, about: &str) -> usize {
     for step in 0..3000 {
         let pods = world.pods();
-        let sets: Vec<String> = world.model.caches.all::<ReplicaSet>().map(|set| set.name().to_owned()).collect();
+        let sets: Vec<String> = world.fake.caches.all::<ReplicaSet>().map(|set| set.name().to_owned()).collect();
         match draws.below(8) {
-            0 => world.model.now_s += 1,
+            0 => world.fake.wait(1),
             1 => drop(world.step()),
             2..=3 if !sets.is_empty() => drop(world.step_set(&sets[draws.below(sets.len())])),
             _ if !pods.is_empty() => world.step_pod(&pods[draws.below(pods.len())]),
@@ -357,8 +356,8 @@ fn a_stale_size_annotation_does_not_stop_a_rollout() {
     for (surge, stale) in [("0", "7"), ("3", "7")] {
         let mut world = World::new(deployment(4, surge, "1"));
         world.settle();
-        let name = world.model.caches.all::<ReplicaSet>().next().unwrap().name().to_owned();
-        world.model.edit::<ReplicaSet>(&name, |set| {
+        let name = world.fake.caches.all::<ReplicaSet>().next().unwrap().name().to_owned();
+        world.fake.edit::<ReplicaSet>(&name, |set| {
             let annotations = set.metadata.annotations.as_mut().unwrap();
             annotations.insert("deployment.kubernetes.io/desired-replicas".to_owned(), stale.to_owned());
         });
@@ -395,7 +394,7 @@ fn a_rollout_that_cannot_work_misses_its_deadline_and_a_rollback_recovers() {
     let plan = world.plan();
     let wait = plan.requeue_after.unwrap();
     assert!(plan.is_empty() && wait.as_secs() > 500 && wait.as_secs() <= 601, "{wait:?}");
-    world.model.now_s += wait.as_secs() as i64;
+    world.fake.wait(wait.as_secs());
     world.settle();
     world.check(expect!["rev 2 [1:3/3 2:2/0] Available=MinimumReplicasAvailable Progressing=ProgressDeadlineExceeded"]);
     assert_eq!(world.plan().requeue_after, None);
@@ -410,12 +409,12 @@ fn break_unreported(world: &mut World) {
     for _ in 0..10 {
         let mut plan = world.plan();
         plan.writes.retain(|write| write.resource.is::<ReplicaSet>());
-        world.model.apply(&plan).unwrap();
+        world.fake.perform(&plan).unwrap();
         world.step_sets();
         world.pods().iter().for_each(|pod| world.step_pod(pod));
     }
     world.settle();
-    world.model.now_s += 601;
+    world.fake.wait(601);
     world.settle();
 }
 
@@ -433,8 +432,8 @@ fn a_rollout_has_a_deadline_although_its_first_status_was_lost() {
 fn a_rollout_has_a_deadline_although_it_has_the_revision_of_a_deleted_set() {
     let mut world = World::new(recreate(1));
     world.settle();
-    let deletions = world.model.caches.all::<ReplicaSet>().map(|set| Write::delete(&**set)).collect();
-    world.model.apply(&Plan::writes(deletions)).unwrap();
+    let deletions = world.fake.caches.all::<ReplicaSet>().map(|set| Write::delete(&**set)).collect();
+    world.fake.perform(&Plan::writes(deletions)).unwrap();
     break_unreported(&mut world);
     world.check(expect!["rev 1 [1:1/0] Available=MinimumReplicasUnavailable Progressing=ProgressDeadlineExceeded"]);
 }
@@ -446,7 +445,7 @@ fn recreate_starts_new_pods_only_when_the_last_old_one_is_gone() {
     world.edit(|spec| spec.template = template("v2"));
     let mut draws = Draws(5);
     for _ in 0..2000 {
-        world.model.now_s += 1;
+        world.fake.wait(1);
         let pods = world.pods();
         match draws.below(4) {
             0 => drop(world.step()),
@@ -455,7 +454,7 @@ fn recreate_starts_new_pods_only_when_the_last_old_one_is_gone() {
             _ => {}
         }
         let image = |pod: &Arc<Pod>| pod.spec.as_ref().unwrap().containers[0].image.clone();
-        let images: std::collections::BTreeSet<_> = world.model.caches.all::<Pod>().map(image).collect();
+        let images: std::collections::BTreeSet<_> = world.fake.caches.all::<Pod>().map(image).collect();
         assert!(images.len() <= 1, "old and new at once: {}", world.show());
     }
     world.check(expect!["rev 2 [1:0/0 2:3/3] Available=MinimumReplicasAvailable Progressing=NewReplicaSetAvailable"]);
@@ -467,9 +466,9 @@ fn recreate_waits_until_the_old_set_has_observed_that_it_is_scaled_down() {
     while world.step() {}
     world.edit(|spec| spec.template = template("v2"));
     while world.step() {}
-    assert_eq!(world.model.caches.all::<ReplicaSet>().count(), 1);
+    assert_eq!(world.fake.caches.all::<ReplicaSet>().count(), 1);
     world.settle();
-    assert_eq!(world.model.caches.all::<ReplicaSet>().count(), 2);
+    assert_eq!(world.fake.caches.all::<ReplicaSet>().count(), 2);
 }
 
 #[test]
@@ -490,7 +489,7 @@ fn a_name_collision_is_retried_with_another_name() {
     let mut world = World::new(deployment(1, "1", "0"));
     let wanted = Wanted::of(&world.deployment());
     let name = sets::set_name(&world.deployment(), &sets::hash(&wanted.template, None));
-    world.model.put(ReplicaSet {
+    world.fake.add(ReplicaSet {
         metadata: ObjectMeta {
             name: Some(name.clone()),
             namespace: Some("default".to_owned()),
@@ -501,7 +500,7 @@ fn a_name_collision_is_retried_with_another_name() {
     world.step();
     assert_eq!(world.deployment().status.as_ref().unwrap().collision_count, Some(1));
     world.step();
-    let others = world.model.caches.all::<ReplicaSet>().filter(|set| set.name() != name);
+    let others = world.fake.caches.all::<ReplicaSet>().filter(|set| set.name() != name);
     assert_eq!(others.count(), 1);
 }
 
@@ -509,15 +508,15 @@ fn a_name_collision_is_retried_with_another_name() {
 fn matching_orphans_are_adopted_and_mismatching_sets_released() {
     let mut world = World::new(deployment(2, "1", "0"));
     world.settle();
-    let name = world.model.caches.all::<ReplicaSet>().next().unwrap().name().to_owned();
-    let owners = |world: &World| world.model.caches.get::<ReplicaSet>("default", &name).unwrap().owners().len();
-    world.model.edit::<ReplicaSet>(&name, |set| set.metadata.owner_references = None);
+    let name = world.fake.caches.all::<ReplicaSet>().next().unwrap().name().to_owned();
+    let owners = |world: &World| world.fake.caches.get::<ReplicaSet>("default", &name).unwrap().owners().len();
+    world.fake.edit::<ReplicaSet>(&name, |set| set.metadata.owner_references = None);
     let plan = world.plan();
     let writes: Vec<String> = plan.writes.iter().map(ToString::to_string).collect();
     assert_eq!(writes, ["patch deployments default/web".to_owned(), format!("patch replicasets default/{name}")]);
-    world.model.apply(&plan).unwrap();
+    world.fake.perform(&plan).unwrap();
     assert_eq!(owners(&world), 1);
-    world.model.edit::<ReplicaSet>(&name, |set| set.metadata.labels = None);
+    world.fake.edit::<ReplicaSet>(&name, |set| set.metadata.labels = None);
     world.step();
     assert_eq!(owners(&world), 0);
 }
@@ -526,7 +525,7 @@ fn matching_orphans_are_adopted_and_mismatching_sets_released() {
 fn a_deployment_that_is_being_deleted_changes_nothing_but_its_status() {
     let mut world = World::new(deployment(2, "1", "0"));
     world.settle();
-    world.model.edit::<Deployment>("web", |deployment| {
+    world.fake.edit::<Deployment>("web", |deployment| {
         deployment.metadata.deletion_timestamp = Some(api::Time(at(5)));
         deployment.spec.as_mut().unwrap().replicas = Some(9);
     });
@@ -541,9 +540,9 @@ fn a_deployment_that_selects_everything_gets_a_warning() {
     let mut world = World::new(all);
     let plan = world.plan();
     assert_eq!(plan.notes[0].reason, "SelectingAll");
-    world.model.apply(&plan).unwrap();
+    world.fake.perform(&plan).unwrap();
     assert!(world.plan().is_empty());
-    assert_eq!(world.model.caches.all::<ReplicaSet>().count(), 0);
+    assert_eq!(world.fake.caches.all::<ReplicaSet>().count(), 0);
 }
 
 #[test]
@@ -557,7 +556,7 @@ fn a_refused_set_becomes_a_condition_and_is_tried_again() {
     }
     world.settle();
     world.check(expect!["rev 1 [1:2/2] Available=MinimumReplicasAvailable Progressing=NewReplicaSetAvailable"]);
-    assert!(world.model.events[0].starts_with("ReplicaSetCreateError Failed to create new replica set"));
+    assert!(world.fake.events[0].starts_with("ReplicaSetCreateError Failed to create new replica set"));
 }
 
 #[test]

@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::at;
+use crate::fake::at;
 use api::apps::v1::{DeploymentSpec, ReplicaSetSpec};
 use api::core::v1::{PodCondition, PodStatus};
 use api::meta::v1::LabelSelector;

@@ -1,11 +1,11 @@
 use super::*;
-use crate::fake::{Fake, merge, workload};
+use crate::fake::{Fake, workload};
 use api::Time;
 use serde_json::{Value, json};
 
 fn started(fields: &Value) -> Fake {
     let mut job = workload("v1", &json!({"selector": null, "template": {"spec": {"restartPolicy": "Never"}}}));
-    merge(&mut job["spec"], fields);
+    api::patch::merge(&mut job["spec"], fields.clone());
     let mut fake = Fake::new();
     fake.create::<Job>("j", job);
     state(&mut fake);

@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::{Draws, Model, at};
+use crate::fake::{Draws, Fake, at};
 use api::apps::v1::{ReplicaSetSpec, ReplicaSetStatus};
 use api::core::v1::{PodCondition, PodSpec, PodStatus, PodTemplateSpec};
 use api::meta::v1::LabelSelector;
@@ -214,34 +214,33 @@ fn status_counts_by_label_readiness_and_time() {
 #[test]
 fn a_refused_pod_becomes_a_condition_and_an_event_and_then_goes_away() {
     let mut controller = replicasets();
-    let mut model = Model::new();
-    model.put(set(1));
+    let mut fake = Fake::new();
+    fake.put(set(1));
     let key = Key::new("default", "web");
-    let plan = controller.reconcile(&model.caches, &key, model.now());
+    let plan = controller.reconcile(&fake.caches, &key, fake.clocks());
     let create = plan.writes.last().unwrap();
     controller.refused(&key, create, &Status::new(403, "Forbidden", "no"));
-    let plan = controller.reconcile(&model.caches, &key, model.now());
+    let plan = controller.reconcile(&fake.caches, &key, fake.clocks());
     assert_eq!((plan.seen[0].reason, plan.seen[0].message.as_str()), ("FailedCreate", "Error creating: no"));
-    model.apply(&plan).unwrap();
-    let conditions =
-        |model: &Model| model.caches.get::<ReplicaSet>("default", "web").unwrap().counts().conditions.len();
-    assert_eq!(conditions(&model), 1);
-    model.apply(&controller.reconcile(&model.caches, &key, model.now())).unwrap();
-    assert_eq!(conditions(&model), 0);
+    fake.perform(&plan).unwrap();
+    let conditions = |fake: &Fake| fake.caches.get::<ReplicaSet>("default", "web").unwrap().counts().conditions.len();
+    assert_eq!(conditions(&fake), 1);
+    fake.perform(&controller.reconcile(&fake.caches, &key, fake.clocks())).unwrap();
+    assert_eq!(conditions(&fake), 0);
 }
 
 #[test]
 fn names_of_deleted_pods_are_not_reused() {
-    let mut model = Model::new();
-    model.put(set(1));
+    let mut fake = Fake::new();
+    fake.put(set(1));
     let mut seen = std::collections::BTreeSet::new();
     for _ in 0..20 {
-        let plan = replicasets().reconcile(&model.caches, &Key::new("default", "web"), model.now());
+        let plan = replicasets().reconcile(&fake.caches, &Key::new("default", "web"), fake.clocks());
         let create = plan.writes.iter().find(|write| write.resource == *Pod::resource()).unwrap();
         assert!(seen.insert(create.name.clone()), "{} came back", create.name);
-        model.apply(&Plan::write(create.clone())).unwrap();
+        fake.perform(&Plan::write(create.clone())).unwrap();
         // The pod is deleted before the set's status is written, so only the revision differs between the two plans.
-        model.remove::<Pod>("default", &create.name);
+        fake.remove::<Pod>("default", &create.name);
     }
 }
 
@@ -249,42 +248,42 @@ fn names_of_deleted_pods_are_not_reused() {
 fn converges_without_ever_overshooting() {
     for seed in 0..20 {
         let mut draws = Draws(seed * 1000);
-        let mut model = Model::new();
-        model.put(set(3));
+        let mut fake = Fake::new();
+        fake.put(set(3));
         let mut most = 3;
         for step in 0..300 {
-            model.now_s += 1;
-            let names: Vec<String> = model.caches.all::<Pod>().map(|pod| pod.name().to_owned()).collect();
+            fake.wait(1);
+            let names: Vec<String> = fake.caches.all::<Pod>().map(|pod| pod.name().to_owned()).collect();
             match draws.below(10) {
                 0 if step < 200 => {
                     let replicas = draws.below(6) as i32;
                     most = most.max(replicas);
-                    model.edit::<ReplicaSet>("web", |set| set.spec.replicas = Some(replicas));
+                    fake.edit::<ReplicaSet>("web", |set| set.spec.replicas = Some(replicas));
                 }
                 1 if step < 200 && !names.is_empty() => {
                     let mut pod =
-                        Pod::clone(model.caches.get::<Pod>("default", &names[draws.below(names.len())]).unwrap());
-                    pod.metadata.deletion_timestamp = Some(Time(at(model.now_s)));
-                    model.put(pod);
+                        Pod::clone(fake.caches.get::<Pod>("default", &names[draws.below(names.len())]).unwrap());
+                    pod.metadata.deletion_timestamp = Some(Time(fake.now));
+                    fake.put(pod);
                 }
-                2..=5 if !names.is_empty() => model.advance_pod(&names[draws.below(names.len())]),
+                2..=5 if !names.is_empty() => fake.advance_pod(&names[draws.below(names.len())]),
                 _ => {
-                    let plan = replicasets().reconcile(&model.caches, &Key::new("default", "web"), model.now());
-                    model.apply(&plan).unwrap();
+                    let plan = replicasets().reconcile(&fake.caches, &Key::new("default", "web"), fake.clocks());
+                    fake.perform(&plan).unwrap();
                 }
             }
-            let active = model.caches.all::<Pod>().filter(|pod| pod::is_active(pod)).count();
+            let active = fake.caches.all::<Pod>().filter(|pod| pod::is_active(pod)).count();
             assert!(active <= most as usize, "seed {seed} step {step}: {active} pods of at most {most}");
         }
-        let set = model.caches.get::<ReplicaSet>("default", "web").unwrap();
+        let set = fake.caches.get::<ReplicaSet>("default", "web").unwrap();
         let counts = set.counts();
         assert_eq!((counts.ready, counts.replicas), (set.replicas(), set.replicas()), "seed {seed}");
-        assert!(run_at(&model).is_empty(), "seed {seed}: an empty plan stays empty");
+        assert!(run_at(&fake).is_empty(), "seed {seed}: an empty plan stays empty");
     }
 }
 
-fn run_at(model: &Model) -> Plan {
-    replicasets().reconcile(&model.caches, &Key::new("default", "web"), model.now())
+fn run_at(fake: &Fake) -> Plan {
+    replicasets().reconcile(&fake.caches, &Key::new("default", "web"), fake.clocks())
 }
 
 #[test]
@@ -295,22 +294,22 @@ fn a_replication_controller_is_run_by_the_same_rules() {
         template: set(0).spec.template,
         ..api::core::v1::ReplicationControllerSpec::default()
     };
-    let mut model = Model::new();
-    model.put(ReplicationController {
+    let mut fake = Fake::new();
+    fake.add(ReplicationController {
         metadata: ObjectMeta { uid: None, ..set(0).metadata },
         spec: Some(spec),
         status: None,
     });
     let key = Key::new("default", "web");
     for _ in 0..8 {
-        let plan = replication_controllers().reconcile(&model.caches, &key, model.now());
-        model.apply(&plan).unwrap();
-        let pods: Vec<String> = model.caches.all::<Pod>().map(|pod| pod.name().to_owned()).collect();
-        pods.iter().for_each(|pod| model.advance_pod(pod));
+        let plan = replication_controllers().reconcile(&fake.caches, &key, fake.clocks());
+        fake.perform(&plan).unwrap();
+        let pods: Vec<String> = fake.caches.all::<Pod>().map(|pod| pod.name().to_owned()).collect();
+        pods.iter().for_each(|pod| fake.advance_pod(pod));
     }
-    assert!(replication_controllers().reconcile(&model.caches, &key, model.now()).is_empty());
-    let controller = model.caches.get::<ReplicationController>("default", "web").unwrap();
+    assert!(replication_controllers().reconcile(&fake.caches, &key, fake.clocks()).is_empty());
+    let controller = fake.caches.get::<ReplicationController>("default", "web").unwrap();
     let counts = controller.counts();
     assert_eq!((counts.replicas, counts.ready, counts.fully_labeled, counts.terminating), (2, 2, 2, None));
-    assert!(model.caches.all::<Pod>().all(|pod| pod.controller().unwrap().kind == "ReplicationController"));
+    assert!(fake.caches.all::<Pod>().all(|pod| pod.controller().unwrap().kind == "ReplicationController"));
 }

@@ -1,5 +1,5 @@
 use super::{claims, volumes};
-use crate::fake::{Fake, merge};
+use crate::fake::Fake;
 use api::Time;
 use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim, Pod};
 use api::storage::v1::StorageClass;
@@ -14,7 +14,7 @@ fn add_volume(fake: &mut Fake, name: &str, size: &str) {
 
 fn add_claim(fake: &mut Fake, name: &str, fields: &Value) {
     let mut spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "2Gi"}}});
-    merge(&mut spec, fields);
+    api::patch::merge(&mut spec, fields.clone());
     fake.create::<Claim>(name, json!({"spec": spec}));
 }
 

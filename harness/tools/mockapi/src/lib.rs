@@ -323,7 +323,7 @@ impl State {
                 ("MODIFIED", body.clone())
             }
             ("PATCH", Some(mut object)) => {
-                merge(&mut object, body);
+                api::patch::merge(&mut object, body.clone());
                 ("MODIFIED", object)
             }
             (method, Some(_)) => panic!("{method}"),
@@ -345,16 +345,6 @@ impl State {
 
 fn line(kind: &str, object: &Value) -> Bytes {
     format!("{}\n", json!({"type": kind, "object": object})).into()
-}
-
-fn merge(object: &mut Value, patch: &Value) {
-    let Value::Object(fields) = patch else {
-        *object = patch.clone();
-        return;
-    };
-    for (name, value) in fields {
-        merge(&mut object[name], value);
-    }
 }
 
 /// Waits until `condition` is true. Panics after a while.
