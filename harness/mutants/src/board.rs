@@ -14,6 +14,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use tabled::builder::Builder;
+use tabled::settings::object::Columns;
+use tabled::settings::{Alignment, Padding, Style};
 
 /// A bug that is found within this many trials is easy, and says little about the testbed.
 const EASY_TRIALS: u64 = 10;
@@ -316,20 +319,8 @@ pub fn json(rows: &[Row], score: &BoardSummary) -> serde_json::Result<String> {
 
 /// Formats all results as a table for people.
 pub fn table(rows: &[Row]) -> String {
-    let width = rows.iter().map(|row| row.name.len()).max().unwrap_or(0).max("mutant".len());
-    let shrunk = rows.iter().any(|row| row.shrunk_to.is_some());
-    let faults = |text: String| if shrunk { format!(" {text:>6}") } else { String::new() };
-    let mut lines = vec![format!(
-        "{:<width$}  {:<11} {:<12} {:<8} {:>6} {:>8} {:<4}{}  result",
-        "mutant",
-        "scenario",
-        "named",
-        "by",
-        "trials",
-        "CPU s",
-        "easy",
-        faults("faults".into())
-    )];
+    let mut table = Builder::default();
+    table.push_record(["mutant", "scenario", "named", "by", "trials", "CPU s", "easy", "faults", "result"]);
     for row in rows {
         let named = if row.is_control() { "none".to_owned() } else { row.named.join(", ") };
         let by = match (row.found, row.is_control()) {
@@ -338,16 +329,15 @@ pub fn table(rows: &[Row]) -> String {
             (SearchOutcome::Otherwise, _) => "another",
         };
         let easy = if row.easy { "easy" } else { "" };
-        lines.push(format!(
-            "{:<width$}  {:<11} {named:<12} {by:<8} {:>6} {:>8.1} {easy:<4}{}  {}",
-            row.name,
-            row.scenario,
-            row.trials,
-            row.cpu_s,
-            faults(row.shrunk_to.map_or_else(|| "-".to_owned(), |count| count.to_string())),
-            row.result()
-        ));
+        let trials = row.trials.to_string();
+        let cpu_s = format!("{:.1}", row.cpu_s);
+        let faults = row.shrunk_to.map_or_else(|| "-".to_owned(), |count| count.to_string());
+        table.push_record([&*row.name, &row.scenario, &named, by, &trials, &cpu_s, easy, &faults, &row.result()]);
     }
+    if rows.iter().all(|row| row.shrunk_to.is_none()) {
+        table.remove_column(7);
+    }
+    let mut lines = aligned(table, 4..6);
     let BoardSummary { mutants, found, found_by_default, found_otherwise, easy, controls, flagged, broken } =
         BoardSummary::of(rows);
     let mut counts: BTreeMap<Method, usize> = BTreeMap::new();
@@ -364,6 +354,13 @@ pub fn table(rows: &[Row]) -> String {
          {flagged} of {controls} controls flagged, {broken} broken"
     ));
     lines.join("\n")
+}
+
+/// Returns the lines of a table without borders. The columns with `numbers` are aligned to the right.
+pub fn aligned(table: Builder, numbers: std::ops::Range<usize>) -> Vec<String> {
+    let mut table = table.build();
+    table.with(Style::empty()).with(Padding::new(0, 2, 0, 0)).modify(Columns::new(numbers), Alignment::right());
+    table.to_string().lines().map(|line| line.trim_end().to_owned()).collect()
 }
 
 #[cfg(test)]
@@ -486,9 +483,9 @@ mod tests {
     fn the_table_lists_each_mutant_with_its_result() {
         let rows = [Row { shrunk_to: Some(2), ..row(&["C1"], &["C1"], 3) }, row(&[], &[], 400)];
         let expected = [
-            "mutant  scenario    named        by       trials    CPU s easy faults  result",
-            "m       squall      C1           expected      3      1.0 easy      2  found by C1",
-            "m       squall      none         -           400      1.0           -  not flagged, as expected",
+            "mutant  scenario  named  by        trials  CPU s  easy  faults  result",
+            "m       squall    C1     expected       3    1.0  easy  2       found by C1",
+            "m       squall    none   -            400    1.0        -       not flagged, as expected",
             "1 of 1 mutants found (0 only by an unexpected guarantee, 1 easily), 0 of 1 controls flagged, 0 broken",
         ];
         assert_eq!(table(&rows).lines().collect::<Vec<_>>(), expected);

@@ -1,30 +1,20 @@
 //! Compares policies and simulators by what they find: the same mutants in each, with the same effort.
 
-use crate::board::{BoardSummary, Row, SearchOutcome};
+use crate::board::{BoardSummary, Row, SearchOutcome, aligned};
 use crate::{Rows, Variant};
 use serde::Serialize;
+use tabled::builder::Builder;
 
 /// Formats all results as a table for people. The rows of a mutant, one for each variant, are next to each other.
 pub fn table(rows: &Rows) -> String {
-    let all = || rows.values().flatten();
-    let width = all().map(|row| row.name.len()).max().unwrap_or(0).max("mutant".len());
-    let names = rows.keys().map(|variant| variant.name().len()).max().unwrap_or(0).max("search".len());
-    let mut lines = vec![format!(
-        "{:<width$}  {:<11} {:<names$} {:>6} {:>8} {:>10}  result",
-        "mutant", "scenario", "search", "trials", "CPU s", "situations"
-    )];
+    let mut table = Builder::default();
+    table.push_record(["mutant", "scenario", "search", "trials", "CPU s", "situations", "result"]);
     for (variant, row) in sorted_rows(rows) {
-        lines.push(format!(
-            "{:<width$}  {:<11} {:<names$} {:>6} {:>8.1} {:>10}  {}",
-            row.name,
-            row.scenario,
-            variant.name(),
-            row.trials,
-            row.cpu_s,
-            row.situations,
-            row.result()
-        ));
+        let names = [row.name.clone(), row.scenario.clone(), variant.name()];
+        let numbers = [row.trials.to_string(), format!("{:.1}", row.cpu_s), row.situations.to_string()];
+        table.push_record(names.into_iter().chain(numbers).chain([row.result()]));
     }
+    let mut lines = aligned(table, 3..6);
     lines.extend(rows.iter().map(|(variant, rows)| sum(*variant, rows)));
     lines.extend(rows.iter().skip(1).filter_map(|(variant, others)| {
         let (first, firsts) = rows.first_key_value()?;
@@ -125,11 +115,11 @@ mod tests {
     #[test]
     fn rows_are_grouped_by_mutant_and_summed_by_policy() {
         let expected = [
-            "mutant  scenario    search  trials    CPU s situations  result",
-            "a       squall      swarm       30     15.0        130  found by C1",
-            "a       squall      uniform     20     10.0        120  found by C1",
-            "b       squall      swarm      400    200.0        500  NOT FOUND, never reached",
-            "b       squall      uniform     90     45.0        190  found by C7, not as expected",
+            "mutant  scenario  search   trials  CPU s  situations  result",
+            "a       squall    swarm        30   15.0         130  found by C1",
+            "a       squall    uniform      20   10.0         120  found by C1",
+            "b       squall    swarm       400  200.0         500  NOT FOUND, never reached",
+            "b       squall    uniform      90   45.0         190  found by C7, not as expected",
             "swarm: 1 of 2 mutants found in 430 trials, 215.0 CPU s",
             "uniform: 2 of 2 mutants found in 110 trials, 55.0 CPU s",
             "of 1 mutants found by swarm, uniform finds 1 by the same guarantee",
