@@ -4,6 +4,8 @@
 //! desired entries, compares them with the existing ones, and passes the differences to
 //! [`Network::change_links`](super::Network::change_links).
 
+mod listing;
+
 use super::Range;
 use crate::processes::{Program, find, run};
 use std::collections::BTreeSet;
@@ -11,13 +13,11 @@ use std::fmt;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
-use std::str::{FromStr, SplitWhitespace};
+use std::str::FromStr;
 use std::time::Duration;
 
 /// Timeout of a command. Thousands of entries take less than a second.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Name of the main routing table. Only its routes are read.
-const MAIN: &str = "main";
 /// Value of `rp_filter` that accepts a packet if any interface leads back to its source.
 const LOOSE: &str = "2";
 
@@ -150,12 +150,13 @@ impl FromStr for Mac {
 
 /// Reads all interfaces and routes, and the entries of the VXLAN device `tunnel`.
 pub(super) async fn read(tunnel: &str) -> io::Result<Links> {
-    let input = "link show\naddress show\nroute show table all\nneighbour show nud permanent\n";
-    let options = ["-details", "-oneline", "-batch", "-"];
-    let mut links = parse(&run_tool("ip", &options, input).await?, tunnel);
-    if links.entries.iter().any(|entry| matches!(entry, Entry::Tunnel(_))) {
-        let machines = run_tool("bridge", &["fdb", "show", "dev", tunnel], "").await?;
-        links.entries.extend(machines.lines().filter_map(|line| machine(line, tunnel)));
+    let input = "address show\nroute show table all\nneighbour show nud permanent\n";
+    let mut links = listing::links(&run_tool("ip", &["-json", "-batch", "-"], input).await?, tunnel)?;
+    if let Some(device) = links.interfaces.iter().find(|interface| interface.name == tunnel) {
+        let details = run_tool("ip", &["-details", "link", "show", "dev", tunnel], "").await?;
+        links.entries.insert(listing::tunnel(&details, device));
+        let machines = run_tool("bridge", &["-json", "fdb", "show", "dev", tunnel], "").await?;
+        links.entries.extend(listing::machines(&machines, tunnel)?);
     }
     Ok(links)
 }
@@ -313,111 +314,12 @@ impl fmt::Display for Route {
     }
 }
 
-/// Returns the value that follows `key` in a line of keys and values.
-fn value<T: FromStr>(line: &str, key: &str) -> Option<T> {
-    let mut words = line.split_whitespace();
-    words.find(|word| *word == key)?;
-    words.next()?.parse().ok()
-}
-
-/// Parses the output of `ip -details -oneline` for links, addresses, routes and neighbours.
-fn parse(output: &str, tunnel: &str) -> Links {
-    let mut links = Links::default();
-    for line in output.lines() {
-        let mut words = line.split_whitespace();
-        let first = words.next().unwrap_or_default();
-        if first.strip_suffix(':').is_some_and(|number| number.parse::<u32>().is_ok()) {
-            interface(line, words, tunnel, &mut links);
-        } else if let Some(route) = route(first, words, line) {
-            links.entries.insert(Entry::Route(route));
-        } else if let (Ok(ip), Some(mac)) = (first.parse(), value(line, "lladdr"))
-            && value(line, "dev").is_some_and(|interface: String| interface == tunnel)
-        {
-            links.entries.insert(Entry::Neighbour { interface: tunnel.to_owned(), ip, mac });
-        }
-    }
-    links
-}
-
-/// Parses `2: eth0@if3: <UP,...> mtu 1500 ...` and `2: eth0    inet 192.0.2.2/24 ...`.
-fn interface(line: &str, mut words: SplitWhitespace<'_>, tunnel: &str, links: &mut Links) {
-    let (name, next) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    if let Some(name) = name.strip_suffix(':') {
-        let name = name.split('@').next().unwrap_or_default().to_owned();
-        let is_up = next.trim_matches(['<', '>']).split(',').any(|flag| flag == "UP");
-        let mtu = value(line, "mtu").unwrap_or_default();
-        if name == tunnel {
-            let mac = value(line, "link/ether").unwrap_or_default();
-            let numbers = value(line, "id").zip(value(line, "dstport")).zip(value(line, "local"));
-            // A device of another kind with this name has to be replaced, too.
-            let ((vni, port), local) = numbers.unwrap_or(((0, 0), IpAddr::from([0; 4])));
-            links.entries.insert(Entry::Tunnel(Tunnel { name: name.clone(), is_up, vni, port, local, mac, mtu }));
-        }
-        links.interfaces.push(Interface { name, is_up, mtu, addresses: Vec::new() });
-        return;
-    }
-    // A point-to-point address is followed by `peer` and the other end's range.
-    let range: Option<Range> = value(line, "peer").or_else(|| value(line, next));
-    let ip = value(line, next).and_then(|own: String| own.split('/').next()?.parse().ok());
-    let Some((ip, range)) = ip.zip(range.or_else(|| ip.map(Range::of))) else { return };
-    if name == tunnel {
-        links.entries.insert(Entry::Address { interface: name.to_owned(), ip });
-    }
-    if let Some(interface) = links.interfaces.iter_mut().find(|interface| interface.name == name) {
-        interface.addresses.push((ip, range));
-    }
-}
-
-/// Parses `unicast 10.42.1.0/24 via 192.0.2.3 dev eth0 table main proto 119 src 192.0.2.2`.
-fn route(kind: &str, mut words: SplitWhitespace<'_>, line: &str) -> Option<Route> {
-    let refuses = ["unreachable", "blackhole", "prohibit"].contains(&kind);
-    if !(refuses || kind == "unicast") || value(line, "table").is_some_and(|table: String| table != MAIN) {
-        return None;
-    }
-    let to = words.next()?;
-    let to = to.parse().or_else(|_| to.parse().map(Range::of)).ok()?;
-    let interface = if refuses || line.contains("nexthop") { None } else { value(line, "dev") };
-    Some(Route {
-        to,
-        protocol: value(line, "proto").unwrap_or_default(),
-        interface: interface.unwrap_or_default(),
-        gateway: if line.contains("nexthop") { None } else { value(line, "via") },
-        source: value(line, "src"),
-    })
-}
-
-/// Parses `02:00:c0:00:02:03 dst 192.0.2.3 self permanent`.
-fn machine(line: &str, tunnel: &str) -> Option<Entry> {
-    let mac = line.split_whitespace().next()?.parse().ok()?;
-    Some(Entry::Machine { tunnel: tunnel.to_owned(), mac, ip: value(line, "dst")? })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const IP_OUTPUT: &str = r"1: lo: <LOOPBACK,UP,LOWER_UP> mtu 65536 state UP\    link/loopback 00:00:00:00:00:00 brd 00:00:00:00:00:00
-3: eth0@d1: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1500 state UP\    link/ether a6:45:d7:ce:f4:94 brd ff:ff:ff:ff:ff:ff
-4: pods: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1450 state UP\    link/ether 02:00:c0:00:02:02 brd ff:ff:ff:ff:ff:ff\    vxlan id 7 local 192.0.2.2 srcport 0 0 dstport 8472 nolearning ttl auto ageing 300 noudpcsum noudp6zerocsumtx noudp6zerocsumrx addrgenmode none numtxqueues 1 numrxqueues 1
-1: lo    inet 127.0.0.1/8 scope host lo\
-1: lo    inet6 ::1/128 scope host \
-3: eth0    inet 192.0.2.2/24 scope global eth0\
-3: eth0    inet 198.51.100.1 peer 198.51.100.2/32 scope global eth0\
-3: eth0    inet6 fd11::1/64 scope global nodad \
-4: pods    inet 10.42.1.0/32 scope global pods\
-unicast default via 192.0.2.1 dev eth0 table main proto boot scope global
-unreachable 10.42.1.0/24 table main proto 119 scope global
-unicast 10.42.2.0/24 via 10.42.2.0 dev pods table main proto 119 scope global src 10.42.1.0 onlink
-unicast 10.99.0.0/24 table main proto boot scope global \	nexthop via 192.0.2.5 dev eth0 weight 1 \	nexthop via 192.0.2.6 dev eth0 weight 1
-unicast 192.0.2.0/24 dev eth0 table main proto kernel scope link src 192.0.2.2
-unicast 198.51.100.2 dev eth0 table main proto kernel scope link src 198.51.100.1
-local 10.42.1.0 dev pods table local proto kernel scope host src 10.42.1.0
-unicast fd11::/64 dev eth0 table main proto kernel scope global metric 256 pref medium
-unreachable fd42:0:0:1::/64 dev lo table main proto 119 scope global metric 1024 pref medium
-10.42.2.0 dev pods lladdr 02:00:c0:00:02:03 PERMANENT
-fd42:0:0:2:: dev pods lladdr 02:00:c0:00:02:03 PERMANENT
-192.0.2.9 dev eth0 lladdr 02:00:00:00:00:09 PERMANENT
-";
+    /// Output of iproute2 6.1, without most fields that are not read.
+    const IP_OUTPUT: &str = include_str!("ip-output.txt");
 
     /// Returns the commands that set or remove the entries.
     fn commands(entries: &BTreeSet<Entry>, is_set: bool) -> String {
@@ -427,8 +329,12 @@ fd42:0:0:2:: dev pods lladdr 02:00:c0:00:02:03 PERMANENT
 
     #[test]
     fn parsed_entries_can_be_recreated() {
-        let mut links = parse(IP_OUTPUT, "pods");
-        links.entries.extend(machine("02:00:c0:00:02:03 dst 192.0.2.3 self permanent", "pods"));
+        let mut links = listing::links(IP_OUTPUT, "pods").unwrap();
+        let details = "4: pods: <UP> mtu 1450\n    link/ether 02:00:c0:00:02:02 brd ff:ff:ff:ff:ff:ff\n    \
+                       vxlan id 7 fan-map local 192.0.2.2 srcport 0 0 dstport 8472 nolearning";
+        links.entries.insert(listing::tunnel(details, &links.interfaces[2]));
+        let machines = r#"[{"mac":"02:00:c0:00:02:03","dst":"192.0.2.3","flags":["self"],"state":"permanent"}]"#;
+        links.entries.extend(listing::machines(machines, "pods").unwrap());
         assert_eq!(
             commands(&links.entries, true),
             "link add pods address 02:00:c0:00:02:02 mtu 1450 type vxlan id 7 dstport 8472 local 192.0.2.2 nolearning \
@@ -457,7 +363,7 @@ fd42:0:0:2:: dev pods lladdr 02:00:c0:00:02:03 PERMANENT
 
     #[test]
     fn interfaces_have_their_addresses_and_neighbours() {
-        let links = parse(IP_OUTPUT, "pods");
+        let links = listing::links(IP_OUTPUT, "pods").unwrap();
         let of = |it: &Interface| {
             let addresses = it.addresses.iter().map(|(ip, range)| format!(" {ip} in {range}")).collect::<String>();
             format!("{} {} {}{addresses}", it.name, it.is_up, it.mtu)
