@@ -1,9 +1,14 @@
 //! The parsers under test, each with valid samples and the properties that hold for any input.
 
 mod cel;
+mod certificate_request;
+mod cron;
 mod dns;
+mod jsonpath;
 mod jwt;
 mod objects;
+mod patch;
+mod selector;
 mod streams;
 
 /// A format with a parser in this project.
@@ -16,6 +21,11 @@ pub enum Format {
     Jwt,
     Websocket,
     Spdy,
+    Selector,
+    Patch,
+    Jsonpath,
+    Cron,
+    CertificateRequest,
 }
 
 impl Format {
@@ -29,6 +39,11 @@ impl Format {
             Format::Jwt => jwt::samples(),
             Format::Websocket => streams::websocket_samples(),
             Format::Spdy => streams::spdy_samples(),
+            Format::Selector => selector::samples(),
+            Format::Patch => patch::samples(),
+            Format::Jsonpath => jsonpath::samples(),
+            Format::Cron => cron::samples(),
+            Format::CertificateRequest => certificate_request::samples(),
         }
     }
 
@@ -42,6 +57,11 @@ impl Format {
             Format::Jwt => jwt::check(input),
             Format::Websocket => streams::check(streams::WEBSOCKET, input),
             Format::Spdy => streams::check(streams::SPDY, input),
+            Format::Selector => selector::check(input),
+            Format::Patch => patch::check(input),
+            Format::Jsonpath => jsonpath::check(input),
+            Format::Cron => cron::check(input),
+            Format::CertificateRequest => certificate_request::check(input),
         };
         outcome.map_or_else(|error| error.to_string(), |summary| format!("ok {summary}"))
     }

@@ -241,7 +241,7 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "reports", may_use: &["faults", "record"] },
     Layer { folder: "harness/suites/recovery", may_use: &["faults"] },
     Layer { folder: "harness/tools/mockapi", may_use: &["rt", "api", "client"] },
-    Layer { folder: "harness/tools/fuzz", may_use: &["rt", "streams", "api", "cel", "dns", "apiserver"] },
+    Layer { folder: "harness/tools/fuzz", may_use: &["rt", "streams", "api", "cel", "crd", "dns", "apiserver"] },
     Layer { folder: "harness/mutants", may_use: &["campaign", "record"] },
     Layer { folder: "harness/trials", may_use: &["faults", "record", "campaign", "checkers", "storms", "reports"] },
     Layer {
