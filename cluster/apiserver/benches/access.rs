@@ -196,9 +196,10 @@ fn print(what: &str, rounds: &[[Cost; 2]]) {
 }
 
 fn main() {
-    let dir = std::env::temp_dir().join(format!("seaworthy-access-{}", std::process::id()));
+    let dir = tempfile::tempdir().expect("a temporary directory");
     rt::task::block_on(async {
-        let (mut open, mut guarded) = (server(&dir, "open", false).await, server(&dir, "guarded", true).await);
+        let (mut open, mut guarded) =
+            (server(dir.path(), "open", false).await, server(dir.path(), "guarded", true).await);
         let mut rounds = Vec::new();
         for number in 0..ROUNDS {
             rounds.push([round(&mut open, number).await, round(&mut guarded, number).await]);
@@ -215,5 +216,4 @@ fn main() {
         let ns = began.elapsed().as_nanos() / 100_000;
         println!("a decision with {BINDINGS} bindings: {ns} ns");
     });
-    std::fs::remove_dir_all(dir).expect("the stores have made it");
 }

@@ -179,7 +179,8 @@ mod tests {
     #[test]
     fn the_last_address_outlasts_an_upgrade_and_a_reboot() {
         rt::task::block_on(async {
-            let dir = format!("{}/last-address-{}", std::env::temp_dir().display(), std::process::id());
+            let temp = tempfile::tempdir().unwrap();
+            let dir = temp.path().display();
             let (run, kept) = (format!("{dir}/run"), format!("{dir}/kept"));
             let file = format!("{run}/seaworthy/last_reserved_ip.0");
             fs::create_dir_all(&format!("{run}/seaworthy"), 0o755).await.unwrap();
@@ -190,7 +191,6 @@ mod tests {
                 assert_eq!(fs::read(&file, 100).await.unwrap(), b"10.244.0.7");
                 fs::remove_dir_all(&run).await.unwrap();
             }
-            fs::remove_dir_all(&dir).await.unwrap();
         });
     }
 }

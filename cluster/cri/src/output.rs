@@ -43,8 +43,8 @@ mod tests {
 
     #[test]
     fn no_link_turns_a_file_of_the_node_into_a_log_or_a_message() {
-        let (temp, name) = (std::env::temp_dir(), format!("output-{:016x}", rt::random::stream("test").next_u64()));
-        let at = |path: &str| format!("{}/{name}/{path}", temp.display());
+        let dir = tempfile::tempdir().unwrap();
+        let at = |path: &str| format!("{}/{path}", dir.path().display());
         rt::task::block_on(async {
             rt::fs::create_dir_all(&at("pods/pod/web"), 0o700).await.unwrap();
             let top = Folder::open(&at("")).await.unwrap();
@@ -60,7 +60,6 @@ mod tests {
                 assert!(log_part(&path, 0, 99).await.is_err() && log_tail(&path, 99).await.is_err(), "{path}");
             }
             assert!(message(&at("pods/pod/web/1.log"), 99).await.is_err());
-            Folder::open(temp.to_str().unwrap()).await.unwrap().remove_dir_all(&name).await.unwrap();
         });
     }
 }

@@ -463,7 +463,8 @@ fn additions_apply_in_each_format_that_containerd_reads() {
 fn a_runtime_that_ends_its_event_stream_at_once_is_polled_with_pauses() {
     /// The pauses allow six rounds of two listings in a second. A few more calls open the connection.
     const MAX_CALLS: u32 = 30;
-    let socket = format!("{}/seaworthy-events-{}", std::env::temp_dir().display(), std::process::id());
+    let dir = tempfile::tempdir().unwrap();
+    let socket = format!("{}/socket", dir.path().display());
     let calls = Arc::new(AtomicU32::new(0));
     let counter = calls.clone();
     // Like CRI-O without events, this runtime ends every call at once and without an error.
@@ -482,7 +483,6 @@ fn a_runtime_that_ends_its_event_stream_at_once_is_polled_with_pauses() {
         let _cri = cri::Cri::open(cri::CriConfig::new(&socket), &linux::Linux::real()).await.unwrap();
         sleep(Duration::from_secs(1)).await;
     });
-    std::fs::remove_file(socket).ok();
     let calls = calls.load(Ordering::Relaxed);
     assert!(calls <= MAX_CALLS, "{calls} calls in a second");
 }

@@ -13,7 +13,6 @@ use rt::time::{Instant, Timestamp, sleep};
 use seaworthy::Authority;
 use std::fs;
 use std::net::TcpListener;
-use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A cluster with its own process and directory.
 struct Cluster {
-    dir: PathBuf,
+    dir: tempfile::TempDir,
     process: Child,
 }
 
@@ -51,23 +50,21 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
-        let _ = fs::remove_dir_all(&self.dir);
     }
 }
 
 async fn start() -> anyhow::Result<(Cluster, Client)> {
-    let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("memory-{}", std::process::id()));
-    fs::create_dir_all(&dir)?;
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
     let pods = format!("127.{}.0.0/16", std::process::id() % 250 + 1);
     let mut command = Command::new(env!("CARGO_BIN_EXE_seaworthy"));
     command.args(["up", "--data-dir", "data", "--listen", &address, "--pod-cidr", &pods]).current_dir(&dir);
     let process = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
     let cluster = Cluster { process, dir };
-    while !cluster.dir.join("data/kubeconfig").exists() {
+    while !cluster.dir.path().join("data/kubeconfig").exists() {
         sleep(Duration::from_millis(100)).await;
     }
-    let authority = Authority::existing(&cluster.dir.join("data").to_string_lossy()).await?;
+    let authority = Authority::existing(&cluster.dir.path().join("data").to_string_lossy()).await?;
     let tls = authority.client("benchmark", Some("system:masters"), Timestamp::now())?;
     let client = Client::new(ClientConfig { tls, ..ClientConfig::new(vec![address], "benchmark") });
     Ok((cluster, client))

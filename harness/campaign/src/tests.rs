@@ -4,7 +4,6 @@ use crate::*;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// Fails for multiples of 5.
@@ -94,29 +93,23 @@ impl Results for Found {
 }
 
 /// A temporary directory for campaigns.
-struct Directory(PathBuf);
+struct Directory(tempfile::TempDir);
 
 impl Directory {
-    fn new(name: &str) -> Self {
-        Self(std::env::temp_dir().join(format!("campaign-{name}-{}", std::process::id())))
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
     }
 
     fn flags(&self, out: &str) -> Flags {
-        Flags { jobs: Some(1), out: self.0.join(out), ..Flags::default() }
+        Flags { jobs: Some(1), out: self.0.path().join(out), ..Flags::default() }
     }
 
     /// Returns a report without its times.
     fn report(&self, out: &str) -> Value {
         let mut report: Value =
-            serde_json::from_slice(&std::fs::read(self.0.join(out).join("report.json")).unwrap()).unwrap();
+            serde_json::from_slice(&std::fs::read(self.0.path().join(out).join("report.json")).unwrap()).unwrap();
         report["campaign"].as_object_mut().unwrap().retain(|key, _| !key.ends_with("_s"));
         report
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
@@ -131,7 +124,7 @@ fn run(flags: &Flags, limit: Option<Limit>) -> Numbers {
 
 #[test]
 fn failures_are_repeated_shrunk_and_retried_first() {
-    let directory = Directory::new("retry");
+    let directory = Directory::new();
     let suite = run(&directory.flags("first"), None);
     assert_eq!(suite.started, [1, 2, 3, 4, 5, 5, 6, 7, 8, 9, 10, 10, 11, 12]);
     assert_eq!(suite.shrunk, [5, 10]);
@@ -141,25 +134,27 @@ fn failures_are_repeated_shrunk_and_retried_first() {
     });
     assert_eq!(directory.report("first")["campaign"], envelope);
 
-    let retry = Flags { retry: Some(directory.0.join("first/report.json")), ..directory.flags("first") };
+    let retry = Flags { retry: Some(directory.0.path().join("first/report.json")), ..directory.flags("first") };
     assert_eq!(run(&retry, None).started, [5, 5, 10, 10, 1, 2, 3, 4, 6, 7, 8, 9, 11, 12]);
     assert_eq!(run(&retry, Some(Limit::Wall(Duration::ZERO))).started, [5, 5, 10, 10]);
     let error = |flags: &Flags, suite| Runner::start(flags, "build", suite).unwrap_err().to_string();
     assert!(error(&retry, "letters").ends_with("it is a report of `numbers`; pass a report.json of `letters`"));
-    let wrong = Flags { retry: Some(directory.0.join("first/junit.xml")), ..retry };
+    let wrong = Flags { retry: Some(directory.0.path().join("first/junit.xml")), ..retry };
     assert!(error(&wrong, Found::SUITE).contains("it is not a report"));
 }
 
 #[test]
 fn a_retry_that_ends_early_keeps_its_cases_and_no_old_verdict() {
-    let directory = Directory::new("early");
+    let directory = Directory::new();
     run(&directory.flags("out"), None);
-    let retry = Flags { retry: Some(directory.0.join("out/report.json")), ..directory.flags("out") };
+    let retry = Flags { retry: Some(directory.0.path().join("out/report.json")), ..directory.flags("out") };
     for _killed in 0..2 {
         Runner::start(&retry, "build", Found::SUITE).unwrap();
         let report = &directory.report("out")["campaign"];
         assert_eq!([&report["exit_code"], &report["failing"]], [&json!(1), &json!([5, 10])]);
-        assert!(std::fs::read_to_string(directory.0.join("out/junit.xml")).unwrap().contains("has not finished"));
+        assert!(
+            std::fs::read_to_string(directory.0.path().join("out/junit.xml")).unwrap().contains("has not finished")
+        );
         assert_eq!(directory.report("out/earlier")["campaign"]["exit_code"], 10);
     }
     let mut runner = Runner::start(&retry, "build", Found::SUITE).unwrap();
@@ -172,13 +167,13 @@ fn a_retry_that_ends_early_keeps_its_cases_and_no_old_verdict() {
 
 #[test]
 fn no_case_starts_after_the_first_failure_if_asked() {
-    let directory = Directory::new("until");
+    let directory = Directory::new();
     assert_eq!(run(&Flags { until_failure: true, ..directory.flags("out") }, None).started, [1, 2, 3, 4, 5, 5]);
 }
 
 #[test]
 fn shards_divide_the_cases_and_merge_into_one_run() {
-    let directory = Directory::new("shards");
+    let directory = Directory::new();
     run(&Flags { jobs: Some(4), ..directory.flags("whole") }, None);
     let mut count = 0;
     for index in 0..2 {
@@ -188,7 +183,8 @@ fn shards_divide_the_cases_and_merge_into_one_run() {
         count += passed.len() + failed.len();
     }
     assert_eq!(count, 12);
-    let shards = Shards::read(&["1", "0"].map(|it| directory.0.join(it)), directory.flags("merged"), "build").unwrap();
+    let shards =
+        Shards::read(&["1", "0"].map(|it| directory.0.path().join(it)), directory.flags("merged"), "build").unwrap();
     assert_eq!((shards.suite(), shards.merge::<Found>().unwrap()), ("numbers", Exit::SAFETY));
     assert_eq!(directory.report("merged"), directory.report("whole"));
 }

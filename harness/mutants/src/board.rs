@@ -441,7 +441,8 @@ mod tests {
 
     #[test]
     fn added_rows_survive_reopening_the_board() {
-        let path = std::env::temp_dir().join(format!("seatrial-board-{}.json", std::process::id()));
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("board.json");
         let open = |sources: &str| Board::open(&path, sources).expect("a board");
         let mut board = open("s1");
         let (first, second) = (row(&["C1"], &[], 400), Row { patch: "q".into(), ..row(&["C1"], &["C1"], 3) });
@@ -453,13 +454,13 @@ mod tests {
         assert_eq!(open("s2").row("m", "q"), None, "the sources were others");
         fs::write(&path, "{\"rows\": [").expect("a file");
         let error = Board::open(&path, "s1").expect_err("is damaged").to_string();
-        fs::remove_file(&path).expect("it is there");
         assert!(error.contains("is not a board of mutants; delete it"), "{error}");
     }
 
     #[test]
     fn the_hardest_are_those_not_found_and_then_those_that_took_most_trials() {
-        let path = std::env::temp_dir().join(format!("seatrial-hardest-{}.json", std::process::id()));
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("board.json");
         let mut board = Board::open(&path, "s1").expect("a board");
         let named = |name: &str, row: Row| Row { name: name.into(), ..row };
         let rows = [

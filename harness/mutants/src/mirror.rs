@@ -112,26 +112,21 @@ mod tests {
     use super::*;
     use std::time::SystemTime;
 
-    struct Folder(PathBuf);
+    struct Folder(tempfile::TempDir);
 
     impl Folder {
-        fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("seatrial-mirror-{name}-{}", std::process::id()));
+        fn new() -> Self {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path();
             fs::create_dir_all(path.join("source/cluster/raft/src")).expect("a folder");
             fs::write(path.join("source/Cargo.toml"), "one").expect("a file");
             fs::write(path.join("source/cluster/raft/src/lib.rs"), "raft").expect("a file");
             fs::write(path.join("source/README.md"), "read").expect("a file");
-            Self(path)
+            Self(dir)
         }
 
         fn open(&self) -> anyhow::Result<Mirror> {
-            Mirror::open(&self.0.join("source"), &self.0.join("copy"))
-        }
-    }
-
-    impl Drop for Folder {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
+            Mirror::open(&self.0.path().join("source"), &self.0.path().join("copy"))
         }
     }
 
@@ -141,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_sync_writes_changed_files_and_removes_deleted_ones() {
-        let directory = Folder::new("sync");
+        let directory = Folder::new();
         let mirror = directory.open().expect("a copy");
         mirror.sync(&BTreeMap::new()).expect("in sync");
         let manifest = mirror.path().join("Cargo.toml");
@@ -160,7 +155,7 @@ mod tests {
 
     #[test]
     fn only_one_process_can_lock_the_copy() {
-        let directory = Folder::new("lock");
+        let directory = Folder::new();
         let held = directory.open().expect("a copy");
         assert!(directory.open().is_err_and(|error| error.to_string().contains("another `cargo trial mutants`")));
         drop(held);

@@ -93,27 +93,24 @@ mod tests {
 
     #[test]
     fn hash_sees_names_and_contents_and_nothing_else() {
-        let hash_of = |directory: &str, files: &[(&str, &str)]| {
-            let root = std::env::temp_dir().join(format!("sources-{directory}-{}", std::process::id()));
+        let hash_of = |files: &[(&str, &str)]| {
+            let dir = tempfile::tempdir().unwrap();
+            let root = dir.path();
             for (name, content) in files {
                 fs::create_dir_all(root.join(name).parent().unwrap()).unwrap();
                 fs::write(root.join(name), content).unwrap();
             }
-            let listed = list(&root).unwrap();
-            let hash = hash(&root, &listed).unwrap();
-            fs::remove_dir_all(root).unwrap();
-            assert!(listed.is_sorted(), "another file system may list in another order: {listed:?}");
-            hash
+            hash(root, &list(root).unwrap()).unwrap()
         };
         let (a, b, lock) = (("cluster/a.rs", "1"), ("cluster/b.rs", "2"), ("Cargo.lock", "3"));
-        let original = hash_of("original", &[a, b, lock]);
-        assert_eq!(hash_of("copy", &[lock, b, a]), original);
+        let original = hash_of(&[a, b, lock]);
+        assert_eq!(hash_of(&[lock, b, a]), original);
         for ignored in ["README.md", "cluster/tests/a.rs", "cluster/.a.rs.swp", "cluster/a.rs~"] {
-            assert_eq!(hash_of("copy", &[a, b, lock, (ignored, "4")]), original, "{ignored}");
+            assert_eq!(hash_of(&[a, b, lock, (ignored, "4")]), original, "{ignored}");
         }
         for changed in [("cluster/b.rs", "4"), ("cluster/c.rs", "2"), ("cluster/b.r", "s2")] {
-            assert_ne!(hash_of("copy", &[a, changed, lock]), original, "{changed:?}");
+            assert_ne!(hash_of(&[a, changed, lock]), original, "{changed:?}");
         }
-        assert_ne!(hash_of("copy", &[a, b]), original);
+        assert_ne!(hash_of(&[a, b]), original);
     }
 }

@@ -6,7 +6,7 @@
 use mutants::sources;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::Command;
 
 /// Replacement for cargo: makes a script whose trials fail as its bug says. It writes each build to `builds`, and each
@@ -66,14 +66,14 @@ echo "{\"reason\": \"compiler-artifact\", \"target\": {\"name\": \"seatrial\"}, 
 /// Also prints the hash of the copy that `COPY` names, for [`CARGO`].
 #[test]
 fn tells_the_hash_of_a_copy() {
-    let hash = |copy: &PathBuf| sources::hash(copy, &sources::list(copy).unwrap()).unwrap();
+    let hash = |copy: &Path| sources::hash(copy, &sources::list(copy).unwrap()).unwrap();
     if let Some(copy) = std::env::var_os("COPY") {
-        println!("\nhash of the copy: {}", hash(&copy.into()));
+        println!("\nhash of the copy: {}", hash(Path::new(&copy)));
     }
-    let workspace = Workspace::new("hash");
-    let before = hash(&workspace.0);
+    let workspace = Workspace::new();
+    let before = hash(workspace.0.path());
     workspace.write("cluster/x/src/lib.rs", "");
-    assert_ne!(hash(&workspace.0), before);
+    assert_ne!(hash(workspace.0.path()), before);
 }
 
 /// A shrunk trial with two faults.
@@ -105,22 +105,21 @@ when = { At = 3 }
 what = { Kill = { target = "Leader" } }
 "#;
 
-struct Workspace(PathBuf);
+struct Workspace(tempfile::TempDir);
 
 impl Workspace {
-    fn new(name: &str) -> Self {
-        let root = std::env::temp_dir().join(format!("seatrial-mutants-{name}-{}", std::process::id()));
-        let workspace = Self(root);
+    fn new() -> Self {
+        let workspace = Self(tempfile::tempdir().unwrap());
         workspace.write("harness/seatrial/Cargo.toml", "");
         workspace.write("cluster/x/src/lib.rs", "pub fn say() -> &'static str {\n    \"sound\"\n}\n");
         workspace.write("cargo", CARGO);
         workspace.write("small.toml", SMALL);
-        fs::set_permissions(workspace.0.join("cargo"), fs::Permissions::from_mode(0o755)).unwrap();
+        fs::set_permissions(workspace.0.path().join("cargo"), fs::Permissions::from_mode(0o755)).unwrap();
         workspace
     }
 
     fn write(&self, path: &str, content: &str) {
-        let path = self.0.join(path);
+        let path = self.0.path().join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content).unwrap();
     }
@@ -137,7 +136,7 @@ impl Workspace {
     /// Runs the board. Returns the exit code, the output, and the lines about the builds and runs that it took.
     fn board(&self, words: &[&str]) -> (Option<i32>, String, Vec<String>) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mutants"));
-        command.args(words).current_dir(&self.0).env("CARGO", self.0.join("cargo"));
+        command.args(words).current_dir(&self.0).env("CARGO", self.0.path().join("cargo"));
         // One search at a time gives the runs an order.
         if !words.contains(&"--jobs") {
             command.args(["--jobs", "1"]);
@@ -148,7 +147,7 @@ impl Workspace {
         let output = command.env("HELPER", std::env::current_exe().unwrap()).output().unwrap();
         let mut done = Vec::new();
         for name in ["builds", "runs"] {
-            let path = self.0.join(name);
+            let path = self.0.path().join(name);
             done.extend(fs::read_to_string(&path).unwrap_or_default().lines().map(str::to_owned));
             let _ = fs::remove_file(path);
         }
@@ -157,15 +156,9 @@ impl Workspace {
     }
 }
 
-impl Drop for Workspace {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 #[test]
 fn all_mutants_cost_one_build_and_are_run_within_their_budget_and_judged() {
-    let workspace = Workspace::new("judged");
+    let workspace = Workspace::new();
     workspace.mutant("early", "C1, C2");
     workspace.mutant("late", "C1");
     workspace.mutant("nothing", "none");
@@ -192,15 +185,15 @@ fn all_mutants_cost_one_build_and_are_run_within_their_budget_and_judged() {
     ];
     assert_eq!(facts, expected);
     assert_eq!((&all["good"], &all["score"]["found"], &all["score"]["flagged"]), (&true.into(), &2.into(), &0.into()));
-    let source = fs::read_to_string(workspace.0.join("cluster/x/src/lib.rs")).unwrap();
+    let source = fs::read_to_string(workspace.0.path().join("cluster/x/src/lib.rs")).unwrap();
     assert!(source.contains("sound") && !source.contains("early"), "the checkout has no bug: {source}");
-    let log = fs::read_to_string(workspace.0.join("target/mutants/board.log")).unwrap();
+    let log = fs::read_to_string(workspace.0.path().join("target/mutants/board.log")).unwrap();
     assert!(log.contains("says-late: found by C7 in squall, not as expected (30 trials, 1.5 CPU s)\n"), "{log}");
 }
 
 #[test]
 fn a_board_goes_on_where_it_was_as_long_as_nothing_has_changed() {
-    let workspace = Workspace::new("resumed");
+    let workspace = Workspace::new();
     workspace.mutant("early", "C1");
     workspace.mutant("late", "C1");
     // The board looks as if it had been stopped after the first mutant.
@@ -222,7 +215,7 @@ fn a_board_goes_on_where_it_was_as_long_as_nothing_has_changed() {
 
 #[test]
 fn a_bug_that_no_trial_finds_says_whether_it_was_reached_and_what_it_changed() {
-    let workspace = Workspace::new("missed");
+    let workspace = Workspace::new();
     for said in ["idle", "nothing", "other"] {
         workspace.mutant(said, "C1");
     }
@@ -237,7 +230,7 @@ fn a_bug_that_no_trial_finds_says_whether_it_was_reached_and_what_it_changed() {
 
 #[test]
 fn a_seed_that_also_fails_without_the_bug_finds_nothing() {
-    let workspace = Workspace::new("unsound");
+    let workspace = Workspace::new();
     workspace.mutant("early", "C1");
     workspace.write("unsound", "");
     let (code, printed, _) = workspace.board(&[]);
@@ -247,7 +240,7 @@ fn a_seed_that_also_fails_without_the_bug_finds_nothing() {
 
 #[test]
 fn what_does_not_compile_is_left_out_and_a_stale_program_is_not_run() {
-    let workspace = Workspace::new("broken");
+    let workspace = Workspace::new();
     workspace.mutant("broken", "C1");
     workspace.mutant("early", "C1");
     let (code, printed, done) = workspace.board(&[]);
@@ -264,15 +257,16 @@ fn what_does_not_compile_is_left_out_and_a_stale_program_is_not_run() {
 
 #[test]
 fn the_default_search_survives_crashes_and_hangs_and_only_a_round_has_no_fallback() {
-    let workspace = Workspace::new("shared");
+    let workspace = Workspace::new();
     workspace.mutant("early", "C1\nScenario: cloud");
     workspace.mutant("fatal", "any");
     workspace.mutant("late", "any\nRound: 7");
     workspace.mutant("slow", "any\nRound: 7");
     // In a file of its own, this bug can share runs.
     let patch = "harness/mutants/patches/says-slow.patch";
-    workspace.write(patch, &fs::read_to_string(workspace.0.join(patch)).unwrap().replace("/x/", "/y/"));
-    workspace.write("cluster/y/src/lib.rs", &fs::read_to_string(workspace.0.join("cluster/x/src/lib.rs")).unwrap());
+    workspace.write(patch, &fs::read_to_string(workspace.0.path().join(patch)).unwrap().replace("/x/", "/y/"));
+    workspace
+        .write("cluster/y/src/lib.rs", &fs::read_to_string(workspace.0.path().join("cluster/x/src/lib.rs")).unwrap());
     let search = ["--search", "30", "--methods", "rest", "--resume"];
     let (code, printed, _) = workspace.board(&search);
     assert_eq!(code, Some(0), "{printed}");

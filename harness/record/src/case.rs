@@ -217,11 +217,11 @@ mod tests {
 
     #[test]
     fn case_round_trips() {
-        let path = std::env::temp_dir().join(format!("seaworthy-case-{}.toml", std::process::id()));
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("case.toml");
         case().write(&path).unwrap();
         let text = fs::read_to_string(&path).unwrap();
         let again = Case::read(&path);
-        fs::remove_file(&path).unwrap();
         assert_eq!(again, Ok(case()));
         assert!(text.starts_with("# C1 fails in this trial."), "{text}");
         let kill = r#"{ at = "0.000000009s", fault = "kill", target = "leader", for = "0.000000005s", id = 1 },"#;

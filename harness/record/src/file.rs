@@ -188,42 +188,25 @@ mod tests {
         error
     }
 
-    /// A directory for one test, removed when dropped.
-    struct Scratch(PathBuf);
-
-    impl Scratch {
-        fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("seaworthy-record-{name}-{}", std::process::id()));
-            fs::create_dir_all(&path).unwrap();
-            Self(path)
-        }
-    }
-
-    impl Drop for Scratch {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
-    }
-
     #[test]
     fn record_round_trips() {
-        let dir = Scratch::new("again");
-        let path = dir.0.join("17.json");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("17.json");
         write(&path, &record()).unwrap();
         write(&path, &record()).unwrap();
         let again = read(&path, "b1").unwrap();
         assert_eq!(serde_json::to_string(&again).unwrap(), serde_json::to_string(&record()).unwrap());
-        let names: Vec<_> = fs::read_dir(&dir.0).unwrap().map(|e| e.unwrap().file_name()).collect();
+        let names: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
         assert_eq!(names, ["17.json"], "nothing partial is left");
     }
 
     #[test]
     fn failed_write_leaves_no_temporary_file() {
-        let dir = Scratch::new("fails");
+        let dir = tempfile::tempdir().unwrap();
         // A directory at the record's path makes the rename fail after everything has been written.
-        fs::create_dir_all(dir.0.join("17.json/inside")).unwrap();
-        assert!(write(&dir.0.join("17.json"), &record()).is_err());
-        assert_eq!(fs::read_dir(&dir.0).unwrap().count(), 1);
+        fs::create_dir_all(dir.path().join("17.json/inside")).unwrap();
+        assert!(write(&dir.path().join("17.json"), &record()).is_err());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
     #[test]

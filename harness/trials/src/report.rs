@@ -120,8 +120,8 @@ mod tests {
 
     #[test]
     fn a_timeline_includes_the_shrunk_trial_unless_another_build_wrote_it() {
-        let out = std::env::temp_dir().join(format!("seatrial-report-{}", std::process::id()));
-        fs::create_dir_all(&out).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let out = directory.path().to_owned();
         let mut record = storms::run(storms::trial(storms::scenario("calm").unwrap(), 5)).record;
         record.panics.push(Panic { at_ns: 7, host: "s1".into(), message: "gone".into() });
         let (config, executor_seed) = (record.config.clone(), record.executor_seed);
@@ -135,7 +135,6 @@ mod tests {
             trials.report_in(&out, Output::Brief).page
         };
         let (own, other) = (page(BUILD), page("another"));
-        fs::remove_dir_all(&out).unwrap();
         assert!(own.contains("id=\"first-5\"") && own.contains("crash still fails with no faults"), "{own}");
         assert!(other.contains("seed 5") && !other.contains("id=\"first-5\""), "{other}");
     }

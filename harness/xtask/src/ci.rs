@@ -437,20 +437,19 @@ mod tests {
 
     #[test]
     fn a_warning_fails_its_step_but_not_the_build() {
-        let folder = std::env::temp_dir().join(format!("xtask-warning-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let folder = directory.path();
         let manifest = "[package]\nname = 'a'\nedition = '2024'\n[lib]\npath = 'lib.rs'\n[workspace]";
         std::fs::write(folder.join("Cargo.toml"), manifest).unwrap();
         let build = |runner, target| {
             let step = Step::new(runner, "build", &format!("build --offline --color never --target-dir {target}"));
-            outcome(&folder, &step, Some(&folder.join("log"))).unwrap()
+            outcome(folder, &step, Some(&folder.join("log"))).unwrap()
         };
         std::fs::write(folder.join("lib.rs"), "").unwrap();
         assert_eq!(build(Runner::CargoWithoutWarnings, "clean"), Outcome::Passed);
         std::fs::write(folder.join("lib.rs"), "fn unused() {}").unwrap();
         assert_eq!(build(Runner::Cargo, "warned"), Outcome::Passed);
         assert_eq!(build(Runner::CargoWithoutWarnings, "warned"), Outcome::Failed);
-        std::fs::remove_dir_all(folder).unwrap();
     }
 
     #[test]

@@ -251,12 +251,12 @@ mod tests {
     #[ignore = "needs tar and gzip"]
     fn an_archive_has_both_programs() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let dist = std::env::temp_dir().join(format!("xtask-dist-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let dist = directory.path().join("dist");
         let packed = archive(&root, Path::new("/bin/true"), Some(Path::new("/bin/false")), &dist, true).unwrap();
         run(Command::new("tar").args(["--strip-components=1", "-xf"]).arg(packed).current_dir(&dist)).unwrap();
         let succeeds = |name| Command::new(dist.join("bin").join(name)).status().unwrap().success();
         assert_eq!(["seaworthy", "seatrial"].map(succeeds), [true, false]);
-        fs::remove_dir_all(dist).unwrap();
     }
 
     #[test]

@@ -8,10 +8,10 @@ use store::server::{Member, MemberAddress, MemberConfig};
 
 #[test]
 fn a_server_over_a_member_serves_until_the_member_stops() {
+    let dir = tempfile::tempdir().unwrap();
     simulator::block_on(async {
-        let dir = std::env::temp_dir().join(format!("seaworthy-apiserver-{}", std::process::id()));
         let members = BTreeMap::from([(1, MemberAddress::new("s1", "127.0.0.1:2380", "127.0.0.1:2379"))]);
-        let config = MemberConfig::new(1, members, dir.to_str().expect("its name is text"));
+        let config = MemberConfig::new(1, members, dir.path().to_str().expect("its name is text"));
         let member = Member::start(config).await.expect("a member starts");
         let api = Api::over(Arc::new(member.local()));
         let namespace = r#"{"metadata":{"name":"a"}}"#;
@@ -31,6 +31,5 @@ fn a_server_over_a_member_serves_until_the_member_stops() {
         assert_eq!(api.call("GET", "/api/v1/namespaces/a/pods/p", "").await.code, 503);
         assert_eq!(api.call("POST", "/api/v1/namespaces/a/pods", &pod("q")).await.code, 503);
         assert_eq!(api.call("GET", "/readyz", "").await.code, 500);
-        std::fs::remove_dir_all(&dir).expect("it is there");
     });
 }

@@ -216,8 +216,8 @@ fn shared_informers_list_a_kind_once_and_report_only_the_kinds_asked_for() {
 #[test]
 fn a_restart_without_servers_knows_all_that_was_seen() {
     block_on(async {
-        let dir = format!("{}/journals-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
-        rt::fs::create_dir_all(&dir, 0o700).await.unwrap();
+        let temp = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let dir = temp.path().to_str().unwrap();
         let follow = |client: Client| {
             let journals = Journals { prefix: format!("{dir}/test"), patience: Duration::from_secs(1) };
             let mut informers = Informers::new(client.with_journals(Some(journals)));
@@ -253,6 +253,5 @@ fn a_restart_without_servers_knows_all_that_was_seen() {
         assert_eq!(restart().await.unwrap(), "bc");
         rt::fs::append(&path, "\n", 0o600).await.unwrap();
         assert_eq!(restart().await, None, "a damaged journal may lack a policy");
-        rt::fs::remove_dir_all(&dir).await.unwrap();
     });
 }

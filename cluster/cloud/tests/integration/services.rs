@@ -58,7 +58,8 @@ fn an_object_is_absent_or_taken_only_if_s3_says_so() {
 
 #[test]
 fn an_upload_that_fails_with_status_200_is_aborted() {
-    let path = format!("{}/upload-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let path = format!("{}/upload", dir.path().display());
     std::fs::write(&path, vec![b'a'; (8 << 20) + 1]).unwrap();
     let begun = reply(200, "<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>");
     let done = reply(200, "<CompleteMultipartUploadResult><ETag>t</ETag></CompleteMultipartUploadResult>");
@@ -68,7 +69,6 @@ fn an_upload_that_fails_with_status_200_is_aborted() {
         aws.bucket("data").upload("k", &path).await.unwrap();
         assert_eq!(aws.bucket("data").upload("k", &path).await.unwrap_err().code, "InternalError");
     });
-    std::fs::remove_file(path).unwrap();
     expect![[r#"
         POST /data/k?uploads content-length=0
         PUT /data/k?uploadId=u&partNumber=1 content-length=8388608

@@ -39,7 +39,8 @@ impl Processes for Image {
 #[test]
 #[ignore = "needs blkid, wipefs, mkswap and mkfs.ext4"]
 fn only_a_readable_disk_without_any_signature_is_formatted() {
-    let file = std::env::temp_dir().join(format!("seaworthy-disk-{}", std::process::id()));
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("disk");
     let path = file.to_str().unwrap();
     let linux = Linux { processes: Arc::new(Image { path: path.to_owned(), real: Real::default() }), ..Linux::real() };
     rt::task::block_on(async {

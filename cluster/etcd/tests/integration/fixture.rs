@@ -26,7 +26,8 @@ pub fn run(test: impl AsyncFnOnce(Etcd)) {
 /// Runs a test on the real etcd at an endpoint, or else on the model.
 pub fn run_on(real: Option<String>, test: impl AsyncFnOnce(Etcd)) {
     let prefix = format!("/test-{}", random_id());
-    let dir = format!("{}{prefix}", env!("CARGO_TARGET_TMPDIR"));
+    let temp = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
+    let dir = format!("{}/data", temp.path().display());
     let is_real = real.is_some();
     let whole = async {
         let (dialer, endpoint, _member): (Arc<dyn Dialer>, _, _) = match real {
@@ -45,12 +46,7 @@ pub fn run_on(real: Option<String>, test: impl AsyncFnOnce(Etcd)) {
             .await;
     };
     let limited = async { timeout(Duration::from_secs(60), whole).await.unwrap() };
-    if is_real {
-        rt::task::block_on(limited)
-    } else {
-        simulator::block_on(limited)
-    }
-    let _ = std::fs::remove_dir_all(dir);
+    if is_real { rt::task::block_on(limited) } else { simulator::block_on(limited) }
 }
 
 pub async fn until(holds: impl AsyncFn() -> bool) {

@@ -30,7 +30,8 @@ fn a_client_that_sends_its_whole_body_first_sees_the_refusal() {
 
 #[test]
 fn requests_are_counted_and_logged_without_their_query() {
-    let log = format!("{}/access-{}.log", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let log = format!("{}/access.log", dir.path().display());
     block_on(async move {
         let pod = Pod::answering(|_, _| String::new()).await;
         let metrics = Registry::enabled();
@@ -43,7 +44,6 @@ fn requests_are_counted_and_logged_without_their_query() {
         rt::time::sleep(Duration::from_secs(1)).await;
 
         let written = String::from_utf8(rt::fs::read(&log, 4096).await.unwrap()).unwrap();
-        rt::fs::remove_file(&log).await.unwrap();
         let summary = |line: Value| json!(["host", "path", "status", "ingress", "client"].map(|key| &line[key]));
         let lines = json!(Vec::from_iter(written.lines().map(|line| summary(line.parse().unwrap()))));
         assert_eq!(lines, json!([["a", "/\"x", 200, "web", "127.0.0.1"], ["b", "/", 404, "", "127.0.0.1"]]));

@@ -80,8 +80,8 @@ impl Pods for OnePod {
 /// Starts a server and runs `test` with it. Each test has a number, from which its pods' addresses follow.
 fn with_server<F: Future<Output = ()>>(number: u32, test: impl FnOnce(SocketAddr, Arc<Hollow>) -> F) {
     let process = std::process::id();
-    let dir = std::env::temp_dir().join(format!("kubelet-server-{process}-{number}"));
-    let path = dir.to_str().unwrap().to_owned();
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().to_str().unwrap().to_owned();
     simulator::block_on(async move {
         let ip = Ipv4Addr::LOCALHOST.into();
         let config = HollowConfig::new("n1", ip, &path);
@@ -108,7 +108,6 @@ fn with_server<F: Future<Output = ()>>(number: u32, test: impl FnOnce(SocketAddr
         let server = Server::new(config, pods, hollow.clone(), Arc::new(Administrator));
         let _server = rt::task::spawn("server", server.run(listener)).abort_on_drop();
         test(address, hollow).await;
-        rt::fs::remove_dir_all(&path).await.unwrap();
     });
 }
 

@@ -165,8 +165,8 @@ mod tests {
     fn a_later_agent_finds_the_process_and_stops_it() {
         needs::programs(&["setsid"]);
         rt::task::block_on(async {
-            let note = std::env::temp_dir().join(format!("daemon-{}", std::process::id()));
-            let note = note.to_string_lossy().into_owned();
+            let dir = tempfile::tempdir().unwrap();
+            let note = format!("{}/note", dir.path().display());
             let arguments = vec!["1000".to_owned()];
             let program = Program { name: "sleep".to_owned(), arguments, ..Program::default() };
             let daemon = || Daemon::new(Arc::new(Real::default()), program.clone(), &note);

@@ -113,8 +113,8 @@ mod tests {
     #[test]
     fn a_root_directory_belongs_to_one_agent() {
         rt::task::block_on(async {
-            let top = std::env::temp_dir().join(format!("seaworthy-claim-{}", std::process::id()));
-            let at = |name: &str| top.join(name).to_string_lossy().into_owned();
+            let top = tempfile::tempdir().unwrap();
+            let at = |name: &str| top.path().join(name).to_string_lossy().into_owned();
             let [root, other_root, one, other] = [at("root"), at("root2"), at("one"), at("other")];
             for _ in 0..2 {
                 claim(&root, &one).await.unwrap();
@@ -124,7 +124,6 @@ mod tests {
             assert!(matches!(claim(&other_root, &one).await, Err(ClaimError::Elsewhere(there)) if there == root));
             rt::fs::remove_dir_all(&one).await.unwrap();
             claim(&root, &other).await.unwrap();
-            rt::fs::remove_dir_all(&top.to_string_lossy()).await.unwrap();
         });
     }
 }

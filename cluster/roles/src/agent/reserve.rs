@@ -40,8 +40,8 @@ mod tests {
     #[test]
     fn only_a_new_node_reserves_memory_and_keeps_doing_so() {
         rt::task::block_on(async {
-            let top = std::env::temp_dir().join(format!("seaworthy-reserve-{}", std::process::id()));
-            let at = |name: &str| top.join(name).to_string_lossy().into_owned();
+            let top = tempfile::tempdir().unwrap();
+            let at = |name: &str| top.path().join(name).to_string_lossy().into_owned();
             claim::claim(&at("old-root"), &at("old")).await.unwrap();
             for _ in 0..2 {
                 for (name, reserves) in [("old", false), ("new", true)] {
@@ -49,7 +49,6 @@ mod tests {
                     claim::claim(&at(&format!("{name}-root")), &at(name)).await.unwrap();
                 }
             }
-            rt::fs::remove_dir_all(&top.to_string_lossy()).await.unwrap();
         });
     }
 }

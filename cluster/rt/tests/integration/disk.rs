@@ -9,10 +9,9 @@ fn with<T, Fut>(work: impl FnOnce(Dir) -> Fut) -> T
 where
     Fut: Future<Output = io::Result<T>>,
 {
-    let name = format!("{}/disk-{:016x}", env!("CARGO_TARGET_TMPDIR"), rt::random::stream("test").next_u64());
-    let result = rt::task::block_on(async { work(Dir::open(&format!("{name}/a/b")).await?).await });
-    std::fs::remove_dir_all(name).unwrap();
-    result.unwrap()
+    let top = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let path = format!("{}/a/b", top.path().display());
+    rt::task::block_on(async { work(Dir::open(&path).await?).await }).unwrap()
 }
 
 fn kind<T>(result: io::Result<T>) -> Option<ErrorKind> {

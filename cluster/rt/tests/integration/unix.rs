@@ -8,29 +8,21 @@ use rt::task::{block_on, spawn};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Temporary directory of one test, removed on drop.
-struct TestDir(std::path::PathBuf);
+struct TestDir(tempfile::TempDir);
 
 impl TestDir {
-    fn new(name: &str) -> TestDir {
-        let path = std::env::temp_dir().join(format!("rt-unix-{}-{name}", std::process::id()));
-        std::fs::create_dir(&path).unwrap();
-        TestDir(path)
+    fn new() -> TestDir {
+        TestDir(tempfile::tempdir().unwrap())
     }
 
     fn path(&self, name: &str) -> String {
-        self.0.join(name).to_str().unwrap().to_owned()
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        self.0.path().join(name).to_str().unwrap().to_owned()
     }
 }
 
 #[test]
 fn streams_carry_bytes_both_ways_and_only_their_owner_may_connect() {
-    let folder = TestDir::new("bytes");
+    let folder = TestDir::new();
     let path = folder.path("socket");
     block_on(async {
         let listener = UnixListener::bind(&path).await.unwrap();
@@ -50,7 +42,7 @@ fn streams_carry_bytes_both_ways_and_only_their_owner_may_connect() {
 
 #[test]
 fn a_socket_is_replaced_only_after_its_listener_is_gone() {
-    let folder = TestDir::new("replace");
+    let folder = TestDir::new();
     let path = folder.path("socket");
     block_on(async {
         let missing = UnixStream::connect(&path).await;
@@ -68,7 +60,7 @@ fn a_socket_is_replaced_only_after_its_listener_is_gone() {
 
 #[test]
 fn a_file_that_is_not_a_socket_is_left_alone() {
-    let folder = TestDir::new("file");
+    let folder = TestDir::new();
     let path = folder.path("notes");
     std::fs::write(&path, "precious").unwrap();
     let bound = block_on(UnixListener::bind(&path));

@@ -25,11 +25,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the time in which the measured pods are created and scheduled.
 pub fn measure(script: &Script) -> Duration {
-    let dir = format!("{}/scheduler-perf-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
     // The runtime is dropped with the workload, so that none of its tasks slows the next.
-    let time = rt::task::block_on(run(script, &dir));
-    std::fs::remove_dir_all(dir).expect("the store's directory can be removed");
-    time
+    rt::task::block_on(run(script, dir.path().to_str().expect("its name is text")))
 }
 
 async fn run(script: &Script, dir: &str) -> Duration {

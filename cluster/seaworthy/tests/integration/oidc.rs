@@ -135,7 +135,8 @@ async fn whoami(up: &Up, token: &str) -> String {
 
 #[test]
 fn oidc_tokens_stay_valid_across_key_rotation_and_provider_outages() {
-    let dir = std::path::PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("oidc-{}", std::process::id()));
+    let temp = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let dir = temp.path().join("data");
     simulator::block_on(async {
         let (old, new, foreign) = (new_key(), new_key(), new_key());
         let provider = Provider::start(old.clone()).await;
@@ -162,5 +163,4 @@ fn oidc_tokens_stay_valid_across_key_rotation_and_provider_outages() {
         assert_eq!(whoami(&up, &token(&url, &old, 600)).await, ann);
         up.shutdown().await;
     });
-    std::fs::remove_dir_all(dir).unwrap();
 }

@@ -32,10 +32,8 @@ fn settings(unit: &str) -> BTreeMap<String, Vec<String>> {
 }
 
 /// Creates a directory for this test.
-fn scratch(name: &str) -> PathBuf {
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("packaging-{name}-{}", std::process::id()));
-    fs::create_dir_all(&dir).unwrap();
-    dir
+fn scratch() -> tempfile::TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
 fn run(program: &str, arguments: &[&str]) -> Output {
@@ -81,17 +79,16 @@ fn units_read_the_files_that_have_examples() {
 #[test]
 fn example_config_files_parse() {
     for (role, command) in [("server", "server"), ("agent", "agent"), ("node", "agent")] {
-        let dir = scratch(&format!("example-{role}"));
+        let dir = scratch();
         let config = packaging().join(format!("{role}.toml"));
         // The token is invalid. That is reported after the file was read, and nothing is started.
         let arguments = [command, "--config"];
         let mut command = Command::new(PROGRAM);
-        command.args(arguments).arg(&config).arg("--data-dir").arg(&dir).env("SEAWORTHY_TOKEN", "none");
+        command.args(arguments).arg(&config).arg("--data-dir").arg(dir.path()).env("SEAWORTHY_TOKEN", "none");
         let output = command.output().unwrap();
         let printed = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{printed}");
         assert!(printed.contains("SEAWORTHY_TOKEN"), "{printed}");
-        fs::remove_dir_all(dir).unwrap();
     }
 }
 
@@ -99,9 +96,9 @@ fn example_config_files_parse() {
 #[ignore = "needs systemd-analyze"]
 fn systemd_accepts_the_units_and_rates_them_as_confined() {
     needs::programs(&["systemd-analyze"]);
-    let dir = scratch("units");
+    let dir = scratch();
     for role in ["server", "agent", "node"] {
-        let path = dir.join(format!("seaworthy-{role}.service"));
+        let path = dir.path().join(format!("seaworthy-{role}.service"));
         fs::write(&path, unit(role).replace("/usr/bin/seaworthy", PROGRAM)).unwrap();
         let path = path.to_str().unwrap();
         let verified = run("systemd-analyze", &["verify", "--man=no", path]);
@@ -113,7 +110,6 @@ fn systemd_accepts_the_units_and_rates_them_as_confined() {
             assert!(judged.status.success(), "{}", String::from_utf8_lossy(&judged.stdout));
         }
     }
-    fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
@@ -129,16 +125,15 @@ fn real_containers_outlive_the_unit_that_starts_them() {
 
 #[test]
 fn every_command_has_a_manual_page() {
-    let dir = scratch("man");
-    assert!(run(PROGRAM, &["man", dir.to_str().unwrap()]).status.success());
-    let page = |name: &str| fs::read_to_string(dir.join(format!("{name}.1"))).unwrap_or_default();
+    let dir = scratch();
+    assert!(run(PROGRAM, &["man", dir.path().to_str().unwrap()]).status.success());
+    let page = |name: &str| fs::read_to_string(dir.path().join(format!("{name}.1"))).unwrap_or_default();
     for command in ["up", "server", "agent", "reset", "kubeconfig", "store", "kv", "kv-put", "completion"] {
         assert!(page(&format!("seaworthy-{command}")).starts_with(".ie"), "{command} has no page");
     }
     assert!(page("seaworthy").contains("seaworthy\\-up(1)"));
     assert!(page("seaworthy-up").contains("\\-\\-hollow\\-nodes"));
     assert!(page("seaworthy-man").is_empty(), "what is hidden has no page");
-    fs::remove_dir_all(dir).unwrap();
     let nowhere = run(PROGRAM, &["man", "/nonexistent"]);
     assert_eq!(nowhere.status.code(), Some(1));
 }

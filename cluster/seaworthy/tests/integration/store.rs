@@ -1,9 +1,7 @@
 //! Tests `seaworthy store` and `seaworthy kv` as users type them.
 
 use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use store::{Client, ClientConfig, PutRequest};
@@ -12,24 +10,24 @@ const SEAWORTHY: &str = env!("CARGO_BIN_EXE_seaworthy");
 
 /// A single member. Dropping it kills it and removes its directory.
 struct Store {
-    dir: PathBuf,
+    _dir: tempfile::TempDir,
     endpoint: String,
     process: Child,
 }
 
 impl Store {
     fn start(more: &[&str]) -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("store-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
-        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         let (peer, endpoint) = (free(), free());
         // Limits the number of open files as a small machine does for a service.
         let mut command = Command::new("sh");
         command.args(["-c", "ulimit -n 64 && exec \"$0\" \"$@\"", SEAWORTHY, "store"]);
-        command.args(["--name", "s1", "--member", &format!("s1={peer},{endpoint}"), "--data-dir"]).arg(&dir);
+        command
+            .args(["--name", "s1", "--member", &format!("s1={peer},{endpoint}"), "--data-dir"])
+            .arg(dir.path().join("data"));
         let process = command.args(more).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        Self { dir, endpoint, process }
+        Self { _dir: dir, endpoint, process }
     }
 
     /// Returns the output of `seaworthy kv`, or `None` if it fails.
@@ -57,7 +55,6 @@ impl Drop for Store {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
-        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 

@@ -13,10 +13,8 @@ const VERSION_TEXT: &str = "format 1\ncluster 0000000000000abc\nmember 2\nname s
 
 /// Runs `test` with a path at which nothing exists, and removes it afterwards.
 fn with_path<T>(test: impl FnOnce(&str) -> T) -> T {
-    let path = format!("{}/data-{:016x}", env!("CARGO_TARGET_TMPDIR"), rt::random::stream("test").next_u64());
-    let result = test(&path);
-    std::fs::remove_dir_all(path).unwrap();
-    result
+    let top = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    test(&format!("{}/data", top.path().display()))
 }
 
 async fn fill(path: &str, files: &[(&str, &str)]) -> io::Result<()> {

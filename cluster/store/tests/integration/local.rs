@@ -3,8 +3,6 @@
 
 use rt::time::timeout;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use store::server::{Local, Member, MemberAddress, MemberConfig, StopReason};
 use store::{ClientError, CompactRequest, PutRequest, RangeRequest, RefusedKind, Request, Response};
@@ -12,31 +10,24 @@ use store::{ClientError, CompactRequest, PutRequest, RangeRequest, RefusedKind, 
 /// The only member of its cluster, in a directory that is removed at the end.
 struct SingleMember {
     member: Member,
-    dir: PathBuf,
+    _dir: tempfile::TempDir,
 }
 
 impl SingleMember {
     async fn start() -> Self {
-        static COUNT: AtomicU64 = AtomicU64::new(0);
-        let name = format!("seaworthy-local-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
-        let dir = std::env::temp_dir().join(name);
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let address =
             MemberAddress { name: "s1".to_owned(), peer: "nowhere:1".to_owned(), client: "nowhere:2".to_owned() };
-        let mut config = MemberConfig::new(1, BTreeMap::from([(1, address)]), dir.to_str().expect("its name is text"));
+        let mut config =
+            MemberConfig::new(1, BTreeMap::from([(1, address)]), dir.path().to_str().expect("its name is text"));
         (config.listen_peer, config.listen_client) = (None, None);
         let member = Member::start(config).await.expect("a member starts");
         assert_eq!(member.client_address(), None);
-        let alone = Self { member, dir };
+        let alone = Self { member, _dir: dir };
         while alone.member.view().leader == 0 {
             rt::time::sleep(Duration::from_millis(10)).await;
         }
         alone
-    }
-}
-
-impl Drop for SingleMember {
-    fn drop(&mut self) {
-        std::fs::remove_dir_all(&self.dir).expect("it is there");
     }
 }
 

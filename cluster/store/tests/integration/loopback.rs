@@ -3,33 +3,14 @@
 use rt::time::{Instant, sleep, timeout};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use store::server::{Member, MemberAddress, MemberConfig, StartError, StopReason};
 use store::{
     Client, ClientConfig, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, WatchRequest,
     WatchResponse,
 };
-
-/// A temporary directory, removed when dropped.
-struct TestDir(PathBuf);
-
-impl TestDir {
-    fn new() -> Self {
-        static COUNT: AtomicU64 = AtomicU64::new(0);
-        let name = format!("seaworthy-loopback-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir(&path).expect("a directory of its own");
-        Self(path)
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        std::fs::remove_dir_all(&self.0).expect("it is there");
-    }
-}
 
 /// Returns addresses that are currently free, from a separate block for each test. They are below the ports that the
 /// system uses for outgoing connections, which could otherwise take a port before its member listens there.
@@ -87,13 +68,13 @@ async fn put(client: &Client, key: &str, value: &str) -> i64 {
 #[test]
 fn three_members_serve_and_keep_everything_over_restarts() {
     simulator::block_on(async {
-        let place = TestDir::new();
+        let place = tempfile::tempdir().unwrap();
         let members = addresses();
         let endpoints: Vec<String> = members.values().map(|member| member.client.clone()).collect();
         let client = Client::new(endpoints.clone(), ClientConfig::default());
         let mut keys = 0;
         for round in 0..3 {
-            let running = start_all(&members, &place.0).await;
+            let running = start_all(&members, place.path()).await;
             let first = put(&client, &format!("first of {round}"), "x").await;
             keys += 1;
             let request = WatchRequest {
@@ -139,14 +120,14 @@ fn three_members_serve_and_keep_everything_over_restarts() {
 #[test]
 fn port_or_directory_in_use_is_refused() {
     rt::task::block_on(async {
-        let place = TestDir::new();
+        let place = tempfile::tempdir().unwrap();
         let members = addresses();
-        let running = Member::start(config(&members, 1, &place.0)).await.unwrap();
+        let running = Member::start(config(&members, 1, place.path())).await.unwrap();
 
-        let port = Member::start(config(&members, 1, &place.0)).await.unwrap_err();
+        let port = Member::start(config(&members, 1, place.path())).await.unwrap_err();
         assert!(matches!(&port, StartError::Listen { address, .. } if *address == members[&1].peer), "{port}");
 
-        let mut elsewhere = config(&members, 1, &place.0);
+        let mut elsewhere = config(&members, 1, place.path());
         (elsewhere.listen_peer, elsewhere.listen_client) =
             (Some("127.0.0.1:0".to_owned()), Some("localhost:0".to_owned()));
         let dir = Member::start(elsewhere).await.unwrap_err();
@@ -159,10 +140,10 @@ fn port_or_directory_in_use_is_refused() {
 #[test]
 fn the_ports_are_free_once_a_shutdown_has_returned() {
     rt::task::block_on(async {
-        let place = TestDir::new();
+        let place = tempfile::tempdir().unwrap();
         let members: BTreeMap<_, _> = addresses().into_iter().take(1).collect();
         for round in 0..100 {
-            let member = Member::start(config(&members, 1, &place.0)).await.unwrap();
+            let member = Member::start(config(&members, 1, place.path())).await.unwrap();
             assert_eq!(member.shutdown().await, StopReason::Shutdown);
             let MemberAddress { peer, client, .. } = &members[&1];
             for address in [peer, client] {
@@ -175,13 +156,13 @@ fn the_ports_are_free_once_a_shutdown_has_returned() {
 #[test]
 fn one_member_alone_is_a_cluster() {
     simulator::block_on(async {
-        let place = TestDir::new();
+        let place = tempfile::tempdir().unwrap();
         let members: BTreeMap<_, _> = addresses().into_iter().take(1).collect();
         let client = Client::new(vec![members[&1].client.clone()], ClientConfig::default());
-        let member = Member::start(config(&members, 1, &place.0)).await.unwrap();
+        let member = Member::start(config(&members, 1, place.path())).await.unwrap();
         assert_eq!(put(&client, "a", "1").await, 2);
         assert_eq!(member.shutdown().await, StopReason::Shutdown);
-        let member = Member::start(config(&members, 1, &place.0)).await.unwrap();
+        let member = Member::start(config(&members, 1, place.path())).await.unwrap();
         let request = RangeRequest { key: "a".into(), ..RangeRequest::default() };
         let found = loop {
             match client.range(request.clone()).await {

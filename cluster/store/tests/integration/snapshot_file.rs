@@ -8,9 +8,8 @@ use store::snapshot_file::{SnapshotDir, SnapshotError};
 
 /// Runs `test` in an empty directory.
 fn with_dir<Fut: Future<Output = ()>>(test: impl FnOnce(Dir) -> Fut) {
-    let path = format!("{}/snap-{:016x}", env!("CARGO_TARGET_TMPDIR"), rt::random::stream("test").next_u64());
-    rt::task::block_on(async { test(Dir::open(&path).await.unwrap()).await });
-    std::fs::remove_dir_all(path).unwrap();
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    rt::task::block_on(async { test(Dir::open(dir.path().to_str().unwrap()).await.unwrap()).await });
 }
 
 fn meta(index: u64) -> SnapshotMeta {

@@ -12,9 +12,8 @@ const CONFIG: WalConfig = WalConfig { identity: Identity { cluster: 1, member: 1
 
 /// Runs `test` in an empty directory.
 fn with_dir<Fut: Future<Output = ()>>(test: impl FnOnce(Dir) -> Fut) {
-    let path = format!("{}/wal-{:016x}", env!("CARGO_TARGET_TMPDIR"), rt::random::stream("test").next_u64());
-    rt::task::block_on(async { test(Dir::open(&path).await.unwrap()).await });
-    std::fs::remove_dir_all(path).unwrap();
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    rt::task::block_on(async { test(Dir::open(dir.path().to_str().unwrap()).await.unwrap()).await });
 }
 
 fn entries(indexes: RangeInclusive<u64>, term: u64) -> Vec<Entry> {

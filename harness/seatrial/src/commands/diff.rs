@@ -110,7 +110,8 @@ fn read(name: &str, given: ArgumentContent, arguments: &Diff) -> anyhow::Result<
 
 /// Runs a seed, or the trial in a file, in a process of its own, like every trial.
 fn log_of(name: &str, setting: &Setting) -> anyhow::Result<Vec<u8>> {
-    let log = std::env::temp_dir().join(format!("seatrial-diff-{}.log", std::process::id()));
+    let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let log = directory.path().join("log");
     let mut command = Command::new(std::env::current_exe().context("cannot find this program")?);
     if Path::new(name).exists() {
         command.args(["replay", name, "--log"]).arg(&log);
@@ -119,9 +120,7 @@ fn log_of(name: &str, setting: &Setting) -> anyhow::Result<Vec<u8>> {
     }
     // `replay` fails if the trial does, but still writes the log.
     command.stdin(Stdio::null()).stdout(Stdio::null()).status().context("cannot run this program")?;
-    let text = fs::read(&log).with_context(|| format!("{name} has no log"));
-    let _ = fs::remove_file(log);
-    text
+    fs::read(&log).with_context(|| format!("{name} has no log"))
 }
 
 /// Formats a difference for display: its position, and the lines of both logs.

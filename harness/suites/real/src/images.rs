@@ -168,24 +168,21 @@ mod tests {
     use super::*;
     use rustix::process::{Pid, Signal, kill_process};
     use std::io::{BufRead, BufReader, Read, Write};
-    use std::path::PathBuf;
     use std::process::{Child, Stdio};
 
     /// The files of the image, in a directory that is removed on drop.
-    struct Image(PathBuf);
+    struct Image(tempfile::TempDir);
 
     impl Image {
-        fn new(name: &str) -> Self {
+        fn new() -> Self {
             needs::programs(&[BUSYBOX, "tar"]);
-            let directory = std::env::temp_dir().join(format!("real-image-{name}-{}", std::process::id()));
-            fs::create_dir_all(&directory).unwrap();
-            let image = Self(directory);
-            make(&image.0.join("images.tar"), 2).unwrap();
+            let image = Self(tempfile::tempdir().unwrap());
+            make(&image.0.path().join("images.tar"), 2).unwrap();
             image
         }
 
         fn run(&self, script: &str) -> Child {
-            let root = self.0.join("images/root");
+            let root = self.0.path().join("images/root");
             let mut command = Command::new(root.join("bin/sh"));
             command.arg(root.join(script)).env_clear().env("PATH", root.join("bin"));
             command.env("VERSION", "7").env("HOLLOW_RUN_MS", "20000");
@@ -202,16 +199,10 @@ mod tests {
         }
     }
 
-    impl Drop for Image {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
-    }
-
     #[test]
     #[ignore = "needs busybox"]
     fn a_server_responds_to_http_and_grpc() {
-        let image = Image::new("answer");
+        let image = Image::new();
         let respond = image.respond(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n");
         let expected = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\n7\n";
         assert_eq!(String::from_utf8(respond).unwrap(), expected);
@@ -225,7 +216,7 @@ mod tests {
     #[test]
     #[ignore = "needs busybox"]
     fn a_program_logs_sigterm() {
-        let image = Image::new("program");
+        let image = Image::new();
         let mut child = image.run("program");
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
         assert_eq!(lines.next().as_deref(), Some(HANDLES_SIGTERM));

@@ -196,24 +196,13 @@ mod tests {
     use super::*;
     use std::fs;
 
-    /// The directory of a test, with a process in it that stands in for the product.
-    struct Folder(PathBuf);
-
-    impl Folder {
-        fn new(name: &str, script: &str) -> (Self, Process) {
-            let path = std::env::temp_dir().join(format!("real-{name}-{}", std::process::id()));
-            fs::create_dir_all(&path).unwrap();
-            fs::write(path.join("script"), script).unwrap();
-            let program = Program { path: path.join("script"), before: vec!["/bin/sh".into()] };
-            let process = Process::new(&program, "p1", &["a".into(), "b".into()], &path);
-            (Self(path), process)
-        }
-    }
-
-    impl Drop for Folder {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+    /// Returns a directory, and a process in it that stands in for the product.
+    fn scripted(script: &str) -> (tempfile::TempDir, Process) {
+        let directory = tempfile::tempdir().unwrap();
+        let program = Program { path: directory.path().join("script"), before: vec!["/bin/sh".into()] };
+        fs::write(&program.path, script).unwrap();
+        let process = Process::new(&program, "p1", &["a".into(), "b".into()], directory.path());
+        (directory, process)
     }
 
     fn runs(pid: u32) -> bool {
@@ -226,7 +215,7 @@ mod tests {
 
     #[test]
     fn dropping_a_process_ends_it() {
-        let (_folder, mut process) = Folder::new("drop", "exec sleep 600");
+        let (_folder, mut process) = scripted("exec sleep 600");
         process.start().unwrap();
         let pid = pid(&process);
         assert!(runs(pid));
@@ -236,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_killed_process_can_be_restarted() {
-        let (_folder, mut process) = Folder::new("kill", "echo life; exec sleep 600");
+        let (_folder, mut process) = scripted("echo life; exec sleep 600");
         process.start().unwrap();
         let first = pid(&process);
         process.kill();
@@ -248,7 +237,7 @@ mod tests {
 
     #[test]
     fn arguments_are_passed_and_output_is_logged() {
-        let (_folder, mut process) = Folder::new("words", "echo \"$@\"; echo no >&2");
+        let (_folder, mut process) = scripted("echo \"$@\"; echo no >&2");
         process.start().unwrap();
         assert!(process.wait(Duration::from_secs(60)).unwrap().success());
         assert_eq!(fs::read_to_string(process.log()).unwrap(), "a b\nno\n");
@@ -256,7 +245,7 @@ mod tests {
 
     #[test]
     fn an_unexpected_exit_is_detected() {
-        let (_folder, mut process) = Folder::new("ended", "exit 3");
+        let (_folder, mut process) = scripted("exit 3");
         process.start().unwrap();
         let error = loop {
             if let Err(error) = process.check() {
@@ -269,7 +258,7 @@ mod tests {
 
     #[test]
     fn a_process_can_handle_sigterm() {
-        let (_folder, mut process) = Folder::new("stop", "trap 'exit 5' TERM; echo up; while :; do sleep 0.01; done");
+        let (_folder, mut process) = scripted("trap 'exit 5' TERM; echo up; while :; do sleep 0.01; done");
         process.start().unwrap();
         while fs::read_to_string(process.log()).unwrap().is_empty() {
             std::thread::yield_now();

@@ -362,12 +362,11 @@ mod tests {
     use hosts::{Command, Inventory, Needs};
 
     /// Runs a script as a server under these faults until it has started twice. Returns the failures.
-    fn failures_until_restart(test: &str, script: &str, faults: Vec<Fault>) -> Vec<String> {
-        let directory = std::env::temp_dir().join(format!("real-supervisor-{test}-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
+    fn failures_until_restart(script: &str, faults: Vec<Fault>) -> Vec<String> {
+        let directory = tempfile::tempdir().unwrap();
         let inventory = Inventory::Loopback(vec!["s1".to_owned()]);
-        let hosts = hosts::check(&inventory, &Needs::default()).unwrap().open(&directory).unwrap();
-        let mut supervisor = Supervisor::new(hosts, Placement::of(&inventory), &directory);
+        let hosts = hosts::check(&inventory, &Needs::default()).unwrap().open(directory.path()).unwrap();
+        let mut supervisor = Supervisor::new(hosts, Placement::of(&inventory), directory.path());
         let command = Command::new("/bin/sh").args(["-c", script]);
         supervisor.start(Daemon {
             name: "s1".to_owned(),
@@ -386,7 +385,6 @@ mod tests {
         }
         assert_eq!(events[..3], [EventKind::Started, EventKind::Ended, EventKind::Started]);
         supervisor.hosts.close().unwrap();
-        std::fs::remove_dir_all(directory).unwrap();
         supervisor.observed.panics.into_iter().map(|panic| panic.message).collect()
     }
 
@@ -394,13 +392,13 @@ mod tests {
     #[ignore = "needs python3"]
     fn a_killed_daemon_returns_when_the_lease_ends() {
         let kill = Fault::Kill(Victim::Process("s1".to_owned()));
-        assert_eq!(failures_until_restart("kill", "exec sleep 600", vec![kill]), [""; 0]);
+        assert_eq!(failures_until_restart("exec sleep 600", vec![kill]), [""; 0]);
     }
 
     #[test]
     #[ignore = "needs python3"]
     fn a_daemon_that_exits_fails_the_trial_and_is_restarted() {
-        assert_eq!(failures_until_restart("exit", "exit 3", Vec::new())[0], "it ended by itself with exit status: 3");
+        assert_eq!(failures_until_restart("exit 3", Vec::new())[0], "it ended by itself with exit status: 3");
     }
 
     #[test]

@@ -342,9 +342,8 @@ mod tests {
     use super::*;
     use std::fs;
 
-    fn job(name: &str) -> Job {
-        let out = std::env::temp_dir().join(format!("seatrial-run-{name}-{}", std::process::id()));
-        Job::of_seed(&crate::canary::config(), 1, &out)
+    fn job(out: impl AsRef<std::path::Path>) -> Job {
+        Job::of_seed(&crate::canary::config(), 1, out.as_ref())
     }
 
     fn never(job: &Job) -> anyhow::Result<TrialResult> {
@@ -353,17 +352,19 @@ mod tests {
 
     #[test]
     fn a_failing_trial_leaves_its_record_and_its_log() {
-        check_failure(&job("left"), |again| attempt(again, never));
+        let out = tempfile::tempdir().unwrap();
+        check_failure(&job(&out), |again| attempt(again, never));
     }
 
     #[test]
     fn a_failing_trial_of_a_mutation_run_runs_only_once() {
-        check_failure(&Job { for_board: true, ..job("board") }, never);
+        let out = tempfile::tempdir().unwrap();
+        check_failure(&Job { for_board: true, ..job(&out) }, never);
     }
 
     #[test]
     fn a_failure_whose_record_cannot_be_saved_keeps_its_verdict() {
-        let job = Job { out: "/dev/null/out".into(), ..job("unsaved") };
+        let job = job("/dev/null/out");
         let result = attempt(&job, |again| attempt(again, never)).unwrap();
         assert_eq!(Exit::of(&result.summary), Exit::SAFETY);
         assert!(result.warnings[0].starts_with("the files of seed 1 were not saved"), "{result:?}");
@@ -374,7 +375,6 @@ mod tests {
         let file = |extension: &str| job.out.join(format!("{}.{extension}", job.seed));
         let record = record::read(&file("json"), BUILD).expect("a record");
         let log = fs::read_to_string(file("log")).expect("a log");
-        fs::remove_dir_all(&job.out).expect("it is there");
         assert_eq!((record.seed, record.log_hash), (job.seed, result.log_hash));
         assert!(!log.is_empty());
         assert_eq!(result.situations.is_empty(), !job.for_board);

@@ -11,7 +11,6 @@ use apiserver::{
 use serde_json::{Value, json};
 use simulator::block_on;
 use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -23,15 +22,15 @@ const ANN: [(&str, &str); 2] = [("authorization", "Bearer ann"), ("content-type"
 struct Audited {
     api: Api,
     plain: Api,
-    dir: PathBuf,
+    dir: tempfile::TempDir,
 }
 
 impl Audited {
-    async fn start(name: &str, policy: &str, mode: AuditMode) -> Self {
+    async fn start(policy: &str, mode: AuditMode) -> Self {
         let plain = Api::new().await;
         apiserver::reconcile_policy(&plain.core).await.expect("the default roles");
-        let dir = std::env::temp_dir().join(format!("seaworthy-audit-{name}-{}", std::process::id()));
-        let path = format!("{}/audit.log", dir.display());
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = format!("{}/audit.log", dir.path().display());
         let file = Some(AuditFile { path, max_bytes: 1 << 20, max_backups: Some(2), max_age: None, compress: true });
         let audit =
             Some(AuditConfig { policy: policy.parse().expect("a policy"), file, format: AuditFormat::Json, mode });
@@ -47,13 +46,7 @@ impl Audited {
     }
 
     fn text(&self) -> String {
-        fs::read_to_string(self.dir.join("audit.log")).expect("a log")
-    }
-}
-
-impl Drop for Audited {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.dir);
+        fs::read_to_string(self.dir.path().join("audit.log")).expect("a log")
     }
 }
 
@@ -104,7 +97,7 @@ async fn replay(api: &Api, request: &Value) {
 #[test]
 fn events_are_those_of_kubernetes() {
     block_on(async {
-        let audited = Audited::start("same", include_str!("policy.yaml"), AuditMode::Blocking).await;
+        let audited = Audited::start(include_str!("policy.yaml"), AuditMode::Blocking).await;
         let webhook = Outside::start(webhook).await;
         let requests = include_str!("requests.yaml").replace("WEBHOOK", &webhook.url()).replace("AUTHORITY", "null");
         for request in api::yaml::parse(requests.as_bytes(), 1 << 20).unwrap().0.as_array().unwrap() {
@@ -124,8 +117,7 @@ fn events_are_those_of_kubernetes() {
 #[test]
 fn the_level_metadata_does_not_reveal_the_patch_of_a_webhook() {
     block_on(async {
-        let audited =
-            Audited::start("patch", &EVERYTHING.replace("RequestResponse", "Metadata"), AuditMode::Blocking).await;
+        let audited = Audited::start(&EVERYTHING.replace("RequestResponse", "Metadata"), AuditMode::Blocking).await;
         let webhook =
             Outside::start(|asked| patching(&asked, json!([{"op": "add", "path": "/data/b", "value": "hidden"}])))
                 .await;
@@ -149,7 +141,7 @@ impl Extension for FailingExtension {
 #[test]
 fn a_request_is_recorded_however_it_ends_and_own_endpoints_without_bodies() {
     block_on(async {
-        let audited = Audited::start("ends", EVERYTHING, AuditMode::Blocking).await;
+        let audited = Audited::start(EVERYTHING, AuditMode::Blocking).await;
         let watch = audited.api.open("GET", &format!("{MAPS}?watch=1"), &ANN, b"").await;
         let called = Arc::new(Notify::new());
         let signal = Arc::clone(&called);
@@ -190,8 +182,8 @@ fn a_request_is_recorded_however_it_ends_and_own_endpoints_without_bodies() {
 fn only_the_strict_mode_refuses_requests_while_the_log_cannot_be_written() {
     for (mode, codes) in [(AuditMode::Blocking, [201, 409]), (AuditMode::BlockingStrict, [500, 201])] {
         block_on(async {
-            let audited = Audited::start("broken", EVERYTHING, mode).await;
-            fs::create_dir_all(audited.dir.join("audit.log")).unwrap();
+            let audited = Audited::start(EVERYTHING, mode).await;
+            fs::create_dir_all(audited.dir.path().join("audit.log")).unwrap();
             let first = audited.create("c", 1).await;
             fs::remove_dir_all(&audited.dir).unwrap();
             assert_eq!([first, audited.create("c", 1).await], codes);
@@ -205,7 +197,7 @@ fn only_the_strict_mode_refuses_requests_while_the_log_cannot_be_written() {
 fn full_files_are_rotated_compressed_and_removed() {
     needs::programs(&["gzip"]);
     rt::task::block_on(async {
-        let audited = Audited::start("rotation", EVERYTHING, AuditMode::Blocking).await;
+        let audited = Audited::start(EVERYTHING, AuditMode::Blocking).await;
         for name in ["a", "b", "c", "d", "e"] {
             assert_eq!(audited.create(name, 300_000).await, 201);
         }

@@ -204,7 +204,8 @@ mod tests {
         let mut night = shard(9_000_004);
         night.merge(shard(9_000_001));
         assert!(night.files().contains(Path::new("store/9000001.log")));
-        let out = std::env::temp_dir().join(format!("seatrial-night-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let out = directory.path().join("out");
         let flags = campaign::Flags { out: out.clone(), ..Default::default() };
         let mut runner = Runner::start(&flags, "build", Night::SUITE).unwrap();
         runner.output = Output::Quiet;
@@ -231,6 +232,5 @@ mod tests {
         assert_eq!(kept().len(), 2, "an interrupted night forgets none");
         finish(Night::default());
         assert!(kept().is_empty());
-        std::fs::remove_dir_all(&out).unwrap();
     }
 }

@@ -72,12 +72,9 @@ impl Baseline {
         }
         for offset in 0..if case.oracle == Oracle::Disturbance { DISTURBANCE_SEEDS } else { 1 } {
             let case = Case { seed: case.seed.wrapping_add(offset), ..case.clone() }.to_string();
-            let out = std::env::temp_dir().join(format!("seatrial-baseline-{}", std::process::id()));
+            let out = tempfile::tempdir()?;
             let words = ["--case", &case, "--jobs", "1", "--no-shrink", "--json", "--out"].map(OsStr::new);
-            let report = self.scripts(source, &[&words[..], &[out.as_os_str()]].concat());
-            // The directory may not exist.
-            let _ = std::fs::remove_dir_all(out);
-            let Report { failures } = report?;
+            let Report { failures } = self.scripts(source, &[&words[..], &[out.path().as_os_str()]].concat())?;
             if failures.iter().any(|it| it.cause == cause) {
                 return Ok(true);
             }

@@ -8,23 +8,6 @@ use std::os::unix::fs::PermissionsExt;
 use rt::fs::{self, Entry, Kind, Metadata};
 use rt::task::block_on;
 
-/// Directory of one test, removed when it ends.
-struct TestDir(String);
-
-impl TestDir {
-    fn new() -> TestDir {
-        let path = format!("{}/files-{:016x}", env!("CARGO_TARGET_TMPDIR"), rt::random::stream("test").next_u64());
-        std::fs::create_dir(&path).unwrap();
-        TestDir(path)
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 /// Results of the calls, one per line.
 #[derive(Default)]
 struct Results(String);
@@ -137,15 +120,15 @@ const EXPECTED: &str = include_str!("data/files.txt");
 
 #[test]
 fn the_real_backend_returns_the_expected_results() {
-    let folder = TestDir::new();
-    let results = block_on(script(folder.0.clone()));
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let results = block_on(script(folder.path().display().to_string()));
     assert!(results == EXPECTED, "{results}");
 }
 
 #[test]
 fn a_pipe_in_place_of_a_file_does_not_block() {
-    let folder = TestDir::new();
-    let pipe = format!("{}/pipe", folder.0);
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let pipe = format!("{}/pipe", folder.path().display());
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let kinds = block_on(async {
         [
@@ -159,8 +142,8 @@ fn a_pipe_in_place_of_a_file_does_not_block() {
 
 #[test]
 fn a_secret_never_has_wider_permissions_while_it_is_replaced() {
-    let folder = TestDir::new();
-    let path = format!("{}/token", folder.0);
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let path = format!("{}/token", folder.path().display());
     std::fs::write(&path, "public").unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
     block_on(fs::write(&path, "secret", 0o400)).unwrap();

@@ -328,6 +328,7 @@ const ONLY_RT: &[&str] = &[
     "rustls",
     "smol",
     "socket2",
+    "tempfile",
     "tokio-rustls",
     "tokio-util",
     "turmoil",
