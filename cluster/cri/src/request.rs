@@ -132,7 +132,7 @@ pub(crate) fn container(config: &ContainerConfig, sandbox: &SandboxConfig) -> pr
         host_path: device.host_path.clone(),
         permissions: device.permissions.clone(),
     };
-    let variable = |(key, value): &(String, String)| proto::KeyValue { key: key.clone(), value: value.clone() };
+    let variable = |(key, value): &(String, String)| proto::KeyValue { key: key.clone(), value: value.clone().into() };
     proto::ContainerConfig {
         metadata: Some(proto::ContainerMetadata { name: config.name.clone(), attempt: config.attempt }),
         image: Some(proto::ImageSpec { image: config.image_id.clone(), user_specified_image: config.image.clone() }),

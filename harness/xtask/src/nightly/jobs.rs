@@ -169,6 +169,7 @@ pub const JOBS: &[Job] = &[
         debian: &[HOSTS, CONTAINERS, "curl openssl python3-yaml"],
         prepare: &[INSTALL_KUBERNETES],
         steps: &[
+            "python3 harness/upstream/release/messages.py",
             r#"cargo compare api --out "$OUT" --seed "${SEED}000"{{| --count 20}}"#,
             r#"cargo compare stories --out "$OUT"{{| --focus 'three levels down'}}"#,
             // Differences in fresh scripts (exit code 1) are often harmless, so they are only listed for review.
