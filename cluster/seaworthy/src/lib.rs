@@ -13,6 +13,14 @@
 //! | `data_dir` | the purpose, format and lock of a data directory |
 //!
 //! **Invariant:** a module uses only those that follow it in the table (`the_programs_modules_import_one_way`).
+//!
+//! **Invariant:** kubectl's commands behave as with Kubernetes, also after `kill -9` (tests/kubectl).
+//!
+//! **Invariant:** real containers do what a PodSpec says, and restarts of the agent, containerd and the control plane
+//! leave them alone (tests/containers; with systemd, cgroup v2 and a reboot, `xtask guest`).
+//!
+//! **Invariant:** ports and files are no more open than necessary, and API requests need credentials
+//! (tests/integration/up.rs and tests/integration/processes.rs).
 
 pub mod agent;
 pub mod boot;

@@ -14,7 +14,8 @@
 //! same way.
 //!
 //! **Invariant:** an entry or snapshot of a format is written only after every member has announced in the log that it
-//! reads this format (`format_is_agreed_only_when_every_member_reads_it`).
+//! reads this format (`format_is_agreed_only_when_every_member_reads_it`,
+//! `newer_format_is_agreed_only_after_the_last_member_is_upgraded`).
 
 use crate::mvcc::mix;
 use crate::roster::Roster;

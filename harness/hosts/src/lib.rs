@@ -13,7 +13,7 @@
 //! its connection or its agent ends (`a_host_cleans_up_however_the_run_ends`).
 //!
 //! **Invariant:** a host that shares its kernel never has its clock changed and is never rebooted
-//! (`kernel_faults_require_an_unshared_kernel`).
+//! (`kernel_faults_require_an_unshared_kernel`, `local_hosts_have_no_rights_over_the_kernel`).
 
 mod check;
 mod connection;

@@ -1,4 +1,7 @@
 //! The agent of a node as a backend, and the pods behind it.
+//!
+//! **Invariant:** only a node gets a request under the servers' identity for agents
+//! (`a_node_cannot_name_a_server_as_its_agent`).
 
 use super::{Backend, Through, no_body, place};
 use crate::core::Core;

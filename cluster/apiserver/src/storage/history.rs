@@ -1,5 +1,8 @@
 //! Compacts the store's history: by age, by size, and early when the quota is nearly used. Every server does all three;
 //! only the first has any work to do.
+//!
+//! **Invariant:** history is bounded in bytes, whatever clients do
+//! (`a_large_history_is_freed_although_clients_do_not_read`).
 
 use crate::storage::store::Store;
 use rt::time::{Instant, sleep};

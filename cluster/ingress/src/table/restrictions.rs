@@ -1,6 +1,8 @@
 //! Classifies the unimplemented annotations of nginx, Traefik and HAProxy as harmless or possibly restricting access.
 //!
 //! The lists name the harmless ones, so that an unknown annotation closes its Ingress.
+//!
+//! **Invariant:** an annotation that may restrict access is never ignored (`a_possible_restriction_closes_an_ingress`).
 
 /// Prefix of ingress-nginx, some of whose annotations are implemented.
 pub(super) const NGINX: &str = "nginx.ingress.kubernetes.io/";

@@ -1,4 +1,7 @@
 //! Syncs one pod at a time: gets its next actions from [`pod_actions`], and starts them.
+//!
+//! **Invariant:** an address belongs to the pod that runs with it
+//! (`a_pod_that_cannot_start_again_gives_up_its_address`, C106).
 
 use super::Message;
 use super::core::Core;

@@ -2,6 +2,9 @@
 //!
 //! Nodes started by earlier releases reserved none, and their pods may need all of it. So only a node created by this
 //! release or a later one does, as recorded by a file in its directory.
+//!
+//! **Invariant:** an upgrade leaves a node's allocatable memory alone
+//! (`only_a_new_node_reserves_memory_and_keeps_doing_so`).
 
 use super::claim;
 use crate::files;

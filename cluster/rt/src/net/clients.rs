@@ -1,4 +1,7 @@
 //! The open connections of a server, with a limit that no single client address can exhaust.
+//!
+//! **Invariant:** no address takes all connections of an API server or agent
+//! (`one_address_cannot_block_other_clients`).
 
 use crate::task::AbortOnDrop;
 use std::collections::BTreeMap;

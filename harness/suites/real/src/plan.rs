@@ -1,4 +1,7 @@
 //! Checks the hosts of an [`Order`], and selects the faults that the hosts and the system support. Changes nothing.
+//!
+//! **Invariant:** Seaworthy and Kubernetes get the same faults, except those listed as left out
+//! (`kubernetes_gets_the_same_faults_except_those_listed`).
 
 use crate::order::Order;
 use crate::placement::Placement;

@@ -1,6 +1,9 @@
 //! The canary: a trial that must fail, and that runs through the same code as every other trial.
 //!
 //! The worker, the checkers, the printed line, the record on disk and the exit code must each report its failure.
+//!
+//! **Invariant:** the checkers can still fail: a store on disks that lie must not pass
+//! (`the_canary_fails_only_on_disks_that_lose_data`).
 
 use campaign::{Exit, Interrupted, Output, Runner};
 use record::{Guarantee, Side};

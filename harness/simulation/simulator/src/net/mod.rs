@@ -37,6 +37,9 @@
 //!
 //! **Invariant:** a program reads a prefix of what its peer wrote, and a connection is freed once both its ends are
 //! gone (`chaos_conserves_bytes_and_leaks_nothing` in tests/integration/determinism.rs).
+//!
+//! **Invariant:** the network behaves as documented (tests/integration/network has one check for each promise, which
+//! fails when the network breaks it on purpose).
 
 mod connection;
 mod event;

@@ -8,6 +8,8 @@
 //! ```
 //!
 //! **Invariant:** every command of the program is run, or has a reason (`every_command_is_run_or_has_a_reason`).
+//!
+//! **Invariant:** the administrator knows every remedy (`the_administrator_has_a_place_for_every_remedy`).
 
 mod administrator;
 mod credentials;
