@@ -27,8 +27,7 @@ fn check(page: &str, tables: &BTreeMap<&str, String>) {
 fn the_docs_list_every_guarantee() {
     let mut tables = BTreeMap::new();
     for row in GUARANTEES {
-        let exemption = Vantage::Kubernetes.exemption(row.id).map(|it| format!(" *({it})*")).unwrap_or_default();
-        let line = format!("| {} | {} | {}{exemption} |\n", row.id, row.name, row.description());
+        let line = format!("| {} | {} | {} |\n", row.id, row.name, row.description());
         *tables.entry(row.subject.name()).or_insert_with(|| "| id | name | guarantee |\n|---|---|---|\n".to_owned()) +=
             &line;
     }
@@ -39,6 +38,19 @@ fn the_docs_list_every_guarantee() {
     );
     tables.insert("knowledge", knowledge);
     check("docs/testbed/guarantees.md", &tables);
+}
+
+#[test]
+fn the_docs_list_every_exemption() {
+    let mut exempt: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for row in GUARANTEES {
+        if let Some(exemption) = Vantage::Kubernetes.exemption(row.id) {
+            exempt.entry(exemption.to_string()).or_default().push(row.id.to_string());
+        }
+    }
+    let mut lines = vec!["| guarantees | exemption |\n|---|---|\n".to_owned()];
+    lines.extend(exempt.iter().map(|(exemption, ids)| format!("| {} | {exemption} |\n", ids.join(", "))));
+    check("docs/results/judging-kubernetes.md", &[("exemptions", lines.concat())].into());
 }
 
 #[test]
