@@ -16,7 +16,7 @@
 //!
 //! **Invariant:** kubectl's commands behave as with Kubernetes, also after `kill -9` (tests/kubectl).
 //!
-//! **Invariant:** real containers do what a PodSpec says, and restarts of the agent, containerd and the control plane
+//! **Invariant:** real containers do what their pod says, and restarts of the agent, containerd and the control plane
 //! leave them alone (tests/containers; with systemd, cgroup v2 and a reboot, `xtask guest`).
 //!
 //! **Invariant:** ports and files are no more open than necessary, and API requests need credentials
