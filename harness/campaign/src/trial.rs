@@ -11,7 +11,7 @@ pub const CRASH: &str = "crash";
 pub const STORE: &str = "store";
 
 /// Directories with the code that a trial of a store alone can reach.
-pub const STORE_FOLDERS: [&str; 3] = ["cluster/raft/", "cluster/rt/", "cluster/store/"];
+pub const STORE_FOLDERS: [&str; 3] = ["cluster/store/raft/", "cluster/rt/src/", "cluster/store/src/"];
 
 /// The short result of a run of trials.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -54,7 +54,7 @@ impl Method {
     pub(crate) fn can_reach(self, patch: &Patch) -> bool {
         match self {
             Self::Kubernetes | Self::Rest | Self::Disturbance => {
-                !patch.files.iter().any(|it| it.path.starts_with("cluster/raft/"))
+                !patch.files.iter().any(|it| it.path.starts_with("cluster/store/raft/"))
             }
             Self::Store => patch.store_files() > 0,
             Self::Squall => true,

@@ -118,9 +118,9 @@ mod tests {
         fn new() -> Self {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path();
-            fs::create_dir_all(path.join("source/cluster/raft/src")).expect("a folder");
+            fs::create_dir_all(path.join("source/cluster/store/raft/src")).expect("a folder");
             fs::write(path.join("source/Cargo.toml"), "one").expect("a file");
-            fs::write(path.join("source/cluster/raft/src/lib.rs"), "raft").expect("a file");
+            fs::write(path.join("source/cluster/store/raft/src/lib.rs"), "raft").expect("a file");
             fs::write(path.join("source/README.md"), "read").expect("a file");
             Self(dir)
         }
@@ -141,16 +141,16 @@ mod tests {
         mirror.sync(&BTreeMap::new()).expect("in sync");
         let manifest = mirror.path().join("Cargo.toml");
         let before = modified(&manifest);
-        fs::write(mirror.path().join("cluster/raft/src/lib.rs"), "planted").expect("a file");
-        fs::write(mirror.path().join("cluster/raft/src/gone.rs"), "gone").expect("a file");
+        fs::write(mirror.path().join("cluster/store/raft/src/lib.rs"), "planted").expect("a file");
+        fs::write(mirror.path().join("cluster/store/raft/src/gone.rs"), "gone").expect("a file");
         mirror.sync(&BTreeMap::new()).expect("in sync");
-        assert_eq!(fs::read_to_string(mirror.path().join("cluster/raft/src/lib.rs")).expect("a file"), "raft");
-        assert!(!mirror.path().join("cluster/raft/src/gone.rs").exists());
+        assert_eq!(fs::read_to_string(mirror.path().join("cluster/store/raft/src/lib.rs")).expect("a file"), "raft");
+        assert!(!mirror.path().join("cluster/store/raft/src/gone.rs").exists());
         assert!(!mirror.path().join("README.md").exists(), "only what makes programs is copied");
         assert_eq!(modified(&manifest), before, "an equal file keeps its time");
-        let changed = BTreeMap::from([("cluster/raft/src/lib.rs".to_owned(), "planted".to_owned())]);
+        let changed = BTreeMap::from([("cluster/store/raft/src/lib.rs".to_owned(), "planted".to_owned())]);
         mirror.sync(&changed).expect("in sync");
-        assert_eq!(fs::read_to_string(mirror.path().join("cluster/raft/src/lib.rs")).expect("a file"), "planted");
+        assert_eq!(fs::read_to_string(mirror.path().join("cluster/store/raft/src/lib.rs")).expect("a file"), "planted");
     }
 
     #[test]

@@ -8,8 +8,8 @@
 //! Round: 7                   optional; the batch of newly written bugs that it belongs to
 //! Mechanism: a sentence about what the change does
 //!
-//! --- a/cluster/raft/src/lib.rs
-//! +++ b/cluster/raft/src/lib.rs
+//! --- a/cluster/store/raft/src/lib.rs
+//! +++ b/cluster/store/raft/src/lib.rs
 //! @@ -10,3 +10,2 @@
 //! ```
 //!
@@ -312,7 +312,7 @@ mod tests {
     }
 
     fn on_file(hunks: &str) -> String {
-        format!("--- a/cluster/raft/src/lib.rs\n+++ b/cluster/raft/src/lib.rs\n{hunks}")
+        format!("--- a/cluster/store/raft/src/lib.rs\n+++ b/cluster/store/raft/src/lib.rs\n{hunks}")
     }
 
     fn applied(hunks: &str, original: &str) -> Result<String, String> {
@@ -394,7 +394,7 @@ mod tests {
 
     #[test]
     fn a_patch_that_adds_or_moves_a_file_is_refused() {
-        let text = "--- /dev/null\n+++ b/cluster/raft/src/new.rs\n@@ -0,0 +1 @@\n+a\n";
+        let text = "--- /dev/null\n+++ b/cluster/store/raft/src/new.rs\n@@ -0,0 +1 @@\n+a\n";
         assert!(patch(text).is_err_and(|it| it.contains("must not add")));
     }
 }

@@ -30,7 +30,7 @@ class Protocol(NamedTuple):
 
 PROTOCOLS = [
     Protocol(
-        "cluster/cri/src/proto/*.rs",
+        "cluster/node/cri/src/proto/*.rs",
         [
             CRI,
             *(CONTAINERD + file for file in ["services/events/v1/events.proto", "services/tasks/v1/tasks.proto"]),
@@ -47,7 +47,7 @@ PROTOCOLS = [
         },
     ),
     Protocol(
-        "cluster/plugins/src/csi.rs",
+        "cluster/node/plugins/src/csi.rs",
         ["github.com/container-storage-interface/spec:csi.proto"],
         {
             "NodeInfo": "NodeGetInfoResponse",
@@ -72,7 +72,7 @@ PROTOCOLS = [
         },
     ),
     Protocol(
-        "cluster/plugins/src/devices.rs",
+        "cluster/node/plugins/src/devices.rs",
         ["k8s.io/kubelet:pkg/apis/deviceplugin/v1beta1/api.proto"],
         {
             "Options": "DevicePluginOptions",
@@ -94,9 +94,9 @@ PROTOCOLS = [
             "resource": "resource_name",
         },
     ),
-    Protocol("cluster/plugins/src/registry.rs", ["k8s.io/kubelet:pkg/apis/pluginregistration/v1/api.proto"], {"kind": "type"}),
+    Protocol("cluster/node/plugins/src/registry.rs", ["k8s.io/kubelet:pkg/apis/pluginregistration/v1/api.proto"], {"kind": "type"}),
     Protocol(
-        "cluster/etcd/src/remote/messages.rs",
+        "cluster/store/etcd/src/remote/messages.rs",
         [ETCD + "etcdserverpb/rpc.proto", ETCD + "mvccpb/kv.proto"],
         {
             "LeaseResponse": "LeaseGrantResponse",

@@ -19,7 +19,7 @@ import yaml
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 TYPES = "cluster/api/facts/types.tsv"
 RESOURCES = "cluster/api/facts/resources.tsv"
-POLICY = "cluster/rbac/facts/policy.tsv"
+POLICY = "cluster/apiserver/rbac/facts/policy.tsv"
 BEHAVIOURS = "workloads/conformance/facts/behaviours.tsv"
 CONSTANT = "cluster/api/src/release.rs"
 # Each file that names the release, with the text before its minor version.
@@ -81,7 +81,7 @@ def generate(sources: pathlib.Path, minor: int, new: pathlib.Path) -> None:
     gates_off = ",".join(name for name, is_on in gates(sources, minor).items() if not is_on)
     run("cluster/api/facts/read_types.py", sources, f"1.{minor}", "--gates-off", gates_off, "--output", new / TYPES)
     run("cluster/api/facts/read_resources.py", sources / "kubernetes/api/discovery", "--output", new / RESOURCES)
-    run("cluster/rbac/facts/read_policy.py", sources / "kubernetes", new / POLICY)
+    run("cluster/apiserver/rbac/facts/read_policy.py", sources / "kubernetes", new / POLICY)
     (new / BEHAVIOURS).write_text("".join("\t".join(row) + "\n" for row in behaviours(sources)))
     for file, before in VERSIONS.items():
         text, count = re.subn(re.escape(before) + r"\d+", f"{before}{minor}", (new / file).read_text())

@@ -140,7 +140,10 @@ fn reads(code: &str, field: &str) -> bool {
 /// Returns the code of a module such as `kubelet::pod`, in lower case and without underscores, comments and tests.
 fn source(module: &str) -> String {
     let (package, module) = module.split_once("::").unwrap_or((module, ""));
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{package}/src/{}", module.replace("::", "/")));
+    let cluster = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let groups = cluster.read_dir().unwrap().map(|entry| entry.unwrap().path()).chain([cluster]);
+    let sources = groups.map(|group| group.join(package).join("src")).find(|it| it.is_dir()).expect(package);
+    let path = sources.join(module.replace("::", "/"));
     let (mut code, mut paths) = (String::new(), vec![if path.is_dir() { path } else { path.with_extension("rs") }]);
     while let Some(path) = paths.pop() {
         if let Ok(entries) = path.read_dir() {

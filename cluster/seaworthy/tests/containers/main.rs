@@ -13,7 +13,7 @@
 mod cluster;
 mod gateway;
 mod machine;
-#[path = "../../../cri/tests/common/registry.rs"]
+#[path = "../../../node/cri/tests/common/registry.rs"]
 mod registry;
 #[path = "../kubectl/session.rs"]
 mod session;

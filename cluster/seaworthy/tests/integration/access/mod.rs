@@ -161,7 +161,7 @@ impl Row {
     }
 
     /// Returns whether this cluster differs from upstream on purpose. Upstream's controllers have their own service
-    /// accounts; here they are one user, to which `cluster/rbac/facts/seaworthy.tsv` binds their roles.
+    /// accounts; here they are one user, to which `cluster/apiserver/rbac/facts/seaworthy.tsv` binds their roles.
     fn is_exempt(&self) -> bool {
         self.user == "system:kube-controller-manager" && !self.is_allowed
     }

@@ -10,7 +10,7 @@ const COST_LIMIT: u64 = 10_000;
 /// Returns the expressions that are compared with Kubernetes, each followed by a zero byte and its `self` as JSON.
 pub fn samples() -> Vec<Vec<u8>> {
     let (mut samples, mut object) = (Vec::new(), String::new());
-    for line in include_str!("../../../../../cluster/cel/facts/cases.jsonl").lines() {
+    for line in include_str!("../../../../../cluster/apiserver/cel/facts/cases.jsonl").lines() {
         let case: Value = serde_json::from_str(line).expect("each line is JSON");
         match case["expr"].as_str() {
             Some(source) if source.contains("self") => samples.push(format!("{source}\0{object}").into()),

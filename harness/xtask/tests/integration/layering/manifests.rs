@@ -12,52 +12,52 @@ pub struct Layer {
 
 /// The table of layers. Every crate of the workspace has a row, and every row a crate.
 pub const LAYERS: &[Layer] = &[
-    Layer { folder: "cluster/commit", may_use: &[] },
-    Layer { folder: "cluster/mark", may_use: &[] },
-    Layer { folder: "cluster/remedy", may_use: &[] },
+    Layer { folder: "cluster/rt/commit", may_use: &[] },
+    Layer { folder: "cluster/rt/mark", may_use: &[] },
+    Layer { folder: "cluster/rt/remedy", may_use: &[] },
     Layer { folder: "cluster/rt", may_use: &["mark"] },
-    Layer { folder: "cluster/telemetry", may_use: &["rt"] },
-    Layer { folder: "cluster/linux", may_use: &["mark", "rt"] },
-    Layer { folder: "cluster/streams", may_use: &["rt"] },
-    Layer { folder: "cluster/raft", may_use: &["mark"] },
+    Layer { folder: "cluster/rt/telemetry", may_use: &["rt"] },
+    Layer { folder: "cluster/rt/linux", may_use: &["mark", "rt"] },
+    Layer { folder: "cluster/rt/streams", may_use: &["rt"] },
+    Layer { folder: "cluster/store/raft", may_use: &["mark"] },
     Layer { folder: "cluster/store", may_use: &["mark", "remedy", "rt", "raft"] },
     Layer { folder: "cluster/api", may_use: &["mark"] },
     Layer { folder: "cluster/client", may_use: &["mark", "rt", "telemetry", "api"] },
     Layer { folder: "cluster/cloud", may_use: &["rt"] },
-    Layer { folder: "cluster/rbac", may_use: &[] },
-    Layer { folder: "cluster/cel", may_use: &["api"] },
-    Layer { folder: "cluster/apply", may_use: &["api"] },
-    Layer { folder: "cluster/crd", may_use: &["api", "cel"] },
-    Layer { folder: "cluster/admission", may_use: &["api", "apply", "cel", "rbac"] },
+    Layer { folder: "cluster/apiserver/rbac", may_use: &[] },
+    Layer { folder: "cluster/apiserver/cel", may_use: &["api"] },
+    Layer { folder: "cluster/apiserver/apply", may_use: &["api"] },
+    Layer { folder: "cluster/apiserver/crd", may_use: &["api", "cel"] },
+    Layer { folder: "cluster/apiserver/admission", may_use: &["api", "apply", "cel", "rbac"] },
     Layer {
         folder: "cluster/apiserver",
         may_use: &["mark", "rt", "telemetry", "streams", "rbac", "api", "store", "apply", "crd", "admission"],
     },
-    Layer { folder: "cluster/controllers", may_use: &["mark", "rt", "api", "client"] },
-    Layer { folder: "cluster/scheduler", may_use: &["mark", "rt", "telemetry", "api", "client"] },
+    Layer { folder: "cluster/control/controllers", may_use: &["mark", "rt", "api", "client"] },
+    Layer { folder: "cluster/control/scheduler", may_use: &["mark", "rt", "telemetry", "api", "client"] },
     Layer {
-        folder: "cluster/cloudcontrol",
+        folder: "cluster/cloud/cloudcontrol",
         may_use: &["mark", "rt", "linux", "api", "client", "cloud", "controllers", "kubelet", "scheduler"],
     },
-    Layer { folder: "cluster/dns", may_use: &["mark", "rt", "api", "client"] },
-    Layer { folder: "cluster/proxy", may_use: &["mark", "rt", "telemetry", "linux", "api", "client"] },
-    Layer { folder: "cluster/networkpolicy", may_use: &["mark", "rt", "linux", "api", "client"] },
-    Layer { folder: "cluster/podnet", may_use: &["mark", "rt", "linux", "api", "client"] },
-    Layer { folder: "cluster/ingress", may_use: &["mark", "rt", "telemetry", "api", "client"] },
+    Layer { folder: "cluster/network/dns", may_use: &["mark", "rt", "api", "client"] },
+    Layer { folder: "cluster/network/proxy", may_use: &["mark", "rt", "telemetry", "linux", "api", "client"] },
+    Layer { folder: "cluster/network/networkpolicy", may_use: &["mark", "rt", "linux", "api", "client"] },
+    Layer { folder: "cluster/network/podnet", may_use: &["mark", "rt", "linux", "api", "client"] },
+    Layer { folder: "cluster/network/ingress", may_use: &["mark", "rt", "telemetry", "api", "client"] },
     Layer {
-        folder: "cluster/kubelet",
+        folder: "cluster/node/kubelet",
         may_use: &["mark", "rt", "telemetry", "linux", "streams", "api", "client", "grpc"],
     },
-    Layer { folder: "cluster/grpc", may_use: &["rt"] },
-    Layer { folder: "cluster/etcd", may_use: &["mark", "rt", "telemetry", "store", "grpc"] },
+    Layer { folder: "cluster/rt/grpc", may_use: &["rt"] },
+    Layer { folder: "cluster/store/etcd", may_use: &["mark", "rt", "telemetry", "store", "grpc"] },
     Layer {
-        folder: "cluster/cri",
+        folder: "cluster/node/cri",
         may_use: &["mark", "rt", "telemetry", "linux", "streams", "api", "grpc", "kubelet"],
     },
-    Layer { folder: "cluster/hollow", may_use: &["mark", "rt", "streams", "api", "client", "grpc", "kubelet"] },
-    Layer { folder: "cluster/plugins", may_use: &["rt", "api", "grpc", "kubelet"] },
+    Layer { folder: "cluster/node/hollow", may_use: &["mark", "rt", "streams", "api", "client", "grpc", "kubelet"] },
+    Layer { folder: "cluster/node/plugins", may_use: &["rt", "api", "grpc", "kubelet"] },
     Layer {
-        folder: "cluster/roles",
+        folder: "cluster/seaworthy/roles",
         may_use: &[
             "mark",
             "remedy",
@@ -83,7 +83,10 @@ pub const LAYERS: &[Layer] = &[
             "linux",
         ],
     },
-    Layer { folder: "cluster/why", may_use: &["rt", "api", "client", "admission", "controllers", "networkpolicy"] },
+    Layer {
+        folder: "cluster/seaworthy/why",
+        may_use: &["rt", "api", "client", "admission", "controllers", "networkpolicy"],
+    },
     Layer {
         folder: "cluster/seaworthy",
         may_use: &[
@@ -180,7 +183,7 @@ pub const LAYERS: &[Layer] = &[
         ],
     },
     Layer { folder: "faults", may_use: &[] },
-    Layer { folder: "harness/record", may_use: &["faults"] },
+    Layer { folder: "faults/record", may_use: &["faults"] },
     Layer { folder: "harness/checkers", may_use: &["api", "mark", "faults", "record"] },
     Layer { folder: "workloads", may_use: &["mark", "rt", "api", "client", "store", "record"] },
     Layer { folder: "workloads/scripts", may_use: &["rt", "api", "client"] },
@@ -302,6 +305,12 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "harness/xtask", may_use: &[] },
 ];
 
+/// The top-level directories. A crate depends only on those of its own directory and of earlier ones.
+const DIRECTORIES: [&str; 5] = ["cluster", "faults", "workloads", "reports", "harness"];
+
+/// An example of a user's program, which links the testbed as users do.
+const EXAMPLE: &str = "workloads/replicated";
+
 /// Crates outside cluster/ that the tests of the product may use.
 const TEST_SUPPORT: &[&str] = &["features", "mockapi", "needs", "simcloud", "simetcd", "simulator"];
 
@@ -338,6 +347,10 @@ const ONLY_RT: &[&str] = &[
 impl Layer {
     fn name(&self) -> &'static str {
         self.folder.rsplit('/').next().unwrap_or(self.folder)
+    }
+
+    fn rank(&self) -> Option<usize> {
+        DIRECTORIES.iter().position(|directory| self.folder.split('/').next() == Some(directory))
     }
 }
 
@@ -379,6 +392,9 @@ fn violations_of(it: &Crate, layer: &Layer, layers: &[Layer]) -> Vec<String> {
     for used in &it.built_from {
         if of_workspace(used).is_some() && !layer.may_use.contains(&used.as_str()) {
             wrong.push(format!("{} may not depend on {used}", it.name));
+        }
+        if it.folder != EXAMPLE && of_workspace(used).is_some_and(|other| other.rank() > layer.rank()) {
+            wrong.push(format!("{} may not depend on {used}: its top-level directory is above", it.name));
         }
         // `linux` exists to make system calls, and it is the only one of these crates without another purpose.
         let is_its_subject = it.name == "linux" && used == "rustix";
@@ -481,6 +497,14 @@ fn a_dependency_that_the_table_lacks_is_noticed() {
         crates[0].built_from.insert("store".into());
     });
     assert_eq!(wrong, ["rt may not depend on store"]);
+}
+
+#[test]
+fn a_dependency_on_a_higher_directory_is_noticed_even_if_the_table_has_it() {
+    let layers = [Layer { folder: "reports", may_use: &["hosts"] }, Layer { folder: "harness/hosts", may_use: &[] }];
+    let reports = Crate { name: "reports".into(), built_from: ["hosts".into()].into(), ..Crate::default() };
+    let wrong = violations_of(&reports, &layers[0], &layers);
+    assert_eq!(wrong, ["reports may not depend on hosts: its top-level directory is above"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! every Cargo.toml -> manifests::violations(table, crates)  -> none
-//! cluster/*/src    -> sources::violations(file, text)       -> none
+//! cluster/**/src   -> sources::violations(file, text)       -> none
 //! every *.rs       -> documentation::violations(file, text) -> none
 //! ```
 //!
@@ -28,7 +28,7 @@ fn every_crate_depends_only_on_what_its_layer_allows() {
 #[test]
 fn only_rt_touches_the_machine() {
     let files = sources::read_cluster(&root());
-    assert!(files.iter().any(|(path, _)| path == "cluster/mark/src/lib.rs"), "the sources were not read");
+    assert!(files.iter().any(|(path, _)| path == "cluster/rt/mark/src/lib.rs"), "the sources were not read");
     let violations: Vec<_> = files.iter().flat_map(|(path, text)| sources::violations(path, text)).collect();
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }

@@ -63,12 +63,12 @@ fn a_request_flows_one_way() {
 
 #[test]
 fn the_schedulers_modules_import_one_way() {
-    check("cluster/scheduler", &[]);
+    check("cluster/control/scheduler", &[]);
 }
 
 #[test]
 fn the_kubelets_modules_import_one_way() {
-    check("cluster/kubelet", &[]);
+    check("cluster/node/kubelet", &[]);
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn the_drills_modules_import_one_way() {
 
 #[test]
 fn the_programs_modules_import_one_way() {
-    check("cluster/roles", &[]);
+    check("cluster/seaworthy/roles", &[]);
     check("cluster/seaworthy", &["main.rs", "allocator.rs", "logs.rs", "resolver.rs"]);
 }
 

@@ -61,12 +61,12 @@ const ALLOWED_IN_LINUX: &[&[&str]] = &[&["std", "fs"], &["std", "process", "Comm
 
 /// The modules that handle files which pods can write. They access them through `rt::folder`.
 pub const POD_FILES: &[&str] = &[
-    "cluster/cri/src/exit.rs",
-    "cluster/cri/src/output.rs",
-    "cluster/kubelet/src/agent/upkeep/files.rs",
-    "cluster/kubelet/src/agent/upkeep/logs.rs",
-    "cluster/kubelet/src/ownership.rs",
-    "cluster/kubelet/src/volumes/files.rs",
+    "cluster/node/cri/src/exit.rs",
+    "cluster/node/cri/src/output.rs",
+    "cluster/node/kubelet/src/agent/upkeep/files.rs",
+    "cluster/node/kubelet/src/agent/upkeep/logs.rs",
+    "cluster/node/kubelet/src/ownership.rs",
+    "cluster/node/kubelet/src/volumes/files.rs",
 ];
 
 /// The items of `rt::fs`, besides its types, that those modules may use for the agent's own directories.
@@ -75,10 +75,10 @@ const BY_PATH: &[&str] = &["self", "create_dir_all", "space"];
 /// Returns the violations in `file`, a path relative to the root.
 pub fn violations(file: &str, text: &str) -> Vec<String> {
     // `commit` runs only in the compiler.
-    if file.starts_with("cluster/rt/") || file.starts_with("cluster/commit/") {
+    if file.starts_with("cluster/rt/src/") || file.starts_with("cluster/rt/commit/") {
         return Vec::new();
     }
-    let allowed: &[&[&str]] = if file.starts_with("cluster/linux/") {
+    let allowed: &[&[&str]] = if file.starts_with("cluster/rt/linux/") {
         ALLOWED_IN_LINUX
     } else if file == "cluster/seaworthy/src/main.rs" {
         &[&["std", "env"]]
@@ -368,12 +368,12 @@ fn after_quote(chars: &[char], at: usize) -> usize {
     }
 }
 
-/// Reads every Rust file under cluster/*/src, with its path relative to the root. Tests in separate directories are not
+/// Reads the Rust files of the product, with their paths relative to the root. Tests in separate directories are not
 /// product code.
 pub fn read_cluster(root: &Path) -> Vec<(String, String)> {
     let mut files = Vec::new();
-    for name in names(&root.join("cluster")) {
-        walk(root, &format!("cluster/{name}/src"), &mut files);
+    for layer in super::manifests::LAYERS.iter().filter(|layer| layer.folder.starts_with("cluster/")) {
+        walk(root, &format!("{}/src", layer.folder), &mut files);
     }
     files
 }
@@ -469,10 +469,10 @@ fn comments_and_strings_do_not_count() {
 fn linux_may_touch_files_and_start_programs_and_nothing_else() {
     let text = "use std::fs;\nuse std::process::Command;\nuse std::thread;\nuse std::time::Instant;";
     assert_eq!(
-        violations("cluster/linux/src/real.rs", text),
+        violations("cluster/rt/linux/src/real.rs", text),
         [
-            "cluster/linux/src/real.rs:3: std::thread: tasks come from rt::task",
-            "cluster/linux/src/real.rs:4: std::time::Instant: time comes from rt::time"
+            "cluster/rt/linux/src/real.rs:3: std::thread: tasks come from rt::task",
+            "cluster/rt/linux/src/real.rs:4: std::time::Instant: time comes from rt::time"
         ]
     );
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cel::{Bindings, CALL_COST_LIMIT, Environment, Field, ListType, Output, Shape};
 use serde_json::{Map, Value, json};
 
-const DIFFERENCES: &str = include_str!("../../../../workloads/differences.txt");
+const DIFFERENCES: &str = include_str!("../../../../../workloads/differences.txt");
 
 #[test]
 fn results_differ_from_upstream_only_where_recorded() {
