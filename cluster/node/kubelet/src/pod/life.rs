@@ -273,8 +273,11 @@ impl<'a> DecisionBuilder<'a> {
     pub(super) fn backoff(&self, name: &str, exit: &Exit) -> u32 {
         let ran = Duration::try_from(exit.finished_at.duration_since(exit.started_at)).unwrap_or_default();
         let redefined = self.containers.iter().any(|named| named.name() == name && self.has_new_image(*named));
+        let record = self.record.container(name);
+        // A restart of all containers has no backoff in Kubernetes. A second keeps it from becoming a busy loop.
+        let backoff_s = if record.is_reset() { record.backoff_s.min(1) } else { record.backoff_s };
         // A new image starts without backoff, as in Kubernetes.
-        if ran > BACKOFF_RESET || redefined { 0 } else { self.record.container(name).backoff_s }
+        if ran > BACKOFF_RESET || redefined { 0 } else { backoff_s }
     }
 
     /// Returns the remaining backoff after this exit.

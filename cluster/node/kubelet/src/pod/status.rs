@@ -240,7 +240,7 @@ fn container_status(life: &DecisionBuilder<'_>, named: Named<'_>) -> ContainerSt
                     status.last_state = Some(ended_state(record.id.as_ref(), &exit, scheme));
                     waiting_for(life, named, failure.kind, &failure.message)
                 }
-                None if !is_over && record.is_reset() && life.backoff_left(named.name(), &exit).is_zero() => {
+                None if !is_over && record.is_reset() => {
                     status.last_state = Some(ended_state(record.id.as_ref(), &exit, scheme));
                     waiting_state("RestartingAllContainers", None)
                 }

@@ -64,13 +64,21 @@ pub(super) fn redact(manifest: &mut Manifest) {
         "Pod" if is_live => remove(&mut object["spec"], &["nodeName"]),
         "Job" => job(object),
         "CronJob" => object.pointer_mut("/spec/jobTemplate").into_iter().for_each(metadata),
-        "HorizontalPodAutoscaler" => keep(object, "/spec", "behavior maxReplicas minReplicas scaleTargetRef"),
+        "HorizontalPodAutoscaler" => autoscaler(&mut object["spec"]),
         kind if WEBHOOKS.contains(&kind) => items_mut(object, "webhooks").for_each(webhook),
         "StatefulSet" => items_mut(&mut object["spec"], "volumeClaimTemplates").for_each(claim),
         _ => {}
     }
     object.pointer_mut(template).into_iter().for_each(pod);
     remove(object, &["status"]);
+}
+
+fn autoscaler(spec: &mut Value) {
+    keep(spec, "", "behavior maxReplicas minReplicas scaleTargetRef");
+    // Scaling to zero needs the metrics, and a drill assumes that the workload is in use.
+    if spec["minReplicas"] == 0 {
+        spec["minReplicas"] = 1.into();
+    }
 }
 
 /// Keeps only the fields, separated by spaces, of the map at a JSON pointer.

@@ -144,6 +144,16 @@ fn a_rollout_takes_the_template_of_its_deployment_and_the_size_of_its_autoscaler
 }
 
 #[test]
+fn a_workload_that_can_scale_to_zero_counts_as_in_use() {
+    let autoscaler = "{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: web}, spec: {\
+        minReplicas: 0, maxReplicas: 9, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}, metrics: [\
+        {type: External, external: {metric: {name: queue}, target: {type: Value, value: 1}}}]}}";
+    let (application, _) = load(&SOUND.replace("# object", autoscaler), "");
+    let found = application.objects.iter().find(|it| it.kind() == "HorizontalPodAutoscaler");
+    assert_eq!(found.unwrap().object["spec"]["minReplicas"], 1);
+}
+
+#[test]
 fn the_pods_of_an_operator_are_not_judged_until_the_settings_describe_them() {
     let cluster = "{apiVersion: postgresql.cnpg.io/v1, kind: Cluster, metadata: {name: db}, spec: {instances: 3}}\n\
         ---\n{apiVersion: monitoring.coreos.com/v1, kind: ServiceMonitor, metadata: {name: db}, spec: {}}\n---\n\

@@ -86,3 +86,8 @@ fn a_rule_restarts_all_containers_in_their_order() {
 fn a_sidecar_restarts_all_containers_unless_the_pod_is_complete() {
     check("Never: s.y+! a", "go exit.y=3 exit.a=137 wait.1 exit.a=0 wait.1 exit.y=3", expect![[""]]);
 }
+
+#[test]
+fn repeated_restarts_of_all_containers_pause_for_a_second() {
+    check("Never: a+!", "go exit.a=3 exit.a=3 wait.1 exit.a=3 wait.1", expect![[""]]);
+}
