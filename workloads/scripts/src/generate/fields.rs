@@ -52,7 +52,7 @@ fn pool(target: Target, ty: &Type, field: &Field) -> Option<&'static Vec<Value>>
 
 fn is_skipped(target: Target, ty: &Type, field: &Field) -> bool {
     let names = names(ty, field);
-    let mut listed = sections(target).iter().flat_map(|it| it.skip.values());
+    let mut listed = sections(target).into_iter().flat_map(|it| it.skip.values());
     field.since == Since::Off || listed.any(|fields| names.iter().any(|it| fields.contains(it)))
 }
 

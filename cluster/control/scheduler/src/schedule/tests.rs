@@ -1,10 +1,13 @@
 //! Tests of whole cycles in a short notation: messages, sampling, ties, preemption.
 
 use super::*;
+use crate::cache::Cache;
+use crate::nominated::Nominated;
 use crate::testing::{node, pod, pod_in, selector};
 use api::core::v1::Pod;
 use api::meta::v1::Time;
 use api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus};
+use client::Caches;
 use expect_test::{Expect, expect};
 use std::collections::BTreeMap;
 
