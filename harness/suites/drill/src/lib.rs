@@ -50,7 +50,8 @@ mod trials;
 mod workload;
 
 pub use outcome::{
-    Answer, Case, Change, Drill, Event, Finding, Outcome, Remedy, Severity, Subject, Timeline, Violation, Weakness,
+    Answer, Case, Change, Drill, Event, Evidence, Finding, Outcome, Remedy, Severity, Subject, Timeline, Tried,
+    Violation, Weakness,
 };
 pub use suite::run;
 pub use trials::{DEFAULT_SEEDS, Options, RunError, Trial};

@@ -123,6 +123,37 @@ pub struct Finding {
     pub case: Case,
     pub timeline: Timeline,
     pub remedy: Option<Remedy>,
+    #[serde(default)]
+    pub evidence: Evidence,
+    /// The causes whose remedies were seen to work, and the first suspect if its remedy did not.
+    #[serde(default)]
+    pub tried: Vec<Tried>,
+}
+
+/// The grounds on which a finding names its cause.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Evidence {
+    /// Its remedy removed the failure.
+    Confirmed,
+    /// The run points to it, but no remedy has tested that.
+    #[default]
+    Inferred,
+    /// It is only a suspect: the failure stayed with its remedy, and showed no other cause.
+    Unconfirmed,
+}
+
+/// A possible cause of a finding, and the result of its remedy.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Tried {
+    pub weakness: Weakness,
+    pub workload: Subject,
+    /// A clause without a full stop.
+    pub cause: String,
+    /// An imperative clause.
+    pub remedy: String,
+    /// True if the failure went away with it and the others that worked.
+    pub worked: bool,
 }
 
 /// The effect of a finding on the verdict.
@@ -166,7 +197,7 @@ pub enum Violation {
     Suspect,
 }
 
-/// The kinds of cause. If several explain the same loss, the first is reported.
+/// The kinds of cause. If several explain the same loss, the first is suspected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Weakness {

@@ -4,7 +4,7 @@ use super::wording::{effect, explain, occasion};
 use super::{Failure, failures, floor_in, group, severity};
 use crate::course::Run;
 use crate::hooks;
-use crate::outcome::{Answer, Drill, Finding, Outcome, Subject, Timeline, Unjudged, Violation, Weakness};
+use crate::outcome::{Answer, Drill, Evidence, Finding, Outcome, Subject, Timeline, Unjudged, Violation, Weakness};
 use crate::trials::{DRAIN_PAUSE, Options, RunError};
 use crate::workload::{Kind, Model, Service};
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,6 +79,8 @@ fn finding(model: &Model, group: &[Failure<'_>], seeds: usize) -> Finding {
         case: run.case.clone(),
         timeline: timeline(worst),
         remedy: None,
+        evidence: Evidence::Inferred,
+        tried: Vec::new(),
     }
 }
 

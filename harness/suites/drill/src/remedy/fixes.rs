@@ -26,9 +26,40 @@ pub(super) struct Fixes {
     spare_nodes: usize,
     /// The causes that have led to fixes, in that order, by the failure that they explain.
     causes: BTreeMap<Key, Vec<Cause>>,
+    /// The fixes that each weakness of a workload has led to.
+    by_cause: BTreeMap<(usize, Weakness), BTreeSet<Fix>>,
+}
+
+/// A possible cause of a failure, with its fixes.
+#[derive(Clone)]
+pub(super) struct Candidate {
+    pub cause: Cause,
+    pub fixes: BTreeSet<Fix>,
+    spare_nodes: usize,
+}
+
+impl Candidate {
+    /// Returns whether a cause is the same weakness of the same workload.
+    pub(super) fn is(&self, cause: &Cause) -> bool {
+        (self.cause.workload, self.cause.weakness) == (cause.workload, cause.weakness)
+    }
+
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        self.cause.workload == other.cause.workload && !self.fixes.is_disjoint(&other.fixes)
+    }
 }
 
 impl Fixes {
+    /// Returns the fixes of these candidates only.
+    pub(crate) fn of<'a>(candidates: impl IntoIterator<Item = &'a Candidate>) -> Self {
+        let mut all = Self::default();
+        for Candidate { cause, fixes, spare_nodes } in candidates {
+            all.by_workload.entry(cause.workload).or_default().extend(fixes);
+            all.spare_nodes = all.spare_nodes.max(*spare_nodes);
+        }
+        all
+    }
+
     /// Adds the fixes for failures. Returns a trial for each new one, in which it should make a difference.
     pub(crate) fn extend(&mut self, model: &Model, failures: &[Failure<'_>]) -> Vec<Trial> {
         let mut proposals = Vec::new();
@@ -41,7 +72,7 @@ impl Fixes {
         let mut lacking_room = None;
         for (failure, fix) in proposals {
             let causes = self.causes.entry(key(failure)).or_default();
-            if causes.iter().all(|it| it.weakness != failure.cause.weakness) {
+            if causes.iter().all(|it| (it.workload, it.weakness) != (failure.cause.workload, failure.cause.weakness)) {
                 causes.push(failure.cause.clone());
             }
             let fixes = self.by_workload.entry(failure.cause.workload).or_default();
@@ -53,6 +84,7 @@ impl Fixes {
                 Fix::Surge if fixes.contains(&Fix::NoSurge) => continue,
                 other => other,
             };
+            self.by_cause.entry((failure.cause.workload, failure.cause.weakness)).or_default().insert(fix);
             if fix == Fix::Nodes {
                 lacking_room.get_or_insert(&failure.run.trial);
             }
@@ -77,9 +109,27 @@ impl Fixes {
         self.by_workload.len() < before
     }
 
-    /// Returns the causes of a failure whose fixes are applied.
-    pub(crate) fn causes_of(&self, failure: &Failure<'_>) -> impl Iterator<Item = &Cause> {
-        self.causes.get(&key(failure)).into_iter().flatten().filter(|it| self.changes_workload(it.workload))
+    /// Returns the causes whose fixes are applied and may remove a failure: its own, those that showed behind it, and
+    /// the others of its workload, in that order.
+    pub(crate) fn candidates(&self, failure: &Failure<'_>) -> Vec<Candidate> {
+        let behind = self.causes.get(&key(failure)).into_iter().flatten();
+        let others = self.causes.values().flatten().filter(|it| it.workload == failure.cause.workload);
+        let is_own = |it: &&Cause| (it.workload, it.weakness) == (failure.cause.workload, failure.cause.weakness);
+        // The same weakness may have a fix for another failure, and none for this one.
+        let own = behind.clone().find(is_own).map(|_| &failure.cause);
+        let mut candidates: Vec<Candidate> = Vec::new();
+        for cause in own.into_iter().chain(behind.chain(others).filter(|it| !is_own(it))) {
+            let Some(fixes) = self.by_cause.get(&(cause.workload, cause.weakness)) else { continue };
+            let is_covered = |it: &Candidate| it.cause.workload == cause.workload && fixes.is_subset(&it.fixes);
+            if self.changes_workload(cause.workload) && !candidates.iter().any(is_covered) {
+                candidates.push(Candidate {
+                    cause: cause.clone(),
+                    fixes: fixes.clone(),
+                    spare_nodes: self.spare_nodes,
+                });
+            }
+        }
+        candidates
     }
 
     pub(crate) fn changes_workload(&self, workload: usize) -> bool {

@@ -6,10 +6,12 @@
 //! ```
 //!
 //! The fixes of all workloads are tried together, so the cost does not grow with the number of findings. Workloads
-//! that have nothing to do with any finding do not run.
+//! that have nothing to do with any finding do not run. So each attempt installs the patched application: the
+//! installed state has their pods, and to stop or to keep them costs more than a small installation.
 //!
 //! **Invariant:** no remedy adds replicas to a workload that owns data (`pods_with_data_never_get_more_replicas`).
 
+mod attribution;
 mod bystanders;
 mod data;
 mod fixes;
@@ -40,7 +42,7 @@ struct Attempt {
     runs: Vec<Run>,
 }
 
-/// Adds remedies to the findings of an outcome, which was made from these runs.
+/// Adds remedies to the findings of an outcome, which was made from these runs, and revises their causes.
 pub(crate) fn add(
     workers: Workers,
     model: &Model,
@@ -48,8 +50,11 @@ pub(crate) fn add(
     runs: &[Run],
     outcome: &mut Outcome,
 ) -> anyhow::Result<()> {
-    let found = search(workers, model, trials, runs)?;
-    let (patched, tried) = found.as_ref().map_or((model, runs), |it| (&it.model, &it.runs));
+    let bystanders = bystanders::find(model, &judge::failures(model, runs));
+    let attempt = |fixes: &Fixes, trials: &[Trial]| attempt(workers, model, fixes, &bystanders, trials);
+    let (attempts, best) = search(model, trials, runs, attempt)?;
+    let found = best.map(|it| &attempts[it]);
+    let (patched, tried) = found.map_or((model, runs), |it| (&it.model, &it.runs));
     // Expectations change no run, so judging the same runs again proves them.
     let accepted = data::accept(patched, tried);
     let mut settings = patched.settings.clone();
@@ -64,7 +69,7 @@ pub(crate) fn add(
             steps.push("accept the outages with [[expect]] (a second pod would split its data)".to_owned());
             changes.push(Change::Expect { settings: data::to_toml(expectations) });
         }
-        if let Some(Attempt { fixes, .. }) = &found {
+        if let Some(Attempt { fixes, .. }) = found {
             let (more_steps, more_changes) = fixes.remedy(model, workload);
             steps.extend(more_steps);
             changes.extend(more_changes);
@@ -72,16 +77,13 @@ pub(crate) fn add(
         if !steps.is_empty() && group.iter().all(|failure| !left.contains(&key(failure))) {
             let summary = format!("For {}, {}.", model.subject(workload), enumeration(steps));
             finding.remedy = Some(Remedy { summary, changes, runs: tried.len() });
-            let mended = found.iter().flat_map(|it| it.fixes.causes_of(&group[0]));
-            let further = mended.filter(|it| it.workload == workload && it.weakness != finding.weakness);
-            finding.details.extend(further.map(|it| format!("The remedy also removes a further cause: {}.", it.text)));
         }
     }
     let summaries = outcome.findings.iter().filter_map(|it| Some(&it.remedy.as_ref()?.summary));
     if summaries.collect::<BTreeSet<_>>().len() > 1 {
         outcome.assumptions.push("The remedies were tried together.".to_owned());
     }
-    Ok(())
+    attribution::revise(model, runs, &attempts, outcome, attempt)
 }
 
 fn enumeration(mut steps: Vec<String>) -> String {
@@ -89,15 +91,18 @@ fn enumeration(mut steps: Vec<String>) -> String {
     if steps.is_empty() { last } else { format!("{} and {last}", steps.join(", ")) }
 }
 
-/// Returns the last attempt on all trials that made nothing worse.
-fn search(workers: Workers, model: &Model, trials: &[Trial], runs: &[Run]) -> anyhow::Result<Option<Attempt>> {
+/// Returns the attempts on all trials, and the position of the last one that made nothing worse.
+fn search(
+    model: &Model,
+    trials: &[Trial],
+    runs: &[Run],
+    attempt: impl Fn(&Fixes, &[Trial]) -> anyhow::Result<Option<Attempt>>,
+) -> anyhow::Result<(Vec<Attempt>, Option<usize>)> {
     let known: BTreeSet<_> = flaws(model, runs).iter().map(key).collect();
     let mut fixes = Fixes::default();
     let mut best = None;
-    let failures = judge::failures(model, runs);
-    let bystanders = bystanders::find(model, &failures);
-    let attempt = |fixes: &Fixes, trials: &[Trial]| attempt(workers, model, fixes, &bystanders, trials);
-    let mut probes = fixes.extend(model, &failures);
+    let mut attempts = Vec::new();
+    let mut probes = fixes.extend(model, &judge::failures(model, runs));
     for _ in 0..MAX_ATTEMPTS {
         for _ in 0..MAX_PROBES {
             let Some(tried) = attempt(&fixes, &probes)? else { break };
@@ -110,13 +115,14 @@ fn search(workers: Workers, model: &Model, trials: &[Trial], runs: &[Run]) -> an
         worse.extend(judge::failures(&tried.model, &tried.runs));
         probes = fixes.extend(model, &worse);
         if harmed.is_empty() {
-            best = Some(tried);
+            best = Some(attempts.len());
         }
+        attempts.push(tried);
         if probes.is_empty() && !fixes.withdraw(harmed) {
             break;
         }
     }
-    Ok(best)
+    Ok((attempts, best))
 }
 
 /// Runs trials with the fixes. Returns `None` if there is nothing to try, or if the API server refuses a fix.

@@ -1,6 +1,6 @@
 //! Groups the findings of all workloads by their cause.
 
-use crate::outcome::{Finding, Severity, Subject, Weakness};
+use crate::outcome::{Evidence, Finding, Severity, Subject, Weakness};
 use serde::Serialize;
 
 /// The findings that have one cause. Text and page show it as one finding.
@@ -10,6 +10,8 @@ pub(super) struct Cause<'a> {
     pub weakness: Weakness,
     /// The severity of its worst finding.
     pub severity: Severity,
+    /// The evidence of its worst finding.
+    pub evidence: Evidence,
     /// Each once, the worst first.
     pub workloads: Vec<&'a Subject>,
     /// The positions of its findings in the outcome.
@@ -20,19 +22,30 @@ pub(super) struct Cause<'a> {
     pub findings: Vec<&'a Finding>,
 }
 
+impl Cause<'_> {
+    /// Returns the title, with a mark if no remedy has tested the cause.
+    pub(super) fn heading(&self) -> String {
+        format!("{}{}", self.title, if self.evidence == Evidence::Inferred { " (inferred)" } else { "" })
+    }
+}
+
 /// Returns the causes of findings that are sorted worst first, in the same order.
 pub(super) fn group(findings: &[Finding]) -> Vec<Cause<'_>> {
     let mut causes: Vec<Cause<'_>> = Vec::new();
     for (index, finding) in findings.iter().enumerate() {
-        let Finding { weakness, severity, workload, .. } = finding;
+        let Finding { weakness, severity, workload, evidence, .. } = finding;
+        let title = if *evidence == Evidence::Unconfirmed { "No confirmed cause" } else { title(*weakness) };
         // Causes without a name of their own have nothing in common across workloads.
-        let is_same =
-            |it: &Cause<'_>| it.weakness == *weakness && (*weakness != Weakness::Other || it.workloads[0] == workload);
+        let is_same = |it: &Cause<'_>| {
+            (it.weakness, it.title) == (*weakness, title)
+                && (*weakness != Weakness::Other || it.workloads[0] == workload)
+        };
         let position = causes.iter().position(is_same).unwrap_or_else(|| {
             causes.push(Cause {
-                title: title(*weakness),
+                title,
                 weakness: *weakness,
                 severity: *severity,
+                evidence: *evidence,
                 workloads: Vec::new(),
                 indices: Vec::new(),
                 findings: Vec::new(),

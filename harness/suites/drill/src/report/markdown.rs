@@ -1,7 +1,7 @@
 //! The report as Markdown, for the summary of a CI job or a comment on a pull request.
 
 use super::grid::{Cell, LEGEND, heading};
-use super::{DERIVED_NODES, Report, label_of, remedy_sentence};
+use super::{DERIVED_NODES, Report, failed_remedies, label_of, remedy_sentence};
 use crate::outcome::Severity;
 use reports::{Block, Document};
 
@@ -16,6 +16,7 @@ impl Report<'_> {
             blocks.push(Block::Title(title, cause.severity == Severity::Failure));
             let worst = cause.findings[0];
             blocks.push(Block::Text(worst.summary.clone()));
+            blocks.extend(failed_remedies(worst).map(Block::Text));
             if let Some(remedy) = &worst.remedy {
                 let changes = remedy.changes.iter().map(|change| Block::Code(self.change_text(change)));
                 blocks.push(Block::Text(remedy_sentence(remedy)));

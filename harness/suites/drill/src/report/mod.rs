@@ -9,7 +9,7 @@ mod page;
 mod text;
 
 use crate::application::{Application, Origin};
-use crate::outcome::{Answer, Change, Drill, Finding, Outcome, Remedy, Severity, Subject, Unjudged};
+use crate::outcome::{Answer, Change, Drill, Evidence, Finding, Outcome, Remedy, Severity, Subject, Unjudged};
 use campaign::Campaign;
 use causes::Cause;
 use reports::html::Tone;
@@ -23,6 +23,8 @@ const FORMAT: u32 = 1;
 
 /// The introduction of [`Application::derived_nodes`].
 const DERIVED_NODES: &str = "The nodes are derived from the input. To use your own, start a file for --settings with:";
+
+const INFERRED: &str = "The cause is inferred: no remedy has tested it.";
 
 /// The data of all reports.
 #[derive(Clone, Copy, Debug)]
@@ -187,7 +189,7 @@ impl<'a> Report<'a> {
     /// Returns the title of a cause with its workloads.
     fn cause_title(&self, cause: &Cause<'_>) -> String {
         let names: Vec<String> = cause.workloads.iter().map(|it| self.short_name(it)).collect();
-        format!("{}: {}", cause.title, names.join(", "))
+        format!("{}: {}", cause.heading(), names.join(", "))
     }
 
     fn origin(&self, subject: &Subject) -> Option<&'a Origin> {
@@ -233,6 +235,22 @@ impl<'a> Report<'a> {
             Change::Expect { settings } => format!("# Add to the file of --settings:\n{settings}"),
         }
     }
+}
+
+/// Returns a finding's details, after the sentences about its cause.
+fn details(finding: &Finding) -> Vec<String> {
+    let inferred = (finding.evidence == Evidence::Inferred).then(|| INFERRED.to_owned());
+    inferred.into_iter().chain(failed_remedies(finding)).chain(finding.details.iter().cloned()).collect()
+}
+
+/// Returns a sentence for each remedy that did not remove a finding.
+fn failed_remedies(finding: &Finding) -> impl Iterator<Item = String> {
+    finding.tried.iter().filter(|it| !it.worked).map(|it| match finding.evidence {
+        Evidence::Unconfirmed => format!("Tried without success: {}.", it.remedy),
+        Evidence::Confirmed | Evidence::Inferred => {
+            format!("Tried without success: {} (suspected: {}).", it.remedy, it.cause)
+        }
+    })
 }
 
 fn remedy_sentence(remedy: &Remedy) -> String {

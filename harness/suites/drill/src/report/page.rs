@@ -2,7 +2,7 @@
 
 use super::causes::Cause;
 use super::grid::{Cell, LEGEND, Row, heading};
-use super::{DERIVED_NODES, FIGURES, Report, figures, label_of, remedy_sentence, seconds, tone_of};
+use super::{DERIVED_NODES, FIGURES, Report, details, figures, label_of, remedy_sentence, seconds, tone_of};
 use crate::outcome::{Finding, Timeline};
 use maud::{Markup, html};
 use reports::html::{Page, Tone, pill};
@@ -98,7 +98,7 @@ impl Report<'_> {
         // A stuck drain or rollout may keep all its pods, and a chart would then show nothing.
         let has_chart = ready.iter().any(|(_, count)| count < replicas);
         html! {
-            @for detail in &finding.details { p { (detail) } }
+            @for detail in details(finding) { p { (detail) } }
             @if has_chart {
                 p.note { "Ready pods of " (self.located(&finding.subject)) ":" }
                 (chart(finding))

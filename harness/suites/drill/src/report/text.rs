@@ -2,7 +2,10 @@
 
 use super::causes::Cause;
 use super::grid::{Cell, LEGEND, heading};
-use super::{DERIVED_NODES, FIGURES, Report, counted, figures, label_of, remedy_sentence, unjudged_sentence};
+use super::{
+    DERIVED_NODES, FIGURES, Report, counted, details, failed_remedies, figures, label_of, remedy_sentence,
+    unjudged_sentence,
+};
 use crate::outcome::{Finding, Subject};
 use reports::{printable, shortened};
 use std::collections::BTreeMap;
@@ -54,7 +57,7 @@ impl Report<'_> {
 
     /// Returns all that is known about a finding.
     pub(super) fn finding_lines(&self, finding: &Finding) -> Vec<String> {
-        let mut lines = finding.details.clone();
+        let mut lines = details(finding);
         if let Some(remedy) = &finding.remedy {
             lines.push(remedy_sentence(remedy));
             for change in &remedy.changes {
@@ -76,6 +79,7 @@ impl Report<'_> {
         for (cause, number) in causes.iter().zip(1..).take(shown) {
             lines.push(self.short_title(cause, number));
             let mut description = wrapped(&cause.findings[0].summary, INDENT);
+            description.extend(failed_remedies(cause.findings[0]).flat_map(|it| wrapped(&it, INDENT)));
             if let Some(remedy) = cause.findings.iter().find_map(|it| it.remedy.as_ref()) {
                 // One remedy has all fixes of a workload.
                 description.extend(match *remedies.entry(&remedy.summary).or_insert(number) {
@@ -100,7 +104,7 @@ impl Report<'_> {
 
     /// Returns a cause's title with as many of its workloads as fit one line.
     fn short_title(&self, cause: &Cause<'_>, number: usize) -> String {
-        let mut line = format!("{number}. {} {}:", label_of(cause.severity), cause.title);
+        let mut line = format!("{number}. {} {}:", label_of(cause.severity), cause.heading());
         for (index, workload) in cause.workloads.iter().enumerate() {
             let name = self.short_name(workload);
             let rest = format!(" and {} more", cause.workloads.len() - index);

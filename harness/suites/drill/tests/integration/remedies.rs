@@ -1,7 +1,7 @@
 //! Remedies suit the workload, and work when the user applies them.
 
 use crate::runs::{SOUND, only, run, source};
-use drill::{Change, Drill, Options, Remedy, Weakness};
+use drill::{Change, Drill, Evidence, Finding, Options, Remedy, Weakness};
 use serde_json::{Value, json};
 
 /// Returns the remedy for a weakness.
@@ -134,6 +134,38 @@ fn a_cause_behind_the_first_is_named_and_other_workloads_change_no_remedy() {
     let options = Options { remedies: true, ..only(&[Drill::BadRollout]) };
     let finding = drill::run(&application, &settings, &options).unwrap().findings.remove(0);
     let summary = "For Deployment web, start each new pod before an old one stops and add a readiness probe.";
-    assert_eq!((finding.weakness, finding.remedy.unwrap().summary.as_str()), (Weakness::Strategy, summary));
-    assert!(finding.details.concat().contains("a further cause: Deployment web has no readiness probe"));
+    assert_eq!((finding.weakness, finding.remedy.as_ref().unwrap().summary.as_str()), (Weakness::Strategy, summary));
+    assert!(finding.summary.contains("starts new ones; and Deployment web has no readiness probe"), "{finding:?}");
+    assert_eq!(results(&finding), [(Weakness::Strategy, true), (Weakness::NoReadinessProbe, true)]);
+}
+
+fn results(finding: &Finding) -> Vec<(Weakness, bool)> {
+    finding.tried.iter().map(|it| (it.weakness, it.worked)).collect()
+}
+
+#[test]
+fn the_remedy_that_works_decides_the_cause() {
+    // No budget that allows a drain keeps three of three replicas.
+    let manifests = SOUND.replace("maxUnavailable: 1", "maxUnavailable: 2");
+    let settings = "expect = [{workload = 'web', min_ready = 3}]";
+    let in_drain = |remedies| {
+        let options = Options { remedies, ..only(&[Drill::NodeLoss, Drill::Drain]) };
+        let findings = run(&manifests, settings, &options).unwrap().findings;
+        findings.into_iter().find(|it| it.case.drill == Some(Drill::Drain)).unwrap()
+    };
+    let untried = in_drain(false);
+    assert_eq!((untried.weakness, untried.evidence), (Weakness::LooseBudget, Evidence::Inferred));
+    let finding = in_drain(true);
+    assert_eq!((finding.weakness, finding.evidence), (Weakness::Colocation, Evidence::Confirmed));
+    assert_eq!(results(&finding), [(Weakness::Colocation, true), (Weakness::LooseBudget, false)]);
+    assert!(!finding.summary.contains("budget web"), "{finding:?}");
+}
+
+#[test]
+fn a_cause_whose_remedy_fails_is_only_a_suspect() {
+    let settings = "start_seconds = 120\nexpect = [{workload = 'web', max_heal_seconds = 100}]";
+    let options = Options { remedies: true, target: Some("node-1".to_owned()), ..only(&[Drill::NodeLoss]) };
+    let finding = run(SOUND, settings, &options).unwrap().findings.remove(0);
+    assert_eq!((finding.evidence, results(&finding)), (Evidence::Unconfirmed, vec![(Weakness::Toleration, false)]));
+    assert!(finding.summary.contains("no cause is confirmed (suspected: pods on an unreachable"), "{finding:?}");
 }

@@ -7,7 +7,8 @@ use campaign::Campaign;
 use drill::application::{Application, Manifest, Origin, Unjudged};
 use drill::report::Report;
 use drill::{
-    Answer, Case, Change, Drill, Event, Finding, Outcome, Remedy, Severity, Subject, Timeline, Violation, Weakness,
+    Answer, Case, Change, Drill, Event, Evidence, Finding, Outcome, Remedy, Severity, Subject, Timeline, Tried,
+    Violation, Weakness,
 };
 use serde_json::{Value, json};
 use webdriver::{Browser, Folder};
@@ -53,6 +54,8 @@ fn finding(number: usize, weakness: Weakness) -> Finding {
         case: Case { drill: Some(Drill::ZoneLoss), seed: 7, target: Some("it's <script>window".into()), after: None },
         timeline: Timeline { duration_ms: 60_000, replicas: 2, ready: vec![(0, 2), (10_000, 0), (40_000, 1)], events },
         remedy: Some(Remedy { summary: MARKUP.into(), changes, runs: 3 }),
+        evidence: Evidence::Confirmed,
+        tried: Vec::new(),
     }
 }
 
@@ -101,6 +104,33 @@ fn the_grid_has_a_row_for_each_workload_with_the_outages_of_its_services() {
     let page = render(&failing(), |it| it.page());
     let (grid, _) = page.split_once("<h2>Findings").unwrap();
     assert_eq!((grid.matches("<tr><th title=").count(), grid.matches("href=\"#run-").count()), (40, 40));
+}
+
+#[test]
+fn every_report_tells_an_inferred_cause_and_a_suspect_from_a_confirmed_one() {
+    let confirmed = Finding { summary: "web fails.".into(), ..finding(0, Weakness::Colocation) };
+    let failed = Tried {
+        weakness: Weakness::Colocation,
+        workload: confirmed.workload.clone(),
+        cause: MARKUP.into(),
+        remedy: "spread the pods".into(),
+        worked: false,
+    };
+    let inferred = Finding { evidence: Evidence::Inferred, ..confirmed.clone() };
+    let suspect = Finding { evidence: Evidence::Unconfirmed, tried: vec![failed], ..confirmed.clone() };
+    let marks = ["Too many replicas", "inferred", "No confirmed cause", "Tried without success"];
+    for (finding, expected) in [
+        (confirmed, [true, false, false, false]),
+        (inferred, [true, true, false, false]),
+        (suspect, [false, false, true, true]),
+    ] {
+        let outcome = Outcome { findings: vec![finding], ..Outcome::default() };
+        let forms: [fn(&Report<'_>) -> String; 4] =
+            [|it| it.text(false), |it| it.text(true), |it| it.markdown(), |it| it.page()];
+        for text in forms.map(|form| render(&outcome, form)) {
+            assert_eq!(marks.map(|mark| text.contains(mark)), expected, "{text}");
+        }
+    }
 }
 
 #[test]
