@@ -33,14 +33,22 @@ fn a_correct_operator_passes_and_its_application_can_be_drilled() {
     needs::programs(&["python3"]);
     let folder = Folder::new("operator-correct");
     // Each kind of fault that the example can meet, without the minutes that all of its faults take.
-    let faults =
-        ["*:1:patch:Deployment/*:1", "missed:5:*", "coalesced:2:*", "read:2:*", "conflict:2:*", "cut:2:*", "gone:2:*"];
+    let faults = [
+        "*:1:patch:Deployment/*:1",
+        "missed:5:*",
+        "coalesced:2:*",
+        "read:2:*",
+        "conflict:2:*",
+        "cut:2:*",
+        "gone:2:*",
+        "closed:2:*",
+    ];
     let faults = faults.map(|pattern| format!("--fault={pattern}"));
     let flags: Vec<&str> = faults.iter().map(String::as_str).chain(["--save=boat.json", "--json"]).collect();
     let ended = run_trials(&folder, &flags, &[]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     let report: Value = serde_json::from_str(&ended.out).unwrap();
-    let kinds = "kill fail lost late throttle missed coalesced read conflict cut gone".split(' ');
+    let kinds = "kill fail lost late throttle missed coalesced read conflict cut gone closed".split(' ');
     assert_eq!(report["hits"], kinds.map(|kind| (kind, json!([1, 0]))).collect::<Value>(), "{report:#}");
     assert!(report["notes"].to_string().contains("Step 5: delete Boat dinghy"), "{report:#}");
 

@@ -270,3 +270,20 @@ fn no_process_is_left_after_an_interrupt_or_a_kill() {
         wait_until("the trial's files are removed", || !fs::exists(directory).unwrap());
     }
 }
+
+#[test]
+#[ignore = "needs python3"]
+fn a_step_that_tests_nothing_is_pointed_out() {
+    needs::programs(&["python3"]);
+    let folder = Folder::new("operator-idle-step");
+    fs::write(folder.0.join("main.py"), format!("{CLIENT}{COPIER}")).unwrap();
+    let run = |field: &str| {
+        let mut command = command(&folder, &["--fault", "kill"], &["python3", "main.py"]);
+        let patch = format!("- patch: {{apiVersion: v1, kind: ConfigMap, metadata: {{name: a}}, {field}: {{k: v}}}}\n");
+        fs::write(folder.0.join("steps.yaml"), format!("{STEPS}{patch}")).unwrap();
+        Ended::from(&command.output().unwrap())
+    };
+    assert_unusable(&run("dta"), &["step 2", "unknown field \"dta\""]);
+    let ignored = run("data");
+    assert!(ignored.out.contains("Warning: even without faults, the operator writes nothing in step 2"), "{ignored:?}");
+}

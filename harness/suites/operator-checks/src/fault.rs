@@ -15,8 +15,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Time for which `late` and `stale` hold back a watch, and `throttle` refuses requests: long enough for several
-/// reconciliations.
+/// Time for which `late` and `stale` hold back a watch, and `throttle` and `closed` refuse requests: long enough
+/// for several reconciliations.
 pub const DURATION: Duration = Duration::from_secs(3);
 
 /// Maximum number of faults of one kind at equal writes of one step. Further writes mostly repeat a status update.
@@ -72,10 +72,15 @@ pub enum Kind {
     Cut,
     /// The same as `Cut`, but the watches end with status 410, and cannot be resumed.
     Gone,
+    /// The same as `Cut`, but the watches end without an error, and requests get status 429 for a while.
+    Closed,
 }
 
 impl Kind {
-    const ALL: [Self; 12] = [
+    /// The kinds that end the operator's watches.
+    pub const OF_WATCHES: [Self; 3] = [Self::Cut, Self::Gone, Self::Closed];
+
+    const ALL: [Self; 13] = [
         Self::Kill,
         Self::Fail,
         Self::Lost,
@@ -88,6 +93,7 @@ impl Kind {
         Self::Throttle,
         Self::Cut,
         Self::Gone,
+        Self::Closed,
     ];
 
     /// Returns the first part of a fault's name.
@@ -105,6 +111,7 @@ impl Kind {
             Self::Throttle => "throttle",
             Self::Cut => "cut",
             Self::Gone => "gone",
+            Self::Closed => "closed",
         }
     }
 }
@@ -212,7 +219,7 @@ fn at_steps(targets: &Targets) -> Vec<Fault> {
         faults.extend((1..=change.old_versions.min(MAX_VERSIONS_BACK)).map(|back| fault(Kind::Stale, "list", back)));
         faults.push(fault(Kind::Missed, change.action.name(), 1));
         if change.is_watched {
-            faults.extend([Kind::Cut, Kind::Gone].map(|kind| fault(kind, change.action.name(), 1)));
+            faults.extend(Kind::OF_WATCHES.map(|kind| fault(kind, change.action.name(), 1)));
         }
         // A finalizer keeps a deleted object until the operator has seen it.
         let can_be_hidden = !(change.action == Action::Delete && change.had_finalizers);
@@ -273,6 +280,10 @@ impl Fault {
             Kind::Throttle => format!("from the operator's {write} on, its requests got status 429 for {delay} s"),
             Kind::Cut => format!("the operator's watches broke before they showed the {write}"),
             Kind::Gone => format!("the operator's watches ended with status 410 before they showed the {write}"),
+            Kind::Closed => format!(
+                "the operator's watches ended before they showed the {write}, and its requests got status 429 for \
+                 {delay} s"
+            ),
         };
         format!("In step {step}, {what}.")
     }

@@ -43,6 +43,7 @@ pub struct Trial {
 #[derive(Default)]
 struct Others<'a> {
     recovered: Vec<(&'a str, u64)>,
+    restarted: Vec<(&'a str, u32)>,
     unconfirmed: Vec<(&'a str, &'a str)>,
     not_reached: Vec<(&'a str, &'a str)>,
     starved: Vec<(&'a str, &'a str)>,
@@ -103,6 +104,7 @@ impl Results {
             "hits": hits,
             "findings": failed().filter_map(|trial| failure_json(trial, &findings)).collect::<Vec<_>>(),
             "recovered_after_s": BTreeMap::from_iter(others.recovered),
+            "exits": BTreeMap::from_iter(others.restarted),
             "not_reached": BTreeMap::from_iter(others.not_reached),
             "unconfirmed": BTreeMap::from_iter(others.unconfirmed),
             "starved": BTreeMap::from_iter(others.starved),
@@ -141,6 +143,9 @@ impl Results {
         let left_out = others.left_out.len();
         let trials = counted((self.trials.len() - left_out) as u64, "trial");
         let mut headline = format!("{verdict}: {trials} ({})", counts.join(", "));
+        if !others.restarted.is_empty() {
+            headline += &format!("; {} held only after the operator had exited", others.restarted.len());
+        }
         if left_out > 0 {
             headline += &format!("; {left_out} more left out for lack of time");
         }
@@ -172,6 +177,7 @@ impl Results {
             match &trial.verdict {
                 Verdict::Passed | Verdict::Failed(_) => {}
                 Verdict::Recovered(seconds) => others.recovered.push((name, *seconds)),
+                Verdict::Restarted(exits) => others.restarted.push((name, *exits)),
                 Verdict::Unconfirmed(failure) => others.unconfirmed.push((name, failure.summary())),
                 Verdict::NotReached(why) => others.not_reached.push((name, why)),
                 Verdict::Starved(why) => others.starved.push((name, why)),
@@ -187,11 +193,14 @@ impl Others<'_> {
     fn blocks(&self) -> Vec<Block> {
         let lines = |trials: &[(&str, &str)]| trials.iter().map(|(name, why)| format!("{name}: {why}")).collect();
         let recovered = self.recovered.iter().map(|(name, seconds)| format!("{name}: recovered after {seconds} s"));
+        let restarted =
+            self.restarted.iter().map(|(name, exits)| format!("{name}: {}", counted((*exits).into(), "exit")));
         let mut blocks = Vec::new();
         for (heading, lines) in [
             ("Trials that the machine was too busy to judge", lines(&self.starved)),
             ("Alarms that did not repeat", lines(&self.unconfirmed)),
             ("Trials that held after a long wait", recovered.collect::<Vec<_>>()),
+            ("Trials in which the operator exited, and was restarted", restarted.collect()),
             ("Faults that were not reached", lines(&self.not_reached)),
         ] {
             if !lines.is_empty() {
@@ -269,7 +278,7 @@ fn failure_json(trial: &Trial, findings: &[Finding<'_>]) -> Option<Value> {
 
 fn test_case(trial: &Trial) -> junit::Case {
     let verdict = match &trial.verdict {
-        Verdict::Passed | Verdict::Recovered(_) => junit::Verdict::Passed,
+        Verdict::Passed | Verdict::Recovered(_) | Verdict::Restarted(_) => junit::Verdict::Passed,
         Verdict::LeftOut => junit::Verdict::Skipped("left out for lack of time".to_owned()),
         Verdict::Starved(why) => {
             junit::Verdict::Error("starved".to_owned(), "the machine is too busy".to_owned(), why.clone())
@@ -350,5 +359,12 @@ mod tests {
         assert!(!report.text.contains("\u{1b}]") && !report.text.contains('\u{7}'));
         assert!(!report.page.contains("<img") && !report.junit.contains("<img"));
         assert!(report.markdown.contains("Finding 1&#58; &lt;img src=x&gt;") && report.markdown.contains("````text\n"));
+    }
+
+    #[test]
+    fn exits_of_the_operator_are_named() {
+        let report = report(vec![Verdict::Restarted(2), Verdict::Passed]);
+        assert!(report.json.contains("\"exits\": {\n"), "{}", report.json);
+        assert!(report.text.contains("; 1 held only after the operator had exited"), "{}", report.text);
     }
 }

@@ -17,6 +17,8 @@ pub enum Verdict {
     Passed,
     /// It held, but the operator took this number of seconds to recover, and was idle for long.
     Recovered(u64),
+    /// It held, but only after the operator had exited by itself this many times.
+    Restarted(u32),
     /// The time of the campaign ended before the trial could start.
     LeftOut,
     /// The machine was too busy to judge the trial, even with fewer jobs. This is what the last run saw.
@@ -79,7 +81,7 @@ impl Verdict {
 
     /// Returns whether the operator has survived the fault.
     pub fn has_held(&self) -> bool {
-        matches!(self, Self::Passed | Self::Recovered(_))
+        matches!(self, Self::Passed | Self::Recovered(_) | Self::Restarted(_))
     }
 
     /// Returns the evidence of a failed trial.
@@ -88,6 +90,7 @@ impl Verdict {
             Self::Failed(failure) => Some(failure),
             Self::Passed
             | Self::Recovered(_)
+            | Self::Restarted(_)
             | Self::LeftOut
             | Self::Starved(_)
             | Self::NotReached(_)
@@ -120,7 +123,7 @@ mod tests {
         };
         match Verdict::of_attempts(&runs.split(' ').map(attempt).collect::<Vec<_>>()) {
             None => "again".to_owned(),
-            Some(Verdict::Passed | Verdict::Recovered(_)) => "passed".to_owned(),
+            Some(Verdict::Passed | Verdict::Recovered(_) | Verdict::Restarted(_)) => "passed".to_owned(),
             Some(Verdict::LeftOut | Verdict::Starved(_)) => unreachable!("no run has this verdict"),
             Some(Verdict::NotReached(_)) => "not reached".to_owned(),
             Some(Verdict::Unconfirmed(_)) => "unconfirmed".to_owned(),

@@ -184,6 +184,12 @@ impl Calm {
         notes.extend(records.iter().find_map(|record| record.late_change.as_ref()).map(|change| {
             format!("Warning: {change} changed after the cluster seemed at rest. Raise --rest, or bugs may be missed.")
         }));
+        let tested = first.targets.changes.range(self.setup.first_tested_step..);
+        let edits = tested.filter(|(_, change)| change.action != Action::Delete).map(|(step, _)| *step);
+        for step in edits.filter(|step| first.targets.writes.iter().all(|write| write.step != *step)) {
+            let step = self.setup.describe(step);
+            notes.push(format!("Warning: even without faults, the operator writes nothing in {step}."));
+        }
         let unused = self.setup.ignore.iter().filter(|rule| !self.model.titles().any(|title| rule.names(title)));
         notes.extend(unused.map(|rule| format!("Warning: --ignore {rule} matches no object of the calm runs.")));
         notes.extend(first.refusals.iter().map(|refusal| format!("Skipped: {refusal}")));

@@ -93,7 +93,11 @@ impl Trials<'_> {
         let is_open_to_doubt = |trial: &Trial| match trial.verdict {
             Verdict::Failed(_) | Verdict::Unconfirmed(_) => true,
             Verdict::NotReached(_) => !is_late,
-            Verdict::Passed | Verdict::Recovered(_) | Verdict::LeftOut | Verdict::Starved(_) => false,
+            Verdict::Passed
+            | Verdict::Recovered(_)
+            | Verdict::Restarted(_)
+            | Verdict::LeftOut
+            | Verdict::Starved(_) => false,
         };
         if campaign::is_interrupted() || !self.calm.results.trials.iter().any(is_open_to_doubt) {
             return Ok(Vec::new());
@@ -104,7 +108,11 @@ impl Trials<'_> {
                 failure.differences.iter().any(|found| noise.iter().any(|it| it.cause() == found.cause()))
             }
             Verdict::NotReached(_) => !is_late && !noise.is_empty(),
-            Verdict::Passed | Verdict::Recovered(_) | Verdict::LeftOut | Verdict::Starved(_) => false,
+            Verdict::Passed
+            | Verdict::Recovered(_)
+            | Verdict::Restarted(_)
+            | Verdict::LeftOut
+            | Verdict::Starved(_) => false,
         };
         let affected = self.calm.results.trials.extract_if(.., is_affected);
         Ok(affected.map(|trial| serde_json::from_value(trial.case)).collect::<Result<_, _>>()?)

@@ -30,6 +30,7 @@ pub enum Held {
 #[derive(Clone, Copy)]
 pub enum End {
     Broken,
+    Closed,
     /// With status 410, which later watches from before this revision get too.
     Compacted(i64),
 }
@@ -45,11 +46,19 @@ impl Proxy {
         Arc::strong_count(&self.open_watches) > 1
     }
 
-    /// Injects [`Kind::Cut`] or [`Kind::Gone`]. The events that were held back are lost.
+    /// Injects one of [`Kind::OF_WATCHES`]. The events that were held back are lost.
     pub fn end_watches(&self, kind: Kind) {
         self.inject();
         let revision = self.mirror().update();
-        self.end.set(Some(if kind == Kind::Gone { End::Compacted(revision) } else { End::Broken }));
+        let end = if kind == Kind::Closed {
+            self.throttle();
+            End::Closed
+        } else if kind == Kind::Gone {
+            End::Compacted(revision)
+        } else {
+            End::Broken
+        };
+        self.end.set(Some(end));
         self.hold(Held::None);
     }
 
@@ -61,14 +70,17 @@ impl Proxy {
             Some(End::Compacted(revision)) if target.resumed_version().is_some_and(|it| it < revision) => {
                 full(expired_event(revision, is_protobuf))
             }
-            Some(End::Broken | End::Compacted(_)) => StreamBody::new(self.holdable(body, kind)).boxed_unsync(),
+            Some(End::Broken | End::Closed | End::Compacted(_)) => {
+                StreamBody::new(self.holdable(body, kind)).boxed_unsync()
+            }
             None => {
                 let end = self.end.clone();
                 let last = stream::once(async move {
-                    end.get().map(|end| match end {
-                        End::Broken => Err(io::ErrorKind::ConnectionReset.into()),
-                        End::Compacted(revision) => Ok(Frame::data(expired_event(revision, is_protobuf))),
-                    })
+                    match end.get()? {
+                        End::Broken => Some(Err(io::ErrorKind::ConnectionReset.into())),
+                        End::Closed => None,
+                        End::Compacted(revision) => Some(Ok(Frame::data(expired_event(revision, is_protobuf)))),
+                    }
                 });
                 let frames = self.holdable(body, kind).take_until(until(self.end.clone(), Option::is_some));
                 StreamBody::new(frames.chain(last.filter_map(ready))).boxed_unsync()

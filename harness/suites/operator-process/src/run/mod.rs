@@ -113,7 +113,7 @@ impl Run {
                 self.proxy.hold(Held::All);
                 self.proxy.inject();
             }
-            let ending = [Kind::Cut, Kind::Gone].into_iter().find(|kind| self.has_fault(*kind, number));
+            let ending = Kind::OF_WATCHES.into_iter().find(|kind| self.has_fault(*kind, number));
             if ending.is_some() {
                 self.proxy.hold(Held::All);
             }
@@ -167,13 +167,17 @@ impl Run {
         let mut first_seen = None;
         let problem = loop {
             let request = step.request(self.proxy.mirror().kinds(), &self.setup.namespace);
-            let Some((request, title)) = request else {
+            let Some((mut request, title)) = request else {
                 if self.load.has_passed(begun, self.setup.rest * 2) {
                     break format!("{} is not built in; pass its definition with -f", step.type_name());
                 }
                 self.tick().await?;
                 continue;
             };
+            // A misspelt field would be dropped, and the step would test nothing.
+            if step.action != Action::Delete {
+                request.path += "?fieldValidation=Strict";
+            }
             let is_repeated = first_seen.is_some();
             let before = first_seen.get_or_insert_with(|| self.proxy.mirror().find(&title).cloned()).as_ref();
             let result = cluster::send(&self.cluster.admin, &request).await;

@@ -50,6 +50,7 @@ impl Run {
         self.record.missing_rights = self.proxy.traffic().missing_rights.clone();
         let differences = match result.and_then(|()| self.check_reaction()) {
             Ok(()) if self.trial.is_none() => return Ok(Outcome::Calm(Box::new(self.record))),
+            Ok(()) if self.exits > 0 => return Ok(Outcome::Judged(Verdict::Restarted(self.exits))),
             Ok(()) => {
                 let verdict = self.slow_recovery.map_or(Verdict::Passed, |time| Verdict::Recovered(time.as_secs()));
                 return Ok(Outcome::Judged(verdict));
