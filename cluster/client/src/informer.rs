@@ -21,7 +21,7 @@ use crate::client::Client;
 use crate::codec::{self, Codec};
 use crate::error::Error;
 use crate::held::Erased;
-use crate::journal::{self, Journal, Journals};
+use crate::journal::{Journal, Journals};
 use crate::known::{Known, Tally};
 use crate::options::{ListOptions, WatchOptions};
 use crate::watch::Events;
@@ -525,7 +525,13 @@ impl Informer {
 
     async fn run(mut self, progress: Progress) {
         let _fallback = self.client.journals.clone().map(|journals| {
-            let fallback = start_from_journal(journals, self.codec.clone(), self.shared.clone());
+            let codec = self.codec.clone();
+            let shared = self.shared.clone();
+            let fallback = async move {
+                if journals.fill(&codec, &shared.known).await {
+                    shared.changed.notify_waiters();
+                }
+            };
             rt::task::spawn("journal", fallback).abort_on_drop()
         });
         loop {
@@ -558,7 +564,7 @@ impl Informer {
 
     async fn list_once(&mut self) -> Result<(), Error> {
         let list = self.list().await?;
-        let is_accepted = self.is_ahead || list.resource_version >= self.shared.known().revision(&self.codec.resource);
+        let is_accepted = self.shared.known().accepts(&self.codec.resource, &list, self.is_ahead);
         if let Some(journal) = self.journal.as_mut().filter(|_| is_accepted) {
             journal.replace(&list.items, list.resource_version).await;
         }
@@ -728,27 +734,6 @@ impl Informer {
     async fn pause(&mut self) {
         rt::time::sleep(self.backoff.next(&mut self.random)).await;
     }
-}
-
-/// Fills a cache from its journal, unless the first list arrives in time.
-async fn start_from_journal(journals: Arc<Journals>, codec: Arc<Codec>, shared: Arc<InformerState>) {
-    rt::time::sleep(journals.patience).await;
-    if shared.known().is_synced(&codec.resource) {
-        return;
-    }
-    let path = journals.path(&codec.resource.plural);
-    let Some(content) = journal::read(&path).await else { return };
-    let mut known = shared.known();
-    if known.is_synced(&codec.resource) {
-        return;
-    }
-    if journal::replay(&content, &codec, &mut known).is_none() {
-        return tracing::warn!(path, "the last known objects are damaged; waiting for an API server");
-    }
-    drop(known);
-    sometimes!("a cache starts from its journal");
-    tracing::info!(kind = %codec.resource.kind, "using the last known objects until an API server responds");
-    shared.changed.notify_waiters();
 }
 
 fn lag_timeout() -> Duration {

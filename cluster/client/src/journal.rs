@@ -16,10 +16,11 @@ use crate::codec::Codec;
 use crate::held::Erased;
 use crate::known::Known;
 use crate::wire::WatchEvent;
-use rt::fs;
+use mark::sometimes;
 use rt::time::Instant;
+use rt::{fs, lock};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use telemetry::Attempts;
 
@@ -44,6 +45,28 @@ pub struct Journals {
 impl Journals {
     pub(crate) fn path(&self, plural: &str) -> String {
         format!("{}-{plural}", self.prefix)
+    }
+
+    /// Fills a cache from its journal, unless the first list arrives in time. Returns whether it did.
+    pub(crate) async fn fill(&self, codec: &Codec, known: &Mutex<Known>) -> bool {
+        rt::time::sleep(self.patience).await;
+        if lock(known).is_synced(&codec.resource) {
+            return false;
+        }
+        let path = self.path(&codec.resource.plural);
+        let Some(content) = read(&path).await else { return false };
+        let mut known = lock(known);
+        if known.is_synced(&codec.resource) {
+            return false;
+        }
+        if replay(&content, codec, &mut known).is_none() {
+            tracing::warn!(path, "the last known objects are damaged; waiting for an API server");
+            return false;
+        }
+        drop(known);
+        sometimes!("a cache starts from its journal");
+        tracing::info!(kind = %codec.resource.kind, "using the last known objects until an API server responds");
+        true
     }
 }
 
@@ -111,7 +134,7 @@ impl Journal {
 }
 
 /// Returns the content of a journal, or `None` if there is none.
-pub(crate) async fn read(path: &str) -> Option<Vec<u8>> {
+async fn read(path: &str) -> Option<Vec<u8>> {
     match fs::read(path, MAX_BYTES).await {
         Ok(content) => Some(content),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -123,7 +146,7 @@ pub(crate) async fn read(path: &str) -> Option<Vec<u8>> {
 }
 
 /// Fills an empty cache from the content of a journal. Returns `None`, and changes nothing, if the content is damaged.
-pub(crate) fn replay(content: &[u8], codec: &Codec, known: &mut Known) -> Option<()> {
+fn replay(content: &[u8], codec: &Codec, known: &mut Known) -> Option<()> {
     // A line without its end was never acted on.
     let mut lines = content.split_inclusive(|byte| *byte == b'\n').filter_map(|line| line.strip_suffix(b"\n"));
     let list = codec.list(lines.next()?).ok()?;

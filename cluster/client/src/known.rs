@@ -122,6 +122,11 @@ impl Known {
         self.revision(resource) - i64::from(!complete)
     }
 
+    /// Returns whether a list may replace the cache. Only a consistent one may be older than the cache.
+    pub(crate) fn accepts(&self, resource: &Resource, list: &List<Erased>, is_consistent: bool) -> bool {
+        list.resource_version >= self.not_before && (is_consistent || list.resource_version >= self.revision(resource))
+    }
+
     /// Returns whether a list proves that the cluster was rolled back, and lets [`Self::replace`] accept it if so. An
     /// older list proves this only if it is consistent, because any other may come from a lagging server.
     pub(crate) fn rewind(&mut self, resource: &Resource, list: &List<Erased>, is_consistent: bool) -> bool {
@@ -132,7 +137,7 @@ impl Known {
                 cached.is_some_and(|cached| revision_of(cached.version()) > revision_of(listed.version()))
             });
         }
-        let is_proven = is_consistent && list.resource_version >= self.not_before;
+        let is_proven = self.accepts(resource, list, is_consistent);
         if is_proven {
             self.caches.objects_mut(&kind.codec).rewind(list.resource_version);
         }
