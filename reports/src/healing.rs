@@ -63,6 +63,10 @@ impl Healing {
         *self.outages.entry(recovery).or_default().entry(ns).or_default() += times;
     }
 
+    pub(crate) fn is_harmless(&self) -> bool {
+        self.outages.is_empty() && self.unfinished == 0
+    }
+
     /// Describes each kind of recovery with its median time, and its longest in parentheses.
     pub(crate) fn describe(&self) -> String {
         let describe = |(recovery, durations): (&Recovery, &BTreeMap<Ns, u64>)| {

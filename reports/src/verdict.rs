@@ -289,17 +289,22 @@ impl Summary {
 
     fn healing_lines(&self) -> Vec<String> {
         let head = (!self.healing.is_empty()).then(|| row(BOLD, "Time to heal", "faults", "median (longest)"));
-        let families = self.families().into_iter();
-        let rows = families.flat_map(|(name, it)| {
+        let (harmless, others): (Vec<_>, Vec<_>) = self.families().into_iter().partition(|(_, it)| it.is_harmless());
+        let harmless = harmless.first().map(|(_, first)| {
+            let names = Vec::from_iter(harmless.iter().map(|(name, _)| name.as_str())).join("; ");
+            ("others", harmless.iter().map(|(_, it)| it.faults).sum(), format!("{}: {names}", first.describe()))
+        });
+        let families = others.into_iter().map(|(name, it)| (name.as_str(), it.faults, it.describe())).chain(harmless);
+        let rows = families.flat_map(|(name, faults, description)| {
             let mut lines: Vec<String> = Vec::new();
-            for recovery in it.describe().split("; ") {
+            for recovery in description.split("; ") {
                 match lines.last_mut() {
                     Some(line) if line.len() + recovery.len() + 2 <= TEXT_COLUMNS => *line += &format!("; {recovery}"),
                     Some(_) | None => lines.push(recovery.to_owned()),
                 }
             }
             let heads =
-                [(format!("  {name}"), it.faults.to_string())].into_iter().chain(std::iter::repeat(<_>::default()));
+                [(format!("  {name}"), faults.to_string())].into_iter().chain(std::iter::repeat(<_>::default()));
             heads.zip(lines).map(|((name, faults), text)| row("", &name, &faults, &text))
         });
         head.into_iter().chain(rows).chain(self.unfinished().map(|text| line("", &format!("  {text}")))).collect()
@@ -387,7 +392,7 @@ mod tests {
               lost nodes            3  pods ran elsewhere after 71 s (79 s)
               processes             6  new store leader after 1.5 s (9.0 s)
               containers            2  not healed
-              disks                 3  no outage measured
+              others                3  no outage measured: disks
               Outages that outlasted their trial and are not in these times: 2"#]]
         .assert_eq(&text(&summary));
         assert_eq!(text(&Summary::default()), "No trial was run");

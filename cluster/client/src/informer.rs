@@ -12,7 +12,7 @@
 //! last received data. Such a server may run on an older copy of the data, and have reached the informer's version
 //! through other changes.
 //!
-//! With [`Journals`], a cache that gets no first list is filled from that of the previous process.
+//! With [`Journals`](crate::Journals), a cache that gets no first list is filled from that of the previous process.
 
 use crate::backoff::Backoff;
 use crate::cache::Caches;
@@ -21,7 +21,7 @@ use crate::client::Client;
 use crate::codec::{self, Codec};
 use crate::error::Error;
 use crate::held::Erased;
-use crate::journal::{Journal, Journals};
+use crate::journal::Journal;
 use crate::known::{Known, Tally};
 use crate::options::{ListOptions, WatchOptions};
 use crate::watch::Events;

@@ -612,7 +612,6 @@ fn services_are_checked() {
     check(
         create(&object),
         expect![[r#"
-            metadata.name: Invalid value: "1a": a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')
             spec.ports[0].name: Required value
             spec.ports[1].protocol: Unsupported value: "X": supported values: "SCTP", "TCP", "UDP"
             spec.ports[2].name: Duplicate value: "a"

@@ -389,6 +389,7 @@ mod tests {
             missed:3:delete:Boat/a:1
             cut:3:delete:Boat/a:1
             gone:3:delete:Boat/a:1
+            closed:3:delete:Boat/a:1
             missed:4:create:Boat/a:1
         "#]]
         .assert_eq(&names(&list(&[&Targets { changes, ..Targets::default() }], &Model::default())));

@@ -178,102 +178,103 @@ fn workloads_get_upstreams_defaults() {
     check_defaults(
         &[&apps[..], &batch, &[("", "PodTemplate")]].concat(),
         expect![[r#"
-        StatefulSet:
-        metadata.generation: 1
-        spec.persistentVolumeClaimRetentionPolicy.whenDeleted: "Retain"
-        spec.persistentVolumeClaimRetentionPolicy.whenScaled: "Retain"
-        spec.podManagementPolicy: "OrderedReady"
-        spec.replicas: 1
-        spec.revisionHistoryLimit: 10
-        spec.template.spec.containers[0].imagePullPolicy: "IfNotPresent"
-        spec.template.spec.containers[0].resources: {}
-        spec.template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
-        spec.template.spec.containers[0].terminationMessagePolicy: "File"
-        spec.template.spec.dnsPolicy: "ClusterFirst"
-        spec.template.spec.restartPolicy: "Always"
-        spec.template.spec.schedulerName: "default-scheduler"
-        spec.template.spec.securityContext: {}
-        spec.template.spec.terminationGracePeriodSeconds: 30
-        spec.updateStrategy.rollingUpdate.partition: 0
-        spec.updateStrategy.type: "RollingUpdate"
-        status.availableReplicas: 0
-        status.replicas: 0
-        DaemonSet:
-        metadata.annotations.deprecated.daemonset.template.generation: "1"
-        metadata.generation: 1
-        spec.revisionHistoryLimit: 10
-        spec.template.spec.containers[0].imagePullPolicy: "IfNotPresent"
-        spec.template.spec.containers[0].resources: {}
-        spec.template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
-        spec.template.spec.containers[0].terminationMessagePolicy: "File"
-        spec.template.spec.dnsPolicy: "ClusterFirst"
-        spec.template.spec.restartPolicy: "Always"
-        spec.template.spec.schedulerName: "default-scheduler"
-        spec.template.spec.securityContext: {}
-        spec.template.spec.terminationGracePeriodSeconds: 30
-        spec.updateStrategy.rollingUpdate.maxSurge: 0
-        spec.updateStrategy.rollingUpdate.maxUnavailable: 1
-        spec.updateStrategy.type: "RollingUpdate"
-        status.currentNumberScheduled: 0
-        status.desiredNumberScheduled: 0
-        status.numberMisscheduled: 0
-        status.numberReady: 0
-        ControllerRevision:
-        Job:
-        metadata.generation: 1
-        metadata.labels.app: "a"
-        metadata.labels.batch.kubernetes.io/controller-uid: "u1"
-        metadata.labels.batch.kubernetes.io/job-name: "a"
-        metadata.labels.controller-uid: "u1"
-        metadata.labels.job-name: "a"
-        spec.backoffLimit: 6
-        spec.completionMode: "NonIndexed"
-        spec.completions: 1
-        spec.manualSelector: false
-        spec.parallelism: 1
-        spec.podReplacementPolicy: "TerminatingOrFailed"
-        spec.selector.matchLabels.batch.kubernetes.io/controller-uid: "u1"
-        spec.suspend: false
-        spec.template.metadata.labels.batch.kubernetes.io/controller-uid: "u1"
-        spec.template.metadata.labels.batch.kubernetes.io/job-name: "a"
-        spec.template.metadata.labels.controller-uid: "u1"
-        spec.template.metadata.labels.job-name: "a"
-        spec.template.spec.containers[0].imagePullPolicy: "IfNotPresent"
-        spec.template.spec.containers[0].resources: {}
-        spec.template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
-        spec.template.spec.containers[0].terminationMessagePolicy: "File"
-        spec.template.spec.dnsPolicy: "ClusterFirst"
-        spec.template.spec.schedulerName: "default-scheduler"
-        spec.template.spec.securityContext: {}
-        spec.template.spec.terminationGracePeriodSeconds: 30
-        status: {}
-        CronJob:
-        metadata.generation: 1
-        spec.concurrencyPolicy: "Allow"
-        spec.failedJobsHistoryLimit: 1
-        spec.jobTemplate.metadata: {}
-        spec.jobTemplate.spec.template.spec.containers[0].imagePullPolicy: "IfNotPresent"
-        spec.jobTemplate.spec.template.spec.containers[0].resources: {}
-        spec.jobTemplate.spec.template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
-        spec.jobTemplate.spec.template.spec.containers[0].terminationMessagePolicy: "File"
-        spec.jobTemplate.spec.template.spec.dnsPolicy: "ClusterFirst"
-        spec.jobTemplate.spec.template.spec.schedulerName: "default-scheduler"
-        spec.jobTemplate.spec.template.spec.securityContext: {}
-        spec.jobTemplate.spec.template.spec.terminationGracePeriodSeconds: 30
-        spec.successfulJobsHistoryLimit: 3
-        spec.suspend: false
-        status: {}
-        PodTemplate:
-        metadata.generation: 1
-        template.spec.containers[0].imagePullPolicy: "IfNotPresent"
-        template.spec.containers[0].resources: {}
-        template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
-        template.spec.containers[0].terminationMessagePolicy: "File"
-        template.spec.dnsPolicy: "ClusterFirst"
-        template.spec.restartPolicy: "Always"
-        template.spec.schedulerName: "default-scheduler"
-        template.spec.securityContext: {}
-        template.spec.terminationGracePeriodSeconds: 30"#]],
+            StatefulSet:
+            metadata.generation: 1
+            spec.persistentVolumeClaimRetentionPolicy.whenDeleted: "Retain"
+            spec.persistentVolumeClaimRetentionPolicy.whenScaled: "Retain"
+            spec.podManagementPolicy: "OrderedReady"
+            spec.replicas: 1
+            spec.revisionHistoryLimit: 10
+            spec.template.spec.containers[0].imagePullPolicy: "IfNotPresent"
+            spec.template.spec.containers[0].resources: {}
+            spec.template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
+            spec.template.spec.containers[0].terminationMessagePolicy: "File"
+            spec.template.spec.dnsPolicy: "ClusterFirst"
+            spec.template.spec.restartPolicy: "Always"
+            spec.template.spec.schedulerName: "default-scheduler"
+            spec.template.spec.securityContext: {}
+            spec.template.spec.terminationGracePeriodSeconds: 30
+            spec.updateStrategy.rollingUpdate.maxUnavailable: 1
+            spec.updateStrategy.rollingUpdate.partition: 0
+            spec.updateStrategy.type: "RollingUpdate"
+            status.availableReplicas: 0
+            status.replicas: 0
+            DaemonSet:
+            metadata.annotations.deprecated.daemonset.template.generation: "1"
+            metadata.generation: 1
+            spec.revisionHistoryLimit: 10
+            spec.template.spec.containers[0].imagePullPolicy: "IfNotPresent"
+            spec.template.spec.containers[0].resources: {}
+            spec.template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
+            spec.template.spec.containers[0].terminationMessagePolicy: "File"
+            spec.template.spec.dnsPolicy: "ClusterFirst"
+            spec.template.spec.restartPolicy: "Always"
+            spec.template.spec.schedulerName: "default-scheduler"
+            spec.template.spec.securityContext: {}
+            spec.template.spec.terminationGracePeriodSeconds: 30
+            spec.updateStrategy.rollingUpdate.maxSurge: 0
+            spec.updateStrategy.rollingUpdate.maxUnavailable: 1
+            spec.updateStrategy.type: "RollingUpdate"
+            status.currentNumberScheduled: 0
+            status.desiredNumberScheduled: 0
+            status.numberMisscheduled: 0
+            status.numberReady: 0
+            ControllerRevision:
+            Job:
+            metadata.generation: 1
+            metadata.labels.app: "a"
+            metadata.labels.batch.kubernetes.io/controller-uid: "u1"
+            metadata.labels.batch.kubernetes.io/job-name: "a"
+            metadata.labels.controller-uid: "u1"
+            metadata.labels.job-name: "a"
+            spec.backoffLimit: 6
+            spec.completionMode: "NonIndexed"
+            spec.completions: 1
+            spec.manualSelector: false
+            spec.parallelism: 1
+            spec.podReplacementPolicy: "TerminatingOrFailed"
+            spec.selector.matchLabels.batch.kubernetes.io/controller-uid: "u1"
+            spec.suspend: false
+            spec.template.metadata.labels.batch.kubernetes.io/controller-uid: "u1"
+            spec.template.metadata.labels.batch.kubernetes.io/job-name: "a"
+            spec.template.metadata.labels.controller-uid: "u1"
+            spec.template.metadata.labels.job-name: "a"
+            spec.template.spec.containers[0].imagePullPolicy: "IfNotPresent"
+            spec.template.spec.containers[0].resources: {}
+            spec.template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
+            spec.template.spec.containers[0].terminationMessagePolicy: "File"
+            spec.template.spec.dnsPolicy: "ClusterFirst"
+            spec.template.spec.schedulerName: "default-scheduler"
+            spec.template.spec.securityContext: {}
+            spec.template.spec.terminationGracePeriodSeconds: 30
+            status: {}
+            CronJob:
+            metadata.generation: 1
+            spec.concurrencyPolicy: "Allow"
+            spec.failedJobsHistoryLimit: 1
+            spec.jobTemplate.metadata: {}
+            spec.jobTemplate.spec.template.spec.containers[0].imagePullPolicy: "IfNotPresent"
+            spec.jobTemplate.spec.template.spec.containers[0].resources: {}
+            spec.jobTemplate.spec.template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
+            spec.jobTemplate.spec.template.spec.containers[0].terminationMessagePolicy: "File"
+            spec.jobTemplate.spec.template.spec.dnsPolicy: "ClusterFirst"
+            spec.jobTemplate.spec.template.spec.schedulerName: "default-scheduler"
+            spec.jobTemplate.spec.template.spec.securityContext: {}
+            spec.jobTemplate.spec.template.spec.terminationGracePeriodSeconds: 30
+            spec.successfulJobsHistoryLimit: 3
+            spec.suspend: false
+            status: {}
+            PodTemplate:
+            metadata.generation: 1
+            template.spec.containers[0].imagePullPolicy: "IfNotPresent"
+            template.spec.containers[0].resources: {}
+            template.spec.containers[0].terminationMessagePath: "/dev/termination-log"
+            template.spec.containers[0].terminationMessagePolicy: "File"
+            template.spec.dnsPolicy: "ClusterFirst"
+            template.spec.restartPolicy: "Always"
+            template.spec.schedulerName: "default-scheduler"
+            template.spec.securityContext: {}
+            template.spec.terminationGracePeriodSeconds: 30"#]],
     );
 }
 
@@ -314,6 +315,7 @@ fn other_kinds_get_upstreams_defaults() {
             ServiceCIDR:
             status: {}
             HorizontalPodAutoscaler:
+            metadata.generation: 1
             spec.behavior.scaleDown.policies[0].periodSeconds: 15
             spec.behavior.scaleDown.policies[0].type: "Percent"
             spec.behavior.scaleDown.policies[0].value: 100
@@ -347,6 +349,7 @@ fn other_kinds_get_upstreams_defaults() {
             spec.attachRequired: true
             spec.fsGroupPolicy: "ReadWriteOnceWithFSType"
             spec.podInfoOnMount: false
+            spec.preventPodSchedulingIfMissing: false
             spec.requiresRepublish: false
             spec.seLinuxMount: false
             spec.storageCapacity: false
@@ -357,6 +360,13 @@ fn other_kinds_get_upstreams_defaults() {
             status.attached: false
             VolumeAttributesClass:
             CertificateSigningRequest:
+            status: {}
+            ClusterTrustBundle:
+            PodCertificateRequest:
+            spec.maxExpirationSeconds: 86400
+            spec.nodeUID: ""
+            spec.podUID: ""
+            spec.serviceAccountUID: ""
             status: {}
             FlowSchema:
             metadata.generation: 1
@@ -389,6 +399,13 @@ fn other_kinds_get_upstreams_defaults() {
             webhooks[0].objectSelector: {}
             webhooks[0].rules[0].scope: "*"
             webhooks[0].timeoutSeconds: 10
+            MutatingAdmissionPolicy:
+            metadata.generation: 1
+            spec.failurePolicy: "Fail"
+            spec.matchConstraints.matchPolicy: "Equivalent"
+            spec.matchConstraints.namespaceSelector: {}
+            spec.matchConstraints.objectSelector: {}
+            spec.matchConstraints.resourceRules[0].scope: "*"
             ValidatingAdmissionPolicy:
             metadata.generation: 1
             spec.failurePolicy: "Fail"
@@ -397,11 +414,16 @@ fn other_kinds_get_upstreams_defaults() {
             spec.matchConstraints.objectSelector: {}
             spec.matchConstraints.resourceRules[0].scope: "*"
             status: {}
+            MutatingAdmissionPolicyBinding:
+            metadata.generation: 1
             ValidatingAdmissionPolicyBinding:
             metadata.generation: 1
             DeviceClass:
             metadata.generation: 1
             spec: {}
+            DeviceTaintRule:
+            metadata.generation: 1
+            status: {}
             ResourceClaim:
             spec.devices.requests[0].exactly.allocationMode: "ExactCount"
             spec.devices.requests[0].exactly.count: 1
@@ -412,6 +434,9 @@ fn other_kinds_get_upstreams_defaults() {
             spec.spec.devices.requests[0].exactly.count: 1
             ResourceSlice:
             metadata.generation: 1
+            StorageVersionMigration:
+            spec.resource.group: ""
+            status: {}
             CustomResourceDefinition:
             metadata.generation: 1
             status.acceptedNames.kind: ""
@@ -1121,16 +1146,22 @@ fn table_rows_match_upstream() {
         VolumeAttachment: Name="a" Attacher="a.io" PV="v" Node="n" Attached=false Age="60s"
         VolumeAttributesClass: Name="a" DriverName="a.io" Age="60s"
         CertificateSigningRequest: Name="a" Age="60s" SignerName="a.io/signer" Requestor="" RequestedDuration="<none>" Condition="Approved,Issued"
+        ClusterTrustBundle: Name="a" SignerName="<none>"
+        PodCertificateRequest: Name="a" PodName="p" ServiceAccountName="s" NodeName="n" SignerName="a.io/signer" State="Pending"
         FlowSchema: Name="a" PriorityLevel="p" MatchingPrecedence=1000 DistinguisherMethod="<none>" Age="60s" MissingPL="?"
         PriorityLevelConfiguration: Name="a" Type="Limited" NominalConcurrencyShares=30 Queues=64 HandSize=8 QueueLengthLimit=50 Age="60s"
         MutatingWebhookConfiguration: Name="a" Webhooks=1 Age="60s"
         ValidatingWebhookConfiguration: Name="a" Webhooks=1 Age="60s"
+        MutatingAdmissionPolicy: Name="a" Mutations=1 ParamKind="<unset>" Age="60s"
         ValidatingAdmissionPolicy: Name="a" Validations=1 ParamKind="<unset>" Age="60s"
+        MutatingAdmissionPolicyBinding: Name="a" PolicyName="a" ParamRef="<unset>" Age="60s"
         ValidatingAdmissionPolicyBinding: Name="a" PolicyName="a" ParamRef="<unset>" Age="60s"
         DeviceClass: Name="a" Age="60s"
+        DeviceTaintRule: Name="a" Key="a" Value="" Effect="None" TimeAdded="<unknown>" Age="60s"
         ResourceClaim: Name="a" State="pending" Age="60s"
         ResourceClaimTemplate: Name="a" Age="60s"
         ResourceSlice: Name="a" Node="n" Driver="a.io" Pool="n" Age="60s"
+        StorageVersionMigration: Name="a" Resource="pods" Status="Unknown"
         CustomResourceDefinition: Name="gadgets.a.io" Created At="1970-01-01T00:00:00Z"
         APIService: Name="v1.a.io" Service="Local" Available="Unknown" Age="60s""#]].assert_eq(&lines.join("\n"));
 }

@@ -45,7 +45,7 @@ use crate::runtime::{Device, Mount};
 use crate::translate::Addresses;
 use crate::upkeep::logs;
 use api::ObjectExt;
-use api::core::v1::{Container, Pod, Volume, VolumeDevice};
+use api::core::v1::{Container, Pod, Volume};
 use client::plan::reference;
 use client::{Client, Note, Recorder};
 use kind::{Kind, Layout};
@@ -303,10 +303,11 @@ impl Volumes {
     /// One of them is not.
     pub(crate) async fn devices(&self, pod: &Pod, container: &Container) -> Result<Vec<Device>, String> {
         let mut devices = Vec::new();
-        for VolumeDevice { name, device_path } in container.volume_devices.iter().flatten() {
+        for device in container.volume_devices.iter().flatten() {
+            let name = &device.name;
             let only_reads = all(pod).any(|volume| volume.name == *name && is_read_only(volume));
             devices.push(Device {
-                container_path: device_path.clone(),
+                container_path: device.device_path.clone(),
                 host_path: self
                     .storage_path(pod, name)
                     .await

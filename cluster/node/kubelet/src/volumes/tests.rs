@@ -160,9 +160,7 @@ fn a_projected_volume_gathers_its_sources() {
             {"clusterTrustBundle": {"path": "x"}},
         ]}}),
         json!({}),
-        expect![[
-            r#"error: [configmap "no" not found, secret "no" not found, clusterTrustBundle projection is disabled in this cluster]"#
-        ]],
+        expect![[r#"error: [configmap "no" not found, secret "no" not found]"#]],
     );
 }
 

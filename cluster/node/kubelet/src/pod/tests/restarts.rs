@@ -78,16 +78,49 @@ fn a_rule_restarts_all_containers_in_their_order() {
     check(
         "Never: i.x s.y a+! b+p",
         "go exit.x=0 exit.a=3 exit.b=137 agent exit.y=137 exit.x=0 exit.a=1 exit.b=0",
-        expect![[""]],
+        expect![[r#"
+            go: sandbox 0, start x 0 -> Pending x=runs/0 y=PodInitializing/0 a=PodInitializing/0 b=PodInitializing/0
+            exit.x=0: start y 0, start a 0, start b 0 -> Running x=ended:0+/0 y=runs+/0 a=runs+/0 b=runs+/0 READY
+            exit.a=3: stop y 2s, stop b 2s -> Running x=RestartingAllContainers/0 y=runs+/0 a=RestartingAllContainers/0 b=runs+/0
+            exit.b=137:  -> Running x=RestartingAllContainers/0 y=runs+/0 a=RestartingAllContainers/0 b=RestartingAllContainers/0
+            agent: stop y 2s -> Running x=RestartingAllContainers/0 y=runs+/0 a=RestartingAllContainers/0 b=RestartingAllContainers/0
+            exit.y=137: start x 1 -> Running x=runs/1 y=RestartingAllContainers/0 a=RestartingAllContainers/0 b=RestartingAllContainers/0
+            exit.x=0: start y 1, start a 1, start b 1 -> Running x=ended:0+/1 y=runs+/1 a=runs+/1 b=runs+/1 READY
+            exit.a=1:  -> Running x=ended:0+/1 y=runs+/1 a=ended:1/1 b=runs+/1
+            exit.b=0: stop y 30s -> Running x=ended:0+/1 y=runs+/1 a=ended:1/1 b=ended:0/1
+        "#]],
     );
 }
 
 #[test]
 fn a_sidecar_restarts_all_containers_unless_the_pod_is_complete() {
-    check("Never: s.y+! a", "go exit.y=3 exit.a=137 wait.1 exit.a=0 wait.1 exit.y=3", expect![[""]]);
+    check(
+        "Never: s.y+! a",
+        "go exit.y=3 exit.a=137 wait.1 exit.a=0 wait.1 exit.y=3",
+        expect![[r#"
+        go: sandbox 0, start y 0, start a 0 -> Running y=runs+/0 a=runs+/0 READY
+        exit.y=3: stop a 2s -> Running y=RestartingAllContainers/0 a=runs+/0
+        exit.a=137: start y 1, start a 1 -> Running y=runs+/1 a=runs+/1 READY
+        wait.1:  -> Running y=runs+/1 a=runs+/1 READY
+        exit.a=0: stop y 30s -> Running y=runs+/1 a=ended:0/1
+        wait.1:  -> Running y=runs+/1 a=ended:0/1
+        exit.y=3: stop sandbox -> Succeeded y=ended:3/1 a=ended:0/1 over
+    "#]],
+    );
 }
 
 #[test]
 fn repeated_restarts_of_all_containers_pause_for_a_second() {
-    check("Never: a+!", "go exit.a=3 exit.a=3 wait.1 exit.a=3 wait.1", expect![[""]]);
+    check(
+        "Never: a+!",
+        "go exit.a=3 exit.a=3 wait.1 exit.a=3 wait.1",
+        expect![[r#"
+        go: sandbox 0, start a 0 -> Running a=runs+/0 READY
+        exit.a=3: start a 1 -> Running a=runs+/1 READY
+        exit.a=3:  -> Running a=RestartingAllContainers/1
+        wait.1: start a 2 -> Running a=runs+/2 READY
+        exit.a=3:  -> Running a=RestartingAllContainers/2
+        wait.1: start a 3 -> Running a=runs+/3 READY
+    "#]],
+    );
 }
