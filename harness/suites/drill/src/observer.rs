@@ -165,7 +165,9 @@ impl Observer {
 
     /// Discards everything that was measured so far, and measures from now on.
     pub(crate) fn begin(&mut self) {
-        self.began_ns = self.world.now_ns();
+        let now_ns = self.world.now_ns();
+        // A scenario's record counts from the full second, which the simulator's timers overshoot.
+        self.began_ns = if self.model.is_scenario { now_ns - now_ns % 1_000_000_000 } else { now_ns };
         self.disruption = None;
         self.events.clear();
         self.preempted.clear();

@@ -132,7 +132,8 @@ pub(super) fn of_routing(state: &State, index: usize, subject: usize) -> Option<
     let name = &workload.subject;
     let has_pods = state.replicas().any(|it| it.workload == index && it.counts);
     let (weakness, text) = if state.traffic.routings[service].is_switched && has_pods {
-        let text = format!("its selector or target port changes at once, before {name} has ready pods that match");
+        let awaited = if workload.is_removed { format!("the successor of {name}") } else { name.to_string() };
+        let text = format!("its selector or target port changes at once, before {awaited} has ready pods that match");
         (Weakness::SelectorChange, text)
     } else if workload.is_removed {
         (Weakness::SelectorChange, format!("{name} is deleted before its successor has ready pods"))

@@ -82,8 +82,11 @@ fn render_object(model: &Model, manifest: &Manifest, version: Version) -> Option
 /// Returns the next release of the application: new images, and new values of the release labels that Services select.
 pub(crate) fn render_next(model: &Model) -> Vec<Manifest> {
     let mut objects = render(model, Version::Next);
-    let labels =
-        model.services.iter().flat_map(|it| &it.selector).filter(|(key, _)| RELEASE_LABELS.contains(&key.as_str()));
+    // Without a dot, `version` names a track, such as `blue` or `v2`.
+    let is_of_release = |(key, value): &(&String, &String)| {
+        RELEASE_LABELS.contains(&key.as_str()) && (*key != "version" || value.contains('.'))
+    };
+    let labels = model.services.iter().flat_map(|it| &it.selector).filter(is_of_release);
     for (key, value) in labels {
         // A label in a workload's own selector cannot change, so it is not that of a release.
         let mut labelled =

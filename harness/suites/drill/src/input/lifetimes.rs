@@ -1,7 +1,8 @@
 //! Finds the objects that Helm's hooks leave absent while pods need them, or destroy in each upgrade.
 
-use super::mistakes::{is_drilled, needs};
-use super::{Key, items};
+use super::mistakes::{Objects, is_drilled, needs};
+use super::stand_ins::missing_configuration;
+use super::{Key, items, key};
 use crate::application::{Manifest, Mistake};
 use crate::hooks::{self, Hook, INSTALL, ROLLBACK, Step, UPGRADE};
 use crate::outcome::{Subject, Violation, Weakness};
@@ -9,29 +10,39 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The objects of a release at one time.
 #[derive(Default)]
-struct Cluster {
-    present: BTreeSet<Key>,
+struct Cluster<'a> {
+    present: Objects<'a>,
     /// Each with the event at which it was deleted last.
     deleted: BTreeMap<Key, &'static str>,
     /// The Jobs and Pods that have started without something that they need.
     unmet: Vec<(Subject, Key, &'static str)>,
+    /// The Jobs and Pods that have needed a key which its object lacks, each with that key's description.
+    without_key: BTreeSet<(Subject, String)>,
 }
 
-impl Cluster {
-    fn run_hooks(&mut self, objects: &[&Manifest], event: &'static str) {
+impl<'a> Cluster<'a> {
+    fn run_hooks(&mut self, objects: &[&'a Manifest], event: &'static str) {
         for step in hooks::steps(objects.iter().copied(), event) {
             match step {
                 Step::Delete(manifest) => {
-                    self.deleted.extend(self.present.take(&manifest.key()).map(|key| (key, event)));
+                    self.deleted.extend(self.present.remove_entry(&manifest.key()).map(|(key, _)| (key, event)));
                 }
                 Step::Create(manifest) => {
-                    let is_awaited = Hook::of(manifest).is_some_and(|hook| hook.is_awaited);
-                    let absent = needs(manifest).into_iter().filter(|it| is_awaited && !self.present.contains(it));
-                    self.unmet.extend(absent.map(|key| (manifest.subject(), key, event)));
-                    self.present.insert(manifest.key());
+                    if Hook::of(manifest).is_some_and(|hook| hook.is_awaited) {
+                        self.start(manifest, event);
+                    }
+                    self.present.insert(manifest.key(), manifest);
                 }
             }
         }
+    }
+
+    fn start(&mut self, job: &Manifest, event: &'static str) {
+        let absent = needs(job).into_iter().filter(|it| !self.present.contains_key(it));
+        self.unmet.extend(absent.map(|key| (job.subject(), key, event)));
+        let find = |kind: &str, name: &str| self.present.get(&key(kind, job.namespace(), name)).copied();
+        let lacking = missing_configuration(job.pod_spec(), &find).into_iter().filter(|it| it.is_certain);
+        self.without_key.extend(lacking.map(|it| (job.subject(), it.to_string())));
     }
 }
 
@@ -46,14 +57,14 @@ pub(super) fn find(objects: &[&Manifest]) -> Vec<Mistake> {
         cluster.run_hooks(objects, after);
         for (subject, key, event) in std::mem::take(&mut cluster.unmet) {
             // Anything that Helm has not created by now is expected from elsewhere.
-            if cluster.present.contains(&key) || cluster.deleted.contains_key(&key) {
+            if cluster.present.contains_key(&key) || cluster.deleted.contains_key(&key) {
                 let [kind, _, name] = &key;
                 let text = format!("they need {kind} {name}, which does not exist when Helm runs this {event} hook");
                 texts.entry((subject, key)).or_insert(text);
             }
         }
         for workload in objects.iter().filter(|it| is_drilled(it)) {
-            for key in needs(workload).into_iter().filter(|it| !cluster.present.contains(it)) {
+            for key in needs(workload).into_iter().filter(|it| !cluster.present.contains_key(it)) {
                 let Some(event) = cluster.deleted.get(&key) else { continue };
                 let [kind, _, name] = &key;
                 let text =
@@ -63,24 +74,41 @@ pub(super) fn find(objects: &[&Manifest]) -> Vec<Mistake> {
         }
     }
     let absent = texts.into_iter().map(|((subject, _), text)| mistake(subject, Violation::CannotStart, text));
-    absent.chain(objects.iter().filter_map(|it| of_repetition(it, objects))).collect()
+    let without_key = cluster.without_key.into_iter().map(|(subject, key)| Mistake {
+        weakness: Weakness::MissingObject,
+        ..mistake(subject, Violation::CannotStart, format!("they need the {key}, which lacks it"))
+    });
+    let single = objects.iter().flat_map(|it| [of_repetition(it, objects), of_installation(it, objects)]).flatten();
+    absent.chain(without_key).chain(single).collect()
 }
 
 /// Returns the ordinary objects that pre-upgrade hooks need, and that the old release therefore must have had.
 pub(super) fn needed_before_upgrade(objects: &[&Manifest]) -> BTreeSet<(Subject, Key)> {
     let mut cluster = Cluster::default();
     cluster.run_hooks(objects, UPGRADE[0]);
-    let ordinary: BTreeSet<Key> = ordinary(objects).collect();
+    let ordinary: Objects<'_> = ordinary(objects).collect();
     cluster
         .unmet
         .into_iter()
         .map(|(subject, key, _)| (subject, key))
-        .filter(|(_, key)| ordinary.contains(key))
+        .filter(|(_, key)| ordinary.contains_key(key))
         .collect()
 }
 
-fn ordinary(objects: &[&Manifest]) -> impl Iterator<Item = Key> {
-    objects.iter().filter(|it| !hooks::is_hook(it)).map(|it| it.key())
+fn ordinary<'a>(objects: &[&'a Manifest]) -> impl Iterator<Item = (Key, &'a Manifest)> {
+    objects.iter().filter(|it| !hooks::is_hook(it)).map(|it| (it.key(), *it))
+}
+
+/// Finds a hook that a workload needs and no installation runs. It is a guess, because a chart that is rendered for an
+/// installation may have other events.
+fn of_installation(hook: &Manifest, objects: &[&Manifest]) -> Option<Mistake> {
+    let is_skipped = |it: &Manifest| Hook::of(it).is_some_and(|hook| !hook.runs_in(INSTALL));
+    if !is_skipped(hook) || objects.iter().any(|it| it.key() == hook.key() && !is_skipped(it)) {
+        return None;
+    }
+    let user = objects.iter().find(|it| is_drilled(it) && needs(it).contains(&hook.key()))?;
+    let text = format!("its pods need {}, a hook that no installation creates", hook.title());
+    Some(mistake(user.subject(), Violation::Suspect, text))
 }
 
 /// Returns the harm that an upgrade does by running a hook again.

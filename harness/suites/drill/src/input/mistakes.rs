@@ -26,6 +26,14 @@ pub(super) struct Release {
     hooks: BTreeSet<Key>,
     /// The objects that hooks need before an upgrade has applied them.
     needed_early: BTreeSet<(Subject, Key)>,
+    /// The keys of those objects that the hooks need.
+    keys_needed_early: BTreeSet<(Subject, Key, String)>,
+    /// The keys of ConfigMaps and Secrets.
+    keys: BTreeMap<Key, BTreeSet<String>>,
+    /// The hooks that no upgrade creates.
+    skipped_by_upgrades: BTreeSet<Key>,
+    /// False if it may be the output of `helm get manifest`, which prints none.
+    has_hooks: bool,
 }
 
 /// The objects of a rendering that are not from a cluster, before redaction.
@@ -33,15 +41,22 @@ pub(super) type Objects<'a> = BTreeMap<Key, &'a Manifest>;
 
 impl Release {
     pub(super) fn of(objects: &Objects<'_>, needed_early: BTreeSet<(Subject, Key)>) -> Self {
-        let mut release = Self { all: objects.keys().cloned().collect(), needed_early, ..Self::default() };
+        let mut release = Self {
+            all: objects.keys().cloned().collect(),
+            keys_needed_early: needed_keys(objects, &needed_early),
+            needed_early,
+            ..Self::default()
+        };
         // An upgrade deletes an object that has become a hook, and only a later hook brings it back.
         let is_lacking =
             |key: &Key| objects.get(key).is_none_or(|it| Hook::of(it).is_some_and(|hook| !hook.runs_at(UPGRADE[1])));
         for (own, manifest) in objects {
             let object = &manifest.object;
             let annotations = &object["metadata"]["annotations"];
-            if hooks::is_hook(manifest) {
-                release.hooks.extend(hooks::is_lasting(manifest).then(|| own.clone()));
+            if let Some(hook) = Hook::of(manifest) {
+                release.has_hooks = true;
+                release.hooks.extend(hook.is_lasting().then(|| own.clone()));
+                release.skipped_by_upgrades.extend((!hook.runs_in(UPGRADE)).then(|| own.clone()));
                 continue;
             }
             if annotations["helm.sh/resource-policy"] != "keep" {
@@ -50,6 +65,8 @@ impl Release {
             let (content, is_immutable) = match manifest.kind() {
                 "ConfigMap" | "Secret" => {
                     let fields = ["data", "binaryData", "stringData", "immutable"];
+                    let maps = fields.iter().filter_map(|field| object[field].as_object());
+                    release.keys.insert(own.clone(), maps.flat_map(|it| it.keys().cloned()).collect());
                     (json!(fields.map(|field| &object[field])), object["immutable"] == true)
                 }
                 // A Job that deletes itself is created again.
@@ -88,14 +105,6 @@ impl Release {
                 is_of_upgrade: true,
             }
         });
-        let added = self.needed_early.iter().filter(|(_, needed)| !old.all.contains(needed));
-        let added = added.map(|(subject, [kind, _, name])| Mistake {
-            subject: subject.clone(),
-            violation: Violation::CannotStart,
-            weakness: Weakness::Hook,
-            text: format!("they need {kind} {name}, which the upgrade creates only after this pre-upgrade hook"),
-            is_of_upgrade: true,
-        });
         let adopted = old.hooks.intersection(&self.owned).map(|[kind, namespace, name]| Mistake {
             subject: Subject { namespace: namespace.clone(), name: name.clone(), kind: kind.clone() },
             violation: Violation::Suspect,
@@ -103,8 +112,49 @@ impl Release {
             text: format!("{kind} {name} was a hook, so Helm refuses the upgrade without --take-ownership"),
             is_of_upgrade: true,
         });
-        deleted.chain(refused).chain(added).chain(adopted).collect()
+        deleted.chain(refused).chain(self.absent_in_upgrade(old)).chain(adopted).collect()
     }
+
+    /// Returns the mistakes of pods that need something new before an upgrade creates it, or which it never creates.
+    fn absent_in_upgrade(&self, old: &Self) -> impl Iterator<Item = Mistake> {
+        let too_late = |what| format!("they need {what}, which the upgrade creates only after this pre-upgrade hook");
+        let objects = self.needed_early.iter().filter(|(_, needed)| !old.all.contains(needed));
+        let objects = objects.map(move |(subject, [kind, _, name])| (subject, too_late(format!("{kind} {name}"))));
+        // An empty object may have been filled at run time.
+        let is_new = |(_, object, key): &&(Subject, Key, String)| {
+            old.keys.get(object).is_some_and(|keys| !keys.is_empty() && !keys.contains(key))
+        };
+        let keys = self.keys_needed_early.iter().filter(is_new);
+        let keys =
+            keys.map(move |(subject, [kind, _, name], key)| (subject, too_late(format!("key {key} of {kind} {name}"))));
+        let is_skipped = |(_, needed): &&(Subject, Key)| {
+            let existed = old.all.contains(needed) || old.lacking.iter().any(|(_, it)| it == needed);
+            old.has_hooks && !existed && self.skipped_by_upgrades.contains(needed)
+        };
+        let skipped = self.lacking.iter().filter(is_skipped).map(|(subject, [kind, _, name])| {
+            (subject, format!("they need {kind} {name}, a new hook that no upgrade creates"))
+        });
+        objects.chain(keys).chain(skipped).map(|(subject, text)| Mistake {
+            subject: subject.clone(),
+            violation: Violation::CannotStart,
+            weakness: Weakness::Hook,
+            text,
+            is_of_upgrade: true,
+        })
+    }
+}
+
+/// Returns the keys that hooks need from the ConfigMaps and Secrets among `needed`.
+fn needed_keys(objects: &Objects<'_>, needed: &BTreeSet<(Subject, Key)>) -> BTreeSet<(Subject, Key, String)> {
+    let empty = Manifest { object: json!({}), origin: None };
+    let mut keys = BTreeSet::new();
+    for (subject, object) in needed {
+        let Some(hook) = objects.get(&key(&subject.kind, &subject.namespace, &subject.name)) else { continue };
+        let missing = missing_configuration(hook.pod_spec(), &|_, _| Some(&empty)).into_iter();
+        let of_object = missing.filter(|it| key(it.kind, &subject.namespace, &it.name) == *object);
+        keys.extend(of_object.filter_map(|it| Some((subject.clone(), object.clone(), it.key?))));
+    }
+    keys
 }
 
 /// Returns the objects without which a workload's pods do not start.

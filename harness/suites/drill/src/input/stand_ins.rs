@@ -171,7 +171,7 @@ fn stand_in([kind, namespace, name]: &Key) -> Value {
 pub(super) struct Missing {
     pub kind: &'static str,
     pub name: String,
-    key: Option<String>,
+    pub key: Option<String>,
     /// True if the object is in the input and has other keys. An empty one may be filled at run time.
     pub is_certain: bool,
 }

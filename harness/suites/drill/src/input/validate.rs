@@ -20,8 +20,9 @@ pub(super) fn resource(document: &Document) -> Result<Option<&'static Resource>,
     if let Some(resource) = similar().find(|it| it.kind == kind && it.api_version() == version) {
         return Ok(Some(resource));
     }
-    // The group of a custom resource always has a dot.
-    if version.contains('.') || matches!(kind, "PodSecurityPolicy" | "ComponentStatus") {
+    // The group of a custom resource always has a dot. Upstream gives none the kind of a built-in one.
+    let is_misspelt = version.contains(".k8s.io/") && matters(kind) && similar().any(|it| it.kind == kind);
+    if (version.contains('.') && !is_misspelt) || matches!(kind, "PodSecurityPolicy" | "ComponentStatus") {
         return Ok(None);
     }
     match similar().next() {

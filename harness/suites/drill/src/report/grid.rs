@@ -42,8 +42,14 @@ impl Cell {
 impl Report<'_> {
     /// Returns a row for each workload with pods, the worst first.
     pub(super) fn grid(&self) -> Vec<Row<'_>> {
-        let workloads = self.outcome.answers.chunk_by(|one, other| one.subject == other.subject);
-        let workloads = workloads.map(|answers| &answers[0].subject).filter(|it| it.kind != "Service");
+        let answers = &self.outcome.answers;
+        // A failing Service gets a row if its workloads have none, as when an upgrade removes them.
+        let has_row = |it: &Answer| {
+            let is_shown = || answers.iter().any(|other| it.workloads.contains(&other.subject));
+            it.subject.kind != "Service" || (it.severity.is_some() && it.outage_ms > 0 && !is_shown())
+        };
+        let workloads = answers.chunk_by(|one, other| one.subject == other.subject);
+        let workloads = workloads.filter(|it| it.iter().any(has_row)).map(|it| &it[0].subject);
         let cells = |workload| self.outcome.drills.iter().map(|drill| self.cell(workload, *drill)).collect();
         let mut rows: Vec<Row<'_>> = workloads.map(|workload| Row { workload, cells: cells(workload) }).collect();
         rows.sort_by_cached_key(|Row { cells, .. }| {

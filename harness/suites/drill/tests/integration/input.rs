@@ -271,6 +271,7 @@ fn errors_name_file_line_and_field() {
         WEB.replace("cpu: 1", "cpu: -1"),
         WEB.replace("apps/v1", "extensions/v1beta1"),
         format!("# Source: shop/web.yaml\n{}", WEB.replace("apps/v1", "apps/v1beta2")),
+        WEB.replace("apps/v1", "apps.k8s.io/v1"),
         WEB.replace("Deployment", "Deploymnt"),
         WEB.replace("  name: web\n", ""),
         format!("{WEB}---\n{nameless}"),
@@ -292,6 +293,7 @@ fn errors_name_file_line_and_field() {
         app.yaml:16: Deployment web: spec.template.spec.containers[1].resources.requests[cpu]: Invalid value: "-1": must be greater than or equal to 0
         app.yaml:1: Deployment web: apiVersion: extensions/v1beta1 is not served; use apps/v1
         app.yaml:2: Deployment web: apiVersion: apps/v1beta2 is not served; use apps/v1, or pass --api-versions apps/v1/Deployment to helm template
+        app.yaml:1: Deployment web: apiVersion: apps.k8s.io/v1 is not served; use apps/v1
         app.yaml:2: Deploymnt web: kind: apps/v1 has no such kind
         app.yaml:3: Deployment: metadata.name: Required value: name or generateName is required
         app.yaml:31: Deployment web: spec.template.spec.containers[1].image: Required value
