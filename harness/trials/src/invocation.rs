@@ -20,7 +20,7 @@ pub fn command() -> &'static str {
 /// Parses the command line. Usage lines and examples name the program as it was called.
 pub fn parse<Cli: clap::FromArgMatches>(parser: clap::Command) -> Cli {
     let parser = with_examples(parser).mut_subcommands(with_examples);
-    let matches = parser.name(command()).bin_name(command()).get_matches();
+    let matches = parser.name(command()).bin_name(command()).display_name("seatrial").get_matches();
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 

@@ -5,7 +5,7 @@ use clap::Args;
 use roles::Failover;
 
 #[derive(Debug, Default, Args)]
-#[command(next_help_heading = "Failover (a server that starts with any of these sets them for the whole cluster)")]
+#[command(next_help_heading = "Failover (a server that starts with any of these sets them for all servers)")]
 pub struct FailoverArgs {
     /// Preset of the flags below: `default` for Kubernetes' timeouts, or `fast` to replace the pods of a dead node
     /// after about 15 s. [default: the cluster's current setting]
