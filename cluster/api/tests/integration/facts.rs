@@ -110,19 +110,20 @@ type Hull struct {
     check(
         &of_demo.join("\n"),
         expect![[r#"
-        v1.Boat	.	object	-	-	-	-	-	-	-	-	-	-	-
-        v1.Boat	apiVersion	string	0	-	-	-	-	-	-	-	o	-	@
-        v1.Boat	built	time	0	-	-	-	-	-	-	-	p	5	-
-        v1.Boat	colour	string	0	-	-	-	-	-	"Blue"	Blue|Red	o	3.1	-
-        v1.Boat	crew	map:list:string	1	-	-	-	-	-	-	-	a	4	!wrap
-        v1.Boat	kind	string	0	-	-	-	-	-	-	-	o	-	@
-        v1.Boat	masts	list:object:io.k8s.api.demo.v1.Mast	0	map	name	-	merge	name	-	-	o	2	-
-        v1.Boat	planks	int32	1	-	-	-	-	-	0	-	a	3.2	-
-        v1.Hull	.	object	-	-	-	atomic	-	-	-	-	-	-	-
-        v1.Hull	colour	string	0	-	-	-	-	-	"Blue"	Blue|Red	o	1	-
-        v1.Hull	planks	int32	1	-	-	-	-	-	0	-	a	2	-
-        v1.Mast	.	object	-	-	-	-	-	-	-	-	-	-	-
-        v1.Mast	name	string	1	-	-	-	-	-	""	-	a	1	-"#]],
+        v1.Boat	.	object	-	-	-	-	-	-	-	-	-	-	-	-
+        v1.Boat	apiVersion	string	0	-	-	-	-	-	-	-	o	-	@	-
+        v1.Boat	built	time	0	-	-	-	-	-	-	-	p	5	-	-
+        v1.Boat	colour	string	0	-	-	-	-	-	"Blue"	Blue|Red	o	3.1	-	-
+        v1.Boat	crew	map:list:string	1	-	-	-	-	-	-	-	a	4	!wrap	-
+        v1.Boat	kind	string	0	-	-	-	-	-	-	-	o	-	@	-
+        v1.Boat	masts	list:object:io.k8s.api.demo.v1.Mast	0	map	name	-	merge	name	-	-	o	2	-	-
+        v1.Boat	planks	int32	1	-	-	-	-	-	0	-	a	3.2	-	-
+        v1.Boat	wings	int32	0	-	-	-	-	-	-	-	o	6	-	off
+        v1.Hull	.	object	-	-	-	atomic	-	-	-	-	-	-	-	-
+        v1.Hull	colour	string	0	-	-	-	-	-	"Blue"	Blue|Red	o	1	-	-
+        v1.Hull	planks	int32	1	-	-	-	-	-	0	-	a	2	-	-
+        v1.Mast	.	object	-	-	-	-	-	-	-	-	-	-	-	-
+        v1.Mast	name	string	1	-	-	-	-	-	""	-	a	1	-	-"#]],
     );
 }
 

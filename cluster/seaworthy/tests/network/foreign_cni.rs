@@ -40,18 +40,18 @@ fn pods_of_another_cni_plugin_keep_their_addresses() {
 #[ignore = "needs root, containerd and kubectl"]
 fn a_node_can_leave_services_to_another_proxy() {
     let cluster = Cluster::start("a_node_can_leave_services_to_another_proxy");
-    let node = cluster.add_node("n20");
+    let node = cluster.add_node("n21");
     let address = cluster.check("kubectl -n default get service kubernetes -o jsonpath={.spec.clusterIP}");
     let rules = format!("nft list ruleset | grep -Fw {address}");
     until("the rules of Services", || {
         node.command(&rules).status().unwrap().success().then_some(()).ok_or(String::new())
     });
     node.stop("log", "KILL");
-    start_agent_with(&node, "--runtime containerd --data-dir n20/data --root-dir n20/pods --service-proxy none");
-    let spec = r#"{"spec":{"nodeName":"n20","terminationGracePeriodSeconds":1}}"#;
+    start_agent_with(&node, "--runtime containerd --data-dir n21/data --root-dir n21/pods --service-proxy none");
+    let spec = r#"{"spec":{"nodeName":"n21","terminationGracePeriodSeconds":1}}"#;
     cluster.check(&format!("kubectl run client --image=busybox:1 --overrides='{spec}' -- sleep 1000"));
     let lookup = "kubectl exec client -- nslookup -type=a kubernetes.default.svc.cluster.local";
     assert!(until("cluster DNS", || cluster.run(lookup)).contains(&address));
     node.check(&format!("! {rules}"));
-    cluster.check("kubectl delete pod client && kubectl delete node n20");
+    cluster.check("kubectl delete pod client && kubectl delete node n21");
 }
