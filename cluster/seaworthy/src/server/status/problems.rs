@@ -8,6 +8,7 @@ use remedy::Remedy;
 use roles::alarm::{CHANGE_MEMBERS, HEAR, RELY_ON, SERVE};
 use rt::time::Timestamp;
 use std::collections::BTreeMap;
+use store::Format;
 use telemetry::Failure;
 
 /// Number of entries by which a member may be behind: several seconds of writes on a busy cluster.
@@ -162,7 +163,16 @@ pub(super) fn of_server(server: &ServerStatus, now: Timestamp) -> Vec<String> {
     let stale = days
         .filter(|days| *days >= SNAPSHOT_DAYS)
         .map(|days| format!("the last snapshot is {days} days old; {}", Remedy::ScheduleSnapshots));
-    [operational_problems(server), of_certificates(&server.report, now), Vec::from_iter(stale)].concat()
+    let mut certificates = of_certificates(&server.report, now);
+    let needs_rotation = certificates.iter().any(|it| it.contains(Remedy::RotateAuthority.text()));
+    if needs_rotation && (1..Format::ROSTER.number()).contains(&server.store_format) {
+        certificates.push(format!(
+            "store format {} allows no rotation; {}",
+            server.store_format,
+            Remedy::FinishUpgrade
+        ));
+    }
+    [operational_problems(server), certificates, Vec::from_iter(stale)].concat()
 }
 
 /// Returns a server's problems that do not depend on the time.
@@ -320,6 +330,22 @@ mod tests {
             expect![[r#"
             s2: the authority certificate expires in 364 days; run `seaworthy rotate authority trust`
             s3: the authority certificate has expired, as it is 1970-01-01 here; correct the clock that is wrong, or if it is right, run `seaworthy rotate authority trust`"#]],
+        );
+    }
+
+    #[test]
+    fn an_old_store_format_is_named_if_it_prevents_a_rotation() {
+        let change = |mut server: ServerStatus| {
+            server.store_format = 3;
+            server.report.certificates.extend((server.id == 2).then(|| ("authority".to_owned(), 86_400)));
+            Some(server)
+        };
+        check(
+            1,
+            change,
+            expect![[r#"
+            s2: the authority certificate expires in 1 days; run `seaworthy rotate authority trust`
+            s2: store format 3 allows no rotation; restart the servers one by one with the newest version, without --store-format"#]],
         );
     }
 
