@@ -32,7 +32,8 @@ pub fn check(
     let counts = |other: &&Arc<PodInfo>| other.priority >= pod.priority && other.uid != pod.uid;
     let held: Vec<&Arc<PodInfo>> = view.nominated.on(&info.name).filter(counts).collect();
     if !held.is_empty() {
-        let (mut info, mut state) = (info.clone(), state.clone());
+        let mut info = info.clone();
+        let mut state = state.clone();
         for other in held {
             info.add(other.clone());
             state.add(other, &info);

@@ -1,4 +1,4 @@
-//! What goes into the simulation of a trial, and what comes out.
+//! The input and the output of a trial's simulation.
 
 use faults::{Ns, Schedule};
 use record::{Config, Record};

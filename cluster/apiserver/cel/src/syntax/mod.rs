@@ -192,7 +192,8 @@ impl<'s> Parser<'s> {
     fn object(&mut self, name_tokens: usize) -> Parsed {
         let name: String = (0..name_tokens).map(|_| self.advance().0).collect();
         let (_, at) = self.advance();
-        let (mut args, mut fields) = (Vec::new(), Vec::new());
+        let mut args = Vec::new();
+        let mut fields = Vec::new();
         while !self.is_at(0, "}") {
             let optional = self.take("?").is_some();
             if self.peek(0).kind != Kind::Identifier {

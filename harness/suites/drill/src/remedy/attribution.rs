@@ -26,7 +26,7 @@ struct Inquiry<'a> {
     failure: &'a Failure<'a>,
     /// The likeliest first.
     candidates: Vec<Candidate>,
-    /// Whether the fixes of each choice have removed the failure.
+    /// True for each choice whose fixes have removed the failure.
     results: BTreeMap<Choice, bool>,
 }
 
