@@ -14,8 +14,8 @@ use seaworthy::{
 use std::process::Command;
 use std::time::Duration;
 
-/// 2 January 2027, when the certificates of all saved directories are valid.
-pub const AFTER_SAVING: Timestamp = Timestamp { unix_ns: 1_798_848_000 * 1_000_000_000 };
+/// 3 January 2027, when the certificates of all saved directories are valid.
+pub const AFTER_SAVING: Timestamp = Timestamp { unix_ns: 1_798_934_400 * 1_000_000_000 };
 
 /// Unpacks some directories of an archive, and sets the clock to suit them.
 pub fn unpack(cluster: &Cluster, archive: &str, directories: &[&str]) {
@@ -108,10 +108,17 @@ fn an_up_cluster_of_store_format_4_resumes() {
 }
 
 #[test]
+fn an_up_cluster_of_store_format_5_resumes() {
+    let kept = SavedRelease::unpack("format-5", "up");
+    block_on(async { start_up(&kept, "127.217.0.0/16").await.shutdown().await });
+}
+
+#[test]
 fn a_server_and_an_agent_of_each_store_format_resume() {
     resume_apart("12580ff", "127.212.0.0/16");
     resume_apart("format-3", "127.214.0.0/16");
     resume_apart("format-4", "127.216.0.0/16");
+    resume_apart("format-5", "127.218.0.0/16");
 }
 
 fn resume_apart(archive: &str, pods: &str) {
